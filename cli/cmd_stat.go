@@ -12,8 +12,12 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// mostRows is how many rows of a table a terminal gets. Pipes and files get all.
-const mostRows = 20
+const (
+	// mostRows is how many rows of a table a terminal gets. Pipes and files get all.
+	mostRows = 20
+	// statEvents is how many of the last events stat shows.
+	statEvents = 5
+)
 
 func (a *app) statCommand() *cobra.Command {
 	return &cobra.Command{
@@ -42,7 +46,7 @@ Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
 				return a.statVolumes(cmd, names)
 			}
 			return a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				view, err := a.status(ctx, meta)
+				view, err := a.status(ctx, meta, statEvents)
 				if err != nil {
 					return err
 				}

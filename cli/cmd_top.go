@@ -10,10 +10,13 @@ import (
 	"pstorage/meta/metapb"
 )
 
+// topEvents is how many of the last events top can scroll through.
+const topEvents = 200
+
 func (a *app) topCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "top", Short: "Watch the state of the cluster",
-		Long: `Show the cluster as stat does, and what changes, until q is pressed: problems with their causes and what to do, servers, clients, disks and space. The key ? explains the others.
+		Long: `Show the cluster as stat does, and what changes, until q is pressed: problems with their causes and what to do, servers, clients, disks, space and events. The key ? explains the others.
 
 When no metadata server answers, the last picture stays, with its age.`,
 		Example: "  pstorage -c pcs1 top", Args: exactly(),
@@ -27,17 +30,17 @@ When no metadata server answers, the last picture stays, with its age.`,
 			}
 			defer closer.Close()
 			return withSignals(cmd, func(ctx context.Context) error {
-				return top.Run(ctx, a.cluster, func(ctx context.Context) (print.Status, error) { return a.status(ctx, meta) })
+				return top.Run(ctx, a.cluster, func(ctx context.Context) (print.Status, error) { return a.status(ctx, meta, topEvents) })
 			})
 		},
 	}
 }
 
-// status asks for what stat and top show.
-func (a *app) status(ctx context.Context, meta metapb.MetaClient) (print.Status, error) {
+// status asks for what stat and top show, with so many of the last events.
+func (a *app) status(ctx context.Context, meta metapb.MetaClient, events uint32) (print.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	reply, err := meta.Status(ctx, &metapb.StatusRequest{Clients: true})
+	reply, err := meta.Status(ctx, &metapb.StatusRequest{Clients: true, Events: events})
 	if err != nil {
 		return print.Status{}, a.explain("stat", err)
 	}

@@ -65,9 +65,9 @@ func (c Condition) subject() string {
 
 // lines returns the problem, and what to do about it.
 func (c Condition) lines() []string {
-	out := []string{fmt.Sprintf("  %s for %s: %s%s", c.Severity, Age(now().Sub(time.Unix(c.Since, 0))), c.subject(), c.What)}
+	out := []string{fmt.Sprintf("  %s for %s: %s%s", c.Severity, Age(now().Sub(time.Unix(c.Since, 0))), printable(c.subject()), printable(c.What))}
 	if c.Advice != "" {
-		out = append(out, "    -> "+c.Advice)
+		out = append(out, "    -> "+printable(c.Advice))
 	}
 	return out
 }

@@ -49,6 +49,7 @@ type Status struct {
 	Led         uint64       `json:"epoch_seconds,omitempty"` // for how long the leading metadata server has led
 	Replication *Replication `json:"replication,omitempty"`
 	Rooms       []Room       `json:"rooms"`
+	Events      []Event      `json:"events"` // the last ones, the oldest first
 }
 
 // Waiting counts the requests that wait for space in a full cluster, and their volumes.
@@ -102,6 +103,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 	}
 	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), newClients(s.GetInUse()), newChunkStates(s.GetStates()), s.GetLedSeconds()
 	view.Replication, view.Rooms = newReplication(s.GetReplication()), newRooms(s.GetRooms())
+	view.Events = NewEvents(s.GetEvents())
 	view.Networks = newNetworks(s.GetNetworks())
 	view.Protection = newProtection(s.GetProtection())
 	for _, m := range s.GetMds() {
@@ -154,8 +156,8 @@ func (s Status) count(status string) (n int) {
 
 // Options say which tables are shown beside those of the servers and clients.
 type Options struct {
-	Tiers, Places, Disks, Volumes bool
-	Unaligned                     bool // RMW and JRMW of chunk servers
+	Tiers, Places, Disks, Volumes, Events bool
+	Unaligned                             bool // RMW and JRMW of chunk servers
 }
 
 // Blocks returns the tables, those that were asked for first. Empty ones are left out.
@@ -173,10 +175,12 @@ func (s Status) Blocks(o Options) (out []Block) {
 	add(true, func() Block { return mdsBlock(s.MDS) })
 	add(true, func() Block { return csBlock(s.CS, o.Unaligned) })
 	add(true, s.clientBlock)
+	add(o.Events, s.eventBlock)
 	return out
 }
 
-// StatusText writes the output of stat, with at most so many rows of each table; 0: all.
+// StatusText writes the output of stat, with at most so many rows of each table; 0: all. Then
+// it leaves out events: a program that searches the text shall find only what holds now.
 func StatusText(w io.Writer, s Status, most int) error {
 	var out strings.Builder
 	for _, l := range s.Summary(true) {
@@ -188,6 +192,9 @@ func StatusText(w io.Writer, s Status, most int) error {
 	}
 	if places := s.placeBlock(); s.located() {
 		blocks = append(blocks, places)
+	}
+	if events := s.eventBlock(); most > 0 && len(events.Rows) > 0 {
+		blocks = append(blocks, events)
 	}
 	for _, b := range blocks {
 		out.WriteString("\n")

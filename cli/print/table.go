@@ -131,6 +131,14 @@ func (b Block) Column(title string) int {
 	return slices.IndexFunc(b.Columns, func(c Column) bool { return c.Title == title })
 }
 
+// Start returns how far from the left a column begins.
+func (b Block) Start(column int) (at int) {
+	for _, w := range b.widths()[:column] {
+		at += w + 1
+	}
+	return at
+}
+
 // Below returns how many lines follow the rows.
 func (b Block) Below() (lines int) {
 	if b.Sum != nil {

@@ -1,6 +1,7 @@
 package top
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/clipperhouse/displaywidth"
@@ -58,6 +59,22 @@ func wrap(l print.Line, width int) (out []print.Line) {
 			return out // nobody can read that
 		}
 	}
+}
+
+// fold breaks the texts of a table's last column that do not fit the screen into several rows.
+func fold(b print.Block, width int) print.Block {
+	last, rows := len(b.Columns)-1, b.Rows
+	width = max(width-b.Start(last), 1)
+	b.Rows = nil
+	for _, r := range rows {
+		cells := slices.Clone(r.Cells)
+		for _, l := range wrap(print.Line{Text: cells[last].Text}, width) {
+			cells[last].Text = l.Text
+			b.Rows = append(b.Rows, print.Row{Cells: cells, Mood: r.Mood})
+			cells = make([]print.Cell, len(cells))
+		}
+	}
+	return b
 }
 
 // cut returns as much of the beginning of a text as fits.

@@ -14,6 +14,7 @@ var keys = []struct{ key, does string }{
 	{"i", "writes that are not aligned to 4 KiB (RMW, JRMW)"},
 	{"d", "disks"},
 	{"u", "volumes in use, by whom, and how fast"},
+	{"e", "events, with their whole text"},
 	{"Tab", "choose a table: it gets the room that it needs"},
 	{"Arrows", "scroll it; also PgUp, PgDn, Home, End"},
 	{"<, >", "sort it by another column"},
@@ -47,8 +48,10 @@ func (m Model) press(key string) (tea.Model, tea.Cmd) {
 		m.show.Disks = !m.show.Disks
 	case "u":
 		m.show.Volumes = !m.show.Volumes
+	case "e":
+		m.table = m.table.toggle(print.EventBlock)
 	default:
-		m.table = m.table.press(key, m.last.Blocks(m.show), m.page())
+		m.table = m.table.press(key, m.blocks(), m.page())
 	}
 	m.help = false
 	return m, nil
@@ -60,6 +63,14 @@ type table struct {
 	from    int    // the first row shown
 	column  string // by which it is sorted; empty: as it comes
 	reverse bool
+}
+
+// toggle chooses a table, or none if that one is chosen already.
+func (t table) toggle(name string) table {
+	if t.name == name {
+		return table{}
+	}
+	return table{name: name}
 }
 
 // press handles a key for the chosen table, or for the longest one if none is. It ignores keys that

@@ -31,7 +31,7 @@ func (m Model) screen() []print.Line {
 		left := len(out) - most + 1
 		out = append(out[:most-1], print.Line{Text: fmt.Sprintf("... and %d more lines (V)", left), Mood: print.Warn})
 	}
-	all := m.last.Blocks(m.show)
+	all := m.blocks()
 	gap := 0 // lines between tables
 	if m.height >= roomy {
 		gap = 1
@@ -47,6 +47,23 @@ func (m Model) screen() []print.Line {
 		out = append(out, print.Line{})
 	}
 	return append(out[:max(m.height-1, 0)], m.bottom(all))
+}
+
+// blocks returns the tables, the chosen one as the user has sorted it. Only if that is the table
+// of events does a long message get several lines.
+func (m Model) blocks() []print.Block {
+	show := m.show
+	show.Events = true
+	all := m.last.Blocks(show)
+	if i := m.table.index(all); i >= 0 {
+		if at := all[i].Column(m.table.column); at >= 0 {
+			all[i] = all[i].Sorted(at, m.table.reverse)
+		}
+		if all[i].Name == print.EventBlock {
+			all[i] = fold(all[i], m.width)
+		}
+	}
+	return all
 }
 
 // age says how old the picture is, if it is not of now, and why.
@@ -75,9 +92,6 @@ func (m Model) age() []print.Line {
 func (m Model) draw(b print.Block, lines int) []print.Line {
 	from := 0
 	if b.Name == m.table.name {
-		if at := b.Column(m.table.column); at >= 0 {
-			b = b.Sorted(at, m.table.reverse)
-		}
 		from = m.table.from
 	}
 	b = b.Fit(m.width)
@@ -89,6 +103,9 @@ func (m Model) draw(b print.Block, lines int) []print.Line {
 	from = min(from, len(b.Rows)-lines)
 	out := b.Lines(from, lines)
 	more := print.Line{Text: fmt.Sprintf("... %d to %d of %d %s", from+1, from+lines, len(b.Rows), b.Name)}
+	if b.Name == print.EventBlock && m.table.name == b.Name {
+		more.Text = strings.TrimSuffix(more.Text, b.Name) + "lines"
+	}
 	return append(out[:1+lines:1+lines], append([]print.Line{more}, out[1+lines:]...)...)
 }
 
@@ -96,7 +113,7 @@ func (m Model) draw(b print.Block, lines int) []print.Line {
 func (m Model) page() int { return max(m.height/2, 1) }
 
 func (m Model) bottom(all []print.Block) print.Line {
-	text := "?: keys  Tab: choose a table  q: quit"
+	text := "?: keys  e: events  Tab: choose a table  q: quit"
 	if i := m.table.index(all); i >= 0 {
 		text = "?: keys  Tab: next table  Esc: back  " + all[i].Name
 		if m.table.column != "" {

@@ -49,6 +49,10 @@ func cluster(servers, clients int) print.Status {
 		io := &metapb.IO{WriteBytes: uint64(i) << 20, Writes: float32(i), LatencyUs: 900, LatencyMaxUs: 21000}
 		s.InUse = append(s.InUse, &metapb.ActiveClient{Id: fmt.Sprintf("%08x-0000", i), Host: fmt.Sprint("node-", i), Leases: 2, Io: io, Volumes: []*metapb.ActiveVolume{{Path: fmt.Sprint("/vm", i), Io: io}, {Path: fmt.Sprint("/idle", i), Io: &metapb.IO{}}}})
 	}
+	for i, text := range []string{"metadata server 1: leads, at 10.30.17.38:2511", "host host0: not heard of, with chunk servers 1025, 1026 and everything else that runs there"} {
+		at := time.Date(2025, 12, 24, 3, i, 0, 0, time.Local).UnixMilli()
+		s.Events = append(s.Events, &metapb.Event{Number: uint64(i + 1), TimeUnixMs: at, System: "MDS", Severity: metapb.Event_Severity(i), Message: text, Count: 1})
+	}
 	return print.NewStatus(s)
 }
 
@@ -89,6 +93,7 @@ func TestScreensAreAsBefore(t *testing.T) {
 		"places":  press(shown(small, 80, 40), "w", "v"),
 		"volumes": press(shown(small, 80, 30), "u"),
 		"many":    press(shown(cluster(1000, 10000), 100, 40), "tab", "tab", "tab", "pgdown", ">", ">"),
+		"events":  press(shown(small, 80, 24), "e"),
 		"help":    press(shown(small, 80, 24), "?"),
 	} {
 		path, got := filepath.Join("testdata", name+".txt"), m.text()
@@ -108,7 +113,7 @@ func TestAScreenFitsTheTerminal(t *testing.T) {
 	s := cluster(50, 70)
 	rapid.Check(t, func(t *rapid.T) {
 		m := shown(s, rapid.IntRange(10, 250).Draw(t, "width"), rapid.IntRange(3, 80).Draw(t, "height"))
-		pressed := rapid.SliceOfN(rapid.SampledFrom([]string{"v", "V", "w", "i", "d", "u", "?", "tab", "shift+tab", "up", "down", "pgup", "pgdown", "home", "end", "<", ">", "r", "esc"}), 0, 30).Draw(t, "keys")
+		pressed := rapid.SliceOfN(rapid.SampledFrom([]string{"v", "V", "w", "i", "d", "u", "e", "?", "tab", "shift+tab", "up", "down", "pgup", "pgdown", "home", "end", "<", ">", "r", "esc"}), 0, 30).Draw(t, "keys")
 		m = press(m, pressed...)
 		if rapid.Bool().Draw(t, "trouble") {
 			m.trouble = errors.New("nobody is there")

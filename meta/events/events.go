@@ -8,9 +8,9 @@
 // begin and its end are events by themselves, and stat shows it meanwhile. What has happened at one
 // moment is reported by whoever notices it in the leader:
 //
-//	l.Report(events.Event{Code: "target-moved", Objects: []string{name}, What: "went to host b"})
+//	l.Report(events.Event{Code: "ha-resource-moved", Objects: []string{name}, What: "moves to node b"})
 //
-// Either has a row in Kinds, and one in docs/events.md.
+// Either has a row in Kinds, and one in docs/monitoring.md.
 //
 // # DESIGN
 //
@@ -38,8 +38,10 @@ package events
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,6 +60,19 @@ const (
 	Warning = metapb.Event_WARNING // an administrator should look
 	Error   = metapb.Event_ERROR   // an administrator has to act
 )
+
+// ParseSeverity reads the name of a severity, or its short form in tables.
+func ParseSeverity(text string) (Severity, error) {
+	switch strings.ToLower(text) {
+	case "info", "inf":
+		return Info, nil
+	case "warning", "warn", "wrn":
+		return Warning, nil
+	case "error", "err":
+		return Error, nil
+	}
+	return Info, fmt.Errorf("%q: must be info, warning or error", text)
+}
 
 const (
 	// writeEvery is how often the log is written, if there is anything new.

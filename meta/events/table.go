@@ -17,6 +17,9 @@ const (
 	Settings = "CFG"
 )
 
+// Systems lists the parts of the cluster.
+var Systems = []string{Journal, Metadata, Volumes, Serving, Trust, Network, Settings}
+
 // Kind is what events with one code have in common.
 type Kind struct {
 	Code     string
@@ -41,7 +44,7 @@ const (
 // ClusterHealth is the event of the health of the whole cluster.
 const ClusterHealth = "cluster-health"
 
-// Kinds has all events. docs/events.md explains them to administrators.
+// Kinds has all events. docs/monitoring.md explains them to administrators.
 var Kinds = []Kind{
 	{Code: "leader-changed", System: Journal, Object: health.MetadataServer},
 	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: time.Second, Ended: "heard of again"},
@@ -71,7 +74,13 @@ var Kinds = []Kind{
 
 	{Code: "target-down", System: Serving, Severity: Error, Object: health.Target, Settles: restart, Ended: "is served again"},
 	{Code: "target-portal-down", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all portals work again"},
-	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: restart, Ended: "heard of again"},
+	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: time.Second, Ended: "heard of again"},
+	{Code: "ha-resource-placed", System: Serving, Object: health.Resource},
+	{Code: "ha-resource-moved", System: Serving, Object: health.Resource},
+	{Code: "ha-move-failed", System: Serving, Severity: Warning, Object: health.Resource},
+	{Code: "ha-failover", System: Serving, Severity: Warning, Object: health.Resource},
+	{Code: "ha-waits", System: Serving, Severity: Warning},
+	{Code: "ha-resource-retried", System: Serving, Object: health.Resource},
 	{Code: "ha-resource-broken", System: Serving, Severity: Error, Object: health.Resource, Ended: "may be served again"},
 	{Code: "ha-resource-waiting", System: Serving, Severity: Error, Object: health.Resource, Settles: restart, Ended: "has a node again"},
 	{Code: "host-duplicate", System: Serving, Severity: Warning, Object: health.Host, Ended: "the copy does not run any more"},

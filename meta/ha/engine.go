@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
@@ -233,6 +234,7 @@ func (s *Service) takeOver(all []outcome) {
 // note logs a decision. s.mu is held.
 func (s *Service) note(resource string, e *fsmpb.ResourceEvent) {
 	s.tally.count(e.Kind)
+	s.report(resource, e)
 	level, what := s.log.Info, "resource goes to another node"
 	switch e.Kind {
 	case fsm.Broke:
@@ -252,6 +254,7 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 	result := decide.Decide(s.state())
 	if result.Waits != "" && s.waits == "" {
 		s.log.Warn("high availability waits", "reason", result.Waits)
+		s.leader.Report(events.Event{Code: "ha-waits", What: "nothing is taken from silent nodes for now: " + result.Waits})
 	}
 	s.waiting, s.waits = result.Waiting, result.Waits
 	for _, d := range result.Decisions {

@@ -103,8 +103,9 @@ func (p *prover) Verify(ctx context.Context) error {
 
 // lead begins a new term.
 func (l *lab) lead() {
-	leads := &prover{l.cluster.Lead(), &l.deposed}
-	s := New(leads, func() {}, slog.New(slog.NewTextHandler(&l.log, nil)))
+	leads := l.cluster.Lead()
+	s := New(&prover{leads, &l.deposed}, func() {}, slog.New(slog.NewTextHandler(&l.log, nil)))
+	leads.Watch(s.Conditions)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.service = s

@@ -77,6 +77,7 @@ func (s *Service) end(name string, m *move, err error) {
 	}
 	if err != nil {
 		s.log.Info("resource is not moved", "resource", name, "to", s.nameOf(m.to), "reason", err)
+		s.tell("ha-move-failed", name, "its move to node "+s.nameOf(m.to)+" has failed: "+err.Error())
 	}
 }
 

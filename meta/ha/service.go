@@ -25,6 +25,7 @@
 //	orders.go    what each node is to do
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
+//	events.go    what the log of events says of decisions
 //	admin.go, status.go
 //	             requests of administrators
 //
@@ -46,6 +47,7 @@ import (
 	"time"
 
 	"pstorage/meta/config"
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
@@ -62,6 +64,7 @@ type Leader interface {
 	NodeLeft(node string) time.Duration
 	BindClients()
 	MachineSilent(name string)
+	Report(events.Event)
 	Done() <-chan struct{}
 }
 

@@ -129,7 +129,7 @@ func (s *Service) Conditions(_ *fsm.View, add func(health.Condition)) {
 	defer s.mu.Unlock()
 	for id, n := range s.nodes {
 		if s.life(id) == decide.Dead {
-			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(),
+			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
 				What: "is silent: others serve what it had, as far as they can", Advice: "start pstorage-targetd there; if the host does not come back: shaman leave -N " + id + " --force"})
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/config"
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -52,6 +53,9 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		out.Replication = copies(v)
 		out.Allocatable, out.Rooms = l.layout(v, out.Replication)
 		out.Networks = l.networks(v).message()
+		if in.GetEvents() > 0 {
+			out.Events = events.List(v, &metapb.ListEventsRequest{Limit: in.Events}).Events
+		}
 		now := l.health.Look(v)
 		out.Health, out.Conditions = now.Worst(), now.Together()
 		return nil

@@ -78,7 +78,7 @@ type ListEventsRequest struct {
 	SinceUnixMs   int64                  `protobuf:"varint,2,opt,name=since_unix_ms,json=sinceUnixMs,proto3" json:"since_unix_ms,omitempty"`     // only those that happened then or later
 	Least         Event_Severity         `protobuf:"varint,3,opt,name=least,proto3,enum=pstorage.meta.v1.Event_Severity" json:"least,omitempty"` // only these and graver ones
 	Systems       []string               `protobuf:"bytes,4,rep,name=systems,proto3" json:"systems,omitempty"`                                   // only those of these parts; empty: of all
-	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                                      // the newest ones, at most so many; 0, or too many: as many as fit
+	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                                      // the newest ones, at most so many; 0: all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,9 +206,9 @@ type Event struct {
 	Number        uint64         `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	TimeUnixMs    int64          `protobuf:"varint,2,opt,name=time_unix_ms,json=timeUnixMs,proto3" json:"time_unix_ms,omitempty"` // when it happened, the last time
 	Severity      Event_Severity `protobuf:"varint,3,opt,name=severity,proto3,enum=pstorage.meta.v1.Event_Severity" json:"severity,omitempty"`
-	System        string         `protobuf:"bytes,4,opt,name=system,proto3" json:"system,omitempty"` // the part of the cluster, as people read it: MDS, CS, ...
+	System        string         `protobuf:"bytes,4,opt,name=system,proto3" json:"system,omitempty"` // the part of the cluster, as people read it: MDS, HA, ...
 	Message       string         `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	Code          string         `protobuf:"bytes,6,opt,name=code,proto3" json:"code,omitempty"`       // the name by which programs know it; docs/events.md has all
+	Code          string         `protobuf:"bytes,6,opt,name=code,proto3" json:"code,omitempty"`       // the name by which programs know it; docs/monitoring.md has all
 	Kind          string         `protobuf:"bytes,7,opt,name=kind,proto3" json:"kind,omitempty"`       // of the objects, as in Condition
 	Objects       []string       `protobuf:"bytes,8,rep,name=objects,proto3" json:"objects,omitempty"` // some of them if there are many
 	Count         uint64         `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`    // how often it has happened since first_unix_ms
