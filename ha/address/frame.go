@@ -17,8 +17,12 @@ const (
 	protocolTCP    = 6
 	protocolICMPv6 = 58
 
+	neighbourSolicitation  = 135
 	neighbourAdvertisement = 136
+	optionSourceMAC        = 1
 	optionTargetMAC        = 2
+	flagSolicited          = 0x40
+	flagOverride           = 0x20
 
 	ethernetHeader = 14
 	ipv4Header     = 20
@@ -48,24 +52,62 @@ func ethernet(to, from net.HardwareAddr, kind uint16) []byte {
 	return binary.BigEndian.AppendUint16(frame, kind)
 }
 
-func gratuitousARP(ip netip.Addr, mac net.HardwareAddr, operation uint16) []byte {
-	frame := append(ethernet(toAll, mac, etherARP), 0, 1, 8, 0, 6, 4)
+// station is a host's addresses in one network.
+type station struct {
+	ip  netip.Addr
+	mac net.HardwareAddr
+}
+
+func arp(to net.HardwareAddr, operation uint16, sender, target station) []byte {
+	frame := append(ethernet(to, sender.mac, etherARP), 0, 1, 8, 0, 6, 4)
 	frame = binary.BigEndian.AppendUint16(frame, operation)
-	frame = append(append(frame, mac...), ip.AsSlice()...)
-	target := noMAC
+	frame = append(append(frame, sender.mac...), sender.ip.AsSlice()...)
+	return append(append(frame, target.mac...), target.ip.AsSlice()...)
+}
+
+func gratuitousARP(ip netip.Addr, mac net.HardwareAddr, operation uint16) []byte {
+	target := station{ip, noMAC}
 	if operation == arpReply {
-		target = mac
+		target.mac = mac
 	}
-	return append(append(frame, target...), ip.AsSlice()...)
+	return arp(toAll, operation, station{ip, mac}, target)
+}
+
+// neighbourDiscovery returns the frame with a message about the address target. The message ends
+// with an option that has the sender's MAC address.
+func neighbourDiscovery(from, to station, kind, flags byte, target netip.Addr, option byte) []byte {
+	message := append([]byte{kind, 0, 0, 0, flags, 0, 0, 0}, target.AsSlice()...)
+	message = append(append(message, option, 1), from.mac...)
+	binary.BigEndian.PutUint16(message[2:], checksum(pseudoHeader(from.ip, to.ip, protocolICMPv6, len(message)), message))
+	frame := append(ethernet(to.mac, from.mac, etherIPv6), ipv6(from.ip, to.ip, protocolICMPv6, 255, len(message))...)
+	return append(frame, message...)
 }
 
 // advertisement returns an unsolicited neighbour advertisement with the override flag.
 func advertisement(ip netip.Addr, mac net.HardwareAddr) []byte {
-	message := append([]byte{neighbourAdvertisement, 0, 0, 0, 0x20, 0, 0, 0}, ip.AsSlice()...)
-	message = append(append(message, optionTargetMAC, 1), mac...)
-	binary.BigEndian.PutUint16(message[2:], checksum(pseudoHeader(ip, allNodes, protocolICMPv6, len(message)), message))
-	frame := append(ethernet(toAllNodes, mac, etherIPv6), ipv6(ip, allNodes, protocolICMPv6, 255, len(message))...)
-	return append(frame, message...)
+	return neighbourDiscovery(station{ip, mac}, station{allNodes, toAllNodes}, neighbourAdvertisement, flagOverride, ip, optionTargetMAC)
+}
+
+// probe returns the frame that asks a neighbour for its MAC address. If that is known, nobody else
+// gets the frame.
+func probe(from, to station) []byte {
+	ip := to.ip
+	switch {
+	case ip.Is4() && to.mac == nil:
+		return arp(toAll, arpRequest, from, station{ip, noMAC})
+	case ip.Is4():
+		return arp(to.mac, arpRequest, from, station{ip, noMAC})
+	case to.mac == nil:
+		to = solicitedNode(ip)
+	}
+	return neighbourDiscovery(from, to, neighbourSolicitation, 0, ip, optionSourceMAC)
+}
+
+// solicitedNode returns the multicast group that the owner of an address is in (RFC 4291, 2.7.1).
+func solicitedNode(ip netip.Addr) station {
+	b := ip.As16()
+	group := [16]byte{0xFF, 2, 11: 1, 0xFF, b[13], b[14], b[15]}
+	return station{netip.AddrFrom16(group), net.HardwareAddr{0x33, 0x33, 0xFF, b[13], b[14], b[15]}}
 }
 
 func ipv6(from, to netip.Addr, protocol, hops byte, payload int) []byte {
@@ -118,10 +160,7 @@ func checksum(parts ...[]byte) uint16 {
 }
 
 // claim is an address that another host says to have.
-type claim struct {
-	ip  netip.Addr
-	mac net.HardwareAddr
-}
+type claim station
 
 // parseARP returns the claim in an ARP frame without the Ethernet header. A host that only asks
 // whether an address is free claims nothing: then the sender's IP is zero.
@@ -151,4 +190,28 @@ func parseAdvertisement(message []byte) (claim, bool) {
 		options = options[length:]
 	}
 	return claim{}, false
+}
+
+// answer is a neighbour's answer to a question for its MAC address.
+type answer struct {
+	from station    // its MAC address is nil if the answer leaves it out
+	to   netip.Addr // who has asked; not valid: this host, as nobody else's answers arrive
+}
+
+// parseARPAnswer returns the answer in an ARP frame without the Ethernet header.
+func parseARPAnswer(packet []byte) (answer, bool) {
+	c, ok := parseARP(packet)
+	if !ok || binary.BigEndian.Uint16(packet[6:]) != arpReply {
+		return answer{}, false
+	}
+	return answer{station(c), netip.AddrFrom4([4]byte(packet[24:]))}, true
+}
+
+// parseSolicited returns the answer in a neighbour advertisement without the IPv6 header.
+func parseSolicited(message []byte) (answer, bool) {
+	if len(message) < 24 || message[0] != neighbourAdvertisement || message[4]&flagSolicited == 0 {
+		return answer{}, false
+	}
+	c, _ := parseAdvertisement(message)
+	return answer{from: station{netip.AddrFrom16([16]byte(message[8:])), c.mac}}, true
 }

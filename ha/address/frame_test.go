@@ -81,6 +81,11 @@ func FuzzClaims(f *testing.F) {
 				t.Errorf("%x: half a claim: %v", packet, c)
 			}
 		}
+		for _, parse := range []func([]byte) (answer, bool){parseARPAnswer, parseSolicited} {
+			if a, ok := parse(packet); ok && (!a.from.ip.IsValid() || a.from.mac != nil && len(a.from.mac) != 6) {
+				t.Errorf("%x: half an answer: %v", packet, a)
+			}
+		}
 	})
 }
 

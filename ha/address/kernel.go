@@ -43,6 +43,18 @@ func (n *Network) Links() ([]Link, error) {
 	return all, nil
 }
 
+// neighbours implements prober.
+func (n *Network) neighbours(index int, subnet netip.Prefix) (all []station) {
+	table, _ := n.handle.NeighList(index, netlink.FAMILY_ALL) // without it, fewer hosts are asked
+	for _, entry := range table {
+		ip, _ := netip.AddrFromSlice(entry.IP)
+		if ip = ip.Unmap(); subnet.Contains(ip) && entry.State&netlink.NUD_NOARP == 0 && len(entry.HardwareAddr) == len(noMAC) {
+			all = append(all, station{ip, entry.HardwareAddr})
+		}
+	}
+	return all
+}
+
 // given reports whether an address was given to the host by this package, perhaps by a process that
 // has just ended. Nobody else adds deprecated addresses for so short a time.
 func given(a *netlink.Addr) bool {

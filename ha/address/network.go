@@ -32,7 +32,8 @@ type Network struct {
 	packets    *os.File // raw Ethernet frames; receives ARP
 	icmp       *os.File // receives neighbour advertisements; nil: the host has no IPv6
 	raw4, raw6 *os.File // send IP packets; raw6 is nil if the host has no IPv6
-	readers    sync.WaitGroup
+	monitor    *monitor
+	running    sync.WaitGroup
 
 	mu   sync.Mutex
 	held map[netip.Addr]*Held
@@ -41,6 +42,7 @@ type Network struct {
 // Open prepares to give addresses to this host. It needs the capabilities NET_ADMIN and NET_RAW.
 func Open(log *slog.Logger) (_ *Network, err error) {
 	n := &Network{log: log, held: map[netip.Addr]*Held{}}
+	n.monitor = newMonitor(n, log)
 	defer func() {
 		if err != nil {
 			_ = n.Close()
@@ -61,8 +63,9 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 	if err := n.openIPv6(); err != nil {
 		log.Info("this host has no IPv6", "error", err)
 	}
-	n.listen(n.packets, ethernetHeader, parseARP)
-	n.listen(n.icmp, 0, parseAdvertisement)
+	n.listen(n.packets, ethernetHeader, parseARP, parseARPAnswer)
+	n.listen(n.icmp, 0, parseAdvertisement, parseSolicited)
+	n.running.Go(n.monitor.run)
 	return n, nil
 }
 
@@ -85,24 +88,25 @@ func (n *Network) Close() error {
 	for _, h := range all {
 		errs = append(errs, h.Release())
 	}
+	n.monitor.stop()
 	for _, file := range []*os.File{n.packets, n.icmp, n.raw4, n.raw6} {
 		if file != nil {
 			errs = append(errs, file.Close())
 		}
 	}
-	n.readers.Wait()
+	n.running.Wait()
 	if n.handle != nil {
 		n.handle.Close()
 	}
 	return errors.Join(errs...)
 }
 
-// listen tells each held address of the claims of others to it.
-func (n *Network) listen(file *os.File, skip int, parse func([]byte) (claim, bool)) {
+// listen tells each held address of the claims of others to it, and the monitor of answers.
+func (n *Network) listen(file *os.File, skip int, claims func([]byte) (claim, bool), answers func([]byte) (answer, bool)) {
 	if file == nil {
 		return
 	}
-	n.readers.Go(func() {
+	n.running.Go(func() {
 		buffer := make([]byte, 2048)
 		for {
 			size, err := file.Read(buffer)
@@ -112,8 +116,11 @@ func (n *Network) listen(file *os.File, skip int, parse func([]byte) (claim, boo
 			if err != nil || size < skip { // a link went down
 				continue
 			}
-			if c, ok := parse(buffer[skip:size]); ok {
+			if c, ok := claims(buffer[skip:size]); ok {
 				n.hear(c)
+			}
+			if a, ok := answers(buffer[skip:size]); ok {
+				n.monitor.hear(a)
 			}
 		}
 	})

@@ -24,7 +24,8 @@ func forever() time.Duration { return time.Hour }
 
 // node is a host in a namespace.
 type node struct {
-	t *testing.T
+	t   *testing.T
+	net *hosts.Net
 	*hosts.Host
 	*Network
 }
@@ -41,7 +42,7 @@ func newNodes(t *testing.T, count int) (all []*node) {
 	}
 	t.Cleanup(n.Close)
 	for i := range count {
-		h := &node{t: t, Host: n.Host(i)}
+		h := &node{t: t, net: n, Host: n.Host(i)}
 		h.run("ip", "addr", "add", fmt.Sprintf("fd77::%d/64", i+1), "dev", "eth0", "nodad")
 		if err := h.Do(func() (err error) { h.Network, err = Open(slog.New(slog.DiscardHandler)); return err }); err != nil {
 			t.Fatal(err)

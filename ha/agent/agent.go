@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -31,8 +32,9 @@ type Config struct {
 	Lease Lease
 	Hello *hapb.Hello
 	Parts Maker
-	// Links returns the host's interfaces, and Load how busy it is.
-	Links func() *hapb.Links
+	// Links returns the host's interfaces; it is given the peers that the leader has named last. Load
+	// returns how busy the host is.
+	Links func(peers []netip.Addr) *hapb.Links
 	Load  func() *hapb.Load
 	// Joined is called when the node has joined, before it has a lease, and when it has left. It must
 	// not call the agent.
@@ -54,6 +56,7 @@ type Agent struct {
 	valid   bool                    // the lease is
 	ordered bool                    // orders have come since the lease ended
 	number  uint64                  // of the newest orders on this stream
+	peers   []netip.Addr            // that these orders name
 	end     context.CancelCauseFunc // ends the stream
 	runners map[string]*runner
 }
@@ -132,7 +135,7 @@ func (a *Agent) take(m *hapb.ToNode, sent time.Duration) {
 
 // obey takes over new orders. The caller holds Agent.mu.
 func (a *Agent) obey(orders *hapb.Orders) {
-	a.number, a.ordered = orders.GetNumber(), true
+	a.number, a.ordered, a.peers = orders.GetNumber(), true, peersOf(orders)
 	joined := orders.GetJoined() && orders.GetRefused() == ""
 	if joined != a.joined {
 		a.joined = joined
@@ -167,6 +170,23 @@ func (a *Agent) obey(orders *hapb.Orders) {
 		r.give(order)
 	}
 	a.tell()
+}
+
+func peersOf(orders *hapb.Orders) (peers []netip.Addr) {
+	for _, text := range orders.GetPeers() {
+		if ip, err := netip.ParseAddr(text); err == nil {
+			peers = append(peers, ip)
+		}
+	}
+	return peers
+}
+
+// links returns the host's interfaces.
+func (a *Agent) links() *hapb.Links {
+	a.mu.Lock()
+	peers := a.peers
+	a.mu.Unlock()
+	return a.cfg.Links(peers)
 }
 
 // give replaces the order. The caller holds Agent.mu.

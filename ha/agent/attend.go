@@ -157,7 +157,7 @@ func (s *stream) send() error {
 	if s.number == 1 {
 		m.Hello = s.a.cfg.Hello
 	}
-	if links := s.a.cfg.Links(); !proto.Equal(links, s.links) || s.number == 1 {
+	if links := s.a.links(); !proto.Equal(links, s.links) || s.number == 1 {
 		s.links, m.Links = links, links
 	}
 	if report := s.a.report(); !proto.Equal(report, s.report) || s.number == 1 {

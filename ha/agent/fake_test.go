@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -277,7 +278,7 @@ func (l *fakeLeader) states() string {
 func newAgent(t *testing.T) *fakeLeader {
 	e := &events{}
 	l := &fakeLeader{t: t, events: e, lease: &fakeLease{began: time.Now(), events: e}, fail: map[string]bool{}, hang: map[string]bool{}}
-	a := New(Config{HA: l, Lease: l.lease, Hello: &hapb.Hello{}, Links: func() *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
+	a := New(Config{HA: l, Lease: l.lease, Hello: &hapb.Hello{}, Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
 		Parts: func(of Context, p *hapb.Part) (Part, error) {
 			l.set(func() { l.clients = of.Clients })
 			if p.GetScript() == "unknown" {

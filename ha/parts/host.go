@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"os/exec"
 	"strings"
@@ -53,7 +54,8 @@ func (h *Host) Make(of agent.Context, p *hapb.Part) (agent.Part, error) {
 }
 
 // Links returns the interfaces on which this host has addresses of its own that others can reach.
-func (h *Host) Links() *hapb.Links {
+// peers are addresses of other nodes, by which it finds out whether the interfaces work.
+func (h *Host) Links(peers []netip.Addr) *hapb.Links {
 	all := &hapb.Links{}
 	if h.Network == nil {
 		return all
@@ -63,11 +65,15 @@ func (h *Host) Links() *hapb.Links {
 		h.Logger.Warn("this host's interfaces are not known", "error", err)
 		return all
 	}
+	h.Network.Watch(links, peers)
 	for _, l := range links {
 		link := &hapb.Link{Name: l.Name, Up: l.Up}
 		for _, s := range l.Subnets {
 			if !s.Addr().IsLoopback() && !s.Addr().IsLinkLocalUnicast() {
 				link.Networks = append(link.Networks, s.String())
+			}
+			if h.Network.Isolated(s) {
+				link.Isolated = append(link.Isolated, s.String())
 			}
 		}
 		if len(link.Networks) > 0 && !l.Port {

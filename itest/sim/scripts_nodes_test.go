@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"pstorage/blockstore"
@@ -23,7 +24,7 @@ func (s *stage) joins(a *actor) (leave func()) {
 	_, _, client := a.dev.(*blockstore.Volume).Lease()
 	attending := agent.New(agent.Config{HA: node, Lease: a.p.store.NodeLease(), Logger: s.trace.logger(name),
 		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: client[:], Incarnation: a.p.host.incarnation},
-		Links: func() *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} }})
+		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} }})
 	attending.Start()
 	s.until("the leader knows that the volumes end with the node", func() (yes bool) {
 		s.view(func(v *fsm.View) { yes = len(v.ServingNode(name).GetAttendance().GetClient()) > 0 })

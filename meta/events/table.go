@@ -75,6 +75,7 @@ var Kinds = []Kind{
 	{Code: "target-down", System: Serving, Severity: Error, Object: health.Target, Settles: restart, Ended: "is served again"},
 	{Code: "target-portal-down", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all portals work again"},
 	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: time.Second, Ended: "heard of again"},
+	{Code: "ha-node-isolated", System: Serving, Severity: Warning, Object: health.Host, Ended: "is answered again in its networks"},
 	{Code: "ha-resource-placed", System: Serving, Object: health.Resource},
 	{Code: "ha-resource-moved", System: Serving, Object: health.Resource},
 	{Code: "ha-move-failed", System: Serving, Severity: Warning, Object: health.Resource},

@@ -24,7 +24,7 @@ const (
 
 // Kinds of events. Part of the format.
 const (
-	Lost      = 0 // it went to another node, as its own was silent
+	Lost      = 0 // it went to another node, as its own was silent, or cut off from clients
 	Planned   = 1 // it went by request
 	Placed    = 2 // it got its first node
 	Broke     = 3 // it is not tried again

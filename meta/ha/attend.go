@@ -43,6 +43,8 @@ type session struct {
 	load   *hapb.Load
 	report *hapb.Report
 
+	linksChanged time.Time
+
 	orders  *hapb.Orders      // the last ones that were sent
 	changed map[string]uint64 // by resource: the number of the orders that had another action for the first time
 }
@@ -152,7 +154,7 @@ func (s *Service) take(x *session, m *hapb.FromNode) error {
 	s.leader.HearNode(x.node)
 	x.heard, x.number = time.Now(), m.Number
 	if m.Links != nil {
-		x.links = m.Links
+		x.links, x.linksChanged = m.Links, time.Now()
 	}
 	if m.Load != nil {
 		x.load = m.Load
@@ -173,7 +175,7 @@ func isText(t string) bool { return t != "" && len(t) <= fsm.MaxHost && utf8.Val
 func checkMessage(x *session, m *hapb.FromNode) error {
 	bad := m.Number <= x.number || len(m.GetLinks().GetLinks()) > maxLinks || len(m.GetReport().GetServing()) > maxServing
 	for _, l := range m.GetLinks().GetLinks() {
-		bad = bad || len(l.GetNetworks()) > maxNetworks
+		bad = bad || max(len(l.GetNetworks()), len(l.GetIsolated())) > maxNetworks
 	}
 	for _, r := range m.GetReport().GetServing() {
 		bad = bad || !isText(r.GetName()) || len(r.GetFailure()) > maxText || len(r.GetClients()) > maxClients ||

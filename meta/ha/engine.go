@@ -74,6 +74,7 @@ func (s *Service) round(ctx context.Context) {
 	}
 	s.mu.Lock()
 	attendances := s.attendances()
+	s.peers = s.choosePeers()
 	entries := append(s.advance(), s.decide()...)
 	for _, e := range entries {
 		s.proposed[e.Name] = e.Event.To != e.Event.From
@@ -137,8 +138,8 @@ func (s *Service) attendances() (out []*fsmpb.SetServingNode) {
 // own returns the addresses that a host has by itself.
 func (s *Service) own(x *session) (out []netip.Addr) {
 	for _, l := range x.links.GetLinks() {
-		for _, text := range l.GetNetworks() {
-			if p, err := netip.ParsePrefix(text); err == nil && !p.Addr().IsLoopback() && !p.Addr().IsLinkLocalUnicast() && len(out) < maxNetworks {
+		for _, p := range prefixes(l.GetNetworks()) {
+			if !p.Addr().IsLoopback() && !p.Addr().IsLinkLocalUnicast() && len(out) < maxNetworks {
 				out = append(out, p.Addr().Unmap())
 			}
 		}
@@ -266,6 +267,8 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Planned, began: time.Now()}
 		case decide.Unfit:
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true, began: time.Now()}
+		case decide.Isolated: // the node is not to blame, and may have the resource again later
+			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true, began: time.Now()}
 		case decide.Break:
 			e := s.entry(d.Resource, d.To, d.Why, fsm.Broke)
 			e.Broken = d.Why
@@ -331,25 +334,16 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 		return out
 	}
 	out.Silent, out.Requests, out.Bytes = time.Since(x.heard), x.load.GetRequests(), x.load.GetBytes()
-	for _, l := range x.links.GetLinks() {
-		for _, text := range l.GetNetworks() {
-			if p, err := netip.ParsePrefix(text); err == nil && l.GetUp() {
-				out.Networks = append(out.Networks, p.Masked())
-			}
-		}
-	}
+	out.Networks, out.Isolated = x.networks()
+	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out
 }
 
 // describeResource describes a resource, with what has happened to it since some time.
 func describeResource(r *fsmpb.Resource, since time.Time) decide.Resource {
 	set := r.GetSettings()
-	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(), Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != ""}
-	for _, p := range set.GetParts() {
-		if ip, err := fsm.PartAddress(p); p.Kind == fsm.AddressPart && err == nil {
-			out.Addresses = append(out.Addresses, ip)
-		}
-	}
+	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(), Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
+		Addresses: addressesOf(r)}
 	for _, e := range r.Events {
 		switch {
 		case e.Kind == fsm.Mended:

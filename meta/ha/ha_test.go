@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
+	"pstorage/meta/health"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 )
@@ -39,6 +41,40 @@ func TestWhatADeadNodeServedGoesOnElsewhere(t *testing.T) {
 		r := l.status("r")
 		if last := r.Events[len(r.Events)-1]; r.Status != hapb.Resource_ACTIVE || !strings.Contains(last.Why, "silent") || last.From != "node-"+first {
 			t.Errorf("%v", r)
+		}
+	})
+}
+
+func TestWhatClientsCannotReachGoesOnElsewhere(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		first, _ := l.served("r", time.Second)
+		time.Sleep(time.Second)
+		isolate := func(is bool, ids ...string) {
+			for _, id := range ids {
+				l.boxes[id].set(func() { l.boxes[id].isolated = is })
+				time.Sleep(200 * time.Millisecond)
+			}
+			time.Sleep(3 * time.Second)
+		}
+		l.boxes["a"].set(func() {
+			if peers := l.boxes["a"].orders.Peers; !slices.Equal(peers, []string{"10.0.0.201", "10.0.0.202"}) {
+				t.Errorf("node a is to ask %v", peers)
+			}
+		})
+		isolate(true, "a", "b", "c")
+		isolate(false, "c", "b", "a")
+		if r := l.status("r"); r.Generation != 1 {
+			t.Errorf("it moves when the switch fails for all: %v", r.Events)
+		}
+		isolate(true, first)
+		if second, _ := l.served("r", 0); second == first || !strings.Contains(l.log.text(), "is cut off from the network of 10.0.0.1") {
+			t.Errorf("from %s to %s\n%s", first, second, l.log.text())
+		}
+		var conditions []string
+		l.now().Conditions(nil, func(c health.Condition) { conditions = append(conditions, c.Code+" "+c.Object) })
+		if !slices.Equal(conditions, []string{"ha-node-isolated node-" + first}) {
+			t.Errorf("conditions: %v", conditions)
 		}
 	})
 }

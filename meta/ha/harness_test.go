@@ -185,6 +185,8 @@ type box struct {
 	clients []string
 	keeps   bool // hands nothing over
 	stop    func()
+
+	isolated, told bool // nobody answers it in its network; what the leader was told last
 }
 
 func (l *lab) add(id string) *box {
@@ -372,7 +374,13 @@ func (b *box) message(number uint64) *hapb.FromNode {
 	m := &hapb.FromNode{Number: number, Report: &hapb.Report{Orders: b.orders.GetNumber()}}
 	if number == 1 {
 		m.Hello = &hapb.Hello{HostId: b.id, Name: "node-" + b.id, Place: "here/" + b.id, Incarnation: b.incarnation, Client: bytes.Repeat([]byte(b.id), 16)}
-		m.Links = &hapb.Links{Links: []*hapb.Link{{Name: "eth0", Up: true, Networks: []string{fmt.Sprintf("10.0.0.%d/24", 200+b.id[0]-'a')}}}}
+	}
+	if number == 1 || b.isolated != b.told {
+		link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{fmt.Sprintf("10.0.0.%d/24", 200+b.id[0]-'a')}}
+		if b.told = b.isolated; b.isolated {
+			link.Isolated = link.Networks
+		}
+		m.Links = &hapb.Links{Links: []*hapb.Link{link}}
 	}
 	for _, name := range slices.Sorted(maps.Keys(b.runs)) {
 		m.Report.Serving = append(m.Report.Serving, &hapb.Serving{Name: name, Generation: b.runs[name], State: hapb.Serving_SERVING, Clients: b.clients})

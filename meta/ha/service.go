@@ -23,6 +23,7 @@
 //
 //	attend.go    the streams of nodes
 //	orders.go    what each node is to do
+//	networks.go  the networks of nodes, and whom each asks there
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
 //	events.go    what the log of events says of decisions
@@ -90,6 +91,7 @@ type Service struct {
 	failing   map[string]time.Time // since when resources do not work where they are
 	clients   map[string]*clients  // of resources, as their nodes have last reported them
 	waiting   map[string]string    // why resources do not get a node
+	peers     map[string][]string  // by node: addresses of others, by which it checks its links
 	began     time.Time
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last

@@ -133,6 +133,7 @@ func (s *Service) Conditions(_ *fsm.View, add func(health.Condition)) {
 				What: "is silent: others serve what it had, as far as they can", Advice: "start pstorage-targetd there; if the host does not come back: shaman leave -N " + id + " --force"})
 		}
 	}
+	s.isolatedNodes(add)
 	for name, r := range s.resources {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); status {

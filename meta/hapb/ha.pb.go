@@ -454,7 +454,8 @@ type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`         // of the interface
 	Networks      []string               `protobuf:"bytes,2,rep,name=networks,proto3" json:"networks,omitempty"` // ADDRESS/PREFIX: the host's own addresses on it, without those that the node has added for resources
-	Up            bool                   `protobuf:"varint,3,opt,name=up,proto3" json:"up,omitempty"`            // with a carrier, and clients can be reached, as far as the host knows
+	Up            bool                   `protobuf:"varint,3,opt,name=up,proto3" json:"up,omitempty"`            // switched on, with a carrier
+	Isolated      []string               `protobuf:"bytes,4,rep,name=isolated,proto3" json:"isolated,omitempty"` // those of networks in which nobody answers the host, though it has peers there
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +509,13 @@ func (x *Link) GetUp() bool {
 		return x.Up
 	}
 	return false
+}
+
+func (x *Link) GetIsolated() []string {
+	if x != nil {
+		return x.Isolated
+	}
+	return nil
 }
 
 type Load struct {
@@ -772,6 +780,7 @@ type Orders struct {
 	Orders        []*Order               `protobuf:"bytes,2,rep,name=orders,proto3" json:"orders,omitempty"`   // all; what is not named has to stop
 	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // not empty: why the node must serve nothing: another live one has its identity
 	Number        uint64                 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`  // rises with each of a stream, from 1
+	Peers         []string               `protobuf:"bytes,5,rep,name=peers,proto3" json:"peers,omitempty"`     // addresses of some other nodes in each network that resources use. The node finds out by them whether its links work
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -832,6 +841,13 @@ func (x *Orders) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *Orders) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
 }
 
 type Order struct {
@@ -2135,11 +2151,12 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06client\x18\x05 \x01(\fR\x06client\x12\x18\n" +
 	"\aversion\x18\x06 \x01(\tR\aversion\"3\n" +
 	"\x05Links\x12*\n" +
-	"\x05links\x18\x01 \x03(\v2\x14.pstorage.ha.v1.LinkR\x05links\"F\n" +
+	"\x05links\x18\x01 \x03(\v2\x14.pstorage.ha.v1.LinkR\x05links\"b\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bnetworks\x18\x02 \x03(\tR\bnetworks\x12\x0e\n" +
-	"\x02up\x18\x03 \x01(\bR\x02up\"k\n" +
+	"\x02up\x18\x03 \x01(\bR\x02up\x12\x1a\n" +
+	"\bisolated\x18\x04 \x03(\tR\bisolated\"k\n" +
 	"\x04Load\x12\x1f\n" +
 	"\vmemory_free\x18\x01 \x01(\x04R\n" +
 	"memoryFree\x12\x10\n" +
@@ -2169,12 +2186,13 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06ToNode\x12\x1c\n" +
 	"\tconfirmed\x18\x01 \x01(\x04R\tconfirmed\x12\x17\n" +
 	"\ahold_ms\x18\x02 \x01(\rR\x06holdMs\x12.\n" +
-	"\x06orders\x18\x03 \x01(\v2\x16.pstorage.ha.v1.OrdersR\x06orders\"\x81\x01\n" +
+	"\x06orders\x18\x03 \x01(\v2\x16.pstorage.ha.v1.OrdersR\x06orders\"\x97\x01\n" +
 	"\x06Orders\x12\x16\n" +
 	"\x06joined\x18\x01 \x01(\bR\x06joined\x12-\n" +
 	"\x06orders\x18\x02 \x03(\v2\x15.pstorage.ha.v1.OrderR\x06orders\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x16\n" +
-	"\x06number\x18\x04 \x01(\x04R\x06number\"\x85\x02\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05peers\x18\x05 \x03(\tR\x05peers\"\x85\x02\n" +
 	"\x05Order\x124\n" +
 	"\bresource\x18\x01 \x01(\v2\x18.pstorage.ha.v1.ResourceR\bresource\x12\x1e\n" +
 	"\n" +

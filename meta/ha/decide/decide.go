@@ -8,6 +8,8 @@
 //     nothing moves back by itself when a node returns.
 //   - A resource goes only to a node that is alive and not drained, that may have it, and whose
 //     working networks have all of its addresses.
+//   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
+//     answers any node there, the network itself is down, or does not let nodes reach each other.
 //   - What a host had before it joined stays there: its own addresses never move.
 //   - Most nodes that fall silent together are more likely cut off from the leader than dead. The
 //     leader waits then, for a while.
@@ -59,8 +61,10 @@ type Node struct {
 	Silent   time.Duration // since it was last heard
 	Drained  bool
 	Priority int32
-	Roles    []string // which it takes; none: all
-	Networks []netip.Prefix
+	Roles    []string       // which it takes; none: all
+	Networks []netip.Prefix // in which it has an interface with a carrier
+	Isolated []netip.Prefix // those of them in which nobody answers it
+	Changing bool           // these have changed so recently that other nodes may not have told the same yet
 	Own      []netip.Addr
 	Requests uint64 // of clients, per second
 	Bytes    uint64
@@ -85,11 +89,12 @@ type Kind int
 
 // Kinds.
 const (
-	Lost  Kind = iota // its node is dead
-	Unfit             // it does not work on its node
-	Drain             // its node is being drained
-	Place             // it has no node yet
-	Break             // it is not to be tried any more
+	Lost     Kind = iota // its node is dead
+	Unfit                // it does not work on its node
+	Drain                // its node is being drained
+	Place                // it has no node yet
+	Break                // it is not to be tried any more
+	Isolated             // clients cannot reach its node
 )
 
 // Decision is one step. Resources are changed one after the other, so a decision counts those
@@ -175,15 +180,20 @@ func (d *decider) resource(r *Resource) {
 	if !needs {
 		return
 	}
-	if (kind == Lost || kind == Unfit) && r.Moves >= d.MostMoves {
-		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it had to move %d times lately, and now %s", r.Moves, why)})
-		return
+	fit, failed, excuse := d.candidates(r)
+	if !d.isReachable(r) && len(connected(fit, r)) == 0 {
+		fit = append(fit, failed...) // where it is, it serves nobody for sure
 	}
-	fit, unfit, excuse := d.candidates(r)
-	switch {
+	if kind == Isolated && len(fit) > 0 {
+		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
+		excuse = "no other node is better off"
+	}
+	switch forced := kind == Lost || kind == Unfit || kind == Isolated && len(fit) > 0; {
+	case forced && r.Moves >= d.MostMoves:
+		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it had to move %d times lately, and now %s", r.Moves, why)})
 	case len(fit) > 0:
-		d.take(r, Decision{Kind: kind, To: d.choose(fit).ID, Why: why})
-	case kind == Unfit && unfit > 0:
+		d.take(r, Decision{Kind: kind, To: d.choose(fit, r).ID, Why: why})
+	case kind == Unfit:
 		d.take(r, Decision{Kind: Break, To: r.Node, Why: "it works on no node that may have it; here " + why})
 	default:
 		d.result.Waiting[r.Name] = why + "; " + excuse
@@ -217,6 +227,10 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return Lost, fmt.Sprintf("node %s is silent", n.Name), true
 	case n.Life == Perhaps:
 		return 0, "", false
+	case n.Changing && n.cutOffFrom(r).IsValid():
+		return 0, "", false
+	case !n.Drained && n.cutOffFrom(r).IsValid():
+		return Isolated, fmt.Sprintf("node %s is cut off from the network of %s", n.Name, n.cutOffFrom(r)), true
 	case r.Failure != "":
 		return Unfit, fmt.Sprintf("it does not work on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:
@@ -225,13 +239,12 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 	return 0, "", false
 }
 
-// candidates returns the nodes that a resource can go to; how many others would be fit, had it not
+// candidates returns the nodes that a resource can go to; the others that would be fit, had it not
 // failed there; and why there are no more.
-func (d *decider) candidates(r *Resource) (fit []Node, unfit int, excuse string) {
+func (d *decider) candidates(r *Resource) (fit, failed []Node, excuse string) {
 	excuse = "no other node takes part"
 	for _, n := range d.Nodes {
 		if n.ID == r.Node {
-			unfit++
 			continue
 		}
 		if why := d.unable(&n, r); why != "" {
@@ -239,12 +252,12 @@ func (d *decider) candidates(r *Resource) (fit []Node, unfit int, excuse string)
 			continue
 		}
 		if slices.Contains(r.Unfit, n.ID) {
-			unfit++
+			failed = append(failed, n)
 			continue
 		}
 		fit = append(fit, n)
 	}
-	return fit, unfit, excuse
+	return fit, failed, excuse
 }
 
 // unable says why a node cannot have a resource; empty: it can.
@@ -255,13 +268,15 @@ func (d *decider) unable(n *Node, r *Resource) string {
 				return fmt.Sprintf("cannot have it: address %s is host %s's own", ip, owner.Name)
 			}
 		}
-		if !slices.ContainsFunc(n.Networks, func(p netip.Prefix) bool { return p.Contains(ip) }) {
+		if !within(n.Networks, ip) {
 			return fmt.Sprintf("has no working interface in the network of %s", ip)
 		}
 	}
 	switch {
 	case n.Life != Alive:
 		return "is silent"
+	case n.cutOffFrom(r).IsValid() && d.isReachable(r):
+		return fmt.Sprintf("is cut off from the network of %s", n.cutOffFrom(r))
 	case n.Drained:
 		return "is drained"
 	case len(n.Roles) > 0 && !slices.ContainsFunc(n.Roles, func(has string) bool { return strings.EqualFold(has, r.Role) }):
@@ -286,12 +301,16 @@ func Choose(s State, r Resource, to string) (node, excuse string) {
 	if len(fit) == 0 {
 		return "", excuse
 	}
-	return d.choose(fit).ID, ""
+	return d.choose(fit, &r).ID, ""
 }
 
-// choose returns the best of some nodes. Nodes of a lower priority are taken only if there are no
-// others; in the mode Spare, those that serve nothing come first.
-func (d *decider) choose(fit []Node) Node {
+// choose returns the best of some nodes for a resource. Nodes that nobody answers, and those of a
+// lower priority, are taken only if there are no others; in the mode Spare, those that serve nothing
+// come first.
+func (d *decider) choose(fit []Node, r *Resource) Node {
+	if better := connected(fit, r); len(better) > 0 {
+		fit = better
+	}
 	return slices.MinFunc(fit, func(a, b Node) int {
 		order := cmp.Compare(b.Priority, a.Priority)
 		switch d.Mode {

@@ -97,6 +97,52 @@ func TestWhatADeadNodeServedGoesToOthers(t *testing.T) {
 	}
 }
 
+func isolated(id string) Node {
+	n := alive(id)
+	n.Isolated = n.Networks
+	return n
+}
+
+func changing(n Node) Node {
+	n.Changing = true
+	return n
+}
+
+func TestAResourceLeavesANodeThatClientsCannotReach(t *testing.T) {
+	unplugged, drained := alive("a"), alive("a")
+	unplugged.Networks, drained.Drained = nil, true
+	for name, c := range map[string]struct {
+		nodes []Node
+		moves int
+		want  string
+	}{
+		"nobody answers it":                {[]Node{isolated("a"), alive("b")}, 0, "t>b"},
+		"its cable is pulled":              {[]Node{unplugged, alive("b")}, 0, "t>b"},
+		"for a node that is answered":      {[]Node{isolated("a"), isolated("b"), alive("c")}, 0, "t>c"},
+		"not if the network is down":       {[]Node{isolated("a"), isolated("b")}, 3, "t waits"},
+		"not before others could say so":   {[]Node{changing(isolated("a")), alive("b")}, 0, ""},
+		"not while the network comes back": {[]Node{isolated("a"), changing(alive("b"))}, 0, "t waits"},
+		"not for ever":                     {[]Node{isolated("a"), alive("b")}, 3, "t breaks"},
+		"none is drained to such a node":   {[]Node{drained, isolated("b")}, 0, "t waits"},
+		"a dead node's goes to any":        {[]Node{dead("a"), isolated("b")}, 0, "t>b"},
+		"but rather to one that is heard":  {[]Node{dead("a"), isolated("b"), alive("c")}, 0, "t>c"},
+	} {
+		r := target("t", "a")
+		r.Moves = c.moves
+		if got := moves(State{Nodes: c.nodes, Resources: []Resource{r}}); got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestWhatADeadNodeServedIsTriedWhereItHasFailed(t *testing.T) {
+	r := target("t", "a")
+	r.Unfit = []string{"b"}
+	if got := moves(State{Nodes: []Node{dead("a"), alive("b")}, Resources: []Resource{r}}); got != "t>b" {
+		t.Error(got)
+	}
+}
+
 func TestNodesThatStaySilentAreNotWaitedForLong(t *testing.T) {
 	a, b := dead("a"), dead("b")
 	a.Silent, b.Silent = patience, patience
@@ -124,6 +170,9 @@ func drawNode(id string) *rapid.Generator[Node] {
 		n.Requests, n.Bytes = rapid.Uint64Range(0, 2000).Draw(t, "requests"), rapid.Uint64Range(0, 64<<20).Draw(t, "bytes")
 		if rapid.Bool().Draw(t, "cut") {
 			n.Networks = nil
+		}
+		if rapid.IntRange(0, 3).Draw(t, "isolated") == 0 {
+			n.Isolated = n.Networks
 		}
 		return n
 	})
@@ -156,15 +205,22 @@ func wrong(s State, d Decision) string {
 	if r.Broken || d.From != r.Node {
 		return "it is broken, or elsewhere"
 	}
-	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.ID == r.Node }); i >= 0 && r.Failure == "" && !s.Nodes[i].Drained && s.Nodes[i].Life != Dead {
+	if i := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.ID == r.Node }); i >= 0 && r.Failure == "" && !s.Nodes[i].Drained && s.Nodes[i].Life != Dead &&
+		len(s.Nodes[i].Networks) > len(s.Nodes[i].Isolated) {
 		return "it works where it is"
 	}
 	if d.Kind == Break {
 		return ""
 	}
 	to := node(d.To)
-	if to.Life != Alive || to.Drained || len(to.Networks) == 0 || len(r.Nodes) > 0 && !slices.Contains(r.Nodes, d.To) || slices.Contains(r.Unfit, d.To) || d.To == r.Node {
+	if to.Life != Alive || to.Drained || len(to.Networks) == 0 || len(r.Nodes) > 0 && !slices.Contains(r.Nodes, d.To) || d.To == r.Node {
 		return "it cannot work there"
+	}
+	if slices.Contains(r.Unfit, d.To) && newDecider(s).isReachable(&r) {
+		return "it has failed there"
+	}
+	if d.Kind == Isolated && len(to.Isolated) > 0 {
+		return "it is no better off there"
 	}
 	return ""
 }
@@ -211,7 +267,7 @@ func TestTheLeastLoadedGetIt(t *testing.T) {
 		s := State{Mode: LeastLoaded, MostMoves: 3}
 		for _, id := range []string{"a", "b", "c", "d"} {
 			n := drawNode(id).Draw(t, id)
-			n.Life, n.Drained, n.Priority, n.Networks = Alive, false, 0, []netip.Prefix{front}
+			n.Life, n.Drained, n.Priority, n.Networks, n.Isolated = Alive, false, 0, []netip.Prefix{front}, nil
 			s.Nodes = append(s.Nodes, n)
 		}
 		s.Nodes[0].Drained = true

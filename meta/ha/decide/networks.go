@@ -1,0 +1,32 @@
+package decide
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// cutOffFrom returns an address of the resource under which clients cannot reach the node. It is not
+// valid if there is none.
+func (n *Node) cutOffFrom(r *Resource) netip.Addr {
+	for _, ip := range r.Addresses {
+		if !within(n.Networks, ip) || within(n.Isolated, ip) {
+			return ip
+		}
+	}
+	return netip.Addr{}
+}
+
+func within(networks []netip.Prefix, ip netip.Addr) bool {
+	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// connected returns those of some nodes that clients of a resource can reach.
+func connected(nodes []Node, r *Resource) []Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.cutOffFrom(r).IsValid() })
+}
+
+// isReachable reports whether clients can reach a resource where it is.
+func (d *decider) isReachable(r *Resource) bool {
+	n := d.node(r.Node)
+	return n != nil && n.Life == Alive && !n.cutOffFrom(r).IsValid()
+}
