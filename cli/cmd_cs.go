@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
@@ -211,7 +210,8 @@ func (a *app) startCS(ctx context.Context, h serviceEnv, config cs.Config) (*run
 	config.Networks = (&followNetworks{app: a, log: h.logger}).learn
 	config.Learned, config.Resolve = a.saveAddresses(h.logger), a.follow()
 	config.Logger, config.Registry, config.InsecureNetwork, config.Version = h.logger, h.registry, a.insecure, version
-	config.Connected = func(meta grpc.ClientConnInterface) { h.self.Attend(meta, h.logger) }
+	config.Connected = h.attend
+	config.Disks = h.disks
 	told := false
 	config.Replaying = func(done, total int64) {
 		told = true

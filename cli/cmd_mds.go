@@ -24,6 +24,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/cli/daemon"
 	"pstorage/cs"
+	"pstorage/cs/smart"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
@@ -286,7 +287,8 @@ One whose machine has another address now is started with that (-a), which it ke
 				if err != nil {
 					return nil, errors.Join(err, server.Close())
 				}
-				h.self.Attend(leader, h.logger)
+				h.attend(leader)
+				h.disks.Watch(smart.Metadata, server.ID(), dir)
 				r := &running{urls: []string{"mds " + server.ClientAddr()}, failed: server.Failed(), close: func() error { return errors.Join(leader.Close(), server.Close()) }}
 				if at, err := meta.AddressOf(dir); err == nil && address == "" {
 					r.moved = readdressed(ctx, at, nextOfMDS(dir))

@@ -78,7 +78,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 				if err := checkCluster(ctx, meta); err != nil {
 					return nil, errors.Join(err, meta.Close())
 				}
-				h.self.Attend(meta, h.logger)
+				h.attend(meta)
 				r, err := a.startTargets(ctx, h, meta, state, roomWait, target.Config{NBD: nbd.addresses, NBDTLS: tls, ISCSI: iscsi, Registered: registered, InsecureNetwork: a.insecure,
 					NBDExports: &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: nbd.only}})
 				if err == nil {

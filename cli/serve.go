@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/cli/report"
+	"pstorage/cs/smart"
 	"pstorage/meta/lockfile"
 )
 
@@ -28,6 +29,7 @@ type serviceEnv struct {
 	registry *prometheus.Registry
 	notify   func(state string) // tells the service manager
 	self     *report.Process    // what the process can tell about itself
+	disks    *smart.Monitor     // is told the folders of the service
 }
 
 // running is a service that was started.
@@ -76,7 +78,7 @@ func (d daemonCommand) run(cmd *cobra.Command, start func(context.Context, servi
 		if err := daemon.Notify(d.app.env("NOTIFY_SOCKET"), state); err != nil {
 			logger.Warn("service manager", "error", err)
 		}
-	}, report.NewProcess(cmd.Name(), d.name, version, recent, registry)}
+	}, report.NewProcess(cmd.Name(), d.name, version, recent, registry), d.diskMonitor(cmd.Name(), logger)}
 	if d.metrics != "" {
 		metrics, err := daemon.ServeMetrics(d.metrics, d.app.insecure, h.registry, logger)
 		if err != nil {
@@ -98,6 +100,7 @@ func (d daemonCommand) run(cmd *cobra.Command, start func(context.Context, servi
 	if err != nil {
 		return interrupted(ctx, err)
 	}
+	go h.disks.Run(ctx)
 	return d.untilSignal(ctx, h, service)
 }
 

@@ -38,7 +38,7 @@ func (a *app) startMount(ctx context.Context, h serviceEnv, f *mountCommandFlags
 	if err := checkCluster(ctx, meta); err != nil {
 		return nil, err
 	}
-	h.self.Attend(meta, h.logger)
+	h.attend(meta)
 	identity, err := blockstore.LoadPlacedIdentity(filepath.Join(state, "client"))
 	if err != nil {
 		return nil, fmt.Errorf("identity in %s: %w", state, err)

@@ -3,11 +3,11 @@ package cs
 import (
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/cs/smart"
 	"pstorage/cs/wire"
 	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
@@ -18,7 +18,7 @@ import (
 type meters struct {
 	requests  activity.Meter
 	unaligned activity.Window[[2]uint64]
-	disk      activity.Window[diskCounters]
+	disk      activity.DiskMeter
 	stat      string // file with the disk's counters; empty: the system has none
 }
 
@@ -45,20 +45,15 @@ func (s *Server) activity(now time.Time) *metapb.Activity {
 	return out
 }
 
-// diskCounters are those of a disk in /sys/dev/block/MAJOR:MINOR/stat, in the kernel's order and
-// units (Documentation/block/stat.rst).
-type diskCounters struct {
-	reads, readsMerged, readSectors, readMs     uint64
-	writes, writesMerged, writeSectors, writeMs uint64
-	inFlight, busyMs, queueMs                   uint64
-}
-
-// sector is the unit of readSectors and writeSectors, whatever the disk's own sectors are.
-const sector = 512
-
-func (c *diskCounters) parse(text string) error {
-	_, err := fmt.Sscan(text, &c.reads, &c.readsMerged, &c.readSectors, &c.readMs, &c.writes, &c.writesMerged, &c.writeSectors, &c.writeMs, &c.inFlight, &c.busyMs, &c.queueMs)
-	return err
+// watchHealth has the disks watched that have the store and its journal, if there is one.
+func (s *Server) watchHealth(store, journal string) {
+	if s.cfg.Disks == nil {
+		return
+	}
+	s.cfg.Disks.Watch(smart.Chunks, uint64(s.id.Server), store)
+	if journal != "" {
+		s.cfg.Disks.Watch(smart.Journal, uint64(s.id.Server), journal)
+	}
 }
 
 // watchDisk finds the counters of the disk that has the folder.
@@ -76,25 +71,8 @@ func (m *meters) load(now time.Time) *metapb.DiskLoad {
 		return nil
 	}
 	text, err := os.ReadFile(m.stat)
-	var c diskCounters
-	if err != nil || c.parse(strings.TrimSpace(string(text))) != nil {
+	if err != nil {
 		return nil
 	}
-	before, seconds := m.disk.Add(now, c)
-	return c.since(before, seconds)
-}
-
-// since returns the load from other counters on, which are so many seconds old.
-func (c diskCounters) since(before diskCounters, seconds float64) *metapb.DiskLoad {
-	out := &metapb.DiskLoad{}
-	if seconds <= 0 {
-		return out
-	}
-	each := func(ms, transfers uint64) uint32 { return uint32(min(1000*ms/max(transfers, 1), 1<<32-1)) }
-	out.Busy = float32(min(float64(c.busyMs-before.busyMs)/1000/seconds, 1))
-	out.Queue = float32(float64(c.queueMs-before.queueMs) / 1000 / seconds)
-	out.ReadUs, out.WriteUs = each(c.readMs-before.readMs, c.reads-before.reads), each(c.writeMs-before.writeMs, c.writes-before.writes)
-	out.ReadBytes = uint64(float64(c.readSectors-before.readSectors) * sector / seconds)
-	out.WriteBytes = uint64(float64(c.writeSectors-before.writeSectors) * sector / seconds)
-	return out
+	return m.disk.Load(now, string(text))
 }

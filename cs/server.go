@@ -18,6 +18,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/smart"
 	"pstorage/cs/store"
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/access"
@@ -69,6 +70,7 @@ type Config struct {
 	Advertise string
 	Logger    *slog.Logger
 	Registry  prometheus.Registerer // may be nil
+	Disks     *smart.Monitor        // is told the folders of the store and of its journal; may be nil
 	// InsecureNetwork allows addresses other than loopback, although the cluster is not closed.
 	InsecureNetwork bool
 	Node            *trust.Node // how the server proves who it is; nil: with the machine's credentials
@@ -240,6 +242,7 @@ func (s *Server) openEngine(ctx context.Context) error {
 	if s.cfg.Disk == nil {
 		s.fs = fileSystem(folder, boot)
 		s.meters.watchDisk(folder)
+		s.watchHealth(folder, st.JournalDir())
 		if disk.Unjournaled(folder) {
 			s.log.Warn("the file system has no journal: whole files may be missing after a power cut, and with them copies of data", "folder", folder, "advice", "give it one (tune2fs -j), or use XFS")
 		}

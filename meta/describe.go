@@ -33,3 +33,6 @@ func (s *Server) Describe() (*Running, error) {
 	})
 	return out, err
 }
+
+// ID returns the server's number among the cluster's metadata servers.
+func (s *Server) ID() uint64 { return s.identity.Node }

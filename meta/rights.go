@@ -112,6 +112,7 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_CreateServer_FullMethodName:     mayAddServers,
 	metapb.ChunkServers_Attach_FullMethodName:   trust.Chunks,
 	metapb.ChunkServers_Starting_FullMethodName: trust.Chunks,
+	metapb.Disks_ReportDisks_FullMethodName:     runsDaemons,
 	metapb.Daemons_Attend_FullMethodName:        runsDaemons,
 
 	// The answers to these contain the cluster's key.

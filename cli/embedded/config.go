@@ -27,6 +27,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/cs/smart"
 	"pstorage/target/iscsi"
 	"pstorage/target/nbd"
 )
@@ -63,6 +64,7 @@ type Config struct {
 	InsecureNetwork bool
 	Report          func(io.Writer) error // writes the process's report about itself
 	Logger          *slog.Logger
+	Disks           *smart.Monitor // watches the disks that Dir is on; may be nil
 	Registry        prometheus.Registerer
 }
 

@@ -14,6 +14,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
 	"pstorage/cs"
+	"pstorage/cs/smart"
 	"pstorage/cs/wire"
 	"pstorage/meta"
 	"pstorage/meta/client"
@@ -73,6 +74,10 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 		return err
 	}
 	c.onClose(c.meta.Close)
+	if disks := c.config.Disks; disks != nil {
+		disks.Watch(smart.Metadata, c.mds.ID(), dir)
+		disks.ReportTo(c.meta)
+	}
 	return nil
 }
 
@@ -111,7 +116,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 	for i, name := range folders {
 		group.Go(func() (err error) {
 			c.servers[i], err = cs.Start(ctx, cs.Config{
-				Dir: c.path(name), MDS: c.metaAddresses(), Address: "127.0.0.1:0",
+				Dir: c.path(name), MDS: c.metaAddresses(), Address: "127.0.0.1:0", Disks: c.config.Disks,
 				Logger: c.config.Logger.With("service", name), Registry: c.registry(name), InsecureNetwork: c.config.InsecureNetwork,
 			})
 			if err != nil {

@@ -49,6 +49,7 @@ type Status struct {
 	Led         uint64       `json:"epoch_seconds,omitempty"` // for how long the leading metadata server has led
 	Replication *Replication `json:"replication,omitempty"`
 	Rooms       []Room       `json:"rooms"`
+	Disks       []Disk       `json:"disks,omitempty"`
 	Events      []Event      `json:"events"` // the last ones, the oldest first
 }
 
@@ -104,6 +105,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), newClients(s.GetInUse()), newChunkStates(s.GetStates()), s.GetLedSeconds()
 	view.Replication, view.Rooms = newReplication(s.GetReplication()), newRooms(s.GetRooms())
 	view.Events = NewEvents(s.GetEvents())
+	view.Disks = newDisks(s.GetDisks())
 	view.Networks = newNetworks(s.GetNetworks())
 	view.Protection = newProtection(s.GetProtection())
 	for _, m := range s.GetMds() {
@@ -171,6 +173,7 @@ func (s Status) Blocks(o Options) (out []Block) {
 	}
 	add(o.Tiers, s.tierBlock)
 	add(o.Places, s.placeBlock)
+	add(o.Disks, s.diskBlock)
 	add(o.Volumes, s.volumeBlock)
 	add(true, func() Block { return mdsBlock(s.MDS) })
 	add(true, func() Block { return csBlock(s.CS, o.Unaligned) })
@@ -186,7 +189,7 @@ func StatusText(w io.Writer, s Status, most int) error {
 	for _, l := range s.Summary(true) {
 		out.WriteString(l.Text + "\n")
 	}
-	blocks := s.Blocks(Options{})
+	blocks := s.Blocks(Options{Disks: s.disksAil()})
 	if tiers := s.tierBlock(); len(tiers.Rows) > 1 {
 		blocks = append(blocks, tiers)
 	}

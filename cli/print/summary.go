@@ -38,7 +38,7 @@ func (s Status) Summary(all bool) []Line {
 			l.more(func(w io.Writer) { fmt.Fprintf(w, "connected to MDS#%d", m.ID) })
 		}
 	}
-	l.add(moodOf(s.Health), "Cluster '%s': %s", s.Cluster, s.Health)
+	l.add(moodOf(s.state()), "Cluster '%s': %s", s.Cluster, s.state())
 	for _, c := range s.Conditions {
 		for i, text := range c.lines() {
 			l.lines = append(l.lines, Line{text, []Mood{moodOf(c.Severity), Plain}[min(i, 1)]})

@@ -264,6 +264,9 @@ func (j *Journal) fail(what string, cause error) error {
 // Refuse marks the journal as failed for a reason outside it.
 func (j *Journal) Refuse(cause error) { _ = j.fail("given up", cause) }
 
+// Dir returns the journal's folder.
+func (j *Journal) Dir() string { return j.dir }
+
 // Err returns why the journal has failed, or nil.
 func (j *Journal) Err() error {
 	j.mu.Lock()

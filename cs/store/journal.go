@@ -230,3 +230,11 @@ func (s *Store) JournalStats() (journal.Stats, bool) {
 	}
 	return s.journal.Stats(), true
 }
+
+// JournalDir returns the folder of the write journal; empty if the store has none.
+func (s *Store) JournalDir() string {
+	if s.journal == nil {
+		return ""
+	}
+	return s.journal.Dir()
+}

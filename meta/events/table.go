@@ -60,6 +60,8 @@ var Kinds = []Kind{
 	{Code: "chunk-server-failing", System: Metadata, Severity: Error, Object: health.ChunkServer, Ended: "does not report failures any more"},
 	{Code: "chunk-server-duplicate", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "the copy does not run any more"},
 	{Code: "chunk-server-copied", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "it is clear which one counts"},
+	{Code: "disk-smart", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "S.M.A.R.T. does not warn any more, or the disk is gone"},
+	{Code: "disk-slow", System: Metadata, Severity: Warning, Object: health.Disk, Ended: "is not slower than equal disks any more"},
 	{Code: "recovery-stopped", System: Metadata, Severity: Error, Ended: "automatic recovery goes on"},
 	{Code: "room-scarce", System: Metadata, Severity: Warning, Ended: "there is enough room again"},
 	{Code: "blocks-bad", System: Metadata, Severity: Warning, Ended: "there are good copies of all blocks again"},

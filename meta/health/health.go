@@ -59,6 +59,7 @@ const (
 	ChunkServer    = "chunk server"
 	MetadataServer = "metadata server"
 	Host           = "host"
+	Disk           = "disk"
 	Target         = "target"
 	Resource       = "resource"
 )

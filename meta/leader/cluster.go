@@ -43,7 +43,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		})
 		out.Clients, out.Io = uint64(len(users.byClient)), users.total()
 		if in.GetClients() {
-			out.InUse = users.list()
+			out.InUse, out.Disks = users.list(), l.disks.List()
 		}
 		out.Waiting, out.WaitingFiles = l.waiting.all()
 		if out.Verifying = l.Verifying(); out.Verifying {

@@ -21,7 +21,7 @@ const healthEvery = time.Second
 
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
-	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.scarceRoom, l.awaitedBlocks, l.outsideNetworks}
+	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.scarceRoom, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.

@@ -27,6 +27,7 @@
 //	package merge         has the layers of deleted snapshots merged
 //	package schedule      takes the snapshots that are due
 //	package targets       serves the registry of iSCSI targets, on top of this package
+//	package disks         knows the health of disks
 //	package events        writes the cluster's log of events
 //
 // # Invariant
@@ -54,6 +55,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/meta/config"
+	"pstorage/meta/disks"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -109,6 +111,7 @@ type Leader struct {
 	leases           *leases
 	waiting          waiting
 	reports          clientReports
+	disks            disks.Registry
 	health           *health.Board
 	events           *events.Log
 	volumeHealth     volumeHealth

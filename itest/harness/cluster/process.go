@@ -64,7 +64,8 @@ func prepare(name, logPath string, env []string, command ...string) (*Process, e
 		return nil, err
 	}
 	p := &Process{Name: name, log: log, startTime: readyTime, done: make(chan struct{}), command: exec.Command(command[0], command[1:]...)}
-	p.command.Env = append(os.Environ(), env...)
+	// The state of a test's cluster must not depend on the health of this machine's disks.
+	p.command.Env = append(append(os.Environ(), "PSTORAGE_SMARTCTL=off"), env...)
 	p.command.Stderr = log
 	p.command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return p, nil
