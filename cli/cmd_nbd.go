@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os/exec"
 	"slices"
 	"strings"
 
@@ -71,10 +70,7 @@ The connections are not encrypted: the kernel's client cannot. Serve NBD on a un
 // kernelHost returns this machine, whose kernel maps volumes. It loads the kernel module if
 // necessary.
 func kernelHost() (*attach.Host, error) {
-	kernel, err := attach.OpenNetlink()
-	if errors.Is(err, attach.ErrNoModule) && exec.Command("modprobe", "nbd").Run() == nil {
-		kernel, err = attach.OpenNetlink()
-	}
+	kernel, err := attach.LoadNetlink()
 	if err != nil {
 		return nil, err
 	}

@@ -38,6 +38,8 @@ type Options struct {
 	// Passing: the disk goes with its last user. The caller has to keep Disk.File open until there is
 	// one.
 	Passing bool
+	// Device is the path of the loop device that is wanted; empty: any.
+	Device string
 }
 
 // Disk is a loop device.
@@ -90,25 +92,32 @@ func configure(file *os.File, mode int, o Options) (*os.File, error) {
 	if o.ReadOnly {
 		config.Info.Flags |= unix.LO_FLAGS_READ_ONLY
 	}
+	if o.Device != "" {
+		return give(o.Device, mode, &config)
+	}
 	for range attempts {
 		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
 			return nil, fmt.Errorf("no loop device is free: %w", err)
 		}
-		device, err := os.OpenFile(fmt.Sprintf("/dev/loop%d", number), mode, 0)
-		if err != nil {
-			return nil, err
-		}
-		err = unix.IoctlLoopConfigure(int(device.Fd()), &config)
-		if err == nil {
-			return device, nil
-		}
-		device.Close()
-		if !errors.Is(err, unix.EBUSY) {
-			return nil, fmt.Errorf("%s: %w", device.Name(), err)
+		if device, err := give(fmt.Sprintf("/dev/loop%d", number), mode, &config); !errors.Is(err, unix.EBUSY) {
+			return device, err
 		}
 	}
 	return nil, errors.New("others take each free loop device first")
+}
+
+// give gives a file to one loop device. It fails with EBUSY if that has one.
+func give(path string, mode int, config *unix.LoopConfig) (*os.File, error) {
+	device, err := os.OpenFile(path, mode, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.IoctlLoopConfigure(int(device.Fd()), config); err != nil {
+		device.Close()
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return device, nil
 }
 
 // Detach ends a disk. If it is in use, it goes with its last user.

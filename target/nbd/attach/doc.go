@@ -33,6 +33,10 @@
 // The supervisor asks the server for the volume's size at intervals. It gives the device a new size
 // in a call of its own, while all connections work (grow.go).
 //
+// A Local has none of that (local.go). Its server is a process of this host that keeps data to
+// itself until a flush, so no other can take its place. It has one connection, a socket pair, which
+// the kernel never gives up. When the server dies, Watch ends the device, and its requests fail.
+//
 // Invariants:
 //   - The kernel gets a connection for a device only if its export has the name, the mode
 //     (read-only or not) and at least the size of the one mapped.

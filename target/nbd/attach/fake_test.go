@@ -188,6 +188,9 @@ func (k *fakeKernel) Disconnect(index uint32) error {
 	return nil
 }
 
+// DisconnectOnClose ends a device at once, as nobody has it open.
+func (k *fakeKernel) DisconnectOnClose(index uint32, _ Device) error { return k.Disconnect(index) }
+
 func (k *fakeKernel) Connected(index uint32) (bool, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os/exec"
 	"syscall"
 	"time"
 
@@ -27,6 +28,8 @@ type Kernel interface {
 	Resize(index uint32, d Device) error
 	// Disconnect ends a device.
 	Disconnect(index uint32) error
+	// DisconnectOnClose has a device end when its last user closes it.
+	DisconnectOnClose(index uint32, d Device) error
 	// Connected reports whether a device is mapped, with or without a live connection.
 	Connected(index uint32) (bool, error)
 	// Dead sends the number of a device whenever one of its connections has ended, until ctx ends.
@@ -38,6 +41,8 @@ type Device struct {
 	Export      nbd.Export
 	Backend     string        // identifies it (/sys/block/nbdN/backend)
 	DeadTimeout time.Duration // how long requests wait without a connection before they fail; whole seconds
+	Patient     bool          // the kernel never gives up a connection whose answers are late; only with one connection
+	Index       *uint32       // the number that it is to have; nil: any
 }
 
 // Errors of a Kernel.
@@ -64,10 +69,13 @@ const (
 	attrBlockSize       = 3
 	attrTimeout         = 4 // of a request, seconds
 	attrServerFlags     = 5
+	attrClientFlags     = 6
 	attrSockets         = 7
 	attrDeadConnTimeout = 8 // DEAD_CONN_TIMEOUT, seconds
 	attrDevices         = 9
 	attrBackend         = 10
+
+	flagDisconnectOnClose = 1 << 1 // of attrClientFlags
 
 	itemOf          = 1 // SOCK_ITEM, DEVICE_ITEM
 	itemFD          = 1
@@ -103,6 +111,15 @@ func OpenNetlink() (*Netlink, error) {
 		}
 	}
 	return n, nil
+}
+
+// LoadNetlink is OpenNetlink, but loads the kernel's module if that is needed.
+func LoadNetlink() (*Netlink, error) {
+	n, err := OpenNetlink()
+	if errors.Is(err, ErrNoModule) && exec.Command("modprobe", "nbd").Run() == nil {
+		return OpenNetlink()
+	}
+	return n, err
 }
 
 func (n *Netlink) request(command uint8, attributes ...nl.NetlinkRequestData) ([][]byte, error) {
@@ -141,8 +158,12 @@ func (d *Device) backend() nl.NetlinkRequestData {
 // 6.11 the kernel first sets a changed size, then takes the connections. To set the size it waits
 // until all requests are answered, and these may be waiting for a connection.
 func (d *Device) attributes(fds []int) []nl.NetlinkRequestData {
+	timeout := requestTime
+	if d.Patient {
+		timeout = 0
+	}
 	return []nl.NetlinkRequestData{
-		u64(attrTimeout, uint64(requestTime/time.Second)),
+		u64(attrTimeout, uint64(timeout/time.Second)),
 		u64(attrServerFlags, uint64(d.Export.Flags)),
 		u64(attrDeadConnTimeout, uint64(d.DeadTimeout/time.Second)),
 		d.backend(),
@@ -152,7 +173,11 @@ func (d *Device) attributes(fds []int) []nl.NetlinkRequestData {
 
 // Connect implements Kernel.
 func (n *Netlink) Connect(d Device, fds []int) (uint32, error) {
-	replies, err := n.request(cmdConnect, append(d.attributes(fds), d.extent()...)...)
+	attributes := append(d.attributes(fds), d.extent()...)
+	if d.Index != nil {
+		attributes = append(attributes, u32(attrIndex, *d.Index))
+	}
+	replies, err := n.request(cmdConnect, attributes...)
 	if err != nil {
 		return 0, fmt.Errorf("kernel: connect: %w", err)
 	}
@@ -175,6 +200,11 @@ func (n *Netlink) Reconfigure(index uint32, d Device, fd int) error {
 // Resize implements Kernel.
 func (n *Netlink) Resize(index uint32, d Device) error {
 	return n.reconfigure(index, append(d.extent(), d.backend()))
+}
+
+// DisconnectOnClose implements Kernel.
+func (n *Netlink) DisconnectOnClose(index uint32, d Device) error {
+	return n.reconfigure(index, []nl.NetlinkRequestData{u64(attrClientFlags, flagDisconnectOnClose), d.backend()})
 }
 
 func (n *Netlink) reconfigure(index uint32, attributes []nl.NetlinkRequestData) error {
