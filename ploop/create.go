@@ -1,8 +1,10 @@
 package ploop
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 
 	"pstorage/ploop/descriptor"
@@ -31,6 +33,17 @@ func Create(files Files, name, file string, format Format, contents func(*image.
 // CreateImage makes an image, which must not exist, without a descriptor. It gets its name when
 // contents, if that is not nil, has filled it.
 func CreateImage(files Files, file string, format Format, contents func(*image.Disk) error) error {
+	return createWhole(files, file, func(f image.File) error { return fill(f, format, contents) })
+}
+
+// ReceiveImage makes an image, which must not exist, of what image.Disk.Send has written. It gets
+// its name when it is whole.
+func ReceiveImage(ctx context.Context, files Files, file string, r io.Reader) error {
+	return createWhole(files, file, func(f image.File) error { return errors.Join(image.Receive(ctx, f, r), f.Close()) })
+}
+
+// createWhole makes a file, which gets its name when write has filled and closed it.
+func createWhole(files Files, file string, write func(image.File) error) error {
 	t := &Tree{files: files}
 	if err := t.absent(file); err != nil {
 		return err
@@ -47,7 +60,7 @@ func CreateImage(files Files, file string, format Format, contents func(*image.D
 	if err != nil {
 		return err
 	}
-	if err := fill(f, format, contents); err != nil {
+	if err := write(f); err != nil {
 		return errors.Join(err, files.Remove(unfinished))
 	}
 	if err := files.Rename(unfinished, file); err != nil {

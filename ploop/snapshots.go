@@ -61,7 +61,7 @@ func (t *Tree) newTop(next *descriptor.Descriptor, file string, below *image.Dis
 	return t.save(next)
 }
 
-// create makes an empty image that takes over the bitmaps of another disk.
+// create makes an empty image that takes over the bitmaps of another disk, unless that is nil.
 func (t *Tree) create(file string, g image.Geometry, from *image.Disk) error {
 	f, err := t.files.Create(file)
 	if err != nil {
@@ -74,7 +74,9 @@ func (t *Tree) create(file string, g image.Geometry, from *image.Disk) error {
 	if err != nil {
 		return err
 	}
-	d.TakeBitmaps(from)
+	if from != nil {
+		d.TakeBitmaps(from)
+	}
 	if err := d.Close(); err != nil {
 		return err
 	}
@@ -91,6 +93,9 @@ func (t *Tree) Switch(id descriptor.GUID) error {
 		return err
 	}
 	defer below.Close()
+	for _, b := range below.Bitmaps() { // a crash may have left some; they do not know of this change
+		below.RemoveBitmap(b.ID)
+	}
 	old := t.Find(descriptor.Top).File
 	if err := t.unused(old); err != nil {
 		return err
@@ -107,7 +112,7 @@ func (t *Tree) Switch(id descriptor.GUID) error {
 	if err := t.remove(old); err != nil {
 		return err
 	}
-	return t.mergeTemporary()
+	return t.FinishMerges()
 }
 
 // unused fails if somebody uses an image.
@@ -146,7 +151,7 @@ func (t *Tree) Delete(id descriptor.GUID) error {
 	if err != nil {
 		return err
 	}
-	return t.mergeTemporary()
+	return t.FinishMerges()
 }
 
 // mark says that a state is no snapshot anymore.
@@ -201,11 +206,12 @@ func (t *Tree) Merge(id descriptor.GUID, into string) error {
 	if err := t.mergeUp(*parent, into); err != nil {
 		return err
 	}
-	return t.mergeTemporary()
+	return t.FinishMerges()
 }
 
-// mergeTemporary deletes the states that are only kept for others, as far as that is possible now.
-func (t *Tree) mergeTemporary() error {
+// FinishMerges deletes the states that are only kept for others, as far as that is possible now. So
+// it completes merges that were interrupted.
+func (t *Tree) FinishMerges() error {
 	for _, s := range t.States {
 		if s.Temporary == "" {
 			continue
@@ -215,12 +221,12 @@ func (t *Tree) mergeTemporary() error {
 			if err := t.deleteLast(s); err != nil {
 				return err
 			}
-			return t.mergeTemporary()
+			return t.FinishMerges()
 		case 1:
 			if err := t.mergeUp(s, ""); err != nil {
 				return err
 			}
-			return t.mergeTemporary()
+			return t.FinishMerges()
 		}
 	}
 	return nil

@@ -122,9 +122,18 @@ func (t *Tree) open(id descriptor.GUID, write bool) (*image.Disk, error) {
 	if err != nil {
 		return nil, err
 	}
+	var names []string
+	for _, s := range chain {
+		names = append(names, s.File)
+	}
+	return t.openImages(names, write)
+}
+
+// openImages opens images that make a disk, the lowest one first.
+func (t *Tree) openImages(names []string, write bool) (*image.Disk, error) {
 	var files []image.File
-	for i, s := range chain {
-		f, err := t.files.Open(s.File, write && i == len(chain)-1)
+	for i, name := range names {
+		f, err := t.files.Open(name, write && i == len(names)-1)
 		if err != nil {
 			for _, f := range files {
 				f.Close()

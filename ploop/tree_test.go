@@ -39,14 +39,16 @@ const (
 type lab struct {
 	t      *testing.T
 	rnd    *rand.Rand
-	files  memory
+	files  Files
 	format Format
 	want   map[descriptor.GUID]*imagetest.Disk
 	dying  bool // a crash is to come: what is written and not flushed would be anybody's guess
 }
 
-func newLab(t *testing.T, seed uint64) *lab {
-	l := &lab{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), files: memory{disk.NewMem(seed)}, want: map[descriptor.GUID]*imagetest.Disk{}}
+func newLab(t *testing.T, seed uint64) *lab { return newLabIn(t, seed, memory{disk.NewMem(seed)}) }
+
+func newLabIn(t *testing.T, seed uint64, files Files) *lab {
+	l := &lab{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), files: files, want: map[descriptor.GUID]*imagetest.Disk{}}
 	l.format = Format{Geometry: image.Geometry{Version: 1 + int(seed%2), Size: size, Cluster: cluster}, Raw: seed%4 == 3}
 	if err := Create(l.files, descriptor.Name, "root.hds", l.format, nil); err != nil {
 		t.Fatal(err)
@@ -103,6 +105,9 @@ func (l *lab) change(tree *Tree) (map[descriptor.GUID]*imagetest.Disk, error) {
 		next[descriptor.Top] = l.want[descriptor.Top].Clone()
 		size := (1 + l.rnd.Int64N(2*size/cluster)) * cluster
 		next[descriptor.Top].Resize(size)
+		if l.rnd.IntN(2) == 0 {
+			return next, l.draft(tree, size, next[descriptor.Top])
+		}
 		return next, tree.Resize(size)
 	case op == 1 && !tree.Raw:
 		return next, tree.SetVersion(1 + l.rnd.IntN(2))
@@ -125,6 +130,21 @@ func (l *lab) change(tree *Tree) (map[descriptor.GUID]*imagetest.Disk, error) {
 		delete(next, id)
 		return next, tree.Delete(id)
 	}
+}
+
+// draft resizes a disk and writes to it, all or nothing.
+func (l *lab) draft(tree *Tree, size int64, after *imagetest.Disk) error {
+	draft, err := tree.Draft()
+	if err == nil {
+		err = draft.Resize(size)
+	}
+	for i := 0; i < 3 && err == nil; i++ {
+		err = draft.with(func(d *image.Disk) error { return after.Change(l.rnd, d, 40) })
+	}
+	if err != nil {
+		return err
+	}
+	return draft.Commit()
 }
 
 // deleteLive deletes the snapshot below a disk that is in use, and writes meanwhile.
@@ -247,19 +267,20 @@ func TestCrashesLeaveWholeTrees(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			l := newLab(t, seed)
+			machine := memory{disk.NewMem(seed)}
+			l := newLabIn(t, seed, machine)
 			for range 20 {
 				tree := l.open()
 				if err := l.write(tree); err != nil {
 					t.Fatal(err)
 				}
-				l.files.Dies(1 + l.rnd.IntN(120))
+				machine.Dies(1 + l.rnd.IntN(120))
 				l.dying = true
 				next, err := l.change(tree)
 				if err == nil || errors.Is(err, ErrNotNow) {
-					l.files.Kill()
+					machine.Kill()
 				}
-				l.files.Restart(l.rnd.IntN(3) > 0)
+				machine.Restart(l.rnd.IntN(3) > 0)
 				l.check(next, true)
 			}
 		})
