@@ -128,6 +128,7 @@ func (c *command) mounted(path string) (*record, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.awaitClosing(filepath.Dir(path))
 	all, err := c.records()
 	for _, r := range all {
 		if r.Descriptor == path && r.ID == descriptor.Top && !r.ReadOnly {

@@ -3,9 +3,12 @@ package ploopcmd
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
+	"strconv"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
@@ -14,56 +17,98 @@ import (
 
 func (c *command) copyCommand() *cobra.Command {
 	var from, to string
+	var output, input int
 	cmd := &cobra.Command{
-		Use: "copy -s {DEVICE | DiskDescriptor.xml} -d FILE", Short: "Copy a disk to one new image",
-		Long: "Copy a disk, which may be mounted, to one new image without snapshots: as it is at one moment, in which a snapshot is taken.",
-		Args: arguments(),
+		Use: "copy [-s {DEVICE | DiskDescriptor.xml}] [-d FILE]", Short: "Copy a disk to one new image",
+		Long: `Copy a disk, which may be mounted, to one new image without snapshots: as it is at one moment, in which a snapshot is taken.
+Without -d the image is written to the output, without -s it is read from the input.`,
+		Example: "  ploop copy -s /srv/disk/DiskDescriptor.xml | ssh other ploop copy -d /srv/disk/root.hds",
+		Args:    arguments(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if from == "" || to == "" {
-				return usagef("-s and -d are needed")
+			ctx := cmd.Context()
+			switch {
+			case from == "" && to == "":
+				return usagef("-s or -d is needed")
+			case from != "" && cmd.Flags().Changed("input"), to != "" && cmd.Flags().Changed("output"):
+				return usagef("-i is for a copy without -s, -o for one without -d")
+			case from == "":
+				return withStream(input, func(in *os.File) error { return c.receive(ctx, in, to) })
+			case to == "":
+				return withStream(output, func(out *os.File) error {
+					return c.atOneMoment(ctx, from, func(d *image.Disk) error { return d.Send(ctx, out) })
+				})
 			}
-			if filepath.Ext(from) != ".xml" {
-				r, err := c.find(from, "", "")
-				if err != nil {
-					return err
-				}
-				from = r.Descriptor
-			}
-			return c.copy(cmd.Context(), from, to)
+			return c.atOneMoment(ctx, from, func(d *image.Disk) error { return c.copy(ctx, d, to) })
 		},
 	}
 	cmd.Flags().StringVarP(&from, "source", "s", "", "`DISK`: a mounted disk's device, or a DiskDescriptor.xml")
 	cmd.Flags().StringVarP(&to, "destination", "d", "", "the new `FILE`")
+	cmd.Flags().IntVarP(&output, "output", "o", 1, "write the image to the file descriptor `FD`")
+	cmd.Flags().IntVarP(&input, "input", "i", 0, "read the image from the file descriptor `FD`")
 	return cmd
 }
 
-// copy copies a disk. If it is mounted, that is done from a snapshot, which is deleted afterwards.
-func (c *command) copy(ctx context.Context, path, to string) (err error) {
-	r, err := c.mounted(path)
-	if err != nil {
-		return err
+// withStream calls f with a duplicate of a file descriptor. A broken pipe is an error there; as the
+// standard output it would end the process before that has deleted its snapshot.
+func withStream(fd int, f func(*os.File) error) error {
+	if _, err := unix.IoctlGetTermios(fd, unix.TCGETS); err == nil {
+		return usagef("file descriptor %d is a terminal: use a pipe, or both -s and -d", fd)
 	}
-	id := descriptor.Top
-	if r != nil {
-		id = descriptor.NewGUID()
-		if err := c.snapshot(ctx, path, id); err != nil {
+	own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 3)
+	if err != nil {
+		return usagef("file descriptor %d: %v", fd, err)
+	}
+	stream := os.NewFile(uintptr(own), "file descriptor "+strconv.Itoa(fd))
+	return errors.Join(f(stream), stream.Close())
+}
+
+// atOneMoment calls f with a disk that does not change. If the disk is mounted, that is a snapshot,
+// which is deleted afterwards. path is its descriptor or its device.
+func (c *command) atOneMoment(ctx context.Context, path string, f func(*image.Disk) error) (err error) {
+	s := source{Descriptor: path, ID: descriptor.Top, ReadOnly: true}
+	if !isDescriptor(path) {
+		r, err := c.find(path, "", "")
+		if err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, c.delete(context.WithoutCancel(ctx), path, id)) }()
+		if s = r.source; s.Descriptor == "" && !s.ReadOnly {
+			return usagef("%s has no DiskDescriptor.xml, so no snapshot can be taken", path)
+		}
+		s.ReadOnly = true
 	}
-	var source *image.Disk
-	err = c.with(path, func(t *ploop.Tree) error {
-		source, err = t.Disk(id, false)
-		return err
-	})
+	r, err := c.mounted(s.Descriptor)
 	if err != nil {
 		return err
 	}
-	dir, name := filepath.Split(to)
-	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: source.Size(), Cluster: source.Header().Cluster}}
-	folder, err := c.folder(dir)
-	if err == nil {
-		err = ploop.CreateImage(folder, name, format, func(d *image.Disk) error { return d.CopyFrom(ctx, source) })
+	if r != nil && s.ID == descriptor.Top {
+		s.ID = descriptor.NewGUID()
+		if err := c.snapshot(ctx, s.Descriptor, s.ID); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, c.delete(context.WithoutCancel(ctx), s.Descriptor, s.ID)) }()
 	}
-	return errors.Join(err, source.Close())
+	disk, err := c.openSource(s)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(disk), disk.Close())
+}
+
+func (c *command) copy(ctx context.Context, from *image.Disk, to string) error {
+	dir, name := filepath.Split(to)
+	folder, err := c.folder(dir)
+	if err != nil {
+		return err
+	}
+	format := ploop.Format{Geometry: image.Geometry{Version: 2, Size: from.Size(), Cluster: from.Header().Cluster}}
+	return ploop.CreateImage(folder, name, format, func(d *image.Disk) error { return d.CopyFrom(ctx, from) })
+}
+
+func (c *command) receive(ctx context.Context, in *os.File, to string) error {
+	dir, name := filepath.Split(to)
+	folder, err := c.folder(dir)
+	if err != nil {
+		return err
+	}
+	return ploop.ReceiveImage(ctx, folder, name, in)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 
@@ -91,6 +92,11 @@ func nbdHost() (*attach.Host, error) {
 
 // attachLoop starts the server, and makes a loop device of the file that it shows.
 func (r *record) attachLoop(ctx context.Context, a attachment) (*os.File, error) {
+	for node, module := range map[string]string{"/dev/loop-control": "loop", "/dev/fuse": "fuse"} {
+		if _, err := os.Stat(node); err != nil {
+			_ = exec.CommandContext(ctx, "modprobe", module).Run() // if it fails, opening the node says what is missing
+		}
+	}
 	dir := filepath.Join(r.folder, mountPoint)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ func (c *command) helperCommand() *cobra.Command {
 				return nil
 			}
 			o.dir, o.readOnly = args[1], slices.Contains(strings.Split(o.options, ","), "ro")
-			return coded(exitHelper, c.mount(cmd.Context(), args[0], o))
+			return coded(exitHelper, c.mount(cmd.Context(), args[:1], o))
 		},
 	}
 	flags := cmd.Flags()

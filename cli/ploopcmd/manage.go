@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -189,7 +188,7 @@ Images that were not closed, as after a crash, are closed: of one image only wit
 }
 
 func (c *command) check(path string, o checkOptions) error {
-	if !strings.HasSuffix(path, ".xml") {
+	if !isDescriptor(path) {
 		if o.id != "" {
 			return usagef("-u needs a DiskDescriptor.xml")
 		}
@@ -218,7 +217,10 @@ func (c *command) check(path string, o checkOptions) error {
 				return err
 			}
 		}
-		return nil
+		if o.readOnly || o.id != "" {
+			return nil
+		}
+		return t.FinishMerges()
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,38 +19,38 @@ import (
 
 // mountOptions is what ploop mount was told.
 type mountOptions struct {
-	dir, kind, options, id string
-	readOnly, fsck         bool
+	dir, kind, options, id, device, format string
+	cluster                                int64 // sectors
+	readOnly, fsck                         bool
 }
 
 func (c *command) mountCommand() *cobra.Command {
 	var o mountOptions
 	cmd := &cobra.Command{
-		Use: "mount [-m DIR] DiskDescriptor.xml", Short: "Make a disk a device of this host, and mount its file system",
-		Args: arguments("DiskDescriptor.xml"),
-		RunE: func(cmd *cobra.Command, args []string) error { return c.mount(cmd.Context(), args[0], o) },
+		Use: "mount [-m DIR] {DiskDescriptor.xml | BASE... TOP}", Short: "Make a disk a device of this host, and mount its file system",
+		RunE: func(cmd *cobra.Command, args []string) error { return c.mount(cmd.Context(), args, o) },
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.dir, "mount", "m", "", "mount the file system on `DIR`")
 	flags.StringVarP(&o.kind, "fstype", "t", "", "type of the file system (default: what it is)")
 	flags.StringVarP(&o.options, "options", "o", "", "`OPTIONS` for mount")
 	flags.StringVarP(&o.id, "uuid", "u", "", "a snapshot's `UUID`, read-only; base: the lowest one")
+	flags.StringVarP(&o.device, "device", "d", "", "use this `DEVICE`: /dev/nbdN or /dev/loopN (default: a free one)")
+	flags.StringVarP(&o.format, "format", "f", "ploop1", "without a descriptor: `FORMAT` of the lowest image, ploop1 or raw")
+	flags.Int64VarP(&o.cluster, "blocksize", "b", 0, "with -f raw: cluster size in `SECTORS`")
 	flags.BoolVarP(&o.readOnly, "read-only", "r", false, "read-only")
 	flags.BoolVarP(&o.fsck, "fsck", "F", false, "check the file system first")
 	flags.BoolP("noprobe", "n", false, "accepted, without effect")
 	return cmd
 }
 
-func (c *command) mount(ctx context.Context, path string, o mountOptions) error {
-	a := attachment{id: descriptor.Top, readOnly: o.readOnly, passing: o.dir != ""}
-	if o.id != "" {
-		id, err := c.state(path, o.id)
-		if err != nil {
-			return err
-		}
-		a.id, a.readOnly = id, o.readOnly || id != descriptor.Top
+func (c *command) mount(ctx context.Context, files []string, o mountOptions) error {
+	s, err := c.sourceOf(files, o)
+	if err != nil {
+		return err
 	}
-	r, device, err := c.attach(ctx, path, a)
+	a := attachment{device: o.device, passing: o.dir != ""}
+	r, device, err := c.attach(ctx, s, a)
 	if err != nil {
 		return err
 	}
@@ -80,13 +81,13 @@ func (c *command) state(path, text string) (id descriptor.GUID, err error) {
 	return chain[0].ID, nil
 }
 
-func (c *command) mountDevice(ctx context.Context, r *record, device *loop.Disk, o mountOptions) error {
+func (c *command) mountDevice(ctx context.Context, r *record, device *os.File, o mountOptions) error {
 	mode := "rw"
 	if r.ReadOnly {
 		mode = "ro"
 	}
 	fmt.Fprintf(c.out, "Adding delta dev=%s img=%s (%s)\n", r.Device, r.Image, mode)
-	partition, err := findPartition(device.File)
+	partition, err := findPartition(device)
 	if err != nil || o.dir == "" {
 		return err
 	}
@@ -199,8 +200,12 @@ func (c *command) find(device, dir, file string) (*record, error) {
 			return nil, err
 		}
 	}
+	// By its descriptor a disk means its present state rather than a snapshot that is mounted too.
+	if i := slices.IndexFunc(all, func(r *record) bool { return r.Descriptor == file && r.ID == descriptor.Top }); i >= 0 && file != "" {
+		return all[i], nil
+	}
 	for _, r := range all {
-		if device != "" && (device == r.Device || strings.HasPrefix(device, r.Device+"p")) || file != "" && (file == r.Descriptor || file == r.Image) {
+		if device != "" && (device == r.Device || strings.HasPrefix(device, r.Device+"p")) || file != "" && (file == r.Descriptor || file == r.Image || slices.Contains(r.Images, file)) {
 			return r, nil
 		}
 		if dir == "" {
@@ -245,7 +250,7 @@ func (r *record) umount(ctx context.Context) error {
 	}
 	err = device.Sync() // what was written to the device itself would be lost with it
 	if err == nil {
-		err = loop.Detach(device)
+		err = r.detach(device)
 	}
 	if err != nil {
 		return coded(exitUmount, fmt.Errorf("%s: %w", r.Device, err))

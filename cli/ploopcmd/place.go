@@ -18,6 +18,7 @@ type Clusters interface {
 
 // folder returns the folder of a disk.
 func (c *command) folder(dir string) (ploop.Files, error) {
+	c.awaitClosing(filepath.Clean(dir))
 	if c.clusters == nil {
 		return ploop.Folder(filepath.Clean(dir)), nil
 	}

@@ -136,7 +136,8 @@ func (c *command) root() *cobra.Command {
 	root.AddCommand(
 		c.initCommand(), c.infoCommand(), c.resizeCommand(), c.convertCommand(), c.checkCommand(), c.restoreCommand(),
 		c.snapshotCommand(), c.switchCommand(), c.deleteCommand(), c.mergeCommand(), c.snapshotListCommand(),
-		c.mountCommand(), c.umountCommand(), c.tsnapshotCommand(), c.copyCommand(), c.balloonCommand(), c.listCommand(), c.serveCommand(), c.helperCommand(),
+		c.mountCommand(), c.umountCommand(), c.tsnapshotCommand(), c.copyCommand(), c.balloonCommand(), c.listCommand(),
+		c.serveCommand(), c.watchCommand(), c.helperCommand(),
 	)
 	return root
 }

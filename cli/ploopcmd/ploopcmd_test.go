@@ -6,9 +6,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
+	"pstorage/blockstore/blocktest"
 	"pstorage/ploop/descriptor"
 )
 
@@ -99,6 +101,52 @@ func TestDisksAreDescribed(t *testing.T) {
 	}
 }
 
+func TestImagesOfATreeAreNotWrittenToByThemselves(t *testing.T) {
+	l := newLab(t)
+	l.run(0, "snapshot", l.disk())
+	top, err := filepath.Glob(l.file("root.hds.*"))
+	if err != nil || len(top) != 1 {
+		t.Fatal(top, err)
+	}
+	l.run(exitParameter, "mount", l.file("root.hds"))
+	l.run(exitParameter, "mount", top[0])
+}
+
+func TestOnlyAWholeCopyIsReceived(t *testing.T) {
+	l := newLab(t, "-f", "raw")
+	data := blocktest.Bytes(1, 3<<20)
+	with := func(name string, flag int, use func(f *os.File, fd string)) {
+		f, err := os.OpenFile(l.file(name), flag, 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		use(f, strconv.Itoa(int(f.Fd())))
+	}
+	with("root.hds", os.O_WRONLY, func(f *os.File, _ string) { _, _ = f.WriteAt(data, 5<<20) })
+	with("stream", os.O_WRONLY|os.O_CREATE, func(_ *os.File, fd string) { l.run(0, "copy", "-s", l.disk(), "-o", fd) })
+	with("stream", os.O_RDONLY, func(_ *os.File, fd string) { l.run(0, "copy", "-d", l.file("copy.hds"), "-i", fd) })
+	c := command{ctx: t.Context(), env: l.env}
+	copied, err := c.openSource(source{Images: []string{l.file("copy.hds")}, ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer copied.Close()
+	got := make([]byte, len(data))
+	if _, err := copied.ReadAt(got, 5<<20); err != nil || !bytes.Equal(got, data) || copied.Size() != 64<<20 {
+		t.Errorf("the copy differs: %d bytes, %v", copied.Size(), err)
+	}
+	for _, length := range []int64{7<<20 + 1, 2 << 20, 1000, 100, 0} {
+		if err := os.Truncate(l.file("stream"), length); err != nil {
+			t.Fatal(err)
+		}
+		with("stream", os.O_RDONLY, func(_ *os.File, fd string) { l.run(exitDamaged, "copy", "-d", l.file("cut.hds"), "-i", fd) })
+	}
+	if left, err := filepath.Glob(l.file("cut*")); err != nil || len(left) > 0 {
+		t.Errorf("%v is left, %v", left, err)
+	}
+}
+
 func TestNewDisksHaveAFileSystem(t *testing.T) {
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil {
 		t.Skip("needs mkfs.ext4")
@@ -146,6 +194,16 @@ func TestExitCodesSayWhatIsWrong(t *testing.T) {
 		"snapshot-delete -u " + monday + " XML": exitNoSnapshot,
 		"snapshot-merge XML":                    exitParameter,
 		"balloon discard XML":                   exitNotMounted,
+		"balloon show XML":                      exitNotMounted,
+		"balloon change XML":                    exitParameter,
+		"balloon inflate XML":                   exitParameter,
+		"mount":                                 exitParameter,
+		"mount -d /dev/sda XML":                 exitParameter,
+		"mount -f raw DIR/root.hds":             exitParameter,
+		"resize -s 0 XML":                       exitParameter,
+		"copy":                                  exitParameter,
+		"copy -s XML -o 999":                    exitParameter,
+		"copy -s XML -o 1 -d DIR/x":             exitParameter,
 		"convert XML":                           exitParameter,
 	} {
 		args := strings.Fields(strings.NewReplacer("DIR", l.dir, "XML", l.disk()).Replace(line))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,6 @@ import (
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/filesystem"
 	"pstorage/ploop/gpt"
-	"pstorage/target/loop"
 )
 
 func (c *command) resizeCommand() *cobra.Command {
@@ -30,12 +30,15 @@ func (c *command) resizeCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if size == 0 {
+				return usagef("-s 0: a disk cannot be empty")
+			}
 			r, err := c.mounted(args[0])
 			if err != nil {
 				return err
 			}
 			if r != nil {
-				return r.grow(cmd.Context(), size)
+				return c.grow(cmd.Context(), r, size)
 			}
 			return c.resize(cmd.Context(), args[0], size)
 		},
@@ -45,7 +48,7 @@ func (c *command) resizeCommand() *cobra.Command {
 }
 
 // grow enlarges a disk that is mounted.
-func (r *record) grow(ctx context.Context, size int64) error {
+func (c *command) grow(ctx context.Context, r *record, size int64) error {
 	device, err := os.OpenFile(r.Device, os.O_RDWR, 0)
 	if err != nil {
 		return coded(exitDevice, err)
@@ -54,8 +57,10 @@ func (r *record) grow(ctx context.Context, size int64) error {
 	if err := r.ask(ctx, order{Size: size}); err != nil {
 		return err
 	}
-	if err := loop.Grown(device); err != nil {
-		return coded(exitDevice, err)
+	// The size was rounded up to whole clusters.
+	err = c.with(r.Descriptor, func(t *ploop.Tree) error { return coded(exitDevice, r.grown(device, t.Size)) })
+	if err != nil {
+		return err
 	}
 	dirs, err := mountedAt(r.Device)
 	if err != nil {
@@ -131,37 +136,53 @@ func growXFS(ctx context.Context, path string) error {
 	return errors.Join(err, tool(context.WithoutCancel(ctx), exitUmount, 0, "umount", "--", dir))
 }
 
-// resize changes the size of a disk that nobody uses. The file system is never larger than the
-// disk: it shrinks first, and grows last.
+// resize changes the size of a disk that nobody uses. That is done in a draft, since a file system
+// does not survive it if resize2fs is interrupted.
 func (c *command) resize(ctx context.Context, path string, size int64) error {
-	old := int64(0)
-	err := c.with(path, func(t *ploop.Tree) error {
-		old = t.Size
-		if size < old {
-			return nil
+	dir, err := filepath.Abs(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return c.with(path, func(t *ploop.Tree) error {
+		draft, err := t.Draft()
+		if err != nil {
+			return err
 		}
-		return t.Resize(size)
+		s := source{ID: descriptor.Top}
+		if t.Raw {
+			s.RawCluster = t.Cluster
+		}
+		for _, name := range draft.Images {
+			s.Images = append(s.Images, filepath.Join(dir, name))
+		}
+		if err := c.resizeDraft(ctx, draft, s, t.Size, size); err != nil {
+			return errors.Join(err, draft.Discard())
+		}
+		return draft.Commit()
 	})
-	if err != nil {
-		return err
-	}
+}
+
+// resizeDraft never has the file system larger than the disk: it shrinks first, and grows last.
+func (c *command) resizeDraft(ctx context.Context, draft *ploop.Draft, s source, old, size int64) error {
 	if size >= old {
-		return c.attached(ctx, path, func(device *os.File) error { return growFileSystem(ctx, device, nil) })
+		if err := draft.Resize(size); err != nil {
+			return err
+		}
+		return c.attached(ctx, s, func(device *os.File) error { return growFileSystem(ctx, device, nil) })
 	}
-	err = c.attached(ctx, path, func(device *os.File) error { return shrinkFileSystem(ctx, device, size) })
-	if err != nil {
+	if err := c.attached(ctx, s, func(device *os.File) error { return shrinkFileSystem(ctx, device, size) }); err != nil {
 		return err
 	}
-	return c.with(path, func(t *ploop.Tree) error { return t.Resize(size) })
+	return draft.Resize(size)
 }
 
 // attached calls f while a disk is a device of this host.
-func (c *command) attached(ctx context.Context, path string, f func(*os.File) error) error {
-	r, device, err := c.attach(ctx, path, attachment{id: descriptor.Top, passing: true})
+func (c *command) attached(ctx context.Context, s source, f func(*os.File) error) error {
+	r, device, err := c.attach(ctx, s, attachment{passing: true, write: true})
 	if err != nil {
 		return err
 	}
-	err = f(device.File)
+	err = f(device)
 	return errors.Join(err, device.Close(), r.ended(context.WithoutCancel(ctx)))
 }
 

@@ -17,9 +17,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"pstorage/ploop"
-	"pstorage/ploop/descriptor"
 	"pstorage/target/loop"
+	"pstorage/target/nbd/attach"
 )
 
 // A mounted disk has a process that serves it (serve), and a folder below runFolder, which has a
@@ -34,34 +33,35 @@ const (
 
 // record describes a mounted disk.
 type record struct {
-	Descriptor string          `json:"descriptor"` // its absolute path
-	Image      string          `json:"image"`      // the lowest one's absolute path
-	ID         descriptor.GUID `json:"uuid"`
-	ReadOnly   bool            `json:"read_only"`
-	Device     string          `json:"device"`
-	Connection uint32          `json:"connection"` // the kernel's number of the connection to the server
-	Server     int             `json:"server"`     // its process
+	source
+	Image      string        `json:"image"` // the lowest one's absolute path
+	Device     string        `json:"device"`
+	NBD        *attach.Local `json:"nbd,omitempty"` // nil: it is a loop device
+	Connection uint32        `json:"connection"`    // of a loop device: the kernel's number of the connection to the server
+	Server     int           `json:"server"`        // its process
 
 	folder string
 }
 
 // serveCommand is the process behind a mounted disk. Only attach starts it.
 func (c *command) serveCommand() *cobra.Command {
-	var id string
-	var readOnly bool
+	var overNBD bool
 	cmd := &cobra.Command{
-		Use: "serve DiskDescriptor.xml FOLDER", Hidden: true, Args: arguments("DiskDescriptor.xml", "FOLDER"),
+		Use: "serve DISK FOLDER", Hidden: true, Args: arguments("DISK", "FOLDER"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return c.serve(args[0], args[1], descriptor.GUID(id), !readOnly)
+			var s source
+			if err := json.Unmarshal([]byte(args[0]), &s); err != nil {
+				return coded(exitParameter, err)
+			}
+			return c.serve(s, args[1], overNBD)
 		},
 	}
-	cmd.Flags().StringVar(&id, "uuid", string(descriptor.Top), "")
-	cmd.Flags().BoolVar(&readOnly, "read-only", false, "")
+	cmd.Flags().BoolVar(&overNBD, "nbd", false, "")
 	return cmd
 }
 
 // serve ends when the disk does, and ignores signals: whoever uses the disk needs it until then.
-func (c *command) serve(path, folder string, id descriptor.GUID, write bool) error {
+func (c *command) serve(s source, folder string, overNBD bool) error {
 	lock, err := os.OpenFile(filepath.Join(folder, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
@@ -70,24 +70,24 @@ func (c *command) serve(path, folder string, id descriptor.GUID, write bool) err
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return err
 	}
-	tree, err := c.open(path)
+	disk, err := c.openSource(s)
 	if err != nil {
 		return err
 	}
-	disk, err := tree.Disk(id, write)
-	tree.Close()
-	if err != nil {
-		return err
-	}
-	stop, err := listen(folder, c.obey(path, disk))
+	stop, err := listen(folder, c.obey(s.Descriptor, disk))
 	if err != nil {
 		return errors.Join(err, disk.Close())
 	}
 	log := slog.New(slog.NewTextHandler(c.err, nil))
-	err = loop.Serve(filepath.Join(folder, mountPoint), disk, !write, log, func() { fmt.Fprintln(c.out, ready) })
+	if overNBD {
+		fmt.Fprintln(c.out, ready)
+		err = attach.ServeLocal(inherited(), disk, s.ReadOnly, log)
+	} else {
+		err = loop.Serve(filepath.Join(folder, mountPoint), disk, s.ReadOnly, log, func() { fmt.Fprintln(c.out, ready) })
+	}
 	stop()
 	if err = errors.Join(err, disk.Close()); err != nil {
-		log.Error("the disk was not closed as it should be", "descriptor", path, "error", err)
+		log.Error("the disk was not closed as it should be", "disk", s, "error", err)
 	}
 	return err
 }
@@ -95,76 +95,54 @@ func (c *command) serve(path, folder string, id descriptor.GUID, write bool) err
 // ready is what serve prints when the disk can be attached.
 const ready = "ready"
 
-// attachment says how a disk is attached.
-type attachment struct {
-	id       descriptor.GUID
-	readOnly bool
-	passing  bool // until its last user goes
-}
-
-// attach makes a ploop disk a device of this host. The caller closes the device, and with that ends
-// a passing one that nobody else uses.
-func (c *command) attach(ctx context.Context, path string, a attachment) (*record, *loop.Disk, error) {
-	r, err := c.newRecord(path, a)
-	if err != nil {
-		return nil, nil, err
-	}
-	if err := r.start(ctx); err != nil {
-		return nil, nil, errors.Join(err, os.RemoveAll(r.folder))
-	}
-	device, err := loop.Attach(filepath.Join(r.folder, mountPoint), loop.Options{ReadOnly: a.readOnly, Passing: a.passing})
-	if err != nil {
-		err = errors.Join(err, unix.Unmount(filepath.Join(r.folder, mountPoint), unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW))
-		return nil, nil, coded(exitDevice, err)
-	}
-	r.Device, r.Connection = device.Name(), device.Connection
-	if err := r.save(); err != nil {
-		return nil, nil, errors.Join(err, loop.Detach(device.File), device.Close())
-	}
-	return r, device, nil
-}
-
-func (c *command) newRecord(path string, a attachment) (*record, error) {
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return nil, err
-	}
-	r := &record{Descriptor: path, ID: a.id, ReadOnly: a.readOnly}
-	err = c.with(path, func(t *ploop.Tree) error {
-		chain, err := t.Chain(a.id)
-		if err == nil {
-			r.Image = filepath.Join(filepath.Dir(path), chain[0].File)
-		}
-		return err
-	})
-	if err != nil {
+func (c *command) newRecord(s source) (r *record, err error) {
+	r = &record{source: s}
+	if r.Image, err = c.lowestImage(s); err != nil {
 		return nil, err
 	}
 	if err := os.MkdirAll(c.runFolder(), 0o700); err != nil {
 		return nil, err
 	}
-	if r.folder, err = os.MkdirTemp(c.runFolder(), "disk-"); err != nil {
-		return nil, err
-	}
-	return r, os.Mkdir(filepath.Join(r.folder, mountPoint), 0o700)
+	r.folder, err = os.MkdirTemp(c.runFolder(), "disk-")
+	return r, err
 }
 
 func (c *command) runFolder() string { return filepath.Join(c.env("PSTORAGE_ROOT"), runFolder) }
 
-// start starts the server, and waits until it is ready.
-func (r *record) start(ctx context.Context) error {
+// background prepares a process of this program that stays as long as the disk, and writes to the
+// disk's log. It inherits a socket, unless that is nil. The caller closes the log.
+func (r *record) background(socket *os.File, args ...string) (process *exec.Cmd, log *os.File, err error) {
 	self, err := os.Executable()
+	if err != nil {
+		return nil, nil, err
+	}
+	if log, err = os.OpenFile(filepath.Join(r.folder, logFile), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600); err != nil {
+		return nil, nil, err
+	}
+	process = exec.Command(self, append([]string{"ploop"}, args...)...)
+	process.Args[0] = "@pstorage" // by the @ systemd knows who must outlive the file systems at a shutdown
+	process.Stderr, process.Dir, process.SysProcAttr = log, "/", &syscall.SysProcAttr{Setsid: true}
+	if socket != nil {
+		process.ExtraFiles = []*os.File{socket}
+	}
+	return process, log, nil
+}
+
+// inherited returns the socket that a process has got from background.
+func inherited() *os.File { return os.NewFile(3, "socket") }
+
+// start starts the server, and waits until it is ready. It serves NBD at a socket or, if that is
+// nil, a file for a loop device.
+func (r *record) start(ctx context.Context, socket *os.File) error {
+	disk, err := json.Marshal(r.source)
 	if err != nil {
 		return err
 	}
-	log, err := os.OpenFile(filepath.Join(r.folder, logFile), os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
+	server, log, err := r.background(socket, "serve", fmt.Sprintf("--nbd=%t", socket != nil), string(disk), r.folder)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	server := exec.Command(self, "ploop", "serve", "--uuid", string(r.ID), fmt.Sprintf("--read-only=%t", r.ReadOnly), r.Descriptor, r.folder)
-	server.Args[0] = "@pstorage" // by the @ systemd knows who must outlive the file systems at a shutdown
-	server.Stderr, server.Dir, server.SysProcAttr = log, "/", &syscall.SysProcAttr{Setsid: true}
 	out, err := server.StdoutPipe()
 	if err != nil {
 		return err
@@ -231,6 +209,17 @@ func (c *command) records() (all []*record, err error) {
 	return all, err
 }
 
+// awaitClosing waits for the servers of the disks in a folder whose devices are gone. The host's
+// umount returns while they still have the images open.
+func (c *command) awaitClosing(dir string) {
+	all, _ := c.records() // who may not read them has mounted nothing
+	for _, r := range all {
+		if same(filepath.Dir(r.Image), dir) && !r.attached() {
+			_ = r.ended(c.ctx) // if it has not ended, the images are found in use
+		}
+	}
+}
+
 // patience is how long a command waits for the end of a server, which first writes everything.
 const patience = time.Minute
 
@@ -239,6 +228,9 @@ func (r *record) ended(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	lock, err := os.Open(filepath.Join(r.folder, lockFile))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil // another command has seen its end
+	}
 	if err != nil {
 		return err
 	}
@@ -248,7 +240,7 @@ func (r *record) ended(ctx context.Context) error {
 	select {
 	case err = <-done:
 	case <-ctx.Done():
-		return fmt.Errorf("process %d still writes to %s: %w", r.Server, r.Descriptor, ctx.Err())
+		return fmt.Errorf("process %d still writes to %s: %w", r.Server, r.source, ctx.Err())
 	}
 	if said, _ := os.ReadFile(filepath.Join(r.folder, logFile)); strings.Contains(string(said), "level=ERROR") {
 		err = errors.New(strings.TrimSpace(string(said)))

@@ -234,6 +234,7 @@ func (c *command) snapshotListCommand() *cobra.Command {
 	}
 	cmd.Flags().StringSliceVarP(&o.fields, "output", "o", []string{"parent_uuid", "current", "uuid", "fname"}, "`FIELD`s")
 	cmd.Flags().StringVarP(&o.id, "uuid", "u", "", "only the snapshot `UUID` and those that it is made of")
+	cmd.Flags().StringVar(&o.id, "id", "", "the same as -u `UUID`")
 	cmd.Flags().BoolVarP(&o.bare, "no-header", "H", false, "no header")
 	cmd.Flags().BoolVarP(&o.onlyHistory, "snapshot", "s", false, "only snapshots; the star marks the one on which the disk is based")
 	return cmd

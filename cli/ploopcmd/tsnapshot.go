@@ -25,7 +25,7 @@ func (c *command) tsnapshotCommand() *cobra.Command {
 			if err := c.snapshot(cmd.Context(), args[0], snapshot); err != nil {
 				return err
 			}
-			err = c.mount(cmd.Context(), args[0], mountOptions{id: string(snapshot), dir: dir, readOnly: true})
+			err = c.mount(cmd.Context(), args, mountOptions{id: string(snapshot), dir: dir, readOnly: true})
 			if err != nil {
 				return errors.Join(err, c.delete(context.WithoutCancel(cmd.Context()), args[0], snapshot))
 			}

@@ -84,7 +84,7 @@ func (l *ploopLab) run(script string) string {
 		}
 	})
 	defer stuck.Stop()
-	out, err := l.namespace.Run(newContext(l.t), l.dir, "export PSTORAGE_ROOT=$PWD D=disk/DiskDescriptor.xml; set -e; "+script)
+	out, err := l.namespace.Run(newContext(l.t), l.dir, "export PSTORAGE_ROOT=$PWD PSTORAGE_PLOOP_DRIVER=loop D=disk/DiskDescriptor.xml; set -e; "+script)
 	must(l.t, err)
 	return out
 }
@@ -109,13 +109,16 @@ func TestDisksInFilesAreMounted(t *testing.T) {
 			./ploop snapshot-delete -u 22222222-0000-0000-0000-000000000000 $D >/dev/null
 			./ploop snapshot-list -H $D | wc -l
 			cat mnt/file
-			./ploop copy -s $D -d copy.hds
+			./ploop copy -s $D | ./ploop copy -d copy.hds
+			./ploop balloon change -s 100m -m mnt
+			./ploop balloon show $D | grep -q ' 104857600 bytes'
 			./ploop umount -m mnt
 			mkdir copied && mv copy.hds copied/root.hds
-			./ploop restore-descriptor copied copied/root.hds
-			./ploop mount -m mnt copied/DiskDescriptor.xml >/dev/null
+			./ploop mount -m mnt copied/root.hds >/dev/null
 			cat mnt/file
 			umount mnt
+			./ploop restore-descriptor copied copied/root.hds
+			./ploop balloon discard --automount copied/DiskDescriptor.xml >/dev/null
 			rm -r copied
 			./ploop resize -s 600m $D
 			./ploop snapshot-switch -u 11111111-0000-0000-0000-000000000000 $D >/dev/null
