@@ -9,7 +9,8 @@ DATA       ?= .data
 SEEDS      ?= 20
 FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
-NAMES      := pstorage-mdsd pstorage-csd pstorage-targetd pstorage-iscsi pstorage-nbd pstorage-mount shaman
+NAMES      := pstorage-mdsd pstorage-csd pstorage-targetd pstorage-iscsi pstorage-nbd pstorage-mount shaman ploop
+HELPERS    := mount.fuse.pstorage mount.ploop
 
 export CGO_ENABLED ?= 0
 
@@ -70,9 +71,10 @@ proto:
 install: build
 	install -D bin/pstorage $(DESTDIR)$(PREFIX)/bin/pstorage
 	for name in $(NAMES); do ln -sf pstorage $(DESTDIR)$(PREFIX)/bin/$$name; done
-	mkdir -p $(DESTDIR)/sbin && ln -sf $(PREFIX)/bin/pstorage $(DESTDIR)/sbin/mount.fuse.pstorage
+	mkdir -p $(DESTDIR)/sbin && for name in $(HELPERS); do ln -sf $(PREFIX)/bin/pstorage $(DESTDIR)/sbin/$$name; done
 	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/systemd/system docs/systemd/*.service
 	sed -i 's|/usr/local/bin/|$(PREFIX)/bin/|g' $(patsubst docs/systemd/%,$(DESTDIR)$(PREFIX)/lib/systemd/system/%,$(wildcard docs/systemd/*.service))
+	install -D -m 644 docs/systemd/modprobe-ploop.conf $(DESTDIR)$(PREFIX)/lib/modprobe.d/pstorage-ploop.conf
 	[ -e $(DESTDIR)/etc/pstorage/daemons.env ] || install -D -m 644 docs/systemd/daemons.env $(DESTDIR)/etc/pstorage/daemons.env
 
 ## clean      what was built
