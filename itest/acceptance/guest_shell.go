@@ -66,8 +66,11 @@ func stopProcess(p *cluster.Process, err error) error {
 }
 
 // writeRecommended writes the first example below a heading of the documentation to a file.
-func writeRecommended(heading, path string) error {
-	text, err := os.ReadFile(iscsiDocs)
+func writeRecommended(heading, path string) error { return writeExample(iscsiDocs, heading, path) }
+
+// writeExample is writeRecommended for any page.
+func writeExample(page, heading, path string) error {
+	text, err := os.ReadFile(page)
 	if err != nil {
 		return err
 	}
@@ -82,7 +85,7 @@ func writeRecommended(heading, path string) error {
 		}
 	}
 	if example.Len() == 0 {
-		return fmt.Errorf("%s has no example below %q", iscsiDocs, heading)
+		return fmt.Errorf("%s has no example below %q", page, heading)
 	}
 	return os.WriteFile(path, []byte(example.String()), 0o644)
 }

@@ -85,6 +85,11 @@ var trials = []trial{
 	{"guest-reservations", (*runner).guestReservations},
 	{"guest-map", (*runner).guestMap},
 	{"space", (*runner).space},
+	{"guest-ploop", (*runner).guestPloop},
+	{"ploop-nfs", (*runner).ploopNFS},
+	{"ploop-fio", (*runner).ploopFio},
+	{"ploop-power", (*runner).ploopPower},
+	{"ploop-libvirt", (*runner).ploopLibvirt},
 }
 
 func main() {
