@@ -142,7 +142,7 @@ func (a *app) startTargets(ctx context.Context, h serviceEnv, meta *client.Clien
 	config.Catalog, config.Logger, config.Registry = catalog, h.logger, h.registry
 	config.NBDExports.Volumes = catalog
 	config.Registered.Follow(meta, identity, catalog)
-	config.Registered.HA = a.highAvailability(meta, volumes, identity, config.Registered, config.NBD)
+	config.Registered.HA = a.highAvailability(meta, volumes, identity, config.Registered)
 	config.Reservations = config.Registered.Reservations
 	server, err := target.Start(ctx, config)
 	if err != nil {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"pstorage/blockstore"
@@ -15,45 +17,50 @@ import (
 	"pstorage/target/nbd/attach"
 )
 
-// highAvailability describes this host to the leading metadata server. nbd is where its target
-// daemon serves NBD.
-func (a *app) highAvailability(meta *client.Client, volumes *blockstore.Client, identity blockstore.Identity, host *target.Registered, nbd []string) *target.HA {
+// highAvailability describes this host to the leading metadata server.
+func (a *app) highAvailability(meta *client.Client, volumes *blockstore.Client, identity blockstore.Identity, host *target.Registered) *target.HA {
 	return &target.HA{
 		Client: hapb.NewHAClient(meta), Lease: volumes.NodeLease(),
 		Hello:  &hapb.Hello{HostId: host.HostID, Name: host.HostName, Place: identity.Place, Incarnation: identity.Incarnation, Client: identity.ID[:], Version: version},
 		Served: volumes.Requests,
-		Map:    func(ctx context.Context, volume string) (string, error) { return a.diskOf(ctx, volume, nbd) },
+		Folder: filepath.Join(a.layout().Run, "ha"),
+		Map:    mapDisk,
 		Unmap:  a.unmapDisk,
 	}
 }
 
-// diskOf makes a volume a disk of this host, unless it is one, and returns the disk's path.
-func (a *app) diskOf(ctx context.Context, volume string, nbd []string) (string, error) {
+// mappedDisk returns the disk of this host that a volume is; nil: none.
+func mappedDisk(h *attach.Host, volume string) (*attach.Status, error) {
+	disks, err := h.List()
+	if i := slices.IndexFunc(disks, func(d attach.Status) bool { return d.Volume == volume }); i >= 0 {
+		return &disks[i], nil
+	}
+	return nil, err
+}
+
+// resourceDeadTimeout is how long the requests of a resource's disk wait for the cluster. The file
+// system is to go on after an outage, and the disk is removed anyway if the resource goes elsewhere.
+const resourceDeadTimeout = "24h"
+
+// mapDisk implements target.HA.Map.
+func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	h, err := kernelHost()
 	if err != nil {
 		return "", err
 	}
-	disks, err := h.List()
-	if err != nil {
+	switch d, err := mappedDisk(h, volume); {
+	case err != nil:
 		return "", err
-	}
-	for _, d := range disks {
-		if d.Volume == volume && d.Kept {
-			return d.Device, nil
-		}
+	case d != nil && !slices.Equal(d.Servers, []string{server}):
+		return "", fmt.Errorf("%s is mapped on this host already, as %s: unmap it", volume, d.Device)
+	case d != nil && d.Kept:
+		return d.Device, nil
 	}
 	program, err := os.Executable()
 	if err != nil {
 		return "", err
 	}
-	args := []string{"nbd", "map", volume}
-	if len(nbd) > 0 {
-		args = append(args, "--server", nbd[0])
-	}
-	if a.insecure {
-		args = append(args, "--insecure-network")
-	}
-	mapping := exec.CommandContext(ctx, program, args...)
+	mapping := exec.CommandContext(ctx, program, "nbd", "map", volume, "--server", server, "--dead-timeout", resourceDeadTimeout)
 	mapping.Env = append(os.Environ(), "NOTIFY_SOCKET=") // it is not this service
 	out, err := mapping.Output()
 	var ended *exec.ExitError
@@ -63,12 +70,16 @@ func (a *app) diskOf(ctx context.Context, volume string, nbd []string) (string, 
 	return strings.TrimSpace(string(out)), err
 }
 
-func (a *app) unmapDisk(ctx context.Context, volume string, force bool) error {
+// unmapDisk implements target.HA.Unmap.
+func (a *app) unmapDisk(ctx context.Context, volume, server string, force bool) error {
 	h, err := kernelHost()
 	if errors.Is(err, attach.ErrNoModule) {
 		return nil // nothing can be mapped
 	}
 	if err != nil {
+		return err
+	}
+	if d, err := mappedDisk(h, volume); d == nil || !slices.Equal(d.Servers, []string{server}) {
 		return err
 	}
 	h.Flush = a.flushInChild

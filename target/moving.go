@@ -27,13 +27,18 @@ type HA struct {
 	Hello  *hapb.Hello
 	// Served returns how many requests to volumes this daemon has answered, and their bytes.
 	Served func() (requests, bytes uint64)
-	// Map and Unmap: see parts.Host.
-	Map   func(ctx context.Context, volume string) (device string, err error)
-	Unmap func(ctx context.Context, volume string, force bool) error
+	// Folder is for records of what is served, and for sockets. The host empties it when it boots.
+	Folder string
+	// Map makes a volume a disk of this host by an NBD server, unless it is one, and returns the disk's
+	// path. Unmap undoes that, by force although the disk is in use. Neither touches a disk of another
+	// server.
+	Map   func(ctx context.Context, volume, server string) (device string, err error)
+	Unmap func(ctx context.Context, volume, server string, force bool) error
 }
 
 // movable serves what moves between nodes.
 type movable struct {
+	ha      *HA
 	log     *slog.Logger
 	targets *registry.Agent
 	exports *movingExports // nil: this daemon has no exports
@@ -47,7 +52,7 @@ type movable struct {
 // that matters only once it has joined.
 func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	ha := cfg.Registered.HA
-	m := &movable{log: log, volumes: cfg.Registered.LUNs.volumes}
+	m := &movable{ha: ha, log: log, volumes: cfg.Registered.LUNs.volumes}
 	if cfg.NBDExports != nil {
 		m.exports = &movingExports{server: server, exports: cfg.NBDExports, log: log, listeners: map[string]net.Listener{}, open: map[string][]*os.File{},
 			// An administrator gave the export this address, so others may reach it.
@@ -60,9 +65,9 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	if err != nil {
 		log.Info("this host cannot take part in high availability", "error", err)
 	}
-	m.host = parts.Host{Network: network, Map: ha.Map, Unmap: ha.Unmap, Logger: log, Left: left(ha.Lease)}
+	m.host = parts.Host{Network: network, Disk: m.disk, Logger: log, Left: left(ha.Lease)}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,
-		Links: m.host.Links, Load: agent.NewLoad(ha.Served)})
+		Records: agent.Folder(ha.Folder), Links: m.host.Links, Load: agent.NewLoad(ha.Served)})
 	return m
 }
 

@@ -112,7 +112,7 @@ func TestATargetIsServedWhenTheLeaderSaysSo(t *testing.T) {
 	volumes := newVolumes(c, c.open)
 	leader := &theLeader{down: make(chan *hapb.ToNode, 1000), report: make(chan *hapb.Report, 1)}
 	d, err := Start(t.Context(), Config{Catalog: volumes, Registered: &Registered{Registry: book, Host: "h1", LUNs: volumes.LUNs(),
-		HA: &HA{Client: leader, Lease: &longLease{began: time.Now()}, Hello: &hapb.Hello{}}}})
+		HA: &HA{Client: leader, Lease: &longLease{began: time.Now()}, Hello: &hapb.Hello{}, Folder: t.TempDir()}}})
 	if err != nil {
 		t.Fatal(err)
 	}

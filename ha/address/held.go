@@ -26,25 +26,33 @@ const (
 	defendEvery = time.Second
 )
 
-// kernel is what a Held needs of the host's network.
-type kernel interface {
-	link(index int) (Link, error)
-	// set gives an address to an interface, or gives it the address for longer. If subnet is valid,
+// Kernel is what a Held needs of the host's network. Interfaces are named by their index.
+type Kernel interface {
+	// Link describes an interface, without its subnets.
+	Link(index int) (Link, error)
+	// Set gives an address to an interface, or gives it the address for longer. If subnet is valid,
 	// the host reaches it by this interface too.
-	set(index int, ip netip.Addr, subnet netip.Prefix, seconds int) error
-	// remove removes an address, if the interface still has it.
-	remove(index int, ip netip.Addr, subnet netip.Prefix) error
-	send(index int, frame []byte) error
+	Set(index int, ip netip.Addr, subnet netip.Prefix, seconds int) error
+	// Unset removes an address, if the interface still has it.
+	Unset(index int, ip netip.Addr, subnet netip.Prefix) error
+	// Send sends an Ethernet frame.
+	Send(index int, frame []byte) error
+}
+
+// Config of a Held.
+type Config struct {
+	Kernel Kernel
+	IP     netip.Addr
+	Subnet netip.Prefix // to which the interface has no other address; not valid: none
+	Index  int          // of the interface
+	// Left returns how long this host still has the right to the address.
+	Left   func() time.Duration
+	Logger *slog.Logger
 }
 
 // Held is an address that this host has.
 type Held struct {
-	ip      netip.Addr
-	subnet  netip.Prefix // to which the interface has no other address; not valid: none
-	index   int          // of the interface
-	left    func() time.Duration
-	kernel  kernel
-	log     *slog.Logger
+	cfg     Config
 	forget  func()
 	claims  chan claim
 	release chan struct{}
@@ -57,6 +65,19 @@ type Held struct {
 	up        bool
 	began     time.Time // when the present series of announcements began
 	announced time.Time
+}
+
+// Hold holds an address in any kernel. Network.Hold does so in this host's, and defends it too.
+func Hold(cfg Config) (*Held, error) {
+	h := newHeld(cfg)
+	if err := h.hold(); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+func newHeld(cfg Config) *Held {
+	return &Held{cfg: cfg, forget: func() {}, claims: make(chan claim, 1), release: make(chan struct{}), done: make(chan struct{})}
 }
 
 // hold gives the address to an interface, announces it, and goes on with both until Release, or
@@ -99,19 +120,19 @@ func (h *Held) keep() {
 			continue
 		case <-timer.C:
 		}
-		if h.left() <= 0 {
-			h.log.Warn("an address is given up: this host has lost the right to it", "address", h.ip)
+		if h.cfg.Left() <= 0 {
+			h.cfg.Logger.Warn("an address is given up: this host has lost the right to it", "address", h.cfg.IP)
 			h.err = h.remove()
 			return
 		}
-		if lifetime(h.left()) == 0 { // the kernel removes it in time, unless the right lasts longer by then
+		if lifetime(h.cfg.Left()) == 0 { // the kernel removes it in time, unless the right lasts longer by then
 			timer.Reset(refreshEvery / 10)
 			continue
 		}
 		if err := h.refresh(); err != nil {
-			h.log.Warn("an address is not refreshed", "address", h.ip, "error", err)
+			h.cfg.Logger.Warn("an address is not refreshed", "address", h.cfg.IP, "error", err)
 		}
-		timer.Reset(max(0, min(refreshEvery, h.left())))
+		timer.Reset(max(0, min(refreshEvery, h.cfg.Left())))
 	}
 }
 
@@ -119,25 +140,25 @@ func (h *Held) keep() {
 // when that is due. The process may be stopped at any moment, and go on long after the right has
 // ended. So it checks afterwards whether it still had it.
 func (h *Held) refresh() error {
-	seconds := lifetime(h.left())
-	if seconds <= 0 {
-		return fmt.Errorf("address %s: %w", h.ip, ErrNoRight)
-	}
-	link, err := h.kernel.link(h.index)
+	link, err := h.cfg.Kernel.Link(h.cfg.Index)
 	if err != nil {
 		return err
 	}
-	if err := h.kernel.set(h.index, h.ip, h.subnet, seconds); err != nil {
+	seconds := lifetime(h.cfg.Left())
+	if seconds <= 0 {
+		return fmt.Errorf("address %s: %w", h.cfg.IP, ErrNoRight)
+	}
+	if err := h.cfg.Kernel.Set(h.cfg.Index, h.cfg.IP, h.cfg.Subnet, seconds); err != nil {
 		return err
 	}
-	if h.left() <= 0 {
+	if h.cfg.Left() <= 0 {
 		_ = h.remove()
-		return fmt.Errorf("address %s: %w", h.ip, ErrNoRight)
+		return fmt.Errorf("address %s: %w", h.cfg.IP, ErrNoRight)
 	}
 	return h.announceIfDue(link)
 }
 
-func (h *Held) remove() error { return h.kernel.remove(h.index, h.ip, h.subnet) }
+func (h *Held) remove() error { return h.cfg.Kernel.Unset(h.cfg.Index, h.cfg.IP, h.cfg.Subnet) }
 
 // lifetime returns for how many seconds the kernel gets an address: as long as the right to it
 // lasts and the time allowed after it, rounded down.
@@ -156,7 +177,7 @@ func (h *Held) announceIfDue(link Link) error {
 		h.began, h.announced = now, time.Time{}
 	}
 	h.mac, h.up = link.MAC, link.Up
-	if len(link.MAC) == 0 || !link.Up || !h.announced.IsZero() && now.Sub(h.announced) < pause(h.ip, h.announced.Sub(h.began)) {
+	if len(link.MAC) == 0 || !link.Up || !h.announced.IsZero() && now.Sub(h.announced) < pause(h.cfg.IP, h.announced.Sub(h.began)) {
 		return nil
 	}
 	return h.announce(now)
@@ -164,12 +185,12 @@ func (h *Held) announceIfDue(link Link) error {
 
 func (h *Held) announce(now time.Time) error {
 	h.announced = now
-	for _, frame := range announcement(h.ip, h.mac) {
-		if h.left() <= 0 {
-			return fmt.Errorf("address %s: %w", h.ip, ErrNoRight)
+	for _, frame := range announcement(h.cfg.IP, h.mac) {
+		if h.cfg.Left() <= 0 {
+			return fmt.Errorf("address %s: %w", h.cfg.IP, ErrNoRight)
 		}
-		if err := h.kernel.send(h.index, frame); err != nil {
-			return fmt.Errorf("announce %s: %w", h.ip, err)
+		if err := h.cfg.Kernel.Send(h.cfg.Index, frame); err != nil {
+			return fmt.Errorf("announce %s: %w", h.cfg.IP, err)
 		}
 	}
 	return nil
@@ -192,11 +213,11 @@ func pause(ip netip.Addr, age time.Duration) time.Duration {
 // does not know yet that it has lost it.
 func (h *Held) defend(c claim) {
 	now := time.Now()
-	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendEvery || h.left() <= 0 {
+	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendEvery || h.cfg.Left() <= 0 {
 		return
 	}
-	h.log.Warn("another host says that it has an address of this one", "address", h.ip, "mac", c.mac)
+	h.cfg.Logger.Warn("another host says that it has an address of this one", "address", h.cfg.IP, "mac", c.mac)
 	if err := h.announce(now); err != nil {
-		h.log.Warn("an address is not defended", "address", h.ip, "error", err)
+		h.cfg.Logger.Warn("an address is not defended", "address", h.cfg.IP, "error", err)
 	}
 }

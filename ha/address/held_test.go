@@ -39,12 +39,12 @@ func (k *fakeKernel) has() (is bool) {
 	return is
 }
 
-func (k *fakeKernel) link(int) (card Link, err error) {
+func (k *fakeKernel) Link(int) (card Link, err error) {
 	k.do(func() { card = k.card })
 	return card, nil
 }
 
-func (k *fakeKernel) set(_ int, _ netip.Addr, _ netip.Prefix, seconds int) error {
+func (k *fakeKernel) Set(_ int, _ netip.Addr, _ netip.Prefix, seconds int) error {
 	var hang time.Duration
 	k.do(func() { hang = k.hang })
 	time.Sleep(hang)
@@ -59,14 +59,14 @@ func (k *fakeKernel) set(_ int, _ netip.Addr, _ netip.Prefix, seconds int) error
 	return k.setErr
 }
 
-func (k *fakeKernel) remove(int, netip.Addr, netip.Prefix) error {
+func (k *fakeKernel) Unset(int, netip.Addr, netip.Prefix) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.until = time.Time{}
 	return k.removeErr
 }
 
-func (k *fakeKernel) send(_ int, frame []byte) error {
+func (k *fakeKernel) Send(_ int, frame []byte) error {
 	if !k.has() {
 		k.t.Error("an address is announced that the interface does not have")
 	}
@@ -84,17 +84,16 @@ type right struct{ until time.Time }
 
 func (r *right) left() time.Duration { return time.Until(r.until) }
 
-func newHeld(k *fakeKernel, ip netip.Addr, left func() time.Duration) *Held {
+func fakeHeld(k *fakeKernel, ip netip.Addr, left func() time.Duration) *Held {
 	k.began = time.Now()
-	return &Held{ip: ip, left: left, kernel: k, log: slog.New(slog.DiscardHandler), forget: func() {},
-		claims: make(chan claim, 1), release: make(chan struct{}), done: make(chan struct{})}
+	return newHeld(Config{Kernel: k, IP: ip, Left: left, Logger: slog.New(slog.DiscardHandler)})
 }
 
 // holdFor holds an address on a fake interface for some time.
 func holdFor(t *testing.T, ip netip.Addr, d time.Duration, meanwhile func(*fakeKernel, *Held)) *fakeKernel {
 	k := &fakeKernel{t: t, card: Link{MAC: testMAC, Up: true}}
 	r := &right{time.Now().Add(d)}
-	h := newHeld(k, ip, r.left)
+	h := fakeHeld(k, ip, r.left)
 	if err := h.hold(); err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +199,7 @@ func TestAProcessThatWasStoppedAnnouncesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := &fakeKernel{t: t, card: Link{MAC: testMAC, Up: true}, hang: time.Minute}
 		r := &right{time.Now().Add(2 * time.Second)}
-		err := newHeld(k, ip4, r.left).hold()
+		err := fakeHeld(k, ip4, r.left).hold()
 		if !errors.Is(err, ErrNoRight) || k.has() || len(k.sent) > 0 {
 			t.Errorf("error: %v; still there: %v; announced: %v", err, k.has(), k.sent)
 		}
@@ -241,11 +240,11 @@ func TestAnAddressThatCannotBeGivenOrRemovedIsReported(t *testing.T) {
 		broken := errors.New("broken")
 		k := &fakeKernel{t: t, card: Link{MAC: testMAC, Up: true}, setErr: broken}
 		r := &right{time.Now().Add(time.Hour)}
-		if err := newHeld(k, ip4, r.left).hold(); !errors.Is(err, broken) {
+		if err := fakeHeld(k, ip4, r.left).hold(); !errors.Is(err, broken) {
 			t.Errorf("given: %v", err)
 		}
 		k.setErr, k.removeErr = nil, broken
-		h := newHeld(k, ip4, r.left)
+		h := fakeHeld(k, ip4, r.left)
 		if err := h.hold(); err != nil {
 			t.Fatal(err)
 		}

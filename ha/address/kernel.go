@@ -43,6 +43,21 @@ func (n *Network) Links() ([]Link, error) {
 	return all, nil
 }
 
+// Withdraw removes an address that an earlier process has given to the host, if the kernel has not
+// yet. It leaves the host's own addresses alone.
+func (n *Network) Withdraw(ip netip.Addr) error {
+	addresses, err := n.handle.AddrList(nil, netlink.FAMILY_ALL)
+	if err != nil {
+		return fmt.Errorf("addresses of interfaces: %w", err)
+	}
+	for _, a := range addresses {
+		if has, _ := netip.AddrFromSlice(a.IP); has.Unmap() == ip && given(&a) {
+			err = errors.Join(err, n.Unset(a.LinkIndex, ip, netip.Prefix{}))
+		}
+	}
+	return err
+}
+
 // neighbours implements prober.
 func (n *Network) neighbours(index int, subnet netip.Prefix) (all []station) {
 	table, _ := n.handle.NeighList(index, netlink.FAMILY_ALL) // without it, fewer hosts are asked
@@ -59,7 +74,7 @@ func (n *Network) neighbours(index int, subnet netip.Prefix) (all []station) {
 // has just ended. Nobody else adds deprecated addresses for so short a time.
 func given(a *netlink.Addr) bool {
 	ones, bits := a.Mask.Size()
-	return ones == bits && a.PreferedLft == 0 && a.ValidLft > 0 && a.ValidLft <= longestLifetime
+	return ones == bits && a.PreferedLft == 0 && a.Flags&unix.IFA_F_PERMANENT == 0 && a.ValidLft <= longestLifetime
 }
 
 func newLink(a *netlink.LinkAttrs) Link {
@@ -70,8 +85,8 @@ func newLink(a *netlink.LinkAttrs) Link {
 	return link
 }
 
-// link implements kernel.
-func (n *Network) link(index int) (Link, error) {
+// Link implements Kernel.
+func (n *Network) Link(index int) (Link, error) {
 	l, err := n.handle.LinkByIndex(index)
 	if err != nil {
 		return Link{}, fmt.Errorf("interface %d: %w", index, err)
@@ -79,10 +94,10 @@ func (n *Network) link(index int) (Link, error) {
 	return newLink(l.Attrs()), nil
 }
 
-// set implements kernel. The address is deprecated from the beginning, so that the host does not
+// Set implements Kernel. The address is deprecated from the beginning, so that the host does not
 // choose it as the source of connections. There is no duplicate detection, which takes more than a
 // second: before that no packet reaches the address.
-func (n *Network) set(index int, ip netip.Addr, subnet netip.Prefix, seconds int) error {
+func (n *Network) Set(index int, ip netip.Addr, subnet netip.Prefix, seconds int) error {
 	a := single(index, ip)
 	a.ValidLft, a.Flags = seconds, unix.IFA_F_NOPREFIXROUTE
 	if ip.Is6() {
@@ -98,8 +113,8 @@ func (n *Network) set(index int, ip netip.Addr, subnet netip.Prefix, seconds int
 	return nil
 }
 
-// remove implements kernel. The kernel removes the route of an IPv4 address itself.
-func (n *Network) remove(index int, ip netip.Addr, subnet netip.Prefix) error {
+// Unset implements Kernel. The kernel removes the route of an IPv4 address itself.
+func (n *Network) Unset(index int, ip netip.Addr, subnet netip.Prefix) error {
 	if subnet.IsValid() && ip.Is6() {
 		_ = n.handle.RouteDel(route(index, ip, subnet)) // one that stays does no harm
 	}
@@ -126,8 +141,8 @@ func single(index int, ip netip.Addr) *netlink.Addr {
 	return &netlink.Addr{LinkIndex: index, IPNet: &net.IPNet{IP: ip.AsSlice(), Mask: net.CIDRMask(ip.BitLen(), ip.BitLen())}}
 }
 
-// send implements kernel.
-func (n *Network) send(index int, frame []byte) error {
+// Send implements Kernel.
+func (n *Network) Send(index int, frame []byte) error {
 	to := &unix.SockaddrLinklayer{Ifindex: index, Halen: 6}
 	copy(to.Addr[:], frame)
 	return sendTo(n.packets, frame, to)

@@ -29,7 +29,7 @@ func (n *Network) Isolated(own netip.Prefix) bool { return n.monitor.isolated(ow
 
 // prober is what a monitor needs of the host's network.
 type prober interface {
-	send(index int, frame []byte) error
+	Send(index int, frame []byte) error
 	// neighbours returns the hosts in a subnet that the kernel has talked to.
 	neighbours(index int, subnet netip.Prefix) []station
 }
@@ -102,7 +102,7 @@ func (m *monitor) round() {
 	defer m.mu.Unlock()
 	for own, s := range m.subnets {
 		for _, to := range m.asked(own, s) {
-			_ = m.prober.send(s.link.Index, probe(station{own.Addr(), s.link.MAC}, to)) // then no answer comes
+			_ = m.prober.Send(s.link.Index, probe(station{own.Addr(), s.link.MAC}, to)) // then no answer comes
 		}
 		if s.unanswered == isolatedAfter {
 			m.log.Warn("nobody answers this host in a network", "network", own.Masked(), "interface", s.link.Name)

@@ -32,7 +32,7 @@ func watching(peers ...netip.Addr) *fakeSubnet {
 	return s
 }
 
-func (s *fakeSubnet) send(_ int, frame []byte) error {
+func (s *fakeSubnet) Send(_ int, frame []byte) error {
 	s.frames = append(s.frames, frame)
 	return nil
 }

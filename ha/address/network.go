@@ -147,10 +147,9 @@ func (n *Network) Hold(p Place, on Link, left func() time.Duration) (*Held, erro
 	if slices.ContainsFunc(on.Subnets, func(s netip.Prefix) bool { return s.Addr() == p.IP }) {
 		return nil, fmt.Errorf("address %s on %s: %w", p.IP, on.Name, ErrForeign)
 	}
-	h := &Held{ip: p.IP, index: on.Index, left: left, kernel: n, log: n.log,
-		claims: make(chan claim, 1), release: make(chan struct{}), done: make(chan struct{})}
+	h := newHeld(Config{Kernel: n, IP: p.IP, Index: on.Index, Left: left, Logger: n.log})
 	if _, has := on.prefix(p.IP); !has && !p.Subnet.IsSingleIP() {
-		h.subnet = p.Subnet.Masked()
+		h.cfg.Subnet = p.Subnet.Masked()
 	}
 	h.forget = func() {
 		n.mu.Lock()

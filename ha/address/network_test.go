@@ -212,7 +212,7 @@ func TestTheKernelTakesAnAddressFromAHostThatHangs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := h.set(link.Index, netip.MustParseAddr(ip), netip.Prefix{}, 1); err != nil {
+		if err := h.Set(link.Index, netip.MustParseAddr(ip), netip.Prefix{}, 1); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(h.run("ip", "addr"), ip+"/") {
@@ -224,6 +224,25 @@ func TestTheKernelTakesAnAddressFromAHostThatHangs(t *testing.T) {
 			}
 			return nil
 		})
+	}
+}
+
+// R17left.
+func TestAnAddressThatWasLeftIsWithdrawn(t *testing.T) {
+	t.Parallel()
+	h := newNodes(t, 1)[0]
+	for left, own := range map[string]string{"10.77.0.100": "10.77.0.1", "fd77::100": "fd77::1"} {
+		ip := netip.MustParseAddr(left)
+		link, err := Choose(h.links(), ip)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(h.Set(link.Index, ip, netip.Prefix{}, longestLifetime), h.Withdraw(ip), h.Withdraw(netip.MustParseAddr(own))); err != nil {
+			t.Fatal(err)
+		}
+		if has := h.run("ip", "addr"); strings.Contains(has, left+"/") || !strings.Contains(has, own+"/") {
+			t.Errorf("the host has\n%s", has)
+		}
 	}
 }
 

@@ -32,6 +32,8 @@ type Config struct {
 	Lease Lease
 	Hello *hapb.Hello
 	Parts Maker
+	// Records remember what is served for the daemon's next process.
+	Records Records
 	// Links returns the host's interfaces; it is given the peers that the leader has named last. Load
 	// returns how busy the host is.
 	Links func(peers []netip.Addr) *hapb.Links
@@ -74,8 +76,9 @@ func New(cfg Config) *Agent {
 	return a
 }
 
-// Start begins to attend the leader.
+// Start takes over what an earlier process has left, and begins to attend the leader.
 func (a *Agent) Start() {
+	a.restore()
 	a.wg.Go(a.attend)
 	a.wg.Go(a.watchLease)
 }
@@ -96,7 +99,9 @@ func (a *Agent) Stop(ctx context.Context) {
 		all.Go(func() {
 			if err := r.stopParts(ctx, 0, true); err != nil {
 				a.log.Warn("a resource was not stopped in order", "name", r.name, "error", err)
+				return
 			}
+			r.unrecord()
 		})
 	}
 	all.Wait()
@@ -117,6 +122,9 @@ func signal(c chan struct{}) {
 
 // take follows a message of the leader: sent is when the message was sent that it confirms.
 func (a *Agent) take(m *hapb.ToNode, sent time.Duration) {
+	if !a.cfg.Lease.Valid() { // after a pause of the process, this may run before watchLease
+		a.suspend()
+	}
 	if m.GetConfirmed() != 0 {
 		a.cfg.Lease.Confirmed(sent, time.Duration(m.GetHoldMs())*time.Millisecond)
 	}
@@ -160,16 +168,21 @@ func (a *Agent) obey(orders *hapb.Orders) {
 		}
 	}
 	for name, order := range named {
-		r := a.runners[name]
-		if r == nil {
-			r = &runner{agent: a, name: name, wake: make(chan struct{}, 1), cancel: func() {}, order: order}
-			a.runners[name] = r
-			a.wg.Go(func() { r.run(a.ctx) })
-			continue
+		if r := a.runners[name]; r != nil {
+			r.give(order)
+		} else {
+			a.newRunner(order)
 		}
-		r.give(order)
 	}
 	a.tell()
+}
+
+// newRunner starts the runner of a resource. It does nothing before the caller releases Agent.mu.
+func (a *Agent) newRunner(order *hapb.Order) *runner {
+	r := &runner{agent: a, name: order.GetResource().GetName(), wake: make(chan struct{}, 1), cancel: func() {}, order: order}
+	a.runners[r.name] = r
+	a.wg.Go(func() { r.run(a.ctx) })
+	return r
 }
 
 func peersOf(orders *hapb.Orders) (peers []netip.Addr) {
@@ -193,6 +206,9 @@ func (a *Agent) links() *hapb.Links {
 func (r *runner) give(order *hapb.Order) {
 	if sameOrder(r.order, order) {
 		return
+	}
+	if order == nil || order.GetGeneration() != r.order.GetGeneration() {
+		r.moved = true
 	}
 	r.order = order
 	r.cancel()

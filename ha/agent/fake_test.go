@@ -151,6 +151,11 @@ func (p *fakePart) Clients() []string {
 
 func (p *fakePart) Resume() { p.leader.events.add("%s:resume", p.name) }
 
+// fakeDisk is a part that others wait for.
+type fakeDisk struct{ *fakePart }
+
+func (d fakeDisk) Abort(ctx context.Context) error { return d.call(ctx, "abort", false) }
+
 // fakeLeader is the leading metadata server. It confirms each message unless it is mute.
 type fakeLeader struct {
 	hapb.HAClient
@@ -167,6 +172,7 @@ type fakeLeader struct {
 	last   *hapb.Report
 	stream *fakeStream
 	opened int
+	moves  uint64 // how often resources have gone to other nodes
 
 	clients []string // that were given to the parts made last
 }
@@ -237,7 +243,7 @@ func (l *fakeLeader) order(action hapb.Order_Action, within time.Duration, resou
 		for _, p := range strings.Split(parts, ",") {
 			r.Parts = append(r.Parts, &hapb.Part{Part: &hapb.Part_Script{Script: p}})
 		}
-		l.orders.Orders = append(l.orders.Orders, &hapb.Order{Resource: r, Generation: 1, Action: action, Clients: clientsOf(action), WithinMs: uint32(within / time.Millisecond)})
+		l.orders.Orders = append(l.orders.Orders, &hapb.Order{Resource: r, Generation: 1 + l.moves, Action: action, Clients: clientsOf(action), WithinMs: uint32(within / time.Millisecond)})
 	}
 	if l.stream != nil && !l.mute {
 		l.send()
@@ -275,14 +281,20 @@ func (l *fakeLeader) states() string {
 }
 
 // newAgent starts an agent whose leader and parts are fake.
-func newAgent(t *testing.T) *fakeLeader {
+func newAgent(t *testing.T) *fakeLeader { return newAgentIn(t, Folder(t.TempDir())) }
+
+// newAgentIn is newAgent with the records of an earlier one.
+func newAgentIn(t *testing.T, records Records) *fakeLeader {
 	e := &events{}
 	l := &fakeLeader{t: t, events: e, lease: &fakeLease{began: time.Now(), events: e}, fail: map[string]bool{}, hang: map[string]bool{}}
-	a := New(Config{HA: l, Lease: l.lease, Hello: &hapb.Hello{}, Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
+	a := New(Config{HA: l, Records: records, Lease: l.lease, Hello: &hapb.Hello{}, Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
 		Parts: func(of Context, p *hapb.Part) (Part, error) {
 			l.set(func() { l.clients = of.Clients })
 			if p.GetScript() == "unknown" {
 				return nil, errors.New("not on this node")
+			}
+			if p.GetScript() == "disk" {
+				return fakeDisk{&fakePart{name: "disk", leader: l}}, nil
 			}
 			return &fakePart{name: p.GetScript(), leader: l}, nil
 		}})

@@ -36,6 +36,13 @@ type Quiescer interface {
 	Resume()
 }
 
+// Aborter is a Part that others may wait for while it is suspended, as programs do for a disk.
+type Aborter interface {
+	// Abort is called before the parts of a resource are stopped by force. If the part is suspended, it
+	// lets everything fail that waits for it.
+	Abort(ctx context.Context) error
+}
+
 // Checker is a Part that may stop working by itself.
 type Checker interface {
 	Check(ctx context.Context) error

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,8 +17,6 @@ const (
 	lastRetry  = 10 * time.Second
 	// checkEvery is how often the parts of a served resource are checked.
 	checkEvery = 5 * time.Second
-	// resumeTime limits the start of what was stopped for another node that did not get it.
-	resumeTime = time.Minute
 )
 
 // runner runs one resource.
@@ -32,6 +29,7 @@ type runner struct {
 	order     *hapb.Order        // nil: it is not named any more, and has to stop
 	live      bool               // the lease was valid when the order came, and has not ended since
 	suspended bool               // the parts were suspended since the runner has looked
+	moved     bool               // another node may have had the resource since the runner has looked
 	cancel    context.CancelFunc // ends the call that is under way
 	state     hapb.Serving_State
 	failure   string
@@ -39,8 +37,11 @@ type runner struct {
 	clients   []string // that were connected when the resource was handed over
 
 	// used by the runner's goroutine alone
-	started int // parts that work, from the first
-	retry   time.Duration
+	started     int // parts that work, from the first
+	retry       time.Duration
+	recorded    bool // it is in the Records
+	interrupted bool // the parts were suspended, and have not all been started since
+	outdated    bool // the parts are from before another node had the resource, and must never go on
 }
 
 // turn is what a runner does next: the order, and the state at that time. ctx ends when either
@@ -92,7 +93,10 @@ func (r *runner) next(ctx context.Context) (t turn, ok bool) {
 	default:
 	}
 	if r.suspended {
-		r.suspended, r.started = false, 0
+		r.suspended, r.started, r.interrupted = false, 0, r.touched()
+	}
+	if r.moved {
+		r.moved, r.outdated = false, r.touched()
 	}
 	t = turn{order: r.order, live: r.live, state: r.state}
 	t.ctx, r.cancel = context.WithCancel(ctx)
@@ -126,6 +130,8 @@ func (r *runner) follow(t turn) (again time.Duration) {
 		return 0 // until the leader has taken note of it
 	case !t.live:
 		return 0 // until the leader has said whether it is still this node's
+	case t.order.Action == hapb.Order_HAND_OVER && r.outdated:
+		return r.stop(t.ctx)
 	case t.order.Action == hapb.Order_PREPARE:
 		return r.prepare(t.ctx, t.order)
 	case t.order.Action == hapb.Order_HAND_OVER:
@@ -167,6 +173,9 @@ func (r *runner) serve(ctx context.Context, order *hapb.Order) time.Duration {
 	}
 	if r.started < len(r.parts) {
 		r.report(ctx, hapb.Serving_STARTING, nil)
+		if err := r.record(order); err != nil {
+			return r.fail(ctx, hapb.Serving_FAILED, err)
+		}
 	}
 	if err := r.start(ctx); err != nil {
 		return r.fail(ctx, hapb.Serving_FAILED, err)
@@ -197,19 +206,20 @@ func (r *runner) start(ctx context.Context) error {
 		}
 		r.started++
 	}
+	r.interrupted = false
 	return nil
 }
 
 // arrange gives the resource the parts that the order names. Those that it had before are stopped,
-// beginning with the first that is different. While none was started they are made again: the order
-// to serve says more than that to prepare, such as who the clients are.
+// beginning with the first that is different; all, if they are outdated. While none was started they
+// are made again: the order to serve says more than that to prepare, such as who the clients are.
 func (r *runner) arrange(ctx context.Context, order *hapb.Order) error {
 	want := order.GetResource().GetParts()
 	same := 0
 	for same < min(len(want), len(r.parts)) && proto.Equal(want[same], r.parts[same].is) {
 		same++
 	}
-	if !r.touched() {
+	if !r.touched() || r.outdated {
 		same = 0
 	} else if same == len(want) && same == len(r.parts) {
 		return nil
@@ -252,6 +262,11 @@ func contextOf(order *hapb.Order) Context {
 
 // stopParts stops the parts from the last down to the first that is given.
 func (r *runner) stopParts(ctx context.Context, first int, force bool) error {
+	if force {
+		if err := abort(ctx, r.parts[first:]); err != nil {
+			return err
+		}
+	}
 	for i := len(r.parts) - 1; i >= first; i-- {
 		p := r.parts[i]
 		if !p.touched {
@@ -262,6 +277,21 @@ func (r *runner) stopParts(ctx context.Context, first int, force bool) error {
 			return fmt.Errorf("%s: %w", describe(p.is), err)
 		}
 		p.touched = false
+	}
+	if first == 0 {
+		r.outdated, r.interrupted = false, false
+	}
+	return nil
+}
+
+// abort lets fail what waits for suspended parts. Otherwise the parts after them might never stop.
+func abort(ctx context.Context, parts []*part) error {
+	for _, p := range parts {
+		if a, ok := p.Part.(Aborter); ok && p.touched {
+			if err := a.Abort(ctx); err != nil {
+				return fmt.Errorf("%s: %w", describe(p.is), err)
+			}
+		}
 	}
 	return nil
 }
@@ -280,6 +310,7 @@ func (r *runner) stop(ctx context.Context) time.Duration {
 // stopped forgets the parts, as they may be described differently next time.
 func (r *runner) stopped(ctx context.Context) {
 	r.setParts(nil)
+	r.unrecord()
 	r.started, r.retry = 0, 0
 	r.report(ctx, hapb.Serving_STOPPED, nil)
 }
@@ -302,62 +333,6 @@ func (r *runner) prepare(ctx context.Context, order *hapb.Order) time.Duration {
 	}
 	r.report(ctx, hapb.Serving_PREPARED, nil)
 	return 0
-}
-
-// handOver ends the resource in order, for another node. If that takes too long the resource is
-// served on.
-func (r *runner) handOver(ctx context.Context, order *hapb.Order) time.Duration {
-	within := time.Duration(order.GetWithinMs()) * time.Millisecond
-	if within == 0 {
-		return r.stop(ctx)
-	}
-	limited, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	err := r.quiesce(limited)
-	if err == nil {
-		r.noteClients()
-		err = r.stopParts(limited, 0, false)
-	}
-	if err == nil {
-		r.stopped(ctx)
-		return 0
-	}
-	if ctx.Err() != nil {
-		return 0
-	}
-	resume, cancel := context.WithTimeout(ctx, resumeTime)
-	defer cancel()
-	if failure := r.start(resume); failure != nil {
-		return r.fail(ctx, hapb.Serving_FAILED, errors.Join(err, failure))
-	}
-	for _, p := range r.parts {
-		if q, ok := p.Part.(Quiescer); ok {
-			q.Resume()
-		}
-	}
-	r.report(ctx, hapb.Serving_KEPT, err)
-	return 0
-}
-
-// noteClients keeps the clients that are connected, for the last report: some may be newer than the
-// one before.
-func (r *runner) noteClients() {
-	now := clients(r.parts)
-	r.agent.mu.Lock()
-	defer r.agent.mu.Unlock()
-	r.clients = now
-}
-
-// quiesce has all parts finish the requests of clients.
-func (r *runner) quiesce(ctx context.Context) error {
-	for _, p := range slices.Backward(r.parts) {
-		if q, ok := p.Part.(Quiescer); ok {
-			if err := q.Quiesce(ctx); err != nil {
-				return fmt.Errorf("%s: %w", describe(p.is), err)
-			}
-		}
-	}
-	return nil
 }
 
 // describe names a part for people.

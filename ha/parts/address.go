@@ -148,7 +148,7 @@ func (p *addressPart) Stop(context.Context, bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.held == nil {
-		return nil
+		return s.host.Network.Withdraw(s.place.IP)
 	}
 	if err := s.held.Release(); err != nil {
 		return err

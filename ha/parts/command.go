@@ -1,7 +1,6 @@
 package parts
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"pstorage/ha/agent"
-	"pstorage/meta/hapb"
 )
 
 // commandTime limits a command that has to end by force, as a unit or program may hang.
@@ -78,77 +76,3 @@ func (u *unit) Check(ctx context.Context) error {
 
 // Suspend implements agent.Part: see script.Suspend.
 func (u *unit) Suspend() {}
-
-// ploopDisk is the type of a mount whose volume is the descriptor of a ploop disk in the cluster.
-// The file system, of whatever type, is in its first partition.
-const ploopDisk = "ploop"
-
-// mount is a volume that is a disk of this host, with a file system that is mounted.
-type mount struct {
-	host *Host
-	is   *hapb.Mount
-}
-
-func newMount(h *Host, m *hapb.Mount) (agent.Part, error) {
-	if m.GetVolume() == "" || !strings.HasPrefix(m.GetAt(), "/") {
-		return nil, errors.New("a mount needs a volume, and the path of a folder")
-	}
-	return &mount{h, m}, nil
-}
-
-// mounted reports whether the volume is mounted at its place.
-func (m *mount) mounted(ctx context.Context) bool {
-	_, err := m.host.command(ctx, nil, "mountpoint", "-q", m.is.GetAt())
-	return err == nil
-}
-
-// Start implements agent.Part.
-func (m *mount) Start(ctx context.Context) error {
-	if m.mounted(ctx) {
-		return nil
-	}
-	device, err := m.host.Map(ctx, m.is.GetVolume())
-	if err != nil {
-		return err
-	}
-	kind := cmp.Or(m.is.GetType(), "auto")
-	if kind == ploopDisk {
-		kind, device = "auto", m.partition(ctx, device)
-	}
-	options := []string{"mount", "-t", kind}
-	if o := m.is.GetOptions(); o != "" {
-		options = append(options, "-o", o)
-	}
-	_, err = m.host.command(ctx, nil, append(options, device, m.is.GetAt())...)
-	return err
-}
-
-// partition returns the first partition of a disk, or the disk itself if it has none.
-func (m *mount) partition(ctx context.Context, device string) string {
-	first, err := m.host.command(ctx, nil, "sh", "-c", firstPartition, "sh", device)
-	if err != nil || first == "" {
-		return device
-	}
-	return first
-}
-
-// firstPartition has the kernel read the partition table of $1, and prints the path of the first
-// partition. The kernel knows none before it is asked.
-const firstPartition = `partx --update "$1" && lsblk --noheadings --list --paths --output NAME "$1" | sed -n 2p`
-
-// Stop implements agent.Part. By force, programs that use the file system get errors.
-func (m *mount) Stop(ctx context.Context, force bool) error {
-	if m.mounted(ctx) {
-		_, err := m.host.command(ctx, nil, "umount", m.is.GetAt())
-		if err != nil && force && ctx.Err() == nil {
-			_, err = m.host.command(ctx, nil, "umount", "--lazy", "--force", m.is.GetAt())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return m.host.Unmap(ctx, m.is.GetVolume(), force)
-}
-
-// Suspend implements agent.Part. The volume stops with the node's lease, and its disk waits.
-func (m *mount) Suspend() {}

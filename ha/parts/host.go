@@ -26,10 +26,8 @@ type Host struct {
 	// Network gives addresses. Left returns how long this host may still hold them.
 	Network *address.Network
 	Left    func() time.Duration
-	// Map makes a volume a disk of this host, unless it is one, and returns the disk's path. Unmap
-	// undoes that, by force although the disk is in use.
-	Map    func(ctx context.Context, volume string) (device string, err error)
-	Unmap  func(ctx context.Context, volume string, force bool) error
+	// Disk returns a resource's disk for a volume, which is not mapped by that.
+	Disk   func(of agent.Context, volume string) Disk
 	Logger *slog.Logger
 
 	run func(ctx context.Context, env []string, command ...string) (string, error) // of tests; nil: run commands
@@ -44,7 +42,7 @@ func (h *Host) Make(of agent.Context, p *hapb.Part) (agent.Part, error) {
 	case *hapb.Part_Address:
 		return h.newAddress(of, x.Address)
 	case *hapb.Part_Mount:
-		return newMount(h, x.Mount)
+		return h.newMount(of, x.Mount)
 	case *hapb.Part_Unit:
 		return &unit{h, x.Unit}, nil
 	case *hapb.Part_Script:
@@ -94,7 +92,13 @@ func (h *Host) command(ctx context.Context, env []string, command ...string) (st
 	c.Env = append(append(os.Environ(), "NOTIFY_SOCKET="), env...) // it is not this service
 	c.Stdout, c.Stderr = &out, &errs
 	c.WaitDelay = time.Second // a child of the command may keep its output open
-	err := c.Run()
+	ended := make(chan error, 1)
+	go func() { ended <- c.Run() }()
+	var err error
+	select {
+	case err = <-ended:
+	case <-ctx.Done(): // a process that waits for a disk does not end when it is killed
+	}
 	if ctx.Err() != nil {
 		return "", fmt.Errorf("%s: %w", command[0], ctx.Err())
 	}

@@ -40,12 +40,31 @@ func newHost() *host {
 		line := strings.Join(append(env, command...), " ")
 		return h.says[line], call(line)
 	}
-	h.Map = func(_ context.Context, volume string) (string, error) { return "/dev/nbd0", call("map " + volume) }
-	h.Unmap = func(_ context.Context, volume string, force bool) error {
-		return call(fmt.Sprintf("unmap %s %v", volume, force))
-	}
+	h.Disk = func(_ agent.Context, volume string) Disk { return &fakeDisk{volume: volume, call: call} }
 	return h
 }
+
+// fakeDisk records its calls as commands.
+type fakeDisk struct {
+	volume    string
+	call      func(line string) error
+	connected bool
+}
+
+func (d *fakeDisk) Suspend()        { d.connected = false }
+func (d *fakeDisk) Connected() bool { return d.connected }
+
+func (d *fakeDisk) Map(context.Context) (string, error) {
+	d.connected = true
+	return "/dev/nbd0", d.call("map " + d.volume)
+}
+
+func (d *fakeDisk) Unmap(_ context.Context, force bool) error {
+	return d.call(fmt.Sprintf("unmap %s %v", d.volume, force))
+}
+
+// here asks what is mounted at /srv.
+const here = "findmnt --noheadings --nofsroot --output SOURCE --mountpoint /srv"
 
 // expect compares the commands since the last call.
 func (h *host) expect(t *testing.T, want ...string) {
@@ -68,17 +87,15 @@ func (h *host) make(t *testing.T, p *hapb.Part) agent.Part {
 func TestAMountedVolumeIsADiskOfTheHost(t *testing.T) {
 	h := newHost()
 	m := h.make(t, &hapb.Part{Part: &hapb.Part_Mount{Mount: &hapb.Mount{Volume: "data", At: "/srv", Type: "ext4", Options: "noatime"}}})
-	const here = "mountpoint -q /srv"
-	h.fail[here] = true
 	if err := m.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.expect(t, here, "map data", "mount -t ext4 -o noatime /dev/nbd0 /srv")
-	h.fail[here] = false
+	h.expect(t, "map data", here, "mount -t ext4 -o noatime /dev/nbd0 /srv")
+	h.says = map[string]string{here: "/dev/nbd0"}
 	if err := m.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.expect(t, here)
+	h.expect(t, "map data", here)
 	h.fail["umount /srv"] = true
 	if err := m.Stop(t.Context(), false); !errors.Is(err, errBroken) {
 		t.Errorf("in use: %v", err)
@@ -87,7 +104,7 @@ func TestAMountedVolumeIsADiskOfTheHost(t *testing.T) {
 	if err := m.Stop(t.Context(), true); err != nil {
 		t.Error(err)
 	}
-	h.expect(t, here, "umount /srv", "umount --lazy --force /srv", "unmap data true")
+	h.expect(t, here, "umount /srv", here, "umount --lazy --force /srv", "unmap data true")
 	for _, wrong := range []*hapb.Mount{{At: "/srv"}, {Volume: "data"}, {Volume: "data", At: "srv"}} {
 		if _, err := h.Make(agent.Context{}, &hapb.Part{Part: &hapb.Part_Mount{Mount: wrong}}); err == nil {
 			t.Errorf("%v is accepted", wrong)
@@ -95,21 +112,50 @@ func TestAMountedVolumeIsADiskOfTheHost(t *testing.T) {
 	}
 }
 
+func TestAnotherFileSystemAtTheFolderIsNeitherUsedNorUnmounted(t *testing.T) {
+	for _, source := range []string{"/dev/sdb1", "/dev/nbd01"} {
+		h := newHost()
+		h.says = map[string]string{here: source}
+		m := h.make(t, &hapb.Part{Part: &hapb.Part_Mount{Mount: &hapb.Mount{Volume: "data", At: "/srv"}}})
+		if err := m.Start(t.Context()); err == nil || !strings.Contains(err.Error(), source) {
+			t.Errorf("start: %v", err)
+		}
+		if err := m.Stop(t.Context(), true); err != nil {
+			t.Error(err)
+		}
+		h.expect(t, "map data", here, here, "unmap data true")
+	}
+}
+
+func TestOnlyASuspendedMountLosesWhatItHasNotWritten(t *testing.T) {
+	h := newHost()
+	h.says = map[string]string{here: "/dev/nbd0p1"}
+	m := h.make(t, &hapb.Part{Part: &hapb.Part_Mount{Mount: &hapb.Mount{Volume: "data", At: "/srv"}}}).(*mount)
+	if err := errors.Join(m.Start(t.Context()), m.Abort(t.Context())); err != nil {
+		t.Error(err)
+	}
+	h.expect(t, "map data", here)
+	m.Suspend()
+	if err := m.Abort(t.Context()); err != nil {
+		t.Error(err)
+	}
+	h.expect(t, "unmap data true")
+}
+
 func TestTheFileSystemOfAPloopDiskIsInItsPartition(t *testing.T) {
 	h := newHost()
 	m := h.make(t, &hapb.Part{Part: &hapb.Part_Mount{Mount: &hapb.Mount{Volume: "web/DiskDescriptor.xml", At: "/srv", Type: "ploop"}}})
-	h.fail["mountpoint -q /srv"] = true
 	const look = "sh -c " + firstPartition + " sh /dev/nbd0"
 	h.says = map[string]string{look: "/dev/nbd0p1"}
 	if err := m.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.expect(t, "mountpoint -q /srv", "map web/DiskDescriptor.xml", look, "mount -t auto /dev/nbd0p1 /srv")
+	h.expect(t, "map web/DiskDescriptor.xml", here, look, "mount -t auto /dev/nbd0p1 /srv")
 	h.fail[look] = true // there is none
 	if err := m.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.expect(t, "mountpoint -q /srv", "map web/DiskDescriptor.xml", look, "mount -t auto /dev/nbd0 /srv")
+	h.expect(t, "map web/DiskDescriptor.xml", here, look, "mount -t auto /dev/nbd0 /srv")
 }
 
 func TestUnitsThatDoNotEndAreKilledByForce(t *testing.T) {

@@ -1,0 +1,135 @@
+package agent
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/meta/hapb"
+)
+
+// Records remember which resources have parts on this host. Addresses, mounts and programs outlast
+// the daemon, and its next process has to go on with them, or stop them (R17left).
+type Records interface {
+	// Save records the order by which a resource's parts are about to be started.
+	Save(order *hapb.Order) error
+	// Remove forgets a resource of which nothing is left. One without a record is no error.
+	Remove(resource string) error
+	// Load returns the orders on record. If some cannot be read, it returns the others and an error.
+	Load() ([]*hapb.Order, error)
+}
+
+// Folder keeps Records in a folder that the host empties when it boots, as nothing of a resource
+// outlasts that. So nothing is synced.
+type Folder string
+
+const recordSuffix = ".order"
+
+// path returns a resource's file. Names of resources may be longer than those of files.
+func (f Folder) path(resource string) string {
+	return filepath.Join(string(f), fmt.Sprintf("%x%s", sha256.Sum256([]byte(resource)), recordSuffix))
+}
+
+// Save implements Records.
+func (f Folder) Save(order *hapb.Order) error {
+	data, err := proto.Marshal(order)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(string(f), 0o700); err != nil {
+		return err
+	}
+	path := f.path(order.GetResource().GetName())
+	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
+}
+
+// Remove implements Records.
+func (f Folder) Remove(resource string) error {
+	if err := os.Remove(f.path(resource)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Load implements Records.
+func (f Folder) Load() (all []*hapb.Order, err error) {
+	entries, err := os.ReadDir(string(f))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) != recordSuffix {
+			continue
+		}
+		path := filepath.Join(string(f), e.Name())
+		if order, failure := f.read(path); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", path, failure))
+		} else {
+			all = append(all, order)
+		}
+	}
+	return all, err
+}
+
+func (f Folder) read(path string) (*hapb.Order, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	order := &hapb.Order{}
+	if err := proto.Unmarshal(data, order); err != nil {
+		return nil, err
+	}
+	if f.path(order.GetResource().GetName()) != path {
+		return nil, errors.New("it is not the record of a resource")
+	}
+	return order, nil
+}
+
+// restore takes over what an earlier process has left. It counts as suspended: the leader's first
+// orders say whether it goes on, or is stopped.
+func (a *Agent) restore() {
+	orders, err := a.cfg.Records.Load()
+	if err != nil {
+		a.log.Error("parts of resources may be left on this host: look for their mounts and programs", "error", err)
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, order := range orders {
+		r := a.newRunner(order)
+		r.state, r.suspended, r.recorded = hapb.Serving_STARTING, true, true
+		for _, is := range order.GetResource().GetParts() {
+			if made, err := a.cfg.Parts(contextOf(order), is); err == nil { // otherwise it was never started
+				r.parts = append(r.parts, &part{Part: made, is: is, touched: true})
+			}
+		}
+	}
+}
+
+// record notes the resource before its first part is started, and when its parts have changed.
+func (r *runner) record(order *hapb.Order) error {
+	if err := r.agent.cfg.Records.Save(order); err != nil {
+		return fmt.Errorf("it cannot be recorded on this host: %w", err)
+	}
+	r.recorded = true
+	return nil
+}
+
+// unrecord forgets the resource, of which nothing is left.
+func (r *runner) unrecord() {
+	if !r.recorded {
+		return
+	}
+	r.recorded = false
+	if err := r.agent.cfg.Records.Remove(r.name); err != nil { // the next process stops it once more
+		r.agent.log.Warn("the record of a resource is left", "name", r.name, "error", err)
+	}
+}
