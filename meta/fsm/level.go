@@ -57,6 +57,8 @@ const (
 	eventLevel = 11
 	// diskLevel: LUNs show ploop disks (AddLun.disk).
 	diskLevel = 11
+	// connectionLevel: records of nodes have the connections of their clients (Attendance.connections).
+	connectionLevel = 11
 )
 
 // newer has the commands of a level above the first, by their number in the Command message. A new
@@ -79,6 +81,9 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	}
 	if c.GetGrant().GetHolder().GetLengths() || slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool { return f.Length != nil }) {
 		return fileLevel
+	}
+	if len(c.GetSetServingNode().GetAttendance().GetConnections()) > 0 {
+		return connectionLevel
 	}
 	if c.GetAddLun().GetDisk() != "" {
 		return diskLevel
@@ -129,6 +134,9 @@ func (v *View) KnowsServing() bool { return v.level() >= servingLevel }
 
 // KnowsEvents tells whether all members know the log of events.
 func (v *View) KnowsEvents() bool { return v.level() >= eventLevel }
+
+// KnowsConnections tells whether all members know the connections of nodes.
+func (v *View) KnowsConnections() bool { return v.level() >= connectionLevel }
 
 // Level is the level of the cluster.
 func (v *View) Level() uint64 { return v.level() }

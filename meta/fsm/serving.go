@@ -12,6 +12,8 @@ const (
 	maxServingNodes = 256
 	maxRoles        = 16
 	maxOwn          = 64 // addresses that a host has by itself
+	// MaxConnections is how many connections of clients are kept for a node.
+	MaxConnections = 4096
 )
 
 // ServingNodes returns the nodes that take part in high availability, by identity.
@@ -67,8 +69,8 @@ func (tx *txn) setServingNode(c *fsmpb.SetServingNode) error {
 func checkServingNode(n *fsmpb.ServingNode) error {
 	s, a := n.GetSettings(), n.GetAttendance()
 	bad := !printable(n.GetId()) || !printable(s.GetName()) || len(s.GetRoles()) > maxRoles || len(a.GetAddresses()) > maxOwn ||
-		len(a.GetClient()) != 0 && len(a.GetClient()) != ClientIDSize
-	for _, text := range slices.Concat(s.GetRoles(), a.GetAddresses()) {
+		len(a.GetConnections()) > MaxConnections || len(a.GetClient()) != 0 && len(a.GetClient()) != ClientIDSize
+	for _, text := range slices.Concat(s.GetRoles(), a.GetAddresses(), a.GetConnections()) {
 		bad = bad || !printable(text)
 	}
 	if bad {

@@ -124,7 +124,7 @@ func (s *Service) attendances() (out []*fsmpb.SetServingNode) {
 		if n == nil || x.ended || !x.orders.GetJoined() || x.report.GetOrders() == 0 {
 			continue
 		}
-		a := &fsmpb.Attendance{Client: x.hello.Client, Incarnation: x.hello.Incarnation}
+		a := &fsmpb.Attendance{Client: x.hello.Client, Incarnation: x.hello.Incarnation, Connections: s.connections(x)}
 		for _, ip := range s.own(x) {
 			a.Addresses = append(a.Addresses, ip.String())
 		}

@@ -45,6 +45,24 @@ func TestWhatADeadNodeServedGoesOnElsewhere(t *testing.T) {
 	})
 }
 
+func TestClientsAreResetWhenTheLeaderDiesWithTheirNode(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		first, _ := l.served("r", time.Second)
+		connected := []string{"10.0.0.1:3260 10.0.0.77:40000"}
+		l.boxes[first].set(func() { l.boxes[first].clients = connected })
+		time.Sleep(2 * recordEvery)
+		l.boxes[first].end()
+		l.lead()
+		second, _ := l.served("r", 2*leader.NodeLease)
+		l.boxes[second].set(func() {
+			if got := l.boxes[second].orders.Orders[0].Clients; !slices.Equal(got, connected) {
+				t.Errorf("node %s is to reset %q", second, got)
+			}
+		})
+	})
+}
+
 func TestWhatClientsCannotReachGoesOnElsewhere(t *testing.T) {
 	inLab(t, func(l *lab) {
 		l.resource("r", 1)

@@ -66,39 +66,6 @@ func (s *Service) eventsOut(events []*fsmpb.ResourceEvent) (out []*hapb.Event) {
 	return out
 }
 
-// clients are connected to a resource's addresses. The next node resets them: if they wait for an
-// answer, they would not notice for long that the resource has moved.
-type clients struct {
-	generation uint64   // while which they were connected
-	now        []string // "LOCAL REMOTE"
-	before     []string // to the node before, when the generation began
-}
-
-// noteClients notes which clients the node's resources have. s.mu is held.
-func (s *Service) noteClients(x *session) {
-	for _, served := range x.report.GetServing() {
-		if r := s.resources[served.Name]; r != nil && r.Node == x.node && r.Generation == served.Generation && len(served.Clients) > 0 {
-			s.clientsOf(r).now = served.Clients
-		}
-	}
-}
-
-// clientsOf returns the clients of a resource at its present generation. s.mu is held.
-func (s *Service) clientsOf(r *fsmpb.Resource) *clients {
-	c := s.clients[r.Name]
-	switch {
-	case c == nil:
-		c = &clients{generation: r.Generation}
-	case c.generation != r.Generation:
-		c = &clients{generation: r.Generation, before: c.now}
-	}
-	s.clients[r.Name] = c
-	return c
-}
-
-// clientsBefore returns who was connected to the node before. s.mu is held.
-func (s *Service) clientsBefore(r *fsmpb.Resource) []string { return s.clientsOf(r).before }
-
 func partsOut(parts []*fsmpb.Part) (out []*hapb.Part) {
 	for _, p := range parts {
 		q := &hapb.Part{}

@@ -23,6 +23,7 @@
 //
 //	attend.go    the streams of nodes
 //	orders.go    what each node is to do
+//	clients.go   who is connected to resources, and is reset after a move
 //	networks.go  the networks of nodes, and whom each asks there
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
@@ -95,6 +96,8 @@ type Service struct {
 	began     time.Time
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last
+
+	recordsClients bool // all metadata servers know the connections of nodes
 }
 
 // New returns the service of a leader, and starts it. moved is called when targets have gone to
@@ -126,8 +129,9 @@ func (s *Service) read() error {
 	defer s.reading.Unlock()
 	nodes, resources := map[string]*fsmpb.ServingNode{}, map[string]*fsmpb.Resource{}
 	var settings config.Settings
+	var recordsClients bool
 	err := s.leader.View(func(v *fsm.View) error {
-		settings = config.Parse(v.Config())
+		settings, recordsClients = config.Parse(v.Config()), v.KnowsConnections()
 		for _, n := range v.ServingNodes() {
 			nodes[n.Id] = n
 		}
@@ -144,7 +148,7 @@ func (s *Service) read() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.resources, s.settings = nodes, resources, settings
+	s.nodes, s.resources, s.settings, s.recordsClients = nodes, resources, settings, recordsClients
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	return nil
 }

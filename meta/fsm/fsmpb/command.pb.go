@@ -8678,6 +8678,7 @@ type Attendance struct {
 	Client        []byte                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Addresses     []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Connections   []string               `protobuf:"bytes,4,rep,name=connections,proto3" json:"connections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8729,6 +8730,13 @@ func (x *Attendance) GetIncarnation() uint64 {
 func (x *Attendance) GetAddresses() []string {
 	if x != nil {
 		return x.Addresses
+	}
+	return nil
+}
+
+func (x *Attendance) GetConnections() []string {
+	if x != nil {
+		return x.Connections
 	}
 	return nil
 }
@@ -9990,12 +9998,13 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12\x1a\n" +
 	"\bpriority\x18\x03 \x01(\x05R\bpriority\x12\x16\n" +
-	"\x06joined\x18\x04 \x01(\x03R\x06joined\"d\n" +
+	"\x06joined\x18\x04 \x01(\x03R\x06joined\"\x86\x01\n" +
 	"\n" +
 	"Attendance\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xeb\x01\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\x12 \n" +
+	"\vconnections\x18\x04 \x03(\tR\vconnections\"\xeb\x01\n" +
 	"\bResource\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12B\n" +
 	"\bsettings\x18\x02 \x01(\v2&.pstorage.meta.fsm.v1.ResourceSettingsR\bsettings\x12\x12\n" +
