@@ -109,7 +109,7 @@ func (c *Client) described(i *metapb.Inode, err error) (Info, error) {
 	}
 	info := infoOf(i)
 	if n := c.inodeOf(info.ID); n != nil {
-		n.update(&info)
+		n.update(&info, i.Revision)
 	}
 	return info, nil
 }

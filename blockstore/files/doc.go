@@ -28,8 +28,16 @@ package files
 //   - A truncation puts the shorter length on record before it clears anything, and never a longer
 //     one than there was.
 //
+// # Leases
+//
+// Invariants:
+//
+//   - The lease is kept while the file is open for writing.
+//   - Whoever has the file open for writing does not write after another mount has (inode.adopt).
+//
 // # Locks
 //
 // In the order in which they are taken: inode.mu, record.mu, Client.mu. inode.mu is held shared by
 // reads and writes within the length, and exclusively by whatever changes the length or the form.
-// Client.mu is never held during a call.
+// Client.mu is never held during a call. Whoever only describes a file waits for none of them but
+// Client.mu.

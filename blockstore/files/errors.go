@@ -17,7 +17,7 @@ var numbers = map[string]syscall.Errno{
 	"EBUSY": syscall.EBUSY, "EDQUOT": syscall.EDQUOT, "EEXIST": syscall.EEXIST, "EINVAL": syscall.EINVAL,
 	"EISDIR": syscall.EISDIR, "EFBIG": syscall.EFBIG, "ELOOP": syscall.ELOOP, "ENAMETOOLONG": syscall.ENAMETOOLONG,
 	"ENODATA": syscall.ENODATA, "ENOENT": syscall.ENOENT, "ENOSPC": syscall.ENOSPC, "ENOTDIR": syscall.ENOTDIR,
-	"ENOTEMPTY": syscall.ENOTEMPTY, "EPERM": syscall.EPERM, "ESTALE": syscall.ESTALE,
+	"ENOTEMPTY": syscall.ENOTEMPTY, "EOPNOTSUPP": syscall.EOPNOTSUPP, "EPERM": syscall.EPERM, "ESTALE": syscall.ESTALE,
 }
 
 // byCode has the numbers for errors of older metadata servers, and of other calls.

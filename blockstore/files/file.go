@@ -17,6 +17,7 @@ const mostExtents = 256
 // file implements File.
 type file struct {
 	*inode
+	writer bool
 	closed atomic.Bool
 }
 
@@ -25,7 +26,7 @@ func (f *file) Close() error {
 	if f.closed.Swap(true) {
 		return syscall.EBADF
 	}
-	return f.closeOne()
+	return f.closeOne(f.writer)
 }
 
 // Info implements File.
@@ -45,7 +46,7 @@ func (n *inode) change(ctx context.Context, do func() error) error {
 
 func (n *inode) changeOnce(ctx context.Context, do func() error) error {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.unlock()
 	if err := n.load(ctx, true); err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func (n *inode) read(ctx context.Context, do func() error) error {
 		}
 		n.mu.Lock()
 		err := n.load(ctx, false)
-		n.mu.Unlock()
+		n.unlock()
 		if err != nil {
 			return err
 		}
@@ -263,14 +264,21 @@ func (n *inode) ends() (length, tainted int64) {
 // settle commits a small file, or calls do for a volume. It fails if writes were lost since the
 // last call.
 func (n *inode) settle(ctx context.Context, do func(*volume) error) error {
+	n.mu.RLock() // a guest's flush does not hold up its reads and writes
+	v, lost := n.volume, n.lost
+	n.mu.RUnlock()
+	if v != nil && lost == nil && !block.IsDead(v.Volume) {
+		return do(v)
+	}
 	n.mu.Lock()
-	err := n.lost
+	n.dropIfLost()
+	err := errors.Join(n.lost, n.stale)
 	n.lost = nil
 	if n.small != nil {
 		err = errors.Join(err, n.commitSmall(ctx))
 	}
-	v := n.volume
-	n.mu.Unlock()
+	v = n.volume
+	n.unlock()
 	if v != nil {
 		err = errors.Join(err, do(v))
 	}

@@ -132,11 +132,21 @@ type Namespace interface {
 	Open(ctx context.Context, id ID) (File, error)
 }
 
+// ReadOpener is a Namespace to which it matters whether a file is open for writing.
+type ReadOpener interface {
+	// OpenForReading is Open for a caller who will not change the file. When the last File that was
+	// open for writing is closed, those that are left give the lease to a client that asks for it.
+	OpenForReading(ctx context.Context, id ID) (File, error)
+}
+
 // File is an open file. Several may be open of the same file, and see the same content at once.
 //
 // The first access to data takes the lease, which is kept for some seconds after the last Close. If
 // another client has the lease, writes fail with EBUSY. Reads then return the data as the chunk
 // servers have them: never older than what that client had flushed when the read began.
+//
+// If the lease was lost while the file was open for writing, and the file is not as this client has
+// left it, everything fails with ESTALE until all Files that are open for writing are closed.
 type File interface {
 	// Info is as Namespace.Stat, with what was written here and is not committed yet.
 	Info(ctx context.Context) (Info, error)

@@ -14,8 +14,8 @@ import (
 
 // Held is an open file for a user who remembers what the file says, as the driver of a disk image
 // remembers the image's tables. Hold takes the lease. Once that is lost, everything fails with
-// block.ErrLostLease for good: another client may have changed the file. A File would go on with a
-// new lease.
+// block.ErrLostLease for good: another client may have changed the file. A File goes on with a new
+// lease if it finds no sign of that.
 //
 // A Client has one Held of a file at a time, and no File beside it. All methods but Close may be
 // called from any goroutine.
@@ -53,7 +53,7 @@ func (h *Held) shared(do func() error) error {
 // alone calls do while nobody else uses the file.
 func (h *Held) alone(do func() error) error {
 	h.n.mu.Lock()
-	defer h.n.mu.Unlock()
+	defer h.n.unlock()
 	return h.checked(do)
 }
 
@@ -155,7 +155,7 @@ func (h *Held) Lost() bool { return block.IsDead(h.v.Volume) }
 // Close makes everything durable, and gives the lease back at once.
 func (h *Held) Close() (err error) {
 	h.close.Do(func() {
-		h.n.leave()
+		h.n.leave(true)
 		err = h.n.release(false)
 	})
 	return err

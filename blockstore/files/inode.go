@@ -3,27 +3,17 @@ package files
 import (
 	"context"
 	"errors"
-	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
-	"github.com/google/uuid"
-
-	"pstorage/blockstore"
-	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
 )
 
-// heldPause is the pause before a file is asked for again that another client holds.
-const heldPause = 200 * time.Millisecond
-
 // wantedFor is how long a client that has asked for a file counts as waiting for it.
 const wantedFor = 10 * time.Second
-
-// errBeside: another client holds the file, which can be read beside it.
-var errBeside = errors.New("another client holds the file")
 
 // inode is a file that is open or held here. At most one of small and volume is set; neither: its
 // content is not known yet.
@@ -34,7 +24,11 @@ type inode struct {
 	removed  atomic.Bool  // it has no name any more
 	wanted   atomic.Int64 // when another client last asked for it; unix time in nanoseconds
 
+	ahead atomic.Pointer[ahead] // nil: the record has the length
+
 	users    int           // Files; Client.mu
+	writers  int           // those of them that are open for writing; Client.mu
+	written  bool          // there was a writer; Client.mu
 	timer    *time.Timer   // releases it after the last Close; Client.mu
 	unnaming chan struct{} // closed when its name is gone, or stays; nil: nobody is taking it; Client.mu
 
@@ -42,13 +36,45 @@ type inode struct {
 	small  *small
 	volume *volume
 	lost   error // writes were lost since the last Sync
+	// dropped is the volume whose lease was lost while the file was open for writing, until a new
+	// lease shows whether others have changed the file.
+	dropped *volume
+	stale   error // they have: all use fails with this until the writers have closed the file
+}
+
+// ahead is the length that a file has here. It counts as long as the record has an earlier
+// revision.
+type ahead struct {
+	size     int64
+	revision uint64
+}
+
+// unlock ends an exclusive hold of mu, and leaves the length for those who must not wait for mu: a
+// write may hold it for as long as the cluster is full.
+func (n *inode) unlock() {
+	switch s := n.small; {
+	case n.volume != nil || s != nil && len(s.changes) > 0:
+		n.ahead.Store(&ahead{n.size(), math.MaxUint64})
+	case s != nil:
+		n.ahead.Store(&ahead{n.size(), s.revision})
+	default:
+		n.ahead.Store(nil)
+	}
+	n.mu.Unlock()
 }
 
 // Open implements Namespace.
-func (c *Client) Open(ctx context.Context, id ID) (File, error) {
-	// Whoever begins to take the name after use keeps the file for this user. Others are waited for:
-	// they have found no user.
-	n, unnaming := c.use(id)
+func (c *Client) Open(ctx context.Context, id ID) (File, error) { return c.open(ctx, id, true) }
+
+// OpenForReading implements ReadOpener.
+func (c *Client) OpenForReading(ctx context.Context, id ID) (File, error) {
+	return c.open(ctx, id, false)
+}
+
+func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
+	// Whoever begins to take the name after use keeps the file for this user. Others are waited
+	// for: they have found no user.
+	n, unnaming := c.use(id, writer)
 	err := await(ctx, unnaming)
 	var i *metapb.Inode
 	if err == nil {
@@ -62,19 +88,22 @@ func (c *Client) Open(ctx context.Context, id ID) (File, error) {
 		err = syscall.ELOOP
 	}
 	if err != nil {
-		if last := n.leave(); last && n.removed.Load() {
+		if last := n.leave(writer); last && n.removed.Load() {
 			n.releaseIfUnused()
 		}
 		return nil, err
 	}
 	n.refresh(i)
-	return &file{inode: n}, nil
+	return &file{inode: n, writer: writer}, nil
 }
 
 // refresh forgets a content that others have changed.
 func (n *inode) refresh(i *metapb.Inode) {
+	if a := n.ahead.Load(); a == nil || a.revision == math.MaxUint64 {
+		return // there is nothing to forget, and so no need to wait for those who use the file
+	}
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.unlock()
 	if s := n.small; s != nil && len(s.changes) == 0 && s.revision != i.Revision {
 		n.small = nil
 	}
@@ -82,13 +111,17 @@ func (n *inode) refresh(i *metapb.Inode) {
 
 // use returns the inode of a file, with one more user. If somebody is taking its name, who has not
 // counted this user, unnaming is closed when that is over.
-func (c *Client) use(id ID) (n *inode, unnaming <-chan struct{}) {
+func (c *Client) use(id ID, writer bool) (n *inode, unnaming <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n = c.inodeLocked(id)
 	if n.users++; n.timer != nil {
 		n.timer.Stop()
 		n.timer = nil
+	}
+	if writer {
+		n.writers++
+		n.written = true
 	}
 	return n, n.unnaming
 }
@@ -152,18 +185,47 @@ func await(ctx context.Context, closed <-chan struct{}) error {
 
 // leave ends one use, and reports whether it was the last. The file is held for a while after that,
 // unless it has no name any more, or another client waits for it.
-func (n *inode) leave() (last bool) {
+func (n *inode) leave(writer bool) (last bool) {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
-	n.users--
+	if n.users--; writer {
+		n.writers--
+	}
+	if writer && n.users > 0 && !n.keepsLocked() {
+		go n.releaseIfUnused()
+	}
 	if last = n.users == 0; last && !n.removed.Load() {
 		idle := n.c.cfg.Idle
-		if time.Since(time.Unix(0, n.wanted.Load())) < wantedFor {
+		if n.isWanted() {
 			idle = 0
 		}
 		n.timer = time.AfterFunc(idle, n.releaseIfUnused)
 	}
 	return last
+}
+
+// isWanted reports whether another client waits for the file.
+func (n *inode) isWanted() bool { return time.Since(time.Unix(0, n.wanted.Load())) < wantedFor }
+
+// keepsLocked reports whether the users need the lease. Readers do, so that nobody changes or
+// removes the base image of a guest. But those who are left when the last writer has gone let
+// another client have it: so QEMU hands a disk over at the end of a live migration. Client.mu is
+// held.
+func (n *inode) keepsLocked() bool {
+	handsOver := n.written && n.writers == 0 && n.isWanted() && !n.removed.Load() && n.unnaming == nil
+	return n.users > 0 && !handsOver
+}
+
+func (n *inode) keeps() bool {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	return n.keepsLocked()
+}
+
+func (n *inode) hasWriters() bool {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	return n.writers > 0
 }
 
 func (n *inode) inUse() bool {
@@ -173,9 +235,15 @@ func (n *inode) inUse() bool {
 }
 
 // closeOne ends the use of one File.
-func (n *inode) closeOne() error {
-	err := n.Commit(context.Background())
-	if last := n.leave(); last && n.removed.Load() {
+func (n *inode) closeOne(writer bool) (err error) {
+	if writer {
+		err = n.Commit(context.Background())
+	}
+	last := n.leave(writer)
+	if writer {
+		n.forgetStale()
+	}
+	if last && n.removed.Load() {
 		return errors.Join(err, n.release(false))
 	}
 	return err
@@ -187,17 +255,14 @@ func (n *inode) releaseIfUnused() {
 	}
 }
 
-// release gives the lease back, and forgets the inode, if it has no users; or, with force, in any
-// case.
+// release gives the lease back unless the users need it; with force, in any case. It forgets an
+// inode without users.
 func (n *inode) release(force bool) error {
 	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.c.mu.Lock()
-	if n.users > 0 && !force {
-		n.c.mu.Unlock()
+	defer n.unlock()
+	if !force && n.keeps() {
 		return nil
 	}
-	n.c.mu.Unlock()
 	var err error
 	if n.small != nil {
 		err = n.commitSmall(context.Background())
@@ -214,100 +279,12 @@ func (n *inode) release(force bool) error {
 	return err
 }
 
-// update adds what is not on record yet.
-func (n *inode) update(i *Info) {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	switch {
-	case n.volume != nil:
-		i.Size = n.volume.length
-	case n.small != nil && len(n.small.changes) > 0:
-		i.Size = int64(len(n.small.data))
+// update adds what a record of some revision does not have yet. A volume's record has none: 0.
+func (n *inode) update(i *Info, revision uint64) {
+	if a := n.ahead.Load(); a != nil && (a.revision == math.MaxUint64 || revision != 0 && a.revision > revision) {
+		i.Size = a.size
 	}
 	if at := n.modified.Load(); at != 0 {
 		i.Modified, i.Changed = time.Unix(0, at), time.Unix(0, at)
 	}
-}
-
-// load finds out which form the content has, and takes the lease of a volume. If another client has
-// that, writes wait for a while, and reads get errBeside. mu is held exclusively.
-func (n *inode) load(ctx context.Context, write bool) error {
-	if v := n.volume; v != nil && block.IsDead(v.Volume) {
-		if v.unsynced.Load() {
-			n.lost = fmt.Errorf("file %d: %w: what was not synced", n.id, block.ErrLostLease)
-		}
-		_ = v.Close()
-		n.volume = nil
-	}
-	if n.volume != nil || n.small != nil && !n.small.old() {
-		return nil
-	}
-	rep, err := n.c.cfg.Meta.ReadContent(ctx, &metapb.ReadContentRequest{File: uint64(n.id)})
-	if err != nil {
-		return err
-	}
-	if n.small = nil; rep.Small {
-		n.small = &small{data: rep.Content, revision: rep.Revision, since: time.Now()}
-		return nil
-	}
-	f, err := n.c.cfg.Meta.Lookup(ctx, &metapb.LookupRequest{Id: uint64(n.id)})
-	if err != nil {
-		return err
-	}
-	held := f.Holder != "" && f.Holder != uuid.UUID(n.c.cfg.Identity.ID).String()
-	if held && !write {
-		return errBeside
-	}
-	err = n.openVolume(ctx)
-	if err != nil && held && (Errno(err) == syscall.ETIMEDOUT || errors.Is(ctx.Err(), context.DeadlineExceeded)) { // the holder was waited for
-		err = fmt.Errorf("%w: held by %s on %s: %w", syscall.EBUSY, f.Holder, f.HolderHost, err)
-	}
-	return err
-}
-
-// openVolume takes the lease, and waits for a while if another client has it. mu is held
-// exclusively.
-func (n *inode) openVolume(ctx context.Context) error {
-	for end := time.Now().Add(n.c.cfg.Wait); ; {
-		v, err := n.c.cfg.Store.Open(ctx, fmt.Sprint("file ", n.id), blockstore.OpenOptions{File: uint64(n.id), SetsLength: true, Now: true, RoomWait: n.c.cfg.RoomWait})
-		switch {
-		case err == nil:
-			n.small, n.volume = nil, newVolume(v, &n.modified)
-			v.OnWanted(func() {
-				n.wanted.Store(time.Now().UnixNano())
-				go n.releaseIfUnused()
-			})
-			return nil
-		case Errno(err) != syscall.EBUSY || time.Now().After(end):
-			return err
-		}
-		t := time.NewTimer(heldPause)
-		select {
-		case <-ctx.Done():
-			t.Stop()
-			return err
-		case <-t.C:
-		}
-	}
-}
-
-// hold makes a volume of the file, and takes the lease.
-func (n *inode) hold(ctx context.Context) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if err := n.load(ctx, true); err != nil || n.volume != nil {
-		return err
-	}
-	return n.grow(ctx)
-}
-
-// grow makes a volume of a small file.
-func (n *inode) grow(ctx context.Context) error {
-	if err := n.commitSmall(ctx); err != nil {
-		return err
-	}
-	if n.volume != nil {
-		return nil
-	}
-	return n.openVolume(ctx)
 }

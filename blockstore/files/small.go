@@ -122,7 +122,7 @@ func (n *inode) commitSmall(ctx context.Context) error {
 // why.
 func (n *inode) commitLate() {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.unlock()
 	if n.small != nil {
 		_ = n.commitSmall(context.Background())
 	}

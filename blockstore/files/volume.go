@@ -3,6 +3,7 @@ package files
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -36,15 +37,28 @@ type volume struct {
 type record struct {
 	mu             sync.Mutex
 	size, capacity int64
-	cuts           int   // counts truncations, and writes beyond the end that have failed
-	reverts        int64 // if power fails, bytes from size up to here may be something else than zeros
+	// modified is the time of the last write, in unix nanoseconds: that which is known to be on
+	// record, and that which was sent last.
+	modified [2]int64
+
+	cuts    int   // counts truncations, and writes beyond the end that have failed
+	reverts int64 // if power fails, bytes from size up to here may be something else than zeros
 }
 
-func newVolume(v *blockstore.Volume, modified *atomic.Int64) *volume {
+func newVolume(v *blockstore.Volume, modified *atomic.Int64, onRecord int64) *volume {
 	size, capacity := v.Length()
 	out := &volume{Volume: v, length: size, tainted: capacity, modified: modified}
 	out.record.size, out.record.capacity, out.record.reverts = size, capacity, capacity
+	out.record.modified = [2]int64{onRecord, onRecord}
 	return out
+}
+
+// left reports whether a volume that was opened later has the length that v had, and nobody has
+// put a write on record since v did. inode.mu is held exclusively.
+func (v *volume) left(later *volume) bool {
+	v.record.mu.Lock()
+	defer v.record.mu.Unlock()
+	return later.length == v.length && slices.Contains(v.record.modified[:], later.record.modified[0])
 }
 
 // commitLocked puts the length on record. record.mu is held.
@@ -55,13 +69,15 @@ func (v *volume) commitLocked(ctx context.Context, size, capacity int64) error {
 	}
 	modified := time.Time{}
 	if at != 0 {
-		modified = time.Unix(0, at)
+		modified, r.modified[1] = time.Unix(0, at), at
 	}
 	if err := v.SetLength(ctx, size, capacity, modified); err != nil {
 		return err
 	}
 	v.modified.CompareAndSwap(at, 0)
-	r.size, r.capacity = size, capacity
+	if r.size, r.capacity = size, capacity; at != 0 {
+		r.modified[0] = at
+	}
 	return nil
 }
 
