@@ -159,12 +159,16 @@ func (c *Client) linkTo(id uint32) *link {
 	return l
 }
 
-// rememberServers stores the state of chunk servers as the metadata servers report it.
+// rememberServers stores the state of chunk servers as the metadata servers report it. A server may
+// have come back at another address while no open volume used it.
 func (c *Client) rememberServers(servers []*metapb.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range servers {
 		c.known[s.Id] = s
+		if l := c.links[s.Id]; l != nil {
+			l.setAddress(s.Address)
+		}
 	}
 }
 
