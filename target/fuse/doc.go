@@ -9,9 +9,9 @@
 // was meant.
 //
 // Invariants:
-//   - No data are cached on this host. The kernel passes every read and write on (direct I/O), also
-//     those of memory maps, so nobody reads what another host has replaced.
-//   - Names and attributes may be as old as validity.
+//   - The kernel caches no data. It passes every read and write on (direct I/O), so nobody reads
+//     what another host has replaced. Only memory maps have pages, which the next open drops.
+//   - Names and attributes may be as old as validity, but for the attributes of disks.
 //   - This process never uses its own mount: whoever does waits for it, and it would wait for
 //     itself for ever. Another process unmounts.
 //   - If this process ends, the kernel ends the connection. Requests fail with ENOTCONN then; none

@@ -211,6 +211,14 @@ func (x *extended) Open(ctx context.Context, id files.ID) (files.File, error) {
 	return textFile{readOnly{info}, strings.NewReader(x.texts[id-infoFolder-1].Read())}, nil
 }
 
+// OpenForReading implements files.ReadOpener.
+func (x *extended) OpenForReading(ctx context.Context, id files.ID) (files.File, error) {
+	if opener, ok := x.Namespace.(files.ReadOpener); ok && !only(id) {
+		return opener.OpenForReading(ctx, id)
+	}
+	return x.Open(ctx, id)
+}
+
 // Create implements files.Namespace.
 func (x *extended) Create(ctx context.Context, folder files.ID, name string, n files.New) (files.Info, error) {
 	if x.reserved(folder, name) {

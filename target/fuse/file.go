@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"sync/atomic"
 
@@ -17,70 +16,26 @@ import (
 const (
 	// preferred is how much programs should read or write at a time.
 	preferred = transfer
-	// direct are the flags of an open file: nothing is cached, so nothing gets stale, and writes that
-	// do not make the file longer go on side by side.
+	// direct are the flags of an open file: nothing is cached, so nothing gets stale, and writes
+	// that do not make the file longer go on side by side.
 	direct = fuse.FOPEN_DIRECT_IO | fuse.FOPEN_PARALLEL_DIRECT_WRITES
-	// openKill is set in an OpenIn if the file is truncated by somebody who may not keep its rights.
+	// openKill is set in an OpenIn if the file is truncated by somebody who may not keep its
+	// rights.
 	openKill = 1 << 0
 )
 
-// openFile is a file that is open, once for all who use it here.
+// openFile is a file that a program has opened. The kernel names it by a handle.
 type openFile struct {
-	file  files.File
-	users int         // guarded by system.mu
-	plain atomic.Bool // it lets nobody run it with other rights, as far as this host knows
+	files.File
+	// plain is system.modes at a time when the file let nobody run it with other rights.
+	plain atomic.Uint64
 }
 
-// opened returns an open file; nil: it is not open here.
-func (s *system) opened(id files.ID) *openFile {
+// file returns the open file that has a handle.
+func (s *system) file(handle uint64) *openFile {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.open[id]
-}
-
-// use opens a file, or shares one that is open. The caller calls leave in the end.
-func (s *system) use(c *call, id files.ID) (*openFile, error) {
-	if open := s.join(id, nil); open != nil {
-		return open, nil
-	}
-	file, err := s.names.Open(c, id)
-	if err != nil {
-		return nil, err
-	}
-	mine := &openFile{file: file}
-	open := s.join(id, mine)
-	if open != mine {
-		err = file.Close() // another request has opened it meanwhile
-	}
-	return open, err
-}
-
-// join adds a user to an open file. If the file is not open, it becomes the one given.
-func (s *system) join(id files.ID, mine *openFile) *openFile {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	open := s.open[id]
-	if open == nil {
-		if mine == nil {
-			return nil
-		}
-		open, s.open[id] = mine, mine
-	}
-	open.users++
-	return open
-}
-
-// leave ends one use, and closes the file after the last.
-func (s *system) leave(id files.ID) error {
-	s.mu.Lock()
-	open := s.open[id]
-	if open.users--; open.users > 0 {
-		s.mu.Unlock()
-		return nil
-	}
-	delete(s.open, id)
-	s.mu.Unlock()
-	return open.file.Close()
+	return s.open[handle]
 }
 
 // Open implements fuse.RawFileSystem.
@@ -95,59 +50,77 @@ func (s *system) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut
 	return s.status(s.openFor(c, files.ID(in.NodeId), in.Flags, out))
 }
 
+// openFor opens a file with the flags of open(2), and gives it a handle.
 func (s *system) openFor(c *call, id files.ID, flags uint32, out *fuse.OpenOut) error {
-	open, err := s.use(c, id)
+	out.OpenFlags = direct
+	open := s.openForWriting
+	if flags&unix.O_ACCMODE == unix.O_RDONLY && flags&unix.O_TRUNC == 0 {
+		out.OpenFlags |= fuse.FOPEN_NOFLUSH
+		open = s.openForReading
+	}
+	file, err := open(c, id)
 	if err != nil {
 		return err
 	}
-	out.OpenFlags = direct
-	switch {
-	case flags&unix.O_ACCMODE == unix.O_RDONLY:
-		out.OpenFlags |= fuse.FOPEN_NOFLUSH
-	case !migratesTo(c.process):
-		// A write of nothing takes the lease. So a guest does not even start from a disk that another
-		// host uses.
-		err = open.file.WriteAt(c, nil, 0)
+	if flags&unix.O_TRUNC != 0 {
+		if err := file.Truncate(c, 0); err != nil {
+			return errors.Join(err, file.Close())
+		}
 	}
-	if err == nil && flags&unix.O_TRUNC != 0 {
-		err = open.file.Truncate(c, 0)
-	}
-	if err != nil {
-		return errors.Join(err, s.leave(id))
-	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.last++
+	s.open[s.last], out.Fh = &openFile{File: file}, s.last
 	return nil
 }
 
+func (s *system) openForReading(c *call, id files.ID) (files.File, error) {
+	return s.names.OpenForReading(c, id)
+}
+
+// openForWriting takes the lease at once, by a write of nothing. So a guest does not even start
+// from a disk that another host uses.
+func (s *system) openForWriting(c *call, id files.ID) (files.File, error) {
+	file, err := s.names.Open(c, id)
+	if err != nil || migratesTo(c.process) {
+		return file, err
+	}
+	if err := file.WriteAt(c, nil, 0); err != nil {
+		_ = file.Close() // nothing was written
+		return nil, err
+	}
+	return file, nil
+}
+
 // migratesTo reports whether a process is a QEMU that waits for a guest from another host. It opens
-// the guest's disks while that host still uses them, and writes when that has closed them.
+// the guest's disks while that host still uses them, and writes when that has stopped.
 func migratesTo(process uint32) bool {
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", process))
 	return err == nil && bytes.Contains(line, []byte("\x00-incoming\x00"))
 }
 
-// Create implements fuse.RawFileSystem. The file may exist by now: the kernel sends this when it
-// knows of none.
+// Create implements fuse.RawFileSystem. If another host has taken the name since the kernel has
+// looked, ESTALE has the kernel look again, and check the permissions of what it finds.
 func (s *system) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
 	info, err := s.make(c, &in.InHeader, name, files.New{Mode: in.Mode})
-	if errors.Is(err, fs.ErrExist) && in.Flags&unix.O_EXCL == 0 {
-		info, err = s.names.Lookup(c, files.ID(in.NodeId), name)
+	if files.Errno(err) == unix.EEXIST && in.Flags&unix.O_EXCL == 0 {
+		return fuse.Status(unix.ESTALE)
 	}
-	if err != nil {
-		return s.status(err)
+	if err == nil {
+		err = s.openFor(c, info.ID, in.Flags&^unix.O_TRUNC, &out.OpenOut)
 	}
-	if err := s.openFor(c, info.ID, in.Flags, &out.OpenOut); err != nil {
-		return s.status(err)
-	}
-	return s.entry(c, info, &out.EntryOut)
+	return s.entry(info, err, &out.EntryOut)
 }
 
 // Release implements fuse.RawFileSystem. Nobody waits for its result: errors were told by Flush.
 func (s *system) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
-	if err := s.leave(files.ID(in.NodeId)); err != nil {
-		s.log.Warn("a file was not closed as it should be", "inode", in.NodeId, "error", err)
-	}
+	s.mu.Lock()
+	open := s.open[in.Fh]
+	delete(s.open, in.Fh)
+	s.mu.Unlock()
+	s.close(open)
 }
 
 // OnUnmount implements fuse.RawFileSystem. The kernel does not wait for the last files to be
@@ -155,12 +128,16 @@ func (s *system) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 func (s *system) OnUnmount() {
 	s.mu.Lock()
 	left := s.open
-	s.open = map[files.ID]*openFile{}
+	s.open = map[uint64]*openFile{}
 	s.mu.Unlock()
-	for id, open := range left {
-		if err := open.file.Close(); err != nil {
-			s.log.Warn("a file was not closed as it should be", "inode", id, "error", err)
-		}
+	for _, open := range left {
+		s.close(open)
+	}
+}
+
+func (s *system) close(open *openFile) {
+	if err := open.Close(); err != nil {
+		s.log.Warn("a file was not closed as it should be", "error", err)
 	}
 }
 
@@ -168,7 +145,7 @@ func (s *system) OnUnmount() {
 func (s *system) Read(cancel <-chan struct{}, in *fuse.ReadIn, buffer []byte) (fuse.ReadResult, fuse.Status) {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	n, err := s.opened(files.ID(in.NodeId)).file.ReadAt(c, buffer, int64(in.Offset))
+	n, err := s.file(in.Fh).ReadAt(c, buffer, int64(in.Offset))
 	if err != nil {
 		return nil, s.status(err)
 	}
@@ -179,14 +156,14 @@ func (s *system) Read(cancel <-chan struct{}, in *fuse.ReadIn, buffer []byte) (f
 func (s *system) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint32, fuse.Status) {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	open := s.opened(files.ID(in.NodeId))
-	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && !open.plain.Load() {
+	open := s.file(in.Fh)
+	if modes := s.modes.Load(); in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 && open.plain.Load() != modes {
 		if err := s.dropRights(c, files.ID(in.NodeId)); err != nil {
 			return 0, s.status(err)
 		}
-		open.plain.Store(true)
+		open.plain.Store(modes)
 	}
-	if err := write(c, open.file, in, data); err != nil {
+	if err := write(c, open, in, data); err != nil {
 		return 0, s.status(err)
 	}
 	return uint32(len(data)), fuse.OK
@@ -214,11 +191,11 @@ func (s *system) truncate(c *call, id files.ID, size uint64, drop bool) error {
 			return err
 		}
 	}
-	open, err := s.use(c, id)
+	file, err := s.names.Open(c, id)
 	if err != nil {
 		return err
 	}
-	return errors.Join(open.file.Truncate(c, int64(size)), s.leave(id))
+	return errors.Join(file.Truncate(c, int64(size)), file.Close())
 }
 
 // Flush implements fuse.RawFileSystem: a program closes the file, and waits for what became of its
@@ -226,21 +203,21 @@ func (s *system) truncate(c *call, id files.ID, size uint64, drop bool) error {
 func (s *system) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	return s.status(s.opened(files.ID(in.NodeId)).file.Commit(c))
+	return s.status(s.file(in.Fh).Commit(c))
 }
 
 // Fsync implements fuse.RawFileSystem.
 func (s *system) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	return s.status(s.opened(files.ID(in.NodeId)).file.Sync(c))
+	return s.status(s.file(in.Fh).Sync(c))
 }
 
 // Fallocate implements fuse.RawFileSystem.
 func (s *system) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	file := s.opened(files.ID(in.NodeId)).file
+	file := s.file(in.Fh)
 	offset, length := int64(in.Offset), int64(in.Length)
 	keep := in.Mode&unix.FALLOC_FL_KEEP_SIZE != 0
 	switch in.Mode &^ unix.FALLOC_FL_KEEP_SIZE {
@@ -265,7 +242,7 @@ func (s *system) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.Lseek
 	}
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	at, err := s.opened(files.ID(in.NodeId)).file.Seek(c, int64(in.Offset), in.Whence == unix.SEEK_DATA)
+	at, err := s.file(in.Fh).Seek(c, int64(in.Offset), in.Whence == unix.SEEK_DATA)
 	out.Offset = uint64(at)
 	return s.status(err)
 }

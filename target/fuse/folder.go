@@ -9,14 +9,16 @@ import (
 	"pstorage/blockstore/files"
 )
 
+// shortestEntry is the least room that an entry takes in an answer to the kernel, in bytes.
+const shortestEntry = 32
+
 // openFolder is a folder that somebody reads. It remembers the entries that it has shown, so that
 // the kernel can name a place between them by a number.
 type openFolder struct {
 	id files.ID
 
-	mu      sync.Mutex
-	entries []files.Entry // "." and ".." first
-	whole   bool          // these are all
+	mu    sync.Mutex
+	shown []fuse.DirEntry // "." and ".." first
 }
 
 // OpenDir implements fuse.RawFileSystem.
@@ -41,26 +43,23 @@ func (s *system) FsyncDir(<-chan struct{}, *fuse.FsyncIn) fuse.Status { return f
 
 // ReadDir implements fuse.RawFileSystem.
 func (s *system) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	return s.readFolder(cancel, in, func(e files.Entry) bool { return out.AddDirEntry(folderEntry(e)) })
+	return s.readFolder(cancel, in, func(e fuse.DirEntry, _ *files.Info) bool { return out.AddDirEntry(e) })
 }
 
 // ReadDirPlus implements fuse.RawFileSystem.
 func (s *system) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
-	return s.readFolder(cancel, in, func(e files.Entry) bool {
-		entry := out.AddDirLookupEntry(folderEntry(e))
-		if entry != nil && e.Name != "." && e.Name != ".." && s.opened(e.ID) == nil {
-			fillEntry(e.Info, entry) // the kernel asks for the others, which are open
+	return s.readFolder(cancel, in, func(e fuse.DirEntry, info *files.Info) bool {
+		entry := out.AddDirLookupEntry(e)
+		if entry != nil && info != nil {
+			fillEntry(*info, entry)
 		}
 		return entry != nil
 	})
 }
 
-func folderEntry(e files.Entry) fuse.DirEntry {
-	return fuse.DirEntry{Name: e.Name, Ino: uint64(e.ID), Mode: kinds[e.Kind]}
-}
-
-// readFolder passes the entries from the request's place on to add, until that has no room.
-func (s *system) readFolder(cancel <-chan struct{}, in *fuse.ReadIn, add func(files.Entry) bool) fuse.Status {
+// readFolder passes the entries from the request's place on to add, until that has no room. Only
+// those that were listed for this request come with attributes: the kernel takes them for current.
+func (s *system) readFolder(cancel <-chan struct{}, in *fuse.ReadIn, add func(fuse.DirEntry, *files.Info) bool) fuse.Status {
 	s.mu.Lock()
 	folder := s.folders[in.Fh]
 	s.mu.Unlock()
@@ -71,21 +70,17 @@ func (s *system) readFolder(cancel <-chan struct{}, in *fuse.ReadIn, add func(fi
 	defer c.finish()
 	folder.mu.Lock()
 	defer folder.mu.Unlock()
-	if in.Offset == 0 {
+	if in.Offset == 0 || folder.shown == nil {
 		if err := folder.begin(c, s.names); err != nil {
 			return s.status(err)
 		}
 	}
-	for at := in.Offset; ; at++ {
-		if at >= uint64(len(folder.entries)) && !folder.whole {
-			if err := folder.load(c, s.names); err != nil {
-				return s.status(err)
-			}
-		}
-		if at >= uint64(len(folder.entries)) || !add(folder.entries[at]) {
+	for _, e := range folder.shown[min(in.Offset, uint64(len(folder.shown))):] {
+		if !add(e, nil) {
 			return fuse.OK
 		}
 	}
+	return s.status(folder.showMore(c, s.names, in, add))
 }
 
 // begin forgets the entries, as rewinddir(3) shows the folder as it is now.
@@ -94,27 +89,33 @@ func (f *openFolder) begin(c *call, names files.Namespace) error {
 	if err != nil {
 		return err
 	}
-	f.whole = false
-	f.entries = append(f.entries[:0],
-		files.Entry{Name: ".", Info: files.Info{ID: f.id, Kind: files.Folder}},
-		files.Entry{Name: "..", Info: files.Info{ID: parent, Kind: files.Folder}})
+	f.shown = []fuse.DirEntry{{Name: ".", Ino: uint64(f.id), Mode: unix.S_IFDIR}, {Name: "..", Ino: uint64(parent), Mode: unix.S_IFDIR}}
 	return nil
 }
 
-// load adds the next entries. Meanwhile others may have been made or removed; none of the rest is
-// shown twice, or left out.
-func (f *openFolder) load(c *call, names files.Namespace) error {
-	after := ""
-	if len(f.entries) > 2 {
-		after = f.entries[len(f.entries)-1].Name
+// showMore lists the next entries, and passes those from the request's place on to add. Meanwhile
+// others may have been made or removed; none of the rest is shown twice, or left out.
+func (f *openFolder) showMore(c *call, names files.Namespace, in *fuse.ReadIn, add func(fuse.DirEntry, *files.Info) bool) error {
+	for limit := min(int(in.Size)/shortestEntry, files.MaxPage); ; {
+		after := ""
+		if len(f.shown) > 2 {
+			after = f.shown[len(f.shown)-1].Name
+		}
+		next, err := names.List(c, f.id, after, limit)
+		if err != nil {
+			return err
+		}
+		for _, e := range next {
+			entry := fuse.DirEntry{Name: e.Name, Ino: uint64(e.ID), Mode: kinds[e.Kind]}
+			if uint64(len(f.shown)) >= in.Offset && !add(entry, &e.Info) {
+				return nil
+			}
+			f.shown = append(f.shown, entry)
+		}
+		if len(next) < limit {
+			return nil
+		}
 	}
-	next, err := names.List(c, f.id, after, files.MaxPage)
-	if err != nil {
-		return err
-	}
-	f.whole = len(next) < files.MaxPage
-	f.entries = append(f.entries, next...)
-	return nil
 }
 
 // Access implements fuse.RawFileSystem. The kernel checks permissions itself, and does not ask

@@ -30,11 +30,7 @@ func (s *system) create(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	c := newCall(cancel, in)
 	defer c.finish()
 	info, err := s.make(c, in, name, n)
-	if err != nil {
-		return s.status(err)
-	}
-	fillEntry(info, out)
-	return fuse.OK
+	return s.entry(info, err, out)
 }
 
 func (s *system) make(c *call, in *fuse.InHeader, name string, n files.New) (files.Info, error) {

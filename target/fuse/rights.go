@@ -46,10 +46,3 @@ func (s *system) ownerChanges(c *call, id files.ID, changes *files.Changes) erro
 	}
 	return nil
 }
-
-// modeChanged notes that a file may let others run it with its rights again.
-func (s *system) modeChanged(id files.ID) {
-	if open := s.opened(id); open != nil {
-		open.plain.Store(false)
-	}
-}

@@ -3,6 +3,7 @@ package fuse
 import (
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -15,6 +16,16 @@ import (
 // changes from other hosts may be unseen.
 const validity = time.Second
 
+// validityOf returns how long the kernel may use a node's attributes. It has to ask for those of a
+// disk each time: QEMU takes the length that it finds at the end of a live migration for the truth,
+// and reads zeros beyond it.
+func validityOf(info files.Info) time.Duration {
+	if info.Kind == files.Regular && info.Size > files.MaxSmall {
+		return 0
+	}
+	return validity
+}
+
 // longestName is the most bytes that a name has. The kernel passes longer ones on.
 const longestName = 255
 
@@ -22,19 +33,23 @@ const longestName = 255
 // namespace's, so the system remembers nothing of nodes that are not open.
 type system struct {
 	fuse.RawFileSystem // refuses what is not implemented
-	names              files.Namespace
+	names              *extended
 	log                *slog.Logger
 	kernel             *fuse.Server // set by Init
 
+	modes atomic.Uint64 // grows with each change of permissions on this host; never 0
+
 	mu      sync.Mutex
-	open    map[files.ID]*openFile
+	open    map[uint64]*openFile   // by handle
 	folders map[uint64]*openFolder // by handle
-	last    uint64                 // handle of a folder
+	last    uint64                 // the handle that was given last
 }
 
-func newSystem(names files.Namespace, log *slog.Logger) *system {
-	return &system{RawFileSystem: fuse.NewDefaultRawFileSystem(), names: names, log: log,
-		open: map[files.ID]*openFile{}, folders: map[uint64]*openFolder{}}
+func newSystem(names *extended, log *slog.Logger) *system {
+	s := &system{RawFileSystem: fuse.NewDefaultRawFileSystem(), names: names, log: log,
+		open: map[uint64]*openFile{}, folders: map[uint64]*openFolder{}}
+	s.modes.Add(1)
+	return s
 }
 
 // String implements fuse.RawFileSystem.
@@ -60,18 +75,13 @@ func (s *system) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	c := newCall(cancel, in)
 	defer c.finish()
 	info, err := s.names.Lookup(c, files.ID(in.NodeId), name)
-	if err != nil {
-		return s.status(err)
-	}
-	return s.entry(c, info, out)
+	return s.entry(info, err, out)
 }
 
-// entry describes a node that a name leads to.
-func (s *system) entry(c *call, info files.Info, out *fuse.EntryOut) fuse.Status {
-	if open := s.opened(info.ID); open != nil {
-		if current, err := open.file.Info(c); err == nil {
-			info = current
-		}
+// entry describes a node that a name leads to, or tells why there is none.
+func (s *system) entry(info files.Info, err error, out *fuse.EntryOut) fuse.Status {
+	if err != nil {
+		return s.status(err)
 	}
 	fillEntry(info, out)
 	return fuse.OK
@@ -80,7 +90,7 @@ func (s *system) entry(c *call, info files.Info, out *fuse.EntryOut) fuse.Status
 func fillEntry(info files.Info, out *fuse.EntryOut) {
 	out.NodeId = uint64(info.ID)
 	out.SetEntryTimeout(validity)
-	out.SetAttrTimeout(validity)
+	out.SetAttrTimeout(validityOf(info))
 	fillAttributes(info, &out.Attr)
 }
 
@@ -88,7 +98,7 @@ func fillEntry(info files.Info, out *fuse.EntryOut) {
 func (s *system) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	info, err := s.stat(c, files.ID(in.NodeId))
+	info, err := s.names.Stat(c, files.ID(in.NodeId))
 	return s.attributes(info, err, out)
 }
 
@@ -96,17 +106,9 @@ func (s *system) attributes(info files.Info, err error, out *fuse.AttrOut) fuse.
 	if err != nil {
 		return s.status(err)
 	}
-	out.SetTimeout(validity)
+	out.SetTimeout(validityOf(info))
 	fillAttributes(info, &out.Attr)
 	return fuse.OK
-}
-
-// stat describes a node, with what was written here if it is an open file.
-func (s *system) stat(c *call, id files.ID) (files.Info, error) {
-	if open := s.opened(id); open != nil {
-		return open.file.Info(c)
-	}
-	return s.names.Stat(c, id)
 }
 
 // SetAttr implements fuse.RawFileSystem.
@@ -126,9 +128,9 @@ func (s *system) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 		if _, err := s.names.Change(c, id, changes); err != nil {
 			return s.status(err)
 		}
-		s.modeChanged(id)
+		s.modes.Add(1)
 	}
-	info, err := s.stat(c, id)
+	info, err := s.names.Stat(c, id)
 	return s.attributes(info, err, out)
 }
 
