@@ -24,13 +24,13 @@ When no metadata server answers, the last picture stays, with its age.`,
 			if a.json || !a.interactive || !a.outIsTerminal() {
 				return usagef("top needs a terminal; stat shows the same once, and has --json")
 			}
-			meta, closer, err := a.connect(a)
+			meta, err := a.newClient()
 			if err != nil {
 				return err
 			}
-			defer closer.Close()
+			defer meta.Close()
 			return withSignals(cmd, func(ctx context.Context) error {
-				return top.Run(ctx, a.cluster, func(ctx context.Context) (print.Status, error) { return a.status(ctx, meta, topEvents) })
+				return top.Run(ctx, a.cluster, a.withHistory(meta, func(ctx context.Context) (print.Status, error) { return a.status(ctx, meta, topEvents) }))
 			})
 		},
 	}

@@ -37,6 +37,7 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_Members_FullMethodName:           mayLook,
 	metapb.Meta_ListNodes_FullMethodName:         mayLook,
 	metapb.Events_ListEvents_FullMethodName:      mayLook,
+	metapb.History_GetHistory_FullMethodName:     mayLook,
 	targetpb.Targets_ListTargets_FullMethodName:  mayLook,
 	targetpb.Targets_ListAccounts_FullMethodName: mayLook,
 	hapb.HA_Status_FullMethodName:                mayLook,

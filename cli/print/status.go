@@ -50,7 +50,9 @@ type Status struct {
 	Replication *Replication `json:"replication,omitempty"`
 	Rooms       []Room       `json:"rooms"`
 	Disks       []Disk       `json:"disks,omitempty"`
-	Events      []Event      `json:"events"` // the last ones, the oldest first
+	// History is what top shows of the last day; nil: it was not asked for, or not given.
+	History *History `json:"-"`
+	Events  []Event  `json:"events"` // the last ones, the oldest first
 }
 
 // Waiting counts the requests that wait for space in a full cluster, and their volumes.
@@ -158,8 +160,8 @@ func (s Status) count(status string) (n int) {
 
 // Options say which tables are shown beside those of the servers and clients.
 type Options struct {
-	Tiers, Places, Disks, Volumes, Events bool
-	Unaligned                             bool // RMW and JRMW of chunk servers
+	Tiers, Places, Disks, Volumes, History, Events bool
+	Unaligned                                      bool // RMW and JRMW of chunk servers
 }
 
 // Blocks returns the tables, those that were asked for first. Empty ones are left out.
@@ -171,6 +173,7 @@ func (s Status) Blocks(o Options) (out []Block) {
 			}
 		}
 	}
+	add(o.History, s.historyBlock)
 	add(o.Tiers, s.tierBlock)
 	add(o.Places, s.placeBlock)
 	add(o.Disks, s.diskBlock)

@@ -15,6 +15,7 @@ var keys = []struct{ key, does string }{
 	{"d", "disks"},
 	{"u", "volumes in use, by whom, and how fast"},
 	{"e", "events, with their whole text"},
+	{"t", "the last day: state, load, latency, space"},
 	{"Tab", "choose a table: it gets the room that it needs"},
 	{"Arrows", "scroll it; also PgUp, PgDn, Home, End"},
 	{"<, >", "sort it by another column"},
@@ -48,6 +49,9 @@ func (m Model) press(key string) (tea.Model, tea.Cmd) {
 		m.show.Disks = !m.show.Disks
 	case "u":
 		m.show.Volumes = !m.show.Volumes
+	case "t":
+		m.show.History = !m.show.History
+		m.table = m.table.choose(print.HistoryBlock, m.show.History)
 	case "e":
 		m.table = m.table.toggle(print.EventBlock)
 	default:
@@ -63,6 +67,14 @@ type table struct {
 	from    int    // the first row shown
 	column  string // by which it is sorted; empty: as it comes
 	reverse bool
+}
+
+// choose chooses a table that has appeared, so that all of it is seen, or none if it has gone.
+func (t table) choose(name string, shown bool) table {
+	if shown {
+		return table{name: name}
+	}
+	return table{}
 }
 
 // toggle chooses a table, or none if that one is chosen already.

@@ -85,6 +85,7 @@ type Client struct {
 	metapb.FilesClient
 	metapb.ChunkServersClient
 	metapb.EventsClient
+	metapb.HistoryClient
 	targetpb.TargetsClient
 
 	dial     []grpc.DialOption
@@ -164,6 +165,7 @@ func New(addrs []string, options ...Option) (*Client, error) {
 	c.FilesClient = &carefulFiles{metapb.NewFilesClient(c)}
 	c.ChunkServersClient = metapb.NewChunkServersClient(c)
 	c.EventsClient = metapb.NewEventsClient(c)
+	c.HistoryClient = metapb.NewHistoryClient(c)
 	c.TargetsClient = &carefulTargets{targetpb.NewTargetsClient(c), c.MetaClient}
 	for _, a := range addrs {
 		if _, err := c.conn(a); err != nil {

@@ -126,7 +126,7 @@ func (v *View) Dump() map[string]map[string]string {
 		{exportsBucket, v.exports}, {hostsBucket, v.hosts},
 		{certifiedBucket, v.certified}, {tokensBucket, v.tokens}, {contentsBucket, v.contents},
 		{servingBucket, v.serving}, {resourcesBucket, v.resources},
-		{eventsBucket, v.events}, {standingBucket, v.standing}, {deliveredBucket, v.delivered},
+		{eventsBucket, v.events}, {standingBucket, v.standing}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
 	} {
 		m := map[string]string{}
 		_ = b.bucket.ForEach(func(k, v []byte) error {

@@ -43,6 +43,7 @@
 //	"standing"      code, 0, kind, 0, object -> fsmpb.StandingCondition: what events have said that
 //	                holds
 //	"delivered"     receiver -> u64: the last event that it has got
+//	"samples"       minute of the day u32 -> bytes: the cluster's figures (package history)
 //	"accounts"      user -> fsmpb.Account, sealed (package targets)
 //	"reservations"  file u64 -> fsmpb.Reservations: what initiators have reserved of a volume
 //	"snapshots"     id (UUID) -> fsmpb.Snapshot

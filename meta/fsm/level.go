@@ -55,9 +55,12 @@ const (
 	manyLevel = 10
 	// eventLevel: the state keeps the cluster's events (RecordEvents).
 	eventLevel = 11
+	// sampleLevel: the state keeps the last day's figures (RecordSample).
+	sampleLevel = 11
 	// diskLevel: LUNs show ploop disks (AddLun.disk).
 	diskLevel = 11
-	// connectionLevel: records of nodes have the connections of their clients (Attendance.connections).
+	// connectionLevel: records of nodes have the connections of their clients
+	// (Attendance.connections).
 	connectionLevel = 11
 )
 
@@ -68,7 +71,7 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 	116: machineLevel, 117: rotationLevel,
 	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
 	150: servingLevel, 151: servingLevel, 152: servingLevel, 153: servingLevel, 154: servingLevel,
-	170: eventLevel}
+	170: eventLevel, 180: sampleLevel}
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.

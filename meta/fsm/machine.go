@@ -54,13 +54,14 @@ var (
 	eventsBucket       = []byte("events")
 	standingBucket     = []byte("standing")
 	deliveredBucket    = []byte("delivered")
+	samplesBucket      = []byte("samples")
 
 	allBuckets = slices.Concat([][]byte{clusterBucket, configBucket, serversBucket, membersBucket, nodesBucket, namesBucket,
 		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
 		snapshotsBucket, layersBucket, childrenBucket, retiredBucket, exportsBucket}, laterBuckets)
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
-		eventsBucket, standingBucket, deliveredBucket}
+		eventsBucket, standingBucket, deliveredBucket, samplesBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")
@@ -399,7 +400,7 @@ func (tx *txn) applyFiles(c *fsmpb.Command) (any, error) {
 	return tx.applyServing(c)
 }
 
-// applyServing executes the commands for high availability, and those for events.
+// applyServing executes the commands for high availability, and those for events and history.
 func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 	switch c := c.Command.(type) {
 	case *fsmpb.Command_SetServingNode:
@@ -414,6 +415,8 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 		return tx.placeResource(c.PlaceResource)
 	case *fsmpb.Command_RecordEvents:
 		return nil, tx.recordEvents(c.RecordEvents)
+	case *fsmpb.Command_RecordSample:
+		return nil, tx.recordSample(c.RecordSample)
 	}
 	tx.err = ErrNewer
 	return nil, tx.err

@@ -28,6 +28,7 @@
 //	package schedule      takes the snapshots that are due
 //	package targets       serves the registry of iSCSI targets, on top of this package
 //	package disks         knows the health of disks
+//	package history       keeps the last day's figures
 //	package events        writes the cluster's log of events
 //
 // # Invariant
@@ -40,7 +41,7 @@
 // # Goroutines and locks
 //
 // The goroutines are those of gRPC's handlers, of sessions, recovery, scrub, snapshots, merge and
-// schedule, one that watches the cluster's health, and one that writes events.
+// schedule, one that watches the cluster's health, and one each for events and history.
 //
 // The locks are leases.mu and one for each file that chunks are allocated for. No goroutine holds
 // two of them. The state machine may be read under leases.mu.
@@ -60,6 +61,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
+	"pstorage/meta/history"
 	"pstorage/meta/merge"
 	"pstorage/meta/metapb"
 	"pstorage/meta/recovery"
@@ -114,6 +116,7 @@ type Leader struct {
 	disks            disks.Registry
 	health           *health.Board
 	events           *events.Log
+	history          *history.Recorder
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
 	files            fileLocks
@@ -133,6 +136,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.BindClients()
 	l.health = health.NewBoard(l.sources()...)
 	l.events = events.New(l, log)
+	l.history = history.New(l, log)
 	l.alive, l.end = context.WithCancel(context.Background())
 	l.sessions = sessions.NewRegistry(c, log, func() { l.recovery.Rescan() })
 	l.sessions.LeaveOut(l.LeftOut())
@@ -150,6 +154,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.schedule.Run(l.alive)
 	go l.watchHealth(l.alive)
 	go l.events.Run(l.alive)
+	go l.history.Run(l.alive)
 	go l.noteChanges(l.alive)
 	go l.recovery.Run(l.alive)
 	go l.onceVerified(l.scrub.Run)
