@@ -34,15 +34,20 @@ func (s *Server) activity(now time.Time) *metapb.Activity {
 		c.WriteBytes += st.Bytes[op].Load()
 	}
 	out := &metapb.Activity{Io: s.meters.requests.Look(now, c, time.Duration(st.Longest.Swap(0))), Disk: s.meters.load(now)}
-	if e, ok := s.engine.(interface {
-		Unaligned() (all, rewritten uint64)
-	}); ok {
-		all, rewritten := e.Unaligned()
-		if before, seconds := s.meters.unaligned.Add(now, [2]uint64{all, rewritten}); seconds > 0 {
-			out.Unaligned, out.Rewritten = float32(float64(all-before[0])/seconds), float32(float64(rewritten-before[1])/seconds)
-		}
+	all, rewritten := s.unaligned()
+	if before, seconds := s.meters.unaligned.Add(now, [2]uint64{all, rewritten}); seconds > 0 {
+		out.Unaligned, out.Rewritten = float32(float64(all-before[0])/seconds), float32(float64(rewritten-before[1])/seconds)
 	}
 	return out
+}
+
+// unaligned counts the writes that began or ended within a block, and those of them for which the
+// rest of the block was read.
+func (s *Server) unaligned() (all, rewritten uint64) {
+	if e, ok := s.engine.(interface{ Unaligned() (uint64, uint64) }); ok {
+		return e.Unaligned()
+	}
+	return 0, 0
 }
 
 // watchHealth has the disks watched that have the store and its journal, if there is one.

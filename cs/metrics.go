@@ -18,6 +18,7 @@ type collector struct {
 	replicas, space, attached       *prometheus.Desc
 	attachments, pulled, pullsEnded *prometheus.Desc
 	merged, mergedBytes             *prometheus.Desc
+	unaligned, rewritten            *prometheus.Desc
 	scrub                           scrubDescs
 	journal, journalEvents          *prometheus.Desc
 }
@@ -46,6 +47,8 @@ func newCollector(s *Server) *collector {
 		pullsEnded:  desc("pulls_total", "Rebuilds that have ended.", "result"),
 		merged:      desc("folded_replicas_total", "Replicas whose layers were merged after a snapshot was deleted."),
 		mergedBytes: desc("folded_bytes_total", "Bytes moved by that."),
+		unaligned:   desc("unaligned_writes_total", "Writes that begin or end within a block of 4 KiB."),
+		rewritten:   desc("read_modify_writes_total", "Unaligned writes for which the rest of a block was read."),
 		scrub: scrubDescs{
 			replicas: desc("verified_replicas_total", "Replicas verified."),
 			bytes:    desc("verified_bytes_total", "Bytes read to verify replicas."),
@@ -104,6 +107,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	counter(c.scrub.bad, n.scrubbed.bad.Load())
 	counter(c.scrub.mended, n.scrubbed.mended.Load())
 	counter(c.scrub.disk, n.diskErrors.Load())
+	unaligned, rewritten := c.s.unaligned()
+	counter(c.unaligned, unaligned)
+	counter(c.rewritten, rewritten)
 	if j := c.s.journalStats(); j.Size > 0 {
 		gauge(c.journal, float64(j.Size), "size")
 		gauge(c.journal, float64(j.Used), "used")

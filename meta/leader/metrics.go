@@ -24,7 +24,7 @@ var (
 
 // Describe describes the metrics.
 func (l *Leader) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{filesDesc, bytesDesc, chunkDesc, stateDesc, spaceDesc, healthDesc, conditionDesc, sinceDesc} {
+	for _, d := range append([]*prometheus.Desc{filesDesc, bytesDesc, chunkDesc, stateDesc, spaceDesc, healthDesc, conditionDesc, sinceDesc}, statusDescs...) {
 		ch <- d
 	}
 	l.recovery.Describe(ch)
@@ -68,6 +68,12 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 	if err != nil {
 		ch <- prometheus.NewInvalidMetric(filesDesc, err)
 	}
+	if status, err := l.Status(l.alive, &metapb.StatusRequest{}); err == nil {
+		gauges(ch).status(status)
+	}
+	for _, d := range l.disks.List() {
+		gauges(ch).disk(d)
+	}
 	l.recovery.Collect(ch)
 	l.scrub.Collect(ch)
 	l.snapshots.Collect(ch)
@@ -90,11 +96,7 @@ func (l *Leader) collectHealth(v *fsm.View, ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(sinceDesc, prometheus.GaugeValue, float64(since[k].Unix()), k.code, k.severity)
 	}
 	for s := health.Healthy; s <= health.Unknown; s++ {
-		is := 0.0
-		if s == now.Worst() {
-			is = 1
-		}
-		ch <- prometheus.MustNewConstMetric(healthDesc, prometheus.GaugeValue, is, health.Word(s))
+		gauges(ch).flag(healthDesc, s == now.Worst(), health.Word(s))
 	}
 }
 
