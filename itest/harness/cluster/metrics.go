@@ -38,3 +38,6 @@ func (p *Process) Metric(ctx context.Context, name string) (total float64, err e
 	}
 	return total, nil
 }
+
+// MetricsAddress returns HOST:PORT of the process's metrics page; empty if it serves none.
+func (p *Process) MetricsAddress() string { return p.metrics }
