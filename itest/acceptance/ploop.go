@@ -42,13 +42,16 @@ func (j *runner) withClusterClient(ctx context.Context, script string, files []s
 	}
 	ctx, cancel := context.WithTimeout(ctx, guestTime)
 	defer cancel()
-	net, err := hosts.New(1)
+	net, err := hosts.New(3)
 	if err != nil {
 		return "", err
 	}
 	defer net.Close()
-	host := net.Host(0)
-	c, err := cluster.New(ctx, j.binary, j.dir, cluster.Options{Place: func(string) cluster.Place { return cluster.Place{IP: host.Address(), Enter: host.Enter()} }})
+	place := func(daemon string) cluster.Place {
+		host := net.Host(map[string]int{"cs2": 1, "cs3": 2}[daemon]) // all others are on the first one
+		return cluster.Place{IP: host.Address(), Enter: host.Enter()}
+	}
+	c, err := cluster.New(ctx, j.binary, j.dir, cluster.Options{Place: place})
 	if err != nil {
 		return "", err
 	}
@@ -66,7 +69,7 @@ func (j *runner) withClusterClient(ctx context.Context, script string, files []s
 		return "", err
 	}
 	defer guest.Kill()
-	if _, err := guest.Do(ctx, "prepare "+host.Address()); err != nil {
+	if _, err := guest.Do(ctx, "prepare "+net.Host(0).Address()); err != nil {
 		return "", err
 	}
 	return do(ctx, guest)

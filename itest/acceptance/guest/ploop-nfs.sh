@@ -3,7 +3,7 @@
 job=$PWD
 sed -i 's/pcs1/test/g' nfs-*.sh
 
-soon() { local n; for ((n = 0; n < 600; n++)); do ! "$@" > /dev/null 2>&1 || return 0; sleep 0.3; done; "$@"; }
+soon() { local n; for ((n = 0; n < 150; n++)); do ! "$@" > /dev/null 2>&1 || return 0; sleep 3; done; "$@"; }
 
 prepare() { # METADATA-SERVER
     tar -C / --keep-directory-symlink --no-overwrite-dir -xf installed.tar && cp nfs-*.sh /root &&
@@ -28,6 +28,7 @@ become() { # NAME
     mount --make-rshared /
     echo "$1" | tee /etc/hostname > /proc/sys/kernel/hostname
     tr -d - < /proc/sys/kernel/random/uuid > /etc/machine-id
+    touch /etc/.updated /var/.updated # or it would first rebuild some caches
     exec env -i container=guest /lib/systemd/systemd --unit=basic.target
 }
 
@@ -100,7 +101,7 @@ write() { # VERSION FILE
         began=${EPOCHREALTIME/./}
         { echo $n >&5 && sync "$2"; } 2>> failed || { echo "write $n to $2" >> failed; break; }
         echo $((${EPOCHREALTIME/./} - began)) >> "waits$1"
-        sleep 0.3
+        sleep 1
     done
     echo $((n - 1)) > "written$1"
 }
