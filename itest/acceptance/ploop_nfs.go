@@ -61,5 +61,8 @@ func moveNFS(ctx context.Context, guest *cluster.Shell) (string, error) {
 		waits = append(waits, fmt.Sprintf("%s %v", step.name, wait.Round(time.Second)))
 	}
 	written, err := guest.Do(ctx, "finish two")
-	return fmt.Sprintf("the guide's steps and fstab; %s synced writes over NFS 3 and 4, a lock kept, no error; longest wait: %s", written, strings.Join(waits, ", ")), err
+	if err == nil {
+		err = doAll(ctx, guest, "disk_in_share")
+	}
+	return fmt.Sprintf("the guide's steps and fstab; %s synced writes over NFS 3 and 4, a lock kept, no error; a disk in the share; longest wait: %s", written, strings.Join(waits, ", ")), err
 }

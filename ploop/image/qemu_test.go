@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"pstorage/blockstore/blocktest"
@@ -73,6 +74,29 @@ func TestQemuReadsWhatIsWrittenHere(t *testing.T) {
 				plain.Close()
 			}
 		})
+	}
+}
+
+func TestQemuReadsTheDirtyBitmapsOfAnImage(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("nbdinfo"); err != nil {
+		t.Skip("needs nbdinfo and qemu-nbd")
+	}
+	const id = "01000000-0000-0000-0000-000000000000"
+	name := filepath.Join(t.TempDir(), "a.hds")
+	qemuImg(t, "create", "-f", "parallels", name, "64M")
+	d := openOS(t, name, true)
+	if err := d.AddBitmap([16]byte{1}, 64<<10); err != nil {
+		t.Fatal(err)
+	}
+	blocktest.Must(t, d, blocktest.Write(1<<20, blocktest.Bytes(1, 4096)))
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.Command("nbdinfo", "--map=qemu:dirty-bitmap:"+id, "--", "[", "qemu-nbd", "-r", "-B", id, "-f", "parallels", name, "]").CombinedOutput()
+	const want = "0 1048576 0 clean 1048576 65536 1 dirty 1114112 65994752 0 clean"
+	if got := strings.Join(strings.Fields(string(out)), " "); err != nil || got != want {
+		t.Errorf("%s, %v", out, err)
 	}
 }
 

@@ -91,6 +91,14 @@ served_by() { resource | grep -i active | grep -owE "$1"; } # NAME
 
 move_to() { on "$1" "shaman -c test move-to nfs $1" && soon served_by "$1"; } # NAME
 
+# The client keeps a disk with xfs in the share.
+disk_in_share() {
+    local PATH=/usr/local/bin:$PATH disk=/nfsshare/disk/DiskDescriptor.xml
+    mkdir /nfsshare/disk && ploop init -s 400m -t xfs /nfsshare/disk/root.hds && ploop mount -m /mnt $disk && cp /root/expected /mnt &&
+        ploop snapshot $disk && ploop resize -s 500m $disk && ploop umount $disk && ploop check -r $disk &&
+        ploop mount -m /mnt $disk && cmp /root/expected /mnt/expected && ploop umount $disk
+}
+
 # Appends numbers to a file that it keeps open and locked, and notes how long each takes. If the lock were lost, the kernel would fail the writes.
 write() { # VERSION FILE
     local n began
