@@ -87,6 +87,7 @@ var trials = []trial{
 	{"space", (*runner).space},
 	{"guest-ploop", (*runner).guestPloop},
 	{"ploop-nfs", (*runner).ploopNFS},
+	{"ploop-nfs-moved", (*runner).ploopNFSMoved},
 	{"ploop-fio", (*runner).ploopFio},
 	{"ploop-power", (*runner).ploopPower},
 	{"ploop-libvirt", (*runner).ploopLibvirt},

@@ -14,9 +14,21 @@ import (
 // ploopDocs is the page with the recipe that the trial follows.
 const ploopDocs = "docs/ploop.md"
 
-// ploopNFS shares a ploop disk over NFS, with what make install gives: on one host as the guide has
-// it, and then moved between two as the documentation has it, while a client writes.
+// ploopNFS shares a ploop disk over NFS on one host, as the guide has it.
 func (j *runner) ploopNFS(ctx context.Context) (string, error) {
+	return j.withNFSHosts(ctx, func(ctx context.Context, guest *cluster.Shell) (string, error) {
+		return "the guide's steps, fstab by mount and by systemd, and a disk with xfs in the share", doAll(ctx, guest, "boot one 1", "guide", "disk_in_share", "fstab")
+	})
+}
+
+// ploopNFSMoved has such a share move between two hosts while a client writes.
+func (j *runner) ploopNFSMoved(ctx context.Context) (string, error) {
+	return j.withNFSHosts(ctx, moveNFS)
+}
+
+// withNFSHosts runs a trial in a guest that has what make install gives, and the examples of the
+// documentation.
+func (j *runner) withNFSHosts(ctx context.Context, do func(context.Context, *cluster.Shell) (string, error)) (string, error) {
 	root := filepath.Join(j.dir, "installed")
 	files := []string{root + ".tar", filepath.Join(j.dir, "nfs-host.sh"), filepath.Join(j.dir, "nfs-resource.sh")}
 	err := errors.Join(
@@ -30,7 +42,7 @@ func (j *runner) ploopNFS(ctx context.Context) (string, error) {
 		return "", err
 	}
 	return j.withClusterClient(ctx, "ploop-nfs.sh", files, func(ctx context.Context, guest *cluster.Shell) (string, error) {
-		said, err := moveNFS(ctx, guest)
+		said, err := do(ctx, guest)
 		if err != nil {
 			_, why := guest.Do(ctx, "explain")
 			err = errors.Join(err, why)
@@ -40,7 +52,7 @@ func (j *runner) ploopNFS(ctx context.Context) (string, error) {
 }
 
 func moveNFS(ctx context.Context, guest *cluster.Shell) (string, error) {
-	if err := doAll(ctx, guest, "boot one 1", "guide", "fstab", "boot two 3", "join one", "share", "join two", "longest"); err != nil {
+	if err := doAll(ctx, guest, "boot one 1", "boot two 3", "create", "join one", "share", "join two", "longest"); err != nil {
 		return "", err
 	}
 	var waits []string
@@ -61,8 +73,5 @@ func moveNFS(ctx context.Context, guest *cluster.Shell) (string, error) {
 		waits = append(waits, fmt.Sprintf("%s %v", step.name, wait.Round(time.Second)))
 	}
 	written, err := guest.Do(ctx, "finish two")
-	if err == nil {
-		err = doAll(ctx, guest, "disk_in_share")
-	}
-	return fmt.Sprintf("the guide's steps and fstab; %s synced writes over NFS 3 and 4, a lock kept, no error; a disk in the share; longest wait: %s", written, strings.Join(waits, ", ")), err
+	return fmt.Sprintf("%s synced writes over NFS 3 and 4, a lock kept, no error; longest wait: %s", written, strings.Join(waits, ", ")), err
 }

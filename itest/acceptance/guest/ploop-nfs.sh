@@ -28,8 +28,12 @@ become() { # NAME
     mount --make-rshared /
     echo "$1" | tee /etc/hostname > /proc/sys/kernel/hostname
     tr -d - < /proc/sys/kernel/random/uuid > /etc/machine-id
-    touch /etc/.updated /var/.updated # or it would first rebuild some caches
-    exec env -i container=guest /lib/systemd/systemd --unit=basic.target
+    # Under emulation each program takes seconds to start: leave out what no unit of the trial needs.
+    for dir in /{etc,usr/lib}/systemd/system/{sysinit,sockets,timers,local-fs}.target.wants; do [ ! -d $dir ] || mount -t tmpfs tmpfs $dir; done
+    mkdir -p /run/generators /run/lock /run/rpcbind /run/systemd/system/service.d
+    ln -s /usr/lib/systemd/system-generators/{systemd-fstab,rpc-pipefs,nfs-server}-generator /run/generators
+    printf '[Service]\nStandardOutput=append:/var/log/units\n' > /run/systemd/system/service.d/log.conf
+    exec env -i container=guest SYSTEMD_GENERATOR_PATH=/run/generators /lib/systemd/systemd --unit=basic.target --show-status=no --log-target=console
 }
 
 first_process() { pgrep -P "$(cat "$job/$1.pid")"; } # NAME
@@ -72,9 +76,10 @@ fstab() {
         systemctl daemon-reload
         mount /mnt/ploop0; cmp /mnt/ploop0/data /root/expected; umount /mnt/ploop0
         systemctl start mnt-ploop0.mount; cmp /mnt/ploop0/data /root/expected; systemctl stop mnt-ploop0.mount
-        ploop check -r /pstorage/ploop0/DiskDescriptor.xml
-        : > /etc/fstab; systemctl daemon-reload'
+        ploop check -r /pstorage/ploop0/DiskDescriptor.xml'
 }
+
+create() { on one 'mkdir /pstorage; pstorage-mount -c test /pstorage; mkdir /pstorage/ploop0; ploop init -s 1g -t ext4 /pstorage/ploop0/img0'; }
 
 join() { on "$1" 'systemctl start pstorage-targetd; shaman -c test join; . /root/nfs-host.sh'; } # NAME
 
@@ -94,9 +99,10 @@ move_to() { on "$1" "shaman -c test move-to nfs $1" && soon served_by "$1"; } # 
 # The client keeps a disk with xfs in the share.
 disk_in_share() {
     local PATH=/usr/local/bin:$PATH disk=/nfsshare/disk/DiskDescriptor.xml
-    mkdir /nfsshare/disk && ploop init -s 400m -t xfs /nfsshare/disk/root.hds && ploop mount -m /mnt $disk && cp /root/expected /mnt &&
+    on one 'exportfs -o rw,no_root_squash 192.168.0.2:/mnt/ploop0' && mount 192.168.0.1:/mnt/ploop0 /nfsshare &&
+        mkdir /nfsshare/disk && ploop init -s 400m -t xfs /nfsshare/disk/root.hds && ploop mount -m /mnt $disk && cp /root/expected /mnt &&
         ploop snapshot $disk && ploop resize -s 500m $disk && ploop umount $disk && ploop check -r $disk &&
-        ploop mount -m /mnt $disk && cmp /root/expected /mnt/expected && ploop umount $disk
+        ploop mount -m /mnt $disk && cmp /root/expected /mnt/expected && ploop umount $disk && umount /nfsshare
 }
 
 # Appends numbers to a file that it keeps open and locked, and notes how long each takes. If the lock were lost, the kernel would fail the writes.
@@ -144,7 +150,7 @@ finish() { # NAME
 
 explain() {
     local name
-    for name in one two; do cat $name.log; on $name 'shaman -c test stat; journalctl --no-pager -n 40'; done
+    for name in one two; do cat $name.log; on $name 'shaman -c test stat; tail -n 40 /var/log/units'; done
     dmesg | tail -n 20
     false
 }
