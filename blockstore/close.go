@@ -50,6 +50,7 @@ func (v *Volume) close() error {
 		clean = false
 	}
 	lost := v.lease.lost.Load()
+	v.detachCache(clean && !lost && err == nil)
 	v.c.unregister(v)
 	v.log.Info("volume closed", "clean", clean)
 	switch {

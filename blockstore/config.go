@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/blockstore/cache"
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/access"
 	"pstorage/meta/metapb"
@@ -106,6 +107,7 @@ type Config struct {
 	Logger   *slog.Logger          // nil: none
 	Registry prometheus.Registerer // nil: none
 	Dial     Dialer                // nil: the client's own, over the network
+	Cache    *cache.Cache          // serves reads of volumes; the caller closes it after the client. nil: none
 	LeftOut  rules.Set             // set by tests
 }
 

@@ -90,6 +90,13 @@
 //  5. Flattening copies blocks from the parent, one unit at a time. Like a compare-and-write, it
 //     locks the unit's range, reads and then writes (clone_flatten.go).
 //
+// # Read cache
+//
+// A client may have a read cache (package cache, read_cache.go). A fragment meets it when its range
+// is locked. A write invalidates its range there. A read is served from there, or passes on what it
+// has got from the cluster before it unlocks the range. A clone's blocks are cached as the clone
+// shows them, wherever they come from.
+//
 // # Invariants
 //
 // Leases and replicas:
@@ -167,7 +174,7 @@
 //	flusher.mu
 //	chunkState.mu
 //	one of chunkSet.mu, allocator.mu, Volume.serversMu, filler.mu, presences.mu, Snapshot.mu,
-//	    spaceWaits.mu
+//	    spaceWaits.mu, that of the read cache
 //	Client.mu
 //	link.mu
 //

@@ -106,6 +106,9 @@ func (v *Volume) compareLosses(ch *chunkState, m *metapb.Chunk) {
 		return
 	}
 	ch.losses = m.Losses
+	if v.cached != nil { // it may have read writes that are lost
+		v.cached.Drop()
+	}
 	if ch.unflushed <= v.losses.flushed.Load() || v.opt.leftOut.Has(rules.R9loss) {
 		return
 	}

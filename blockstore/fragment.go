@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/blockstore/block"
+	"pstorage/blockstore/cache"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/handoff"
@@ -33,6 +34,7 @@ const (
 
 // request is a block.Request in progress.
 type request struct {
+	v               *Volume
 	r               *block.Request
 	team            *handoff.Team // goroutines that may do the request's work; nil: none
 	pending         atomic.Int32  // fragments not done; one more while the request is being split
@@ -83,6 +85,8 @@ type fragment struct {
 	refusedBy    []*volumeServer // servers that cannot serve this read
 	unreachable  []*volumeServer // servers that could not be reached in this attempt
 	acked        []*volumeServer // only where a test leaves out R4acks
+	consulted    bool            // the read cache has seen it
+	admission    cache.Admission // of a read that the cache has missed
 }
 
 // split cuts a request into fragments and starts them.
@@ -228,6 +232,7 @@ func (f *fragment) reset() {
 	}
 	f.q, f.ch, f.data, f.err, f.owner, f.lastServer, f.failedServer = nil, nil, nil, nil, nil, nil, nil
 	f.version, f.flags, f.rangeLocked, f.parkedAt, f.tries, f.failure = 0, 0, false, 0, 0, 0
+	f.consulted, f.admission = false, cache.Admission{}
 	f.atomic, f.stage, f.to = false, stageFlush, f.to[:0]
 	f.refusedBy, f.unreachable, f.acked = f.refusedBy[:0], f.unreachable[:0], f.acked[:0]
 }

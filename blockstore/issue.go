@@ -31,6 +31,7 @@ func (v *Volume) issueAll(b *batch, ch *chunkState, ready *fragmentList) {
 
 // finishFragment ends a fragment and unlocks its range. ch.mu is held.
 func (v *Volume) finishFragment(b *batch, ch *chunkState, f *fragment, freed *fragmentList) {
+	v.fillCache(f)
 	ch.unlockSpan(f, freed)
 	v.releaseFragment(b, f)
 }
@@ -47,6 +48,8 @@ func (v *Volume) issue(b *batch, ch *chunkState, f *fragment) (done bool) {
 		return true
 	case f.kind == kindLock:
 		f.q.granted <- struct{}{}
+		return false
+	case v.consultCache(ch, f):
 		return false
 	case ch.version == 0:
 		return v.issueAbsent(b, ch, f)

@@ -46,12 +46,14 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 		v.releaseLease(ctx, false)
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
+	v.attachCache(ctx, rep.File)
 	v.giveUpLinks()
 	v.awaitLinks(ctx)
 	v.repairRound()
 	if v.lease.lost.Load() {
 		v.cancel()
 		v.leaveParent()
+		v.detachCache(false)
 		c.unregister(v)
 		return nil, fmt.Errorf("open %s: %w", path, block.ErrLostLease)
 	}
@@ -80,7 +82,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.minReplicas.Store(int32(max(info.Effective.ReplicasMin, 1)))
 	v.log = c.log.With("volume", v.path, "epoch", v.epoch)
 	v.batches.New = func() any { return new(batch) }
-	v.requests.New = func() any { return new(request) }
+	v.requests.New = func() any { return &request{v: v} }
 	v.fragments.New = func() any { return new(fragment) }
 	v.layer.Store(info.Layers[len(info.Layers)-1])
 	v.gate.progress, v.gate.layerMu = make(chan struct{}, 1), newChanMutex()

@@ -47,7 +47,7 @@ const (
 )
 
 // TestTreesOfVolumesBehaveLikeTheirModel clones, switches and flattens volumes at random, and
-// compares them with plain bytes.
+// compares them with plain bytes. Every other run has a read cache.
 func TestTreesOfVolumesBehaveLikeTheirModel(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) { runTree(t, seed) })
@@ -62,6 +62,15 @@ func runTree(t *testing.T, seed uint64) {
 	m := &treeModel{t: t, k: k, rand: rand.New(rand.NewPCG(seed, 77)), c: k.client(t)}
 	for i, s := range k.servers {
 		s.set(func() { s.delay = randomDelay(rand.New(rand.NewPCG(seed, uint64(i))), 2*time.Millisecond) })
+	}
+	if seed%2 == 1 {
+		c, _ := newReadCache(t)
+		m.c.cfg.Cache = c
+		defer func() {
+			if c.Stats().Hits == 0 {
+				t.Error("the read cache has served nothing")
+			}
+		}()
 	}
 	m.add(nil, nil)
 	for range treeSteps {
@@ -188,9 +197,21 @@ func (m *treeModel) request(v *modelVolume, at, n int64) *block.Request {
 
 func (m *treeModel) change(v *modelVolume) {
 	at, n := m.somewhere(v)
+	m.warm(v, at, n)
 	r := m.request(v, at, n)
 	if blocktest.Do(v.v, r); r.Err != nil {
 		m.t.Errorf("%v of %d bytes at %d of %s: %v", r.Op, r.Length, r.Offset, v.name, r.Err)
+	}
+	m.warm(v, at, n)
+}
+
+// warm reads a range until the read cache would serve it, if there is one.
+func (m *treeModel) warm(v *modelVolume, at, n int64) {
+	for i := 0; i < 3 && m.c.cfg.Cache != nil; i++ {
+		r := blocktest.Read(at, n)
+		blocktest.Do(v.v, r)
+		m.compare(r, v.data, v.name)
+		synctest.Wait()
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/blockstore/cache"
 	"pstorage/cs/wire"
 	"pstorage/meta/activity"
 )
@@ -26,6 +27,7 @@ type Volume struct {
 	opt         OpenOptions
 	lease       lease
 	parent      atomic.Pointer[parent] // of a clone; nil: the file is no clone, or was flattened
+	cached      *cache.Volume          // nil: there is no read cache
 
 	size      atomic.Int64
 	opened    struct{ size, capacity int64 } // on record when it was opened, if the user sets the length

@@ -44,6 +44,7 @@ var allowed = map[string][]string{
 	"meta/client":           {"meta/metapb", "meta/targetpb", "meta/discovery", "meta/trust"},
 	"meta":                  {"meta/lockfile"},
 	"blockstore/block":      {"cs/wire/handoff"},
+	"blockstore/cache":      {"blockstore/block", "cs/disk", "meta/rules"},
 	"blockstore":            {"cs/wire", "cs/chunk", "cs/store", "meta/activity", "meta/metapb", "meta/rules", "meta/trust"},
 	"backup/stream":         nil,
 	"backup":                {"blockstore/block"},

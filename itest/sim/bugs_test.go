@@ -55,6 +55,8 @@ var bugs = []planted{
 	{rules.R11flush, "a snapshot is read before it is on stable storage", unflushedSnapshot},
 	{rules.R11loss, "a snapshot is read although something of it was lost", lostSnapshot},
 	{rules.R14, "metadata servers that have forgotten a volume's chunks elect a leader", forgotten},
+	{rules.CacheWrite, "a write leaves the old block in the read cache", cachedAndWritten},
+	{rules.CacheEpoch, "the read cache keeps its blocks although another host has held the volume", cachedAndWrittenElsewhere},
 	{rules.R12, "a replica is removed before the metadata servers have forgotten it", superfluous},
 }
 
@@ -69,7 +71,7 @@ var covered = map[rules.Set]string{
 
 // more are further situations, besides those of planted bugs, in which nothing may be found.
 var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll, "codes": zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false), "a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp, "the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
-	"clones": cutClone, "clones are flattened": flattenedClone}
+	"a holder with a read cache is cut off": cachedAndCutOff, "clones": cutClone, "clones are flattened": flattenedClone}
 
 func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 	count := map[rules.Set]int{}

@@ -14,6 +14,8 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/blockstore/cache"
+	"pstorage/cs/disk"
 	"pstorage/cs/wire"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
@@ -44,6 +46,7 @@ type clientHost struct {
 	number      int
 	incarnation uint64
 	rand        *rand.Rand
+	ssd         *disk.Mem     // for its read cache; nil: none
 	turn        chan struct{} // held to start or end a process that several users share
 
 	mu   sync.Mutex
@@ -55,6 +58,7 @@ type process struct {
 	host  *clientHost
 	meta  *client.Client
 	store *blockstore.Client
+	cache *cache.Cache  // nil: none
 	done  chan struct{} // closed when it was killed
 	ended sync.Once
 
@@ -89,8 +93,11 @@ func (c *clientHost) begin() (*process, error) {
 	c.incarnation++
 	id := blockstore.Identity{ID: [16]byte{byte(c.number), 'c'}, Incarnation: c.incarnation}
 	p := &process{host: c, meta: m, done: make(chan struct{}), cleared: make(chan struct{})}
+	if p.cache, err = c.openCache(); err != nil {
+		return nil, errors.Join(err, m.Close())
+	}
 	p.store, err = blockstore.New(blockstore.Config{Meta: &asker{m, p}, Identity: id, Host: cmp.Or(c.near, c.name), Logger: c.s.trace.logger(c.name),
-		LeftOut: c.s.options.LeftOut, Dial: c.s.storeDialer(c.name)})
+		LeftOut: c.s.options.LeftOut, Dial: c.s.storeDialer(c.name), Cache: p.cache})
 	if err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
@@ -140,6 +147,7 @@ func (p *process) die(power bool) {
 	h.s.trace.logf(h.name, "killed, power %v", power)
 	h.s.net.kill(h.name, power)
 	h.s.net.powerOn(h.name)
+	p.killCache(power)
 	close(p.done)
 }
 
@@ -149,6 +157,7 @@ func (p *process) end() {
 		defer close(p.cleared)
 		err := p.store.Close()
 		p.host.s.trace.logf(p.host.name, "ended: %v", err)
+		p.closeCache()
 		_ = p.meta.Close()
 		p.host.s.net.kill(p.host.name, false)
 		p.host.mu.Lock()
@@ -287,7 +296,10 @@ func (u *user) log(r *rand.Rand) {
 func (u *user) request(r *rand.Rand) {
 	switch n := r.IntN(100); {
 	case n < 40:
-		u.read(place(r, u.dev.Size()))
+		first, count := place(r, u.dev.Size())
+		for range u.p.readsInARow() {
+			u.read(first, count)
+		}
 	case n < 65:
 		u.write(r, r.IntN(12) == 0)
 	case n < 70:

@@ -72,6 +72,8 @@ type Options struct {
 	Operations int
 	// Journals gives every other chunk server a write journal.
 	Journals bool
+	// Caches gives every client's machine a read cache.
+	Caches bool
 	// Script runs instead of random clients and faults. It must heal all faults that it has
 	// injected.
 	Script func(*Sim)
@@ -106,6 +108,7 @@ type Result struct {
 	Wrong         []string // broken promises
 	Trace         string   // only if there are any
 	Reads, Writes int
+	CacheHits     int            // reads that read caches have served
 	Done          map[string]int // number of operations, by kind
 	Faults        int
 	Virtual       time.Duration
@@ -131,6 +134,7 @@ type Sim struct {
 	broken  broken
 	// diskFaults: disks have failed or were full, so requests may fail.
 	diskFaults atomic.Bool
+	cacheHits  atomic.Int64
 
 	mu              sync.Mutex
 	volumes         []*volume          // one for each name, the current one
@@ -162,6 +166,7 @@ func Run(t *testing.T, o Options) (r Result) {
 	})
 	s.found = append(s.found, s.history.check()...)
 	r.Reads, r.Writes = s.history.size()
+	r.CacheHits = int(s.cacheHits.Load())
 	r.Wrong, r.Done, r.Faults, r.Void = s.found, s.done, s.faults, s.void
 	if len(r.Wrong) > 0 {
 		r.Trace = s.trace.String()
@@ -249,7 +254,7 @@ func (s *Sim) workload() {
 }
 
 func (s *Sim) newClientHost(number int) *clientHost {
-	return &clientHost{s: s, turn: make(chan struct{}, 1), name: fmt.Sprintf("client%d", number), number: number, rand: rand.New(rand.NewPCG(s.options.Seed, uint64(100+number)))}
+	return &clientHost{s: s, ssd: s.newSSD(number), turn: make(chan struct{}, 1), name: fmt.Sprintf("client%d", number), number: number, rand: rand.New(rand.NewPCG(s.options.Seed, uint64(100+number)))}
 }
 
 func (s *Sim) stop() { close(s.stopped) }

@@ -255,6 +255,11 @@ func (s *stage) open(v *volume, near *chunkServer) *actor {
 	if near != nil {
 		host.near = near.name
 	}
+	return s.openOn(host, v)
+}
+
+// openOn starts a process on a new machine, and opens a volume.
+func (s *stage) openOn(host *clientHost, v *volume) *actor {
 	p, err := host.begin()
 	s.need(err)
 	a := &actor{user: &user{p: p, v: v}, s: s}

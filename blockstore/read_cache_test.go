@@ -1,0 +1,195 @@
+package blockstore
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
+	"pstorage/blockstore/cache"
+	"pstorage/blockstore/clock"
+	"pstorage/cs/disk"
+)
+
+// ssd is a file in memory. Its reads call before, if that is set.
+type ssd struct {
+	disk.File
+	before func() error
+}
+
+func (s *ssd) ReadAt(p []byte, at int64) (int, error) {
+	if s.before != nil {
+		if err := s.before(); err != nil {
+			return 0, err
+		}
+	}
+	return s.File.ReadAt(p, at)
+}
+
+// newReadCache returns a cache without checksums, which would hide a wrong block as a miss.
+func newReadCache(t testing.TB) (*cache.Cache, *ssd) {
+	f, err := disk.NewMem(1).Create("cache")
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := &ssd{File: f}
+	c, err := cache.New(file, cache.Options{Size: 4 * cache.MinSize, NoChecksums: true, Logger: testLogger(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c, file
+}
+
+// openCached opens the volume in a new client with a read cache.
+func (k *cluster) openCached(t testing.TB, c *cache.Cache) device {
+	t.Helper()
+	client := k.client(t)
+	client.cfg.Cache = c
+	v, err := client.Open(context.Background(), "/demo", OpenOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return device{v}
+}
+
+// warm writes the first block, and reads it until the cache serves it.
+func warm(t *testing.T, d device, seed uint64) {
+	t.Helper()
+	hits := d.c.cfg.Cache.Stats().Hits
+	err := errors.Join(write(d.Volume, 0, seed), holds(d.Volume, 0, seed))
+	synctest.Wait()
+	if err = errors.Join(err, holds(d.Volume, 0, seed)); err != nil || d.c.cfg.Cache.Stats().Hits != hits+1 {
+		t.Fatalf("%v; %+v", err, d.c.cfg.Cache.Stats())
+	}
+}
+
+func TestEveryKindOfChangeInvalidatesTheCache(t *testing.T) {
+	old, sector := blocktest.Bytes(1, block.Size), blocktest.Bytes(2, 512)
+	atomic := blocktest.Write(0, blocktest.Bytes(2, block.Size))
+	atomic.Flags = block.Atomic
+	for name, change := range map[string]*block.Request{
+		"write":             blocktest.Write(512, sector),
+		"atomic write":      atomic,
+		"zeroes":            blocktest.Zero(block.WriteZeroes, 1024, 512),
+		"discard":           blocktest.Zero(block.Discard, 0, testSize),
+		"compare and write": {Op: block.CompareAndWrite, Length: 512, Compare: old[:512], Data: sector},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _ := newReadCache(t)
+			d := newCluster(3, testSize, 3, 2).openCached(t, c)
+			defer d.Close()
+			warm(t, d, 1)
+			blocktest.Must(t, d, change)
+			if holds(d.Volume, 0, 1) == nil {
+				t.Errorf("%s: the old block is read", name)
+			}
+		})
+	}
+}
+
+func TestPartsOfBlocksAreCachedToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := newReadCache(t)
+		d := newCluster(3, testSize, 3, 2).openCached(t, c)
+		defer d.Close()
+		blocktest.Must(t, d, blocktest.Write(testChunk+block.Size, blocktest.Bytes(1, block.Size)))
+		blocktest.Must(t, d, blocktest.Read(testChunk+block.Size-512, 1024))
+		synctest.Wait()
+		if err := holds(d.Volume, testChunk+block.Size, 1); err != nil || c.Stats().Hits != 1 {
+			t.Errorf("%v; %+v", err, c.Stats())
+		}
+	})
+}
+
+func TestTheCacheOutlivesALeaseButNotAnotherHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		c, _ := newReadCache(t)
+		d := k.openCached(t, c)
+		warm(t, d, 1)
+		err := d.Close()
+		d = k.openCached(t, c)
+		if err = errors.Join(err, holds(d.Volume, 0, 1), d.Close()); err != nil || c.Stats().Hits != 2 {
+			t.Errorf("%v; %+v", err, c.Stats())
+		}
+		other := device{k.open(t, OpenOptions{})}
+		err = errors.Join(write(other.Volume, 0, 2), other.Close())
+		d = k.openCached(t, c)
+		if err = errors.Join(err, holds(d.Volume, 0, 2), d.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The machine is suspended between the beginning of a read and the SSD's answer.
+func TestTheCacheServesNothingAfterTheLeaseHasEnded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		c, file := newReadCache(t)
+		d := k.openCached(t, c)
+		defer d.Close()
+		warm(t, d, 1)
+		answer := make(chan error)
+		file.before = func() error { return <-answer }
+		read := submit(d.Volume, blocktest.Read(0, block.Size))
+		clock.Suspend(defaultLease)
+		k.meta.mu.Lock()
+		k.meta.until = time.Now() // the metadata servers' time has gone on
+		k.meta.mu.Unlock()
+		other := device{k.open(t, OpenOptions{})}
+		defer other.Close()
+		if err := write(other.Volume, 0, 2); err != nil {
+			t.Error(err)
+		}
+		answer <- nil
+		if !read.within(time.Minute) || !errors.Is(read.Err, block.ErrLostLease) {
+			t.Errorf("the read has ended with %v", read.Err)
+		}
+	})
+}
+
+func TestReadsGoOnWhenTheSSDFailsOrHangs(t *testing.T) {
+	for name, fault := range map[string]func() error{
+		"fails": func() error { return disk.ErrIO },
+		"hangs": func() error { time.Sleep(time.Hour); return nil },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			defer time.Sleep(time.Hour)
+			c, file := newReadCache(t)
+			d := newCluster(3, testSize, 3, 2).openCached(t, c)
+			warm(t, d, 1)
+			file.before = fault
+			begun := time.Now()
+			err := errors.Join(holds(d.Volume, 0, 1), write(d.Volume, 0, 2), holds(d.Volume, 0, 2), d.Close())
+			if took := time.Since(begun); err != nil || took > 2*time.Second {
+				t.Errorf("the SSD %s: %v after %v", name, err, took)
+			}
+		})
+	}
+}
+
+func TestTheCacheForgetsWritesThatTheClusterHasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(2, testSize, 2, 1)
+		c, _ := newReadCache(t)
+		v := k.openCached(t, c).Volume
+		defer k.end(v)
+		if err := errors.Join(write(v, 0, 1), flush(v)); err != nil {
+			t.Fatal(err)
+		}
+		warm(t, device{v}, 2)
+		for _, s := range k.servers {
+			s.kill(true)
+		}
+		k.back(k.servers...)
+		if err := flush(v); !errors.Is(err, block.ErrLostWrites) {
+			t.Fatalf("the flush has ended with %v", err)
+		}
+		if err := holds(v, 0, 1); err != nil {
+			t.Error(err)
+		}
+	})
+}
