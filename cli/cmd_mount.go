@@ -45,6 +45,7 @@ is in /var/log/pstorage/CLUSTER.
 For a mount at every boot, put a line like the first example into /etc/fstab, or use the unit pstorage-mount@.service.`,
 		Example: `  pstorage://pcs1 /pstorage/pcs1 fuse.pstorage rw,nosuid,nodev,_netdev 0 0
   pstorage-mount -c pcs1 /pstorage/pcs1
+  pstorage-mount -c pcs1 /pstorage/pcs1 -C /mnt/ssd/pcs1.cache -R 64000
   umount /pstorage/pcs1`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 2 {
@@ -65,6 +66,7 @@ For a mount at every boot, put a line like the first example into /etc/fstab, or
 	flags.Lookup("fail-on-nospace").NoOptDefVal = "0s"
 	flags.BoolVar(&f.foreground, "foreground", false, "stay until DIR is unmounted")
 	flags.StringVar(&a.logLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
+	f.cache.add(cmd)
 	metricsFlag(cmd, &f.metrics)
 	f.addHelperFlags(cmd)
 	return cmd
@@ -91,6 +93,9 @@ func (a *app) mount(cmd *cobra.Command, f *mountCommandFlags, args []string) err
 			return err
 		}
 	}
+	if err := f.cache.check(); err != nil {
+		return err
+	}
 	if len(args) == 2 {
 		if f.source = args[0]; !a.use(strings.TrimPrefix(f.source, sourcePrefix)) {
 			return usagef("%s and -c name different clusters", f.source)
@@ -110,13 +115,12 @@ func (a *app) mount(cmd *cobra.Command, f *mountCommandFlags, args []string) err
 	if f.foreground {
 		return a.serveMount(cmd, f, dir, mds)
 	}
-	if len(f.ignored) > 0 {
-		fmt.Fprintf(a.err, "%s: this version has no read cache; the mount goes without\n", strings.Join(f.ignored, ","))
-	}
 	if err := clearDir(cmd.Context(), dir); err != nil {
 		return err
 	}
-	_, _, err = a.startInBackground(cmd.Context(), filepath.Join(a.layout().Log, "mount-"+url.PathEscape(dir)+".log"), "--foreground")
+	log := filepath.Join(a.layout().Log, "mount-"+url.PathEscape(dir)+".log")
+	defer a.repeatNoCache(log)()
+	_, _, err = a.startInBackground(cmd.Context(), log, "--foreground")
 	return err
 }
 

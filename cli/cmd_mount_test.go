@@ -13,14 +13,14 @@ func TestMountOptionsAreThoseOfFstab(t *testing.T) {
 	for text, want := range map[string]struct {
 		flags   uintptr
 		noSpace time.Duration // -1: not set
-		ignored string
+		cache   cacheOptions
 	}{
-		"rw,nosuid,nodev":                       {usual, -1, ""},
-		"defaults,_netdev,x-systemd.automount,": {usual, -1, ""},
-		"ro,noexec,suid,dev":                    {unix.MS_RDONLY | unix.MS_NOEXEC, -1, ""},
-		"ro,rw,fail-on-nospace":                 {usual, 0, ""},
-		"fail-on-nospace=5m":                    {usual, 5 * time.Minute, ""},
-		"cache=/mnt/ssd/pstorage-cache-for-cluster-pcs1,cachesize=64000,cachechksum=n": {usual, -1, "cache=/mnt/ssd/pstorage-cache-for-cluster-pcs1 cachesize=64000 cachechksum=n"},
+		"rw,nosuid,nodev":                       {usual, -1, cacheOptions{}},
+		"defaults,_netdev,x-systemd.automount,": {usual, -1, cacheOptions{}},
+		"ro,noexec,suid,dev":                    {unix.MS_RDONLY | unix.MS_NOEXEC, -1, cacheOptions{}},
+		"ro,rw,fail-on-nospace":                 {usual, 0, cacheOptions{}},
+		"fail-on-nospace=5m":                    {usual, 5 * time.Minute, cacheOptions{}},
+		"cache=/mnt/ssd/pstorage-cache-for-cluster-pcs1,cachesize=64000,cachechksum=n": {usual, -1, cacheOptions{path: "/mnt/ssd/pstorage-cache-for-cluster-pcs1", megabytes: "64000", noChecksums: true}},
 	} {
 		o := mountOptions{flags: usual}
 		if err := o.parse(text); err != nil {
@@ -31,11 +31,11 @@ func TestMountOptionsAreThoseOfFstab(t *testing.T) {
 		if o.noSpace != nil {
 			noSpace = *o.noSpace
 		}
-		if o.flags != want.flags || noSpace != want.noSpace || strings.Join(o.ignored, " ") != want.ignored {
-			t.Errorf("%s: %#x %v %q, want %+v", text, o.flags, noSpace, o.ignored, want)
+		if o.flags != want.flags || noSpace != want.noSpace || o.cache != want.cache {
+			t.Errorf("%s: %#x %v %+v, want %+v", text, o.flags, noSpace, o.cache, want)
 		}
 	}
-	for _, text := range []string{"colour=red", "ro=1", "fail-on-nospace=soon", "fail-on-nospace=-1s"} {
+	for _, text := range []string{"colour=red", "ro=1", "fail-on-nospace=soon", "fail-on-nospace=-1s", "cache", "cachesize=", "cachechksum=no"} {
 		if err := (&mountOptions{}).parse(text); exitCode(err) != exitUsage {
 			t.Errorf("%s: %v", text, err)
 		}
@@ -60,6 +60,12 @@ func TestMountRefusesWhatCannotBeMounted(t *testing.T) {
 		"mount": exitUsage,
 		"mount -c pcs1 -b 127.0.0.1 " + s.root + "/nowhere":                         exitUsage,
 		"mount -b 127.0.0.1 -o colour=red " + s.root:                                exitUsage,
+		"mount -b 127.0.0.1 -R 64 " + s.root:                                        exitUsage,
+		"mount -b 127.0.0.1 -o cachechksum=n " + s.root:                             exitUsage,
+		"mount -b 127.0.0.1 -C cache -R 0 " + s.root:                                exitUsage,
+		"mount -b 127.0.0.1 -o cache=cache,cachesize=64G " + s.root:                 exitUsage,
+		"mount -b 127.0.0.1 -C cache -R 524289 " + s.root:                           exitUsage,
+		"mount -b 127.0.0.1 -f -C cache -R 64000 -S " + s.root:                      exitOK,
 		"mount -c other pstorage://pcs1 " + s.root:                                  exitUsage,
 		"mount -b 127.0.0.1 -f -n -s -v -t fuse.pstorage pstorage://pcs1 " + s.root: exitOK,
 	} {

@@ -28,6 +28,7 @@ type mapOptions struct {
 	connections int
 	deadTimeout time.Duration
 	foreground  bool
+	cache       cacheOptions
 }
 
 func (a *app) mapCommand() *cobra.Command {
@@ -37,25 +38,32 @@ func (a *app) mapCommand() *cobra.Command {
 		Long: `Make a volume a disk of this host and print its name. A process is left behind that sees to its connections; what it has to say is in
 ` + attach.DefaultFolder + `/VOLUME.log. If that process has ended, map the volume again: the disk stays as it is, and is looked after again.
 
+With a read cache (-C) no server is needed: that process serves the disk itself, as a client of the cluster (-c). Each disk needs a file of its own.
+
 For a disk at every boot use the unit pstorage-nbd@.service, which runs it in the foreground.`,
 		Example: `  pstorage-nbd map demo
-  pstorage-nbd map demo --server 10.0.0.1:10809,10.0.0.2:10809 --insecure-network --connections 4`,
+  pstorage-nbd map demo --server 10.0.0.1:10809,10.0.0.2:10809 --insecure-network --connections 4
+  pstorage-nbd -c pcs1 map demo -C /mnt/ssd/demo.cache -R 16000`,
 		Args: exactly("VOLUME"), ValidArgsFunction: first(a.completeVolumes),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.check(a); err != nil {
 				return err
+			}
+			if o.cache.path != "" && cmd.Flags().Changed("server") {
+				return usagef("-C and --server exclude each other: give the cache to the targetd that serves the disk, or leave --server out")
 			}
 			name := strings.Trim(args[0], "/")
 			if name == "" {
 				return usagef("a volume needs a name")
 			}
 			if o.foreground {
-				return a.keepMapped(cmd.Context(), name, o)
+				return a.keepMapped(cmd, name, o)
 			}
 			return a.mapInBackground(cmd.Context(), name)
 		},
 	}
 	o.servers.add(cmd)
+	o.cache.add(cmd)
 	flags := cmd.Flags()
 	flags.IntVar(&o.connections, "connections", min(4, runtime.NumCPU()), "how many connections the disk has, if the server allows several")
 	flags.DurationVar(&o.deadTimeout, "dead-timeout", defaultDeadTimeout, "how long the disk's requests wait when no server can be reached; then they fail")
@@ -71,11 +79,14 @@ func (o *mapOptions) check(a *app) error {
 	case o.deadTimeout < time.Second:
 		return usagef("--dead-timeout %v: must be at least 1s", o.deadTimeout)
 	}
+	if err := o.cache.check(); err != nil {
+		return err
+	}
 	return o.servers.check(a)
 }
 
 // keepMapped maps a volume and stays as the disk's supervisor.
-func (a *app) keepMapped(ctx context.Context, name string, o mapOptions) error {
+func (a *app) keepMapped(cmd *cobra.Command, name string, o mapOptions) error {
 	h, err := kernelHost()
 	if err != nil {
 		return err
@@ -84,12 +95,15 @@ func (a *app) keepMapped(ctx context.Context, name string, o mapOptions) error {
 	if err != nil {
 		return err
 	}
+	m := attach.Mapping{Volume: name, Servers: o.servers.addresses, Connections: o.connections, DeadTimeout: o.deadTimeout, Log: logger}
+	if o.cache.path != "" {
+		return a.serveMapped(cmd, h, m, o.cache)
+	}
 	if err := leaveFolder(); err != nil {
 		return err
 	}
-	ctx, stop := daemon.UntilSignal(ctx)
+	ctx, stop := daemon.UntilSignal(cmd.Context())
 	defer stop()
-	m := attach.Mapping{Volume: name, Servers: o.servers.addresses, Connections: o.connections, DeadTimeout: o.deadTimeout, Log: logger}
 	return mapError(h.Map(ctx, m, func(r attach.Record) {
 		fmt.Fprintln(a.out, r.Device)
 		if err := daemon.Notify(a.env("NOTIFY_SOCKET"), "READY=1"); err != nil {
@@ -101,6 +115,7 @@ func (a *app) keepMapped(ctx context.Context, name string, o mapOptions) error {
 // mapInBackground leaves a process behind that maps the volume, and is the disk's supervisor.
 func (a *app) mapInBackground(ctx context.Context, name string) error {
 	log := filepath.Join(attach.DefaultFolder, url.PathEscape(name)+".log")
+	defer a.repeatNoCache(log)()
 	device, supervisor, err := a.startInBackground(ctx, log, "--foreground")
 	if err != nil {
 		return err

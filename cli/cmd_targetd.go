@@ -27,6 +27,7 @@ func (a *app) targetdCommand() *cobra.Command {
 	var iscsi []string
 	var state, metrics string
 	var roomWait time.Duration
+	var cache cacheOptions
 	cmd := &cobra.Command{
 		Use: "targetd", Short: "Serve the cluster's volumes over NBD and iSCSI",
 		Long: `Serve all volumes of the cluster over NBD, and over iSCSI at the addresses given, until SIGTERM. Besides, serve the iSCSI targets that are
@@ -36,6 +37,9 @@ In a cluster with front networks (net.front), an address may be the name of one,
 		Example: "  pstorage -c pcs1 targetd\n  pstorage -c pcs1 targetd --nbd unix:/run/pstorage/nbd.sock --iscsi 127.0.0.1:3260\n  pstorage -c pcs1 targetd --iscsi front --insecure-network",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if err := cache.check(); err != nil {
+				return err
+			}
 			here, err := a.networks(cmd.Context())
 			if err != nil {
 				return err
@@ -79,7 +83,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 					return nil, errors.Join(err, meta.Close())
 				}
 				h.attend(meta)
-				r, err := a.startTargets(ctx, h, meta, state, roomWait, target.Config{NBD: nbd.addresses, NBDTLS: tls, ISCSI: iscsi, Registered: registered, InsecureNetwork: a.insecure,
+				r, err := a.startTargets(ctx, h, meta, state, roomWait, cache, target.Config{NBD: nbd.addresses, NBDTLS: tls, ISCSI: iscsi, Registered: registered, InsecureNetwork: a.insecure,
 					NBDExports: &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: nbd.only}})
 				if err == nil {
 					r.moved = readdressedFront(ctx, here.texts, asked, slices.Concat(nbd.addresses, iscsi))
@@ -93,6 +97,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 	cmd.Flags().StringSliceVar(&iscsi, "iscsi", []string{"127.0.0.1:3260"}, "`ADDR` where every volume is an iSCSI target, HOST:PORT; several apart by commas; empty: none")
 	cmd.Flags().StringVarP(&state, "repository", "r", "", "`DIR` for the daemon's identity (default: targetd in the cluster's state folder)")
 	roomFlag(cmd, &roomWait)
+	cache.add(cmd)
 	metricsFlag(cmd, &metrics)
 	a.daemonFlags(cmd)
 	return cmd
@@ -110,8 +115,8 @@ func checkCluster(ctx context.Context, meta *client.Client) error {
 	return nil
 }
 
-// startTargets starts the daemon in this order: identity, metadata, volumes, front ends.
-func (a *app) startTargets(ctx context.Context, h serviceEnv, meta *client.Client, state string, roomWait time.Duration, config target.Config) (_ *running, err error) {
+// startTargets starts the daemon in this order: identity, read cache, volumes, front ends.
+func (a *app) startTargets(ctx context.Context, h serviceEnv, meta *client.Client, state string, roomWait time.Duration, cache cacheOptions, config target.Config) (_ *running, err error) {
 	closers := []func() error{meta.Close}
 	closeAll := func() error {
 		var errs []error
@@ -130,7 +135,9 @@ func (a *app) startTargets(ctx context.Context, h serviceEnv, meta *client.Clien
 		return nil, fmt.Errorf("identity in %s: %w", state, err)
 	}
 	closers = append(closers, identity.Release)
-	volumes, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: config.Registered.Host, Logger: h.logger, Registry: h.registry})
+	cached := a.openCache(ctx, h, cache)
+	closers = append(closers, cached.close)
+	volumes, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: config.Registered.Host, Logger: h.logger, Registry: h.registry, Cache: cached.cache})
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 type mountOptions struct {
 	flags   uintptr // of mount(2)
 	noSpace *time.Duration
-	ignored []string // of the read cache, which this version does not have
+	cache   cacheOptions
 }
 
 // mountFlags has the options that mount(2) knows as bits. Those of clear turn bits off.
@@ -30,9 +30,6 @@ var mountFlags = map[string]struct{ set, clear uintptr }{
 // forMount are the options of /etc/fstab that concern mount(8) and systemd alone.
 var forMount = []string{"defaults", "auto", "noauto", "nofail", "_netdev", "user", "nouser", "users", "owner", "group"}
 
-// forCache are the options of the read cache.
-var forCache = []string{"cache", "cachesize", "cachechksum"}
-
 // parse takes the options of one -o, with commas between them.
 func (o *mountOptions) parse(text string) error {
 	for option := range strings.SplitSeq(text, ",") {
@@ -45,13 +42,14 @@ func (o *mountOptions) parse(text string) error {
 
 func (o *mountOptions) parseOne(option string) error {
 	name, value, _ := strings.Cut(option, "=")
+	if known, err := o.cache.parseOne(name, value); known {
+		return err
+	}
 	bits, isFlag := mountFlags[option]
 	switch {
 	case isFlag:
 		o.flags = o.flags&^bits.clear | bits.set
 	case option == "", slices.Contains(forMount, name), strings.HasPrefix(name, "x-"), name == "comment":
-	case slices.Contains(forCache, name):
-		o.ignored = append(o.ignored, option)
 	case name == "fail-on-nospace":
 		return o.parseNoSpace(value)
 	default:

@@ -30,6 +30,38 @@ func (a *app) startMount(ctx context.Context, h serviceEnv, f *mountCommandFlags
 			err = errors.Join(err, c.close())
 		}
 	}()
+	s, err := a.connectStore(ctx, h, &c, state, mds, f.cache)
+	if err != nil {
+		return nil, err
+	}
+	roomWait := forever
+	if f.noSpace != nil {
+		roomWait = *f.noSpace
+	}
+	volumes := target.NewVolumes(s.store, s.meta, 0) // for snapshots, which nobody writes
+	c.add(volumes.Close)
+	names := files.NewClient(files.Config{Meta: s.meta, Store: s.store, Identity: s.identity, Logger: h.logger, RoomWait: roomWait})
+	c.add(names.Close)
+	server, err := fuse.Mount(dir, names, fuse.Options{Source: f.source, Flags: f.flags, Logger: h.logger,
+		Snapshots: target.MountSnapshots(volumes, s.meta), Texts: a.mountTexts(s.cached), Registry: h.registry})
+	if err != nil {
+		return nil, err
+	}
+	go unmountAtSignal(server, dir, h.logger)
+	return &running{urls: []string{dir}, close: c.close, failed: server.Done()}, nil
+}
+
+// clusterStore is a daemon's access to the volumes of a cluster.
+type clusterStore struct {
+	meta     *client.Client
+	identity blockstore.Identity
+	cached   *readCache
+	store    *blockstore.Client
+}
+
+// connectStore makes a client of the cluster whose identity is kept in a folder. It adds to c what
+// has to be closed, also if it fails.
+func (a *app) connectStore(ctx context.Context, h serviceEnv, c *closers, state string, mds []string, o cacheOptions) (*clusterStore, error) {
 	meta, err := client.New(mds, client.WithCluster(a.cluster), client.WithLearned(a.saveAddresses(h.logger)), client.WithResolver(a.follow()))
 	if err != nil {
 		return nil, err
@@ -48,26 +80,14 @@ func (a *app) startMount(ctx context.Context, h serviceEnv, f *mountCommandFlags
 	if err != nil {
 		return nil, err
 	}
-	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: here.name, Logger: h.logger, Registry: h.registry})
+	cached := a.openCache(ctx, h, o)
+	c.add(cached.close)
+	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: here.name, Logger: h.logger, Registry: h.registry, Cache: cached.cache})
 	if err != nil {
 		return nil, err
 	}
 	c.add(store.Close)
-	roomWait := forever
-	if f.noSpace != nil {
-		roomWait = *f.noSpace
-	}
-	volumes := target.NewVolumes(store, meta, 0) // for snapshots, which nobody writes
-	c.add(volumes.Close)
-	names := files.NewClient(files.Config{Meta: meta, Store: store, Identity: identity, Logger: h.logger, RoomWait: roomWait})
-	c.add(names.Close)
-	server, err := fuse.Mount(dir, names, fuse.Options{Source: f.source, Flags: f.flags, Logger: h.logger,
-		Snapshots: target.MountSnapshots(volumes, meta), Texts: a.mountTexts(), Registry: h.registry})
-	if err != nil {
-		return nil, err
-	}
-	go unmountAtSignal(server, dir, h.logger)
-	return &running{urls: []string{dir}, close: c.close, failed: server.Done()}, nil
+	return &clusterStore{meta, identity, cached, store}, nil
 }
 
 // closers closes what a service consists of, the last first.
@@ -102,11 +122,11 @@ func unmountAtSignal(server *fuse.Server, dir string, log *slog.Logger) {
 }
 
 // mountTexts returns the files of .pstorage.info.
-func (a *app) mountTexts() []fuse.Text {
+func (a *app) mountTexts(cached *readCache) []fuse.Text {
 	return []fuse.Text{
 		{Name: "cluster", Read: func() string { return a.cluster + "\n" }},
 		{Name: "process", Read: func() string { return fmt.Sprintln(os.Getpid()) }},
-		{Name: "read_cache_info", Read: func() string { return "" }}, // empty without a cache
+		{Name: "read_cache_info", Read: cached.info},
 		{Name: "version", Read: func() string { return version + "\n" }},
 	}
 }

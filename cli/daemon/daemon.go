@@ -42,6 +42,14 @@ func LimitMemory(services int, env func(string) string) {
 	}
 }
 
+// AllowMemory raises the limit of LimitMemory by some bytes.
+func AllowMemory(bytes int64, env func(string) string) {
+	if env("GOMEMLIMIT") == "" {
+		limit := debug.SetMemoryLimit(-1)
+		debug.SetMemoryLimit(max(limit, limit+bytes)) // without a limit, the sum overflows
+	}
+}
+
 // UntilSignal returns a context that ends at SIGTERM or SIGINT. After stop, a further signal ends
 // the process at once.
 func UntilSignal(parent context.Context) (ctx context.Context, stop context.CancelFunc) {
