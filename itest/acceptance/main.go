@@ -84,6 +84,8 @@ var trials = []trial{
 	{"guest-multipath", (*runner).guestMultipath},
 	{"guest-reservations", (*runner).guestReservations},
 	{"guest-map", (*runner).guestMap},
+	{"cache", (*runner).readCache},
+	{"guest-map-cache", (*runner).guestMapCache},
 	{"space", (*runner).space},
 	{"guest-ploop", (*runner).guestPloop},
 	{"ploop-nfs", (*runner).ploopNFS},
