@@ -169,6 +169,22 @@ func TestADrainedNodeServesNothing(t *testing.T) {
 	})
 }
 
+func TestAStoppedResourceKeepsNoNodeFromBeingDrained(t *testing.T) {
+	inLab(t, func(l *lab) {
+		l.resource("r", 1)
+		at, _ := l.served("r", time.Second)
+		stopped := l.status("r")
+		stopped.Stopped = true
+		if _, err := l.now().SetResource(context.Background(), &hapb.SetResourceRequest{Resource: stopped}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if n, err := l.now().Drain(context.Background(), &hapb.DrainRequest{Node: at}); err != nil || n.Status != hapb.Node_DRAINED {
+			t.Errorf("%v, %v", n, err)
+		}
+	})
+}
+
 func TestWhatWorksNowhereIsBrokenUntilItIsCleanedUp(t *testing.T) {
 	inLab(t, func(l *lab) {
 		fail := func(does bool) {

@@ -62,7 +62,7 @@ func (s *Service) describe(id string) *hapb.Node {
 	set := n.GetSettings()
 	out := &hapb.Node{Id: id, Name: set.GetName(), Roles: set.GetRoles(), Priority: set.GetPriority(), Drained: n.Drained, JoinedUnix: set.GetJoined()}
 	for _, r := range s.resources {
-		if r.Node == id {
+		if s.occupies(r, id) {
 			out.Resources++
 		}
 	}
@@ -81,6 +81,16 @@ func (s *Service) describe(id string) *hapb.Node {
 		out.Status = hapb.Node_ACTIVE
 	}
 	return out
+}
+
+// occupies tells whether a resource is on a node. One that is not to run is not, once the node has
+// stopped it. s.mu is held.
+func (s *Service) occupies(r *fsmpb.Resource, node string) bool {
+	if r.Node != node || !r.GetSettings().GetStopped() {
+		return r.Node == node
+	}
+	x := s.sessions[node]
+	return x != nil && !x.ended && x.serving(r.Name).GetState() != hapb.Serving_STOPPED
 }
 
 // full describes a resource. s.mu is held.
