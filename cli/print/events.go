@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
 
@@ -49,6 +50,9 @@ func (e Event) Line() string {
 	return fmt.Sprintf(eventLine, e.Time.Local().Format(time.DateTime), e.System, e.sev(), e.text())
 }
 
+// Brief returns the event as one line, without its time.
+func (e Event) Brief() string { return e.System + " " + e.sev() + " " + e.text() }
+
 // severities lists those of events in ascending order, with their short names and moods.
 var severities = []struct {
 	name, short string
@@ -69,10 +73,11 @@ func (e Event) sev() string { return severities[e.rank()].short }
 
 // text returns the message, and how often it has repeated.
 func (e Event) text() string {
+	text := size.InText(printable(e.Message))
 	if e.Count > 1 {
-		return fmt.Sprintf("%s (%d times since %s)", printable(e.Message), e.Count, shortTime(e.First, e.Time))
+		return fmt.Sprintf("%s (%d times since %s)", text, e.Count, shortTime(e.First, e.Time))
 	}
-	return printable(e.Message)
+	return text
 }
 
 // shortTime formats a time, with its date only if that is not the one of another time.

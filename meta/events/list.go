@@ -11,10 +11,7 @@ import (
 // List answers a request for events.
 func List(v *fsm.View, in *metapb.ListEventsRequest) *metapb.ListEventsReply {
 	out := &metapb.ListEventsReply{Last: v.LastEvent()}
-	stands := map[uint64]bool{}
-	for _, s := range v.StandingConditions() {
-		stands[s.Event] = true
-	}
+	stands := standingEvents(v)
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		if e.Number <= in.After || in.Limit > 0 && len(out.Events) >= int(in.Limit) {
 			return false
@@ -26,6 +23,15 @@ func List(v *fsm.View, in *metapb.ListEventsRequest) *metapb.ListEventsReply {
 	})
 	slices.Reverse(out.Events)
 	return out
+}
+
+// standingEvents returns the numbers of the events whose conditions still hold.
+func standingEvents(v *fsm.View) map[uint64]bool {
+	stands := map[uint64]bool{}
+	for _, s := range v.StandingConditions() {
+		stands[s.Event] = true
+	}
+	return stands
 }
 
 func message(e *fsmpb.Event, stands bool) *metapb.Event {

@@ -1,0 +1,152 @@
+// Package notify sends the cluster's events to syslog, to a command, or to a webhook, as a file on
+// the machine of a metadata server says (events.conf):
+//
+//	# RECEIVER  SEVERITY  WHERE
+//	syslog      info      [udp://HOST:PORT | tcp://HOST:PORT | unix://PATH]
+//	command     warning   /PATH/OF/PROGRAM [ARGUMENT...]
+//	webhook     error     https://HOST/PATH
+//
+// # DESIGN
+//
+// Invariant: only who administers a machine decides what runs on it, and where it sends to. So
+// receivers are no parameters of the cluster, which an administrator of any other machine could
+// set. The file and the program count only if nobody but root and the daemon's user can change
+// them. No shell reads an event's text, and no error has a webhook's address, which is often its
+// password.
+//
+// The package has no goroutines and no state. meta/events decides what is sent when.
+package notify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"pstorage/cli/print"
+	"pstorage/meta/events"
+	"pstorage/meta/metapb"
+)
+
+const (
+	// FileName is that of the file, in the cluster's folder below /etc/pstorage.
+	FileName = "events.conf"
+	// maxFile bounds its size in bytes.
+	maxFile = 64 << 10
+	// sendTime is how long a receiver may take for one event.
+	sendTime = 10 * time.Second
+)
+
+// notice is an event as receivers get it.
+type notice struct {
+	print.Event
+	Cluster string `json:"cluster"`
+	Text    string `json:"text"` // all of it in one line; chat programs show this field
+}
+
+// sender delivers a notice before the context ends.
+type sender func(context.Context, notice) error
+
+// kinds makes the senders, from the words that follow the severity.
+var kinds = map[string]func(words []string) (sender, error){"syslog": newSyslog, "command": newCommand, "webhook": newWebhook}
+
+// FromFile returns a function that reads the receivers of a cluster's events from a file. Without
+// the file there are none. Those on good lines are returned also if other lines are wrong.
+func FromFile(path, cluster string) events.Receivers {
+	return func() ([]events.Receiver, error) {
+		text, err := readTrusted(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		all, err := parse(text, cluster)
+		if err != nil {
+			err = fmt.Errorf("%s, %w", path, err)
+		}
+		return all, err
+	}
+}
+
+func readTrusted(path string) (string, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe in its place must not hold up the daemon
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return "", err
+	}
+	if err := trusted(path, info); err != nil {
+		return "", err
+	}
+	if info.Size() > maxFile {
+		return "", fmt.Errorf("%s has more than %d bytes", path, maxFile)
+	}
+	text, err := io.ReadAll(io.LimitReader(f, maxFile))
+	return string(text), err
+}
+
+// trusted refuses a file that others than root and this process's user can change.
+func trusted(path string, info fs.FileInfo) error {
+	owner := int(info.Sys().(*syscall.Stat_t).Uid)
+	switch {
+	case !info.Mode().IsRegular():
+		return fmt.Errorf("%s is no regular file", path)
+	case owner != 0 && owner != os.Geteuid():
+		return fmt.Errorf("%s belongs to user %d: give it to root (chown)", path, owner)
+	case info.Mode().Perm()&0o022 != 0:
+		return fmt.Errorf("%s may be changed by others than its owner (chmod go-w)", path)
+	}
+	return nil
+}
+
+// parse returns the receivers of the good lines, and what is wrong with the first other one.
+func parse(text, cluster string) (all []events.Receiver, wrong error) {
+	for i, line := range strings.Split(text, "\n") {
+		words := strings.Fields(line)
+		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
+			continue
+		}
+		r, err := parseLine(words, cluster)
+		if err == nil && slices.ContainsFunc(all, func(other events.Receiver) bool { return other.Name == r.Name }) {
+			err = fmt.Errorf("there is a %s already; a command can pass events on to several others", r.Name)
+		}
+		if err == nil {
+			all = append(all, r)
+		} else if wrong == nil {
+			wrong = fmt.Errorf("line %d: %w", i+1, err)
+		}
+	}
+	return all, wrong
+}
+
+// parseLine quotes no word in its errors: one in the wrong place may be a secret.
+func parseLine(words []string, cluster string) (r events.Receiver, err error) {
+	kind := kinds[words[0]]
+	if kind == nil {
+		return r, errors.New("the first word must be syslog, command or webhook")
+	}
+	if len(words) > 1 {
+		r.Least, err = events.ParseSeverity(words[1])
+	}
+	if len(words) == 1 || err != nil {
+		return r, errors.New("the second word must be info, warning or error")
+	}
+	send, err := kind(words[2:])
+	r.Name, r.Send = words[0], func(ctx context.Context, e *metapb.Event) error {
+		ctx, cancel := context.WithTimeout(ctx, sendTime)
+		defer cancel()
+		view := print.NewEvents([]*metapb.Event{e})[0]
+		return send(ctx, notice{view, cluster, cluster + ": " + view.Brief()})
+	}
+	return r, err
+}
