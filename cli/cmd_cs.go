@@ -211,6 +211,9 @@ func (a *app) startCS(ctx context.Context, h serviceEnv, config cs.Config) (*run
 	config.Learned, config.Resolve = a.saveAddresses(h.logger), a.follow()
 	config.Logger, config.Registry, config.InsecureNetwork, config.Version = h.logger, h.registry, a.insecure, version
 	config.Connected = h.attend
+	if id, err := cs.LoadIdentity(config.Dir); err == nil { // else Start says what is wrong
+		h.self.Daemon.Number = uint64(id.Server)
+	}
 	config.Disks = h.disks
 	told := false
 	config.Replaying = func(done, total int64) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,7 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/cli/notify"
 	"pstorage/cli/print"
+	"pstorage/meta/discovery"
 	"pstorage/meta/events"
 	"pstorage/meta/metapb"
 )
@@ -68,6 +71,11 @@ With --follow and --json, each event is a JSON object on a line of its own.`,
 	_ = cmd.RegisterFlagCompletionFunc("severity", cobra.FixedCompletions([]string{"info", "warning", "error"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.FixedCompletions(events.Systems, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
+}
+
+// receivers returns those who get a cluster's events from a metadata server on this machine.
+func (a *app) receivers(cluster string) events.Receivers {
+	return notify.FromFile(filepath.Join(discovery.Paths(a.prefix(), cluster).Etc, notify.FileName), cluster)
 }
 
 // request checks the options, and returns what the metadata servers are asked.

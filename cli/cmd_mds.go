@@ -278,6 +278,7 @@ One whose machine has another address now is started with that (-a), which it ke
 					return nil, err
 				}
 				server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.logger, Registry: h.registry, InsecureNetwork: a.insecure, Machine: a.machineIn(clusterName(dir)), Report: h.self.Write,
+					Version: version, Receivers: a.receivers(clusterName(dir)),
 					TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.logger})})
 				if err != nil {
 					return nil, fmt.Errorf("metadata server in %s: %w", dir, explainMDS(dir, err))
@@ -287,6 +288,7 @@ One whose machine has another address now is started with that (-a), which it ke
 				if err != nil {
 					return nil, errors.Join(err, server.Close())
 				}
+				h.self.Daemon.Number = uint64(server.ID())
 				h.attend(leader)
 				h.disks.Watch(smart.Metadata, server.ID(), dir)
 				r := &running{urls: []string{"mds " + server.ClientAddr()}, failed: server.Failed(), close: func() error { return errors.Join(leader.Close(), server.Close()) }}

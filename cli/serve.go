@@ -95,6 +95,7 @@ func (d daemonCommand) run(cmd *cobra.Command, start func(context.Context, servi
 		certificate := d.app.certificate(ctx, d.cluster, logger)
 		certificate.renew(ctx)
 		go certificate.keep(ctx)
+		h.self.Expires = certificate.expires
 	}
 	service, err := start(ctx, h)
 	if err != nil {
@@ -124,7 +125,7 @@ func (d daemonCommand) untilSignal(ctx context.Context, h serviceEnv, service *r
 	}
 	h.notify(daemon.Stopping)
 	h.logger.Info("stopping")
-	h.self.Leave()
+	h.self.Leave(ctx.Err() != nil)
 	return errors.Join(reason, closeWithin(closeTime, service.close))
 }
 
@@ -166,4 +167,13 @@ func roomFlag(cmd *cobra.Command, wait *time.Duration) {
 // metricsFlag adds --metrics.
 func metricsFlag(cmd *cobra.Command, address *string) {
 	cmd.Flags().StringVar(address, "metrics", "", "serve Prometheus /metrics and /debug/pprof at `ADDR`, HOST:PORT")
+}
+
+// expires tells when the machine's certificate expires, if it has one.
+func (c certificate) expires() (time.Time, bool) {
+	now, err := c.file.Credentials()
+	if err != nil {
+		return time.Time{}, false
+	}
+	return now.Certificate.NotAfter, true
 }

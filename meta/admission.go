@@ -98,6 +98,9 @@ func (m *membership) admit(ctx context.Context, who join.Applicant) (*join.Issue
 		return nil, err
 	}
 	m.t.log.Info("a machine has got a certificate", "machine", id.Machine, "node", id.Node, "roles", roles, "renewal", c.Renewal)
+	if !c.Renewal {
+		m.t.tell(event("node-joined", "has joined the cluster, with the roles "+roles.String(), id.Machine))
+	}
 	return &join.Issued{Certificate: certificate, Authorities: j.told()}, nil
 }
 

@@ -24,7 +24,7 @@ func (r *daemonsRouter) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon
 	if l == nil {
 		return r.server.notLeader()
 	}
-	return l.daemons.Attend(stream)
+	return l.Daemons().Attend(stream)
 }
 
 func (r *daemonsRouter) ListDaemons(context.Context, *metapb.ListDaemonsRequest) (*metapb.ListDaemonsReply, error) {
@@ -32,7 +32,7 @@ func (r *daemonsRouter) ListDaemons(context.Context, *metapb.ListDaemonsRequest)
 	if l == nil {
 		return nil, r.server.notLeader()
 	}
-	return l.daemons.List(), nil
+	return l.Daemons().List(), nil
 }
 
 func (r *daemonsRouter) Report(in *metapb.ReportRequest, stream grpc.ServerStreamingServer[metapb.ReportPart]) error {
@@ -43,7 +43,7 @@ func (r *daemonsRouter) Report(in *metapb.ReportRequest, stream grpc.ServerStrea
 	if l == nil {
 		return r.server.notLeader()
 	}
-	return l.daemons.Report(stream.Context(), in.Id, stream.Send)
+	return l.Daemons().Report(stream.Context(), in.Id, stream.Send)
 }
 
 // partSize is how much of a report goes into one message.

@@ -27,3 +27,21 @@ func TestEventsOutliveTheirLeader(t *testing.T) {
 		t.Error("the setting is not in the log any more")
 	}
 }
+
+// A leader that stops at once must not take its last events with it.
+func TestWhatAdministratorsChangeIsOnRecord(t *testing.T) {
+	c := found(t, 3)
+	c.create("/v")
+	if _, err := c.client().Remove(within(t), &metapb.RemoveRequest{Path: "/missing"}); err == nil {
+		t.Fatal("what is not there was removed")
+	}
+	if _, err := c.client().Remove(within(t), &metapb.RemoveRequest{Path: "/v"}); err != nil {
+		t.Fatal(err)
+	}
+	c.stop(c.leader())
+	await(t, "the next leader has the events", func() bool {
+		r, err := c.client().ListEvents(within(t), &metapb.ListEventsRequest{})
+		text := r.String()
+		return err == nil && strings.Contains(text, "metadata server 3: was made") && strings.Contains(text, "volume v: was removed; asked from 127.0.0.1") && !strings.Contains(text, "missing")
+	})
+}

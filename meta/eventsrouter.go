@@ -2,16 +2,22 @@ package meta
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"slices"
+	"time"
 
+	"github.com/hashicorp/raft"
 	grpcpeer "google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 
 	"pstorage/meta/events"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/trust/join"
 	"pstorage/meta/trust/transport"
 )
 
@@ -23,6 +29,45 @@ type eventsRouter struct {
 
 func (r *eventsRouter) ListEvents(ctx context.Context, in *metapb.ListEventsRequest) (*metapb.ListEventsReply, error) {
 	return route(ctx, r.server, in, (*leader.Leader).ListEvents)
+}
+
+// tell reports an event, if this server leads.
+func (s *Server) tell(e events.Event) {
+	if l := s.leader.Load(); l != nil {
+		l.Report(e)
+	}
+}
+
+// flushTime is how long a server that stops waits for its last events to be committed.
+const flushTime = 500 * time.Millisecond
+
+func (s *Server) flushEvents() {
+	l := s.leader.Load()
+	if l == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), flushTime)
+	defer cancel()
+	go func() { // an earlier entry may be under way for longer
+		defer cancel()
+		l.FlushEvents(ctx)
+	}()
+	<-ctx.Done()
+}
+
+// refused reports a machine that was not let in, unless only its connection has failed.
+func (s *Server) refused(who net.Addr, why error) {
+	if _, broke := errors.AsType[net.Error](why); broke || errors.Is(why, io.EOF) || errors.Is(why, io.ErrUnexpectedEOF) || errors.Is(why, context.Canceled) ||
+		errors.Is(why, join.ErrNotNow) || errors.Is(why, join.ErrElsewhere) {
+		return
+	}
+	s.tell(event("node-refused", "was refused: "+status.Convert(why).Message(), hostOf(who)))
+}
+
+// resynced reports a metadata server that has got the whole state, as the log does not reach back
+// far enough for it. A new one has to begin so, and one that was stopped for a while may have to.
+func (s *Server) resynced(id raft.ServerID) {
+	s.tell(event("metadata-server-resync", "was too far behind for the log, and has got the whole state", string(id)))
 }
 
 // setConfig sets parameters, and reports what has changed.
@@ -56,8 +101,12 @@ func caller(ctx context.Context) string {
 	if !known {
 		return "this process"
 	}
-	if host, _, err := net.SplitHostPort(p.Addr.String()); err == nil {
+	return hostOf(p.Addr)
+}
+
+func hostOf(a net.Addr) string {
+	if host, _, err := net.SplitHostPort(a.String()); err == nil {
 		return host
 	}
-	return p.Addr.String()
+	return a.String()
 }

@@ -47,7 +47,7 @@ func (s *Server) serve() {
 		grpc.ReadBufferSize(connectionBuf),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary),
+		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.record),
 		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream),
 	)
 	metapb.RegisterMetaServer(s.grpc, &router{server: s})
@@ -59,7 +59,7 @@ func (s *Server) serve() {
 	targetpb.RegisterTargetsServer(s.grpc, &targetRouter{server: s})
 	hapb.RegisterHAServer(s.grpc, &haRouter{server: s})
 	metapb.RegisterDaemonsServer(s.grpc, &daemonsRouter{server: s})
-	joining := &join.Service{Cluster: &admission{s}, Node: s.protection.endpoint.Node, Log: s.log}
+	joining := &join.Service{Cluster: &admission{s}, Node: s.protection.endpoint.Node, Log: s.log, Refused: s.refused}
 	clients := s.protection.endpoint.Listen(s.listener, trust.Access{trust.Control: trust.Everything}, joining.Serve)
 	clients.Limit(transport.Fitting(maxConnections, 1, otherFiles, s.log))
 	go func() {

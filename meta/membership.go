@@ -59,12 +59,14 @@ type copied struct {
 
 // heard is what a server said of itself.
 type heard struct {
-	at     time.Time
-	from   string // its address for the others
-	behind uint64 // entries it lacked
-	goal   uint64 // what was committed then
-	rounds int    // how often in a row it had the goal of the round before
-	load   *metapb.MdsLoad
+	at        time.Time
+	from      string // its address for the others
+	behind    uint64 // entries it lacked
+	goal      uint64 // what was committed then
+	rounds    int    // how often in a row it had the goal of the round before
+	load      *metapb.MdsLoad
+	lag       lag
+	receivers []string // of events
 	// protection is the revision that it goes by, once it can prove who it is.
 	protection uint64
 	machine    []byte // the node that it runs on
@@ -174,6 +176,11 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 	if h.rounds++; applied < h.goal || time.Since(h.at) > upFor {
 		h.rounds = 0
 	}
+	if time.Since(h.at) > upFor {
+		h.lag = lag{}
+	}
+	h.lag.note(applied, committed, time.Duration(in.UnheardMs)*time.Millisecond)
+	h.receivers = in.Receivers
 	h.at, h.from, h.goal, h.load = time.Now(), in.Address, committed, in.Load
 	h.protection, h.machine = in.Protection, in.Node
 	h.behind = committed - min(committed, applied)

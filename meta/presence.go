@@ -95,8 +95,9 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, presentTimeout)
 	defer cancel()
 	in := &metapb.PresentMdsRequest{
-		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: Version, Level: s.level(),
+		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
 		Applied: s.node.raft.AppliedIndex(), Load: s.load.measure(), Protection: s.protection.proves(), Node: s.machine(),
+		UnheardMs: uint32(min(s.unheard(), time.Hour).Milliseconds()), Receivers: s.receivers(),
 	}
 	s.key.offer(in)
 	reply, err := c.PresentMds(metadata.AppendToOutgoingContext(ctx, position.Header, s.saysSeen()), in)

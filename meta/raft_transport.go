@@ -39,6 +39,8 @@ type raftTransport struct {
 	led          atomic.Pointer[mark] // the last leader's term, and how much it had committed
 	withheld     atomic.Bool          // this server must not lead: it sends no heartbeats, entries or snapshots
 
+	resyncs atomic.Pointer[func(raft.ServerID)] // is told of each server that has got the whole state
+
 	mu        sync.Mutex
 	pipelines map[*raftPipeline]bool
 }
@@ -128,9 +130,13 @@ func (g *raftTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress,
 	if err := g.awaitClaim(id); err != nil {
 		return err
 	}
-	return pass(g, out, func(out *raft.InstallSnapshotResponse) error {
+	err := pass(g, out, func(out *raft.InstallSnapshotResponse) error {
 		return g.Transport.InstallSnapshot(id, at, in, out, data)
 	})
+	if tell := g.resyncs.Load(); err == nil && out.Success && tell != nil {
+		(*tell)(id)
+	}
+	return err
 }
 
 // RequestVote is the transport's.

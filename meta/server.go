@@ -51,13 +51,14 @@
 //
 // Besides those of Raft and gRPC, one goroutine follows leadership (it begins and ends the
 // leader.Leader) and one presents this server. While the server leads, one more makes Raft's
-// configuration follow the list of members.
+// configuration follow the list of members, and one delivers events.
 //
 // Nothing is called under membership.mu, load.mu and passwords.mu. The current leader is an atomic
 // pointer.
 package meta
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -74,7 +75,6 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/meta/client"
-	"pstorage/meta/daemons"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -87,7 +87,7 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// Version of the software, told to others.
+// Version is what a server tells others if its Config has none.
 const Version = "0.1"
 
 const (
@@ -114,6 +114,12 @@ type Config struct {
 	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil: there
 	// are no reports.
 	Report func(io.Writer) error
+
+	// Version of the software, told to others.
+	Version string
+
+	// Receivers returns those who get the cluster's events while this server leads. Nil: nobody does.
+	Receivers events.Receivers
 
 	// Machine returns the id of the node that the server runs on, nil if the machine has not joined.
 	Machine func() []byte
@@ -178,7 +184,6 @@ type leading struct {
 	members *membership
 	targets *targets.Service
 	ha      *ha.Service
-	daemons *daemons.Registry
 	end     context.CancelFunc
 }
 
@@ -187,6 +192,10 @@ type leading struct {
 func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	c.Version = cmp.Or(c.Version, Version)
+	if c.Receivers == nil {
+		c.Receivers = func() ([]events.Receiver, error) { return nil, nil }
 	}
 	s = &Server{config: c, log: c.Logger, refusals: transport.Refusals{Log: c.Logger}, stopped: make(chan struct{}), absent: make(chan struct{}), proving: make(chan struct{}), judged: make(chan struct{}), began: time.Now(), failed: make(chan struct{}), stop: func() {}}
 	defer func() {
@@ -216,6 +225,7 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if s.protection, err = loadProtection(c.Dir, s.identity, s.key, s.log); err != nil {
 		return s, err
 	}
+	s.protection.endpoint.Refused, s.refusals.Told = s.refused, s.refused
 	if wasRemoved(c.Dir) {
 		return s, removedError(c.Dir, s.identity)
 	}
@@ -230,6 +240,7 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if err := s.listen(); err != nil {
 		return s, err
 	}
+	s.node.transport.resyncs.Store(new(s.resynced))
 	s.load = newLoad(s.node.watched.Written)
 	s.metrics = newMetrics(s)
 	if err := s.metrics.register(c.Registry); err != nil {
@@ -283,6 +294,7 @@ func (s *Server) Close() error {
 }
 
 func (s *Server) shutDown() error {
+	s.flushEvents()
 	s.handOver()
 	s.stop()
 	if s.grpc != nil {
@@ -402,12 +414,17 @@ func (s *Server) begin(ctx context.Context) error {
 	served := targets.New(l, s.log)
 	l.Watch(served.Duplicates)
 	l.Watch(t.members.duplicates)
+	l.Watch(t.members.lagging)
+	l.Watch(t.members.unequalReceivers)
 	l.Watch(t.copies.conditions)
 	l.Watch(t.members.authorityConditions)
 	l.Watch(served.Failures)
 	deciding := ha.New(l, served.Changed, s.log)
 	l.Watch(deciding.Conditions)
-	s.leader.Store(&leading{l, t.members, served, deciding, daemons.New(l.Done()), end})
+	delivery := events.NewDelivery(l, s.config.Receivers)
+	l.Watch(delivery.Conditions)
+	go delivery.Run(alive)
+	s.leader.Store(&leading{l, t.members, served, deciding, end})
 	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)}, What: "leads, at " + s.ClientAddr()})
 	s.log.Info("leads", "term", t.number, "clients", s.ClientAddr())
 	return nil
@@ -432,7 +449,7 @@ func (s *Server) handOver() {
 // introduce commits the cluster's name, once, and this server's client address if that has changed.
 func (s *Server) introduce(ctx context.Context, t *term) error {
 	var named, known, removed bool
-	me := &fsmpb.SetMember{Id: string(s.node.id), Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: Version, Level: s.level()}
+	me := &fsmpb.SetMember{Id: string(s.node.id), Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level()}
 	err := t.View(func(v *fsm.View) error {
 		_, id := v.Cluster()
 		named = id != nil

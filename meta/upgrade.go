@@ -33,4 +33,5 @@ func (m *membership) raise() {
 		return
 	}
 	m.t.log.Info("all metadata servers have the new version", "level", goal)
+	m.t.tell(event("metadata-upgraded", "all metadata servers have the new version; the old one does not start any more"))
 }

@@ -3,12 +3,14 @@ package report
 import (
 	"bufio"
 	"context"
+	"io"
 	"log/slog"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
@@ -41,8 +43,10 @@ func (p *Process) Attend(meta grpc.ClientConnInterface, log *slog.Logger) {
 	}()
 }
 
-// Leave tells the leader that this process ends, unless that takes long.
-func (p *Process) Leave() {
+// Leave tells the leader that this process ends, unless that takes long. stopped: it was told to,
+// so that its absence is no alarm.
+func (p *Process) Leave(stopped bool) {
+	p.stopped.Store(stopped)
 	if p.leave != nil {
 		p.leave()
 	}
@@ -84,22 +88,43 @@ func (p *Process) attendOnce(ctx context.Context, daemons metapb.DaemonsClient) 
 		return ctx.Err()
 	}
 	stream := &attendance{Daemons_AttendClient: opened}
-	if err := stream.Send(&metapb.FromDaemon{Hello: p.Daemon}); err != nil {
+	if err := stream.Send(&metapb.FromDaemon{Hello: p.Daemon, Started: !p.listed}); err != nil {
 		_, err = stream.Recv() // has the reason
 		return err
 	}
 	defer context.AfterFunc(ctx, func() {
 		time.AfterFunc(goodbyeTime, end)
+		if p.stopped.Load() {
+			_ = stream.Send(&metapb.FromDaemon{Stopped: true}) // Recv has the reason if that fails
+		}
 		_ = stream.CloseSend()
 	})()
+	return p.answer(stream)
+}
+
+// answer answers the leader until the stream ends. It writes reports beside that, so that they hold
+// up no probe.
+func (p *Process) answer(stream *attendance) error {
+	v := &vitals{process: p}
+	if leader, known := peer.FromContext(stream.Context()); known {
+		v.card = cardOf(leader.LocalAddr)
+	}
+	turn := make(chan struct{}, 1)
 	for {
 		m, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		if err := p.send(stream, m.Report); err != nil {
-			return err
+		// If Send fails, the next Recv has the reason.
+		if p.listed = true; m.Probe != 0 {
+			_ = stream.Send(&metapb.FromDaemon{Vitals: v.answer(m.Probe)})
+			continue
 		}
+		turn <- struct{}{}
+		go func() {
+			defer func() { <-turn }()
+			_ = p.send(stream, m.Report)
+		}()
 	}
 }
 
@@ -107,12 +132,16 @@ func (p *Process) attendOnce(ctx context.Context, daemons metapb.DaemonsClient) 
 type attendance struct {
 	metapb.Daemons_AttendClient
 	sending sync.Mutex
+	closed  bool
 }
 
 // Send implements metapb.Daemons_AttendClient.
 func (a *attendance) Send(m *metapb.FromDaemon) error {
 	a.sending.Lock()
 	defer a.sending.Unlock()
+	if a.closed { // gRPC would end the stream with an error, which the leader takes for a crash
+		return io.EOF
+	}
 	return a.Daemons_AttendClient.Send(m)
 }
 
@@ -120,6 +149,7 @@ func (a *attendance) Send(m *metapb.FromDaemon) error {
 func (a *attendance) CloseSend() error {
 	a.sending.Lock()
 	defer a.sending.Unlock()
+	a.closed = true
 	return a.Daemons_AttendClient.CloseSend()
 }
 

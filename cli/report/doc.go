@@ -27,5 +27,6 @@
 //     are named instead.
 //
 // Goroutines: one for each daemon that attends the leader, one for its socket; both end with their
-// context. Gather has a few that fetch reports, and waits for them.
+// context. A third one sends a report. Gather has a few that fetch reports, and waits for
+// them.
 package report

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"runtime/pprof"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,13 +31,20 @@ type Process struct {
 	// State describes the service, for state.json; nil: there is nothing to say.
 	State func() (any, error)
 
-	leave func() // ends Attend
+	// Clock tells the machine's time, which the leader compares with that of the others.
+	Clock func() time.Time
+	// Expires tells when the machine's certificate expires, if it has one; nil: it has none.
+	Expires func() (time.Time, bool)
+
+	leave   func()      // ends Attend
+	listed  bool        // a leader has listed this process; only Attend's goroutine uses it
+	stopped atomic.Bool // it ends because it was told to
 }
 
 // NewProcess describes this process. name tells it from others of its kind on the machine.
 func NewProcess(kind, name, version string, log *Recent, metrics prometheus.Gatherer) *Process {
 	host, _ := os.Hostname()
-	return &Process{Log: log, Metrics: metrics, Daemon: &metapb.Daemon{
+	return &Process{Clock: time.Now, Log: log, Metrics: metrics, Daemon: &metapb.Daemon{
 		Id: rand.Text(), Kind: kind, Name: cmp.Or(name, kind), Host: cmp.Or(host, "unknown"), Version: version, StartedUnix: time.Now().Unix(),
 	}}
 }

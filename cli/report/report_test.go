@@ -59,11 +59,16 @@ func (l *leader) Report(in *metapb.ReportRequest, stream grpc.ServerStreamingSer
 	return l.Registry.Report(stream.Context(), in.Id, stream.Send)
 }
 
+type unwatched struct{}
+
+func (unwatched) Started(*metapb.Daemon) {}
+func (unwatched) Stopped(*metapb.Daemon) {}
+
 // newLeader returns a connection to a new leader.
 func newLeader(t *testing.T) grpc.ClientConnInterface {
 	t.Helper()
 	listener, server := bufconn.Listen(1<<20), grpc.NewServer()
-	metapb.RegisterDaemonsServer(server, &leader{Registry: daemons.New(nil)})
+	metapb.RegisterDaemonsServer(server, &leader{Registry: daemons.New("leader", nil, unwatched{})})
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	conn, err := grpc.NewClient("passthrough:///leader", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -110,12 +115,12 @@ func TestReportsComeThroughTheLeader(t *testing.T) {
 	well, ends := newProcess("/a"), newProcess("/b")
 	for _, p := range []*Process{well, ends} {
 		p.Attend(conn, slog.New(slog.DiscardHandler))
-		defer p.Leave()
+		defer p.Leave(false)
 	}
 	hangs, leave := attendSilently(t, meta, "/c")
 	_, crash := attendSilently(t, meta, "/d")
 	listed(t, meta, "/a /b /c /d")
-	ends.Leave()
+	ends.Leave(true)
 	crash()
 	listed(t, meta, "/a /c /d!")
 
@@ -164,6 +169,9 @@ func attendSilently(t *testing.T, meta metapb.DaemonsClient, name string) (metap
 func answer(stream metapb.Daemons_AttendClient) {
 	for _, text := range []string{"first", "second"} {
 		m, err := stream.Recv()
+		for err == nil && m.Probe != 0 {
+			m, err = stream.Recv()
+		}
 		if err != nil {
 			return
 		}

@@ -1,11 +1,14 @@
 // Package daemons has what the leading metadata server knows of the cluster's processes: which run
 // where, and where their metrics are. It also passes on the reports that they make about
-// themselves.
+// themselves, and judges their machines' networks, clocks and certificates.
 //
 // # DESIGN
 //
 // Each daemon attends the leader by a stream of its own, so that a long report holds up nothing
 // else. A new leader knows nobody; the daemons come to it within seconds.
+//
+// Each second the leader sends a probe on the stream, which the daemon answers at once (vitals.go).
+// The time that this takes, and what the answers say, make conditions of hosts (conditions.go).
 //
 // Invariants:
 //   - A daemon is listed once, by its kind, host and name. Its newest process counts.
@@ -48,8 +51,25 @@ const (
 	gathering = 15 * time.Second
 )
 
+// Kinds of daemons.
+const (
+	MetadataServer = "mdsd"
+	ChunkServer    = "csd"
+	Targets        = "targetd"
+)
+
+// Watcher is told of daemons that come and go. Its methods do not block.
+type Watcher interface {
+	// Started is called once for a process, when it first attends a leader.
+	Started(*metapb.Daemon)
+	// Stopped is called when a process ends because it was told to.
+	Stopped(*metapb.Daemon)
+}
+
 // Registry is the list of one leader.
 type Registry struct {
+	here    string // name of the leader's machine
+	watcher Watcher
 	deposed <-chan struct{}
 	began   time.Time
 
@@ -68,11 +88,16 @@ type attendant struct {
 	parts  chan *metapb.ReportPart
 	gone   chan struct{} // closed when the stream has ended
 	last   uint64        // number of the last report; for who has the turn
+
+	// Guarded by Registry.mu.
+	wanted chan struct{} // closed when nobody waits for the report any more; nil: nobody does
+	vitals vitals
 }
 
-// New returns an empty list for a leader. deposed is closed when that does not lead any more.
-func New(deposed <-chan struct{}) *Registry {
-	return &Registry{deposed: deposed, began: time.Now(), known: map[key]*attendant{}}
+// New returns an empty list for a leader on the machine called here. deposed is closed when that
+// does not lead any more.
+func New(here string, deposed <-chan struct{}, watcher Watcher) *Registry {
+	return &Registry{here: here, watcher: watcher, deposed: deposed, began: time.Now(), known: map[key]*attendant{}}
 }
 
 // Attend listens to a daemon as long as it attends this leader.
@@ -85,9 +110,12 @@ func (r *Registry) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, met
 	if err != nil {
 		return err
 	}
+	if first.Started {
+		r.watcher.Started(first.Hello)
+	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
-	go func() { cancel(a.receive(ctx, stream)) }()
+	go func() { cancel(r.receive(ctx, a, first.Hello, stream)) }()
 	err = r.pass(ctx, a, stream)
 	inOrder := errors.Is(err, io.EOF)
 	r.leave(a, inOrder)
@@ -97,36 +125,74 @@ func (r *Registry) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, met
 	return err
 }
 
-// pass sends the daemon the numbers of reports that are wanted, until the stream ends.
+// pass sends the daemon probes, and the numbers of reports that are wanted, until the stream ends.
 func (r *Registry) pass(ctx context.Context, a *attendant, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
+	due := time.NewTimer(0)
+	defer due.Stop()
 	for {
+		m := &metapb.ToDaemon{}
 		select {
-		case number := <-a.asked:
-			if err := stream.Send(&metapb.ToDaemon{Report: number}); err != nil {
-				return err
-			}
+		case m.Report = <-a.asked:
+		case <-due.C:
+			var pause time.Duration
+			m.Probe, pause = r.probe(a)
+			due.Reset(pause)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-r.deposed:
 			return status.Error(codes.Unavailable, "this metadata server does not lead any more")
 		}
+		if m.Report == 0 && m.Probe == 0 {
+			continue
+		}
+		if err := stream.Send(m); err != nil {
+			return err
+		}
 	}
 }
 
-func (a *attendant) receive(ctx context.Context, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
+func (r *Registry) receive(ctx context.Context, a *attendant, hello *metapb.Daemon, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
 	for {
 		m, err := stream.Recv()
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case m.Vitals != nil:
+			r.answer(a, m.Vitals)
+		case m.Stopped:
+			r.watcher.Stopped(hello)
+		case m.Part != nil:
+			r.offer(ctx, a, m.Part)
 		}
-		if m.Part == nil {
-			continue
-		}
-		select {
-		case a.parts <- m.Part:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+	}
+}
+
+// offer hands a piece of a report to whoever waits for one.
+func (r *Registry) offer(ctx context.Context, a *attendant, p *metapb.ReportPart) {
+	r.mu.Lock()
+	wanted := a.wanted
+	a.vitals.disturbs = true
+	r.mu.Unlock()
+	if wanted == nil {
+		return
+	}
+	select {
+	case a.parts <- p:
+	case <-wanted:
+	case <-ctx.Done():
+	}
+}
+
+// want notes that somebody waits for a daemon's report, until end is called.
+func (r *Registry) want(a *attendant) (end func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	a.wanted = make(chan struct{})
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		close(a.wanted)
+		a.wanted = nil
 	}
 }
 
@@ -229,6 +295,7 @@ func (r *Registry) Report(ctx context.Context, id string, send func(*metapb.Repo
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
+	defer r.want(a)()
 	a.last++
 	for asked := a.asked; ; {
 		select {

@@ -6,8 +6,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -18,8 +16,6 @@ const (
 	// mostSingle is how many objects may have the same condition, each with an event of its own. If
 	// more have it, it is one condition of all of them until the last has recovered.
 	mostSingle = 32
-	// mostNamed is how many objects a message names.
-	mostNamed = 5
 	// longObject is the length from which an object's name is replaced in keys.
 	longObject = 200
 )
@@ -30,6 +26,7 @@ type fact struct {
 	of       string // kind of the objects
 	objects  []string
 	together bool
+	follows  bool   // it stands without an event of its own
 	grade    uint64 // rises as the condition gets graver
 	severity Severity
 	what     string
@@ -134,7 +131,7 @@ func (f *fact) become(k key, facts map[key]*fact, stands map[key]*fsmpb.Standing
 }
 
 func factOf(c health.Condition) *fact {
-	f := &fact{kind: KindOf(c.Code), of: c.Kind, what: c.What, since: c.Since, grade: uint64(c.Severity)<<8 + uint64(c.Step)}
+	f := &fact{kind: KindOf(c.Code), of: c.Kind, what: c.What, since: c.Since, follows: c.Follows, grade: gradeOf(c)}
 	f.severity = f.kind.Severity
 	if c.Severity == health.Blocked || c.Severity == health.Failure {
 		f.severity = Error
@@ -148,6 +145,16 @@ func factOf(c health.Condition) *fact {
 	return f
 }
 
+// gradeOf orders conditions by their severity; then by whether they are an alarm; then by their
+// step.
+func gradeOf(c health.Condition) uint64 {
+	grade := uint64(c.Severity)<<9 + uint64(c.Step)
+	if !c.Planned {
+		grade += 1 << 8
+	}
+	return grade
+}
+
 // united makes one fact of all, as grave as the gravest.
 func united(all []*fact) *fact {
 	worst := *slices.MaxFunc(all, func(a, b *fact) int { return cmp.Compare(a.grade, b.grade) })
@@ -156,7 +163,7 @@ func united(all []*fact) *fact {
 		if f.grade == worst.grade {
 			worst.objects = append(worst.objects, f.objects...)
 		}
-		worst.since = earlier(worst.since, f.since)
+		worst.since, worst.follows = earlier(worst.since, f.since), worst.follows && f.follows
 	}
 	slices.Sort(worst.objects)
 	return &worst
@@ -171,6 +178,8 @@ func (r *record) begin(facts map[key]*fact, stands map[key]*fsmpb.StandingCondit
 	groups := map[sentence][]*fact{}
 	for k, f := range facts {
 		switch was := stands[k]; {
+		case f.follows && (was == nil || f.grade != was.Grade):
+			r.stand(f, 0)
 		case was == nil || f.grade > was.Grade:
 			s := sentence{f.kind.Code, f.of, f.what, f.severity}
 			groups[s] = append(groups[s], f)
@@ -249,15 +258,7 @@ func subject(kind string, objects []string) string {
 	if kind == "" || len(objects) == 0 {
 		return ""
 	}
-	named := objects[:min(len(objects), mostNamed)]
-	if len(objects) > 1 {
-		kind += "s"
-	}
-	text := kind + " " + strings.Join(named, ", ")
-	if more := len(objects) - len(named); more > 0 {
-		text += " and " + strconv.Itoa(more) + " more"
-	}
-	return text + ": "
+	return health.Name(kind, objects) + ": "
 }
 
 // age returns a duration as people say it.

@@ -21,6 +21,7 @@
 //  3. An event that repeats within an hour takes the place of the one before, with a higher count.
 //     It is written the later the more often it has repeated, so that something which flaps costs
 //     12 entries an hour.
+//  4. Delivery sends the log on to the receivers that an administrator has set up (deliver.go).
 //
 // A new leader finds in the log what the one before has said, and repeats nothing. In its first
 // seconds it cannot tell yet how the cluster is, so it says nothing of conditions then.
@@ -32,7 +33,11 @@
 //
 // # Goroutines and locks
 //
-// Run is one goroutine. Log.mu guards the queue and the conditions; nothing blocks under it.
+// Log.Run is one goroutine. Log.mu guards the queue and the conditions; nothing blocks under it.
+// Log.writing is held while an entry is made and committed, and comes before Log.mu.
+//
+// Delivery.Run is another one, and has one more for each receiver that something is being sent to.
+// Nothing blocks under Delivery.mu.
 package events
 
 import (
@@ -100,9 +105,12 @@ type State interface {
 
 // Log writes the cluster's events during one leader's term.
 type Log struct {
-	state State
-	log   *slog.Logger
-	began time.Time
+	state    State
+	log      *slog.Logger
+	began    time.Time
+	observed chan struct{} // holds one: Observe was called
+
+	writing sync.Mutex // one entry is written at a time
 
 	mu      sync.Mutex
 	queue   []happened
@@ -121,7 +129,7 @@ type happened struct {
 
 // New returns the log of a leader whose term begins now.
 func New(state State, log *slog.Logger) *Log {
-	return &Log{state: state, log: log, began: time.Now()}
+	return &Log{state: state, log: log, began: time.Now(), observed: make(chan struct{}, 1)}
 }
 
 // Report has an event written within a second or so. It never blocks.
@@ -132,21 +140,25 @@ func (l *Log) Report(e Event) {
 	l.enqueue(happened{e, now, now, 1})
 }
 
-// enqueue adds an event, or counts it if the same one waits already. l.mu is held.
+// enqueue adds an event, unless too many wait. l.mu is held.
 func (l *Log) enqueue(h happened) {
-	for i := range l.queue {
-		q := &l.queue[i]
+	if l.queue = merge(l.queue, h); len(l.queue) > mostQueued {
+		l.queue = l.queue[:mostQueued]
+		l.lost++
+	}
+}
+
+// merge adds an event to a list, or counts it if the same one is there already.
+func merge(list []happened, h happened) []happened {
+	for i := range list {
+		q := &list[i]
 		if q.Code == h.Code && q.What == h.What && q.Severity == h.Severity && slices.Equal(q.Objects, h.Objects) {
 			q.count += h.count
 			q.first, q.at = earlier(q.first, h.first), later(q.at, h.at)
-			return
+			return list
 		}
 	}
-	if len(l.queue) >= mostQueued {
-		l.lost++
-		return
-	}
-	l.queue = append(l.queue, h)
+	return append(list, h)
 }
 
 // Servers counts the cluster's chunk servers by their states.
@@ -157,6 +169,10 @@ func (l *Log) Observe(now health.List, servers Servers) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.holding, l.servers, l.looked = now, servers, true
+	select {
+	case l.observed <- struct{}{}:
+	default:
+	}
 }
 
 // Run writes the log until the context ends.
@@ -168,13 +184,18 @@ func (l *Log) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+		case <-l.observed: // so that a condition does not wait for two clocks
+			tick.Reset(writeEvery + writeEvery/2)
 		}
-		l.write(ctx)
+		l.Write(ctx)
 	}
 }
 
-// write commits what is new.
-func (l *Log) write(ctx context.Context) {
+// Write commits what is new. A leader that is about to stop calls it, so that its last events are
+// not lost.
+func (l *Log) Write(ctx context.Context) {
+	l.writing.Lock()
+	defer l.writing.Unlock()
 	l.mu.Lock()
 	queue, holding, servers, looked, lost := l.queue, l.holding, l.servers, l.looked, l.lost
 	l.queue, l.lost = nil, 0
@@ -188,9 +209,7 @@ func (l *Log) write(ctx context.Context) {
 			return fsm.ErrLevel
 		}
 		r = newRecord(v, time.Now(), servers)
-		for _, h := range queue {
-			r.happened(h)
-		}
+		r.happened(queue)
 		if looked {
 			r.conditions(holding, time.Since(l.began) >= uncertain)
 		}

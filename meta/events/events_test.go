@@ -74,7 +74,7 @@ func (c *cluster) pass(d time.Duration) {
 	for range d / time.Second {
 		time.Sleep(time.Second)
 		c.log.Observe(c.holding, Servers{Active: 3})
-		c.log.write(c.t.Context())
+		c.log.Write(c.t.Context())
 	}
 }
 

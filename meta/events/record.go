@@ -26,6 +26,9 @@ const (
 	maxObjects = 800 // bytes of all objects of an event that are listed
 )
 
+// tooMany stands for the events beyond the hourly bound of their kind.
+const tooMany = "more than are listed"
+
 // record is one entry for the log, as it is made.
 type record struct {
 	now      time.Time
@@ -33,17 +36,18 @@ type record struct {
 	entry    *fsmpb.RecordEvents
 	standing []*fsmpb.StandingCondition
 	earlier  map[string]*fsmpb.Event // the last event of each name and objects
+	lately   map[string]int          // how many lines each code has among those
 	deferred []happened              // repetitions that are to be written later
 }
 
 func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
-	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, standing: v.StandingConditions(), earlier: map[string]*fsmpb.Event{}}
+	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, standing: v.StandingConditions(), earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
 	left := compared
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		if left--; left < 0 || now.Sub(time.UnixMilli(e.Time)) > repeats {
 			return false
 		}
-		if r.earlier[identity(e)] == nil {
+		if r.lately[e.Code]++; r.earlier[identity(e)] == nil {
 			r.earlier[identity(e)] = e
 		}
 		return true
@@ -91,19 +95,49 @@ func (r *record) append(e *fsmpb.Event) uint64 {
 	return uint64(len(r.entry.Events))
 }
 
-// happened adds an event that was reported.
-func (r *record) happened(h happened) {
+// happened adds the events that were reported. Those beyond the hourly bound of their kind are
+// counted in one line.
+func (r *record) happened(all []happened) {
+	var surplus []happened
+	for _, h := range all {
+		if most := KindOf(h.Code).Hourly; most > 0 && h.What != tooMany && r.earlier[identity(h.event())] == nil {
+			if r.lately[h.Code] >= most {
+				h.Event = Event{Code: h.Code, What: tooMany}
+			}
+			r.lately[h.Code]++
+		}
+		if h.What == tooMany {
+			surplus = merge(surplus, h)
+		} else {
+			r.add(h)
+		}
+	}
+	for _, h := range surplus {
+		r.add(h)
+	}
+}
+
+func (r *record) add(h happened) {
+	if e := h.event(); r.waits(e) {
+		r.deferred = append(r.deferred, h)
+	} else {
+		r.append(e)
+	}
+}
+
+// event returns the record of what was reported.
+func (h happened) event() *fsmpb.Event {
 	kind := KindOf(h.Code)
+	text := subject(kind.Object, h.Objects) + h.What
+	if h.What == tooMany {
+		text = "events " + h.Code + ": " + tooMany
+	}
 	e := &fsmpb.Event{Time: h.at.UnixMilli(), Code: h.Code, Severity: uint32(max(h.Severity, kind.Severity)), System: kind.System, Kind: kind.Object,
-		Objects: fitting(h.Objects), Message: subject(kind.Object, h.Objects) + h.What, Count: h.count}
+		Objects: fitting(h.Objects), Message: shorten(text, maxText), Count: h.count}
 	if h.count > 1 {
 		e.First = h.first.UnixMilli()
 	}
-	if r.waits(e) {
-		r.deferred = append(r.deferred, h)
-		return
-	}
-	r.append(e)
+	return e
 }
 
 // tell writes the events to the daemon's own log.

@@ -26,6 +26,9 @@ type Kind struct {
 	System   string
 	Severity Severity // of most; a condition that makes users wait is an Error
 	Object   string   // kind of the objects
+	// Hourly bounds the lines of an hour, so that a script or a stranger cannot push everything else
+	// out of the log; 0: there is no bound.
+	Hourly int
 
 	// Of conditions only:
 
@@ -41,17 +44,42 @@ const (
 	recovering = 6 * time.Second
 )
 
+// Bounds of an hour: for what administrators and their scripts do, and for what anybody can cause.
+const (
+	many = 100
+	few  = 10
+)
+
 // ClusterHealth is the event of the health of the whole cluster.
 const ClusterHealth = "cluster-health"
 
 // Kinds has all events. docs/monitoring.md explains them to administrators.
 var Kinds = []Kind{
 	{Code: "leader-changed", System: Journal, Object: health.MetadataServer},
-	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: time.Second, Ended: "heard of again"},
+	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "heard of again"},
+	{Code: "metadata-server-lagging", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "does not lag any more"},
+	{Code: "metadata-server-resync", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-added", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-removed", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-started", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-server-stopped", System: Journal, Object: health.MetadataServer},
+	{Code: "metadata-upgraded", System: Journal},
 	{Code: "metadata-server-duplicate", System: Journal, Severity: Warning, Object: health.MetadataServer, Ended: "the copy does not run any more"},
 	{Code: "metadata-recovered", System: Journal, Severity: Error, Together: true, Ended: "what the recovered metadata lacked is known: volumes can be opened"},
 
 	{Code: ClusterHealth, System: Metadata, Severity: Warning, Ended: "the cluster is healthy"},
+	{Code: "cluster-filled", System: Metadata},
+	{Code: "replication-started", System: Metadata},
+	{Code: "replication-completed", System: Metadata},
+	{Code: "allocation-failed", System: Metadata, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "host-down", System: Metadata, Severity: Warning, Object: health.Host, Settles: 2 * time.Second, Ended: "heard of again"},
+	{Code: "chunk-server-added", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-releasing", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-removed", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-started", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-stopped", System: Metadata, Object: health.ChunkServer},
+	{Code: "chunk-server-error", System: Metadata, Severity: Warning, Object: health.ChunkServer, Hourly: many},
+	{Code: "chunk-server-full", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "has room again"},
 	{Code: "chunk-server-unused", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: 10 * time.Minute, Ended: "started"},
 	{Code: "chunk-server-replaying", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: restart, Ended: "has replayed its write journal"},
 	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer, Settles: restart, Becomes: "chunk-server-offline", Ended: "heard of again"},
@@ -72,11 +100,27 @@ var Kinds = []Kind{
 	{Code: "placement", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Together: true, Ended: "new parts get all their copies again"},
 	{Code: "no-room", System: Volumes, Severity: Error, Object: health.Volume, Ended: "no writes wait for room any more"},
 	{Code: "requests-wait", System: Volumes, Severity: Error, Object: health.Volume, Ended: "no requests wait any more"},
+	{Code: "quota-reached", System: Volumes, Severity: Warning, Object: health.Folder, Ended: "the quota is not in the way any more"},
+	{Code: "quota-set", System: Volumes, Object: health.Folder, Hourly: many},
+	{Code: "data-lost", System: Volumes, Severity: Error, Object: health.Volume},
+	{Code: "volume-created", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-changed", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-removed", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-taken", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-deleted", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "snapshot-scheduled", System: Volumes},
+	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
 	{Code: "front-end-gone", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Ended: "nobody is waited for any more"},
 
 	{Code: "target-down", System: Serving, Severity: Error, Object: health.Target, Settles: restart, Ended: "is served again"},
 	{Code: "target-portal-down", System: Serving, Severity: Warning, Object: health.Target, Settles: restart, Ended: "all portals work again"},
-	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: time.Second, Ended: "heard of again"},
+	{Code: "target-changed", System: Serving, Object: health.Target, Hourly: many},
+	{Code: "targetd-started", System: Serving, Object: health.Host, Hourly: many},
+	{Code: "targetd-stopped", System: Serving, Object: health.Host, Hourly: many},
+	{Code: "ha-node-changed", System: Serving, Object: health.Host},
+	{Code: "ha-resource-changed", System: Serving, Object: health.Resource, Hourly: many},
+	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: 3 * time.Second, Ended: "heard of again"},
 	{Code: "ha-node-isolated", System: Serving, Severity: Warning, Object: health.Host, Ended: "is answered again in its networks"},
 	{Code: "ha-resource-placed", System: Serving, Object: health.Resource},
 	{Code: "ha-resource-moved", System: Serving, Object: health.Resource},
@@ -88,14 +132,25 @@ var Kinds = []Kind{
 	{Code: "ha-resource-waiting", System: Serving, Severity: Error, Object: health.Resource, Settles: restart, Ended: "has a node again"},
 	{Code: "host-duplicate", System: Serving, Severity: Warning, Object: health.Host, Ended: "the copy does not run any more"},
 
+	{Code: "node-joined", System: Trust, Object: health.Host, Hourly: many},
+	{Code: "node-revoked", System: Trust, Object: health.Host},
+	{Code: "node-refused", System: Trust, Severity: Warning, Object: health.Host, Hourly: few},
+	{Code: "token-made", System: Trust, Hourly: many},
+	{Code: "protection-changed", System: Trust},
+	{Code: "certificate-expires", System: Trust, Severity: Warning, Object: health.Host, Ended: "its certificate was renewed, or its daemons have ended"},
 	{Code: "node-duplicate", System: Trust, Severity: Warning, Object: health.Host, Ended: "the copy does not run any more"},
 	{Code: "authority-expires", System: Trust, Severity: Warning, Ended: "the certificate authority was replaced"},
 	{Code: "authority-change", System: Trust, Severity: Info, Ended: "the certificate authority is replaced"},
 
 	{Code: "client-unreachable", System: Network, Severity: Warning, Object: health.Host, Ended: "gets answers again"},
+	{Code: "network-slow", System: Network, Severity: Warning, Object: health.Host, Ended: "its network is not slow any more"},
+	{Code: "link-slow", System: Network, Severity: Warning, Object: health.Host, Ended: "its link is not slow any more"},
+	{Code: "clock-wrong", System: Network, Severity: Warning, Object: health.Host, Settles: 2 * time.Second, Ended: "its clock is not wrong any more"},
 	{Code: "outside-network", System: Network, Severity: Warning, Object: health.ChunkServer, Ended: "inside again"},
 
 	{Code: "setting-changed", System: Settings},
+	{Code: "delivery-failing", System: Settings, Severity: Warning, Settles: time.Minute, Ended: "events are delivered again"},
+	{Code: "delivery-unequal", System: Settings, Severity: Warning, Object: health.MetadataServer, Settles: 10 * time.Minute, Ended: "has the same receivers of events as the others"},
 }
 
 var byCode = func() map[string]Kind {

@@ -14,6 +14,18 @@ type Quota struct {
 	Limit, Used uint64
 }
 
+// QuotaError is ErrQuota, with the quota that has refused so many bytes more.
+type QuotaError struct {
+	Quota
+	More uint64
+}
+
+func (e *QuotaError) Error() string {
+	return fmt.Sprintf("%v: folder %s may hold volumes of %d bytes together, and holds %d bytes; %d bytes more do not fit", ErrQuota, e.Path, e.Limit, e.Used, e.More)
+}
+
+func (e *QuotaError) Unwrap() error { return ErrQuota }
+
 // charged is what a file counts in quotas: the bytes that its holder may write to without asking.
 func charged(n *fsmpb.Node) uint64 { return max(n.Size, n.Capacity) }
 
@@ -53,7 +65,7 @@ func (tx *txn) roomBelow(directory, from, to uint64) (err error) {
 	more := to - from
 	tx.limits(directory, func(id uint64, n *fsmpb.Node) bool {
 		if q := n.Quota; q.Used > q.Limit || more > q.Limit-q.Used {
-			err = fmt.Errorf("%w: folder %s may hold volumes of %d bytes together, and holds %d bytes; %d bytes more do not fit", ErrQuota, tx.pathOf(id), q.Limit, q.Used, more)
+			err = &QuotaError{Quota{tx.pathOf(id), q.Limit, q.Used}, more}
 		}
 		return err == nil
 	})

@@ -59,6 +59,7 @@ const (
 	ChunkServer    = "chunk server"
 	MetadataServer = "metadata server"
 	Host           = "host"
+	Folder         = "folder"
 	Disk           = "disk"
 	Target         = "target"
 	Resource       = "resource"
@@ -73,7 +74,8 @@ type Condition struct {
 	What     string    // the problem, and what the object waits for
 	Advice   string    // for the administrator; empty: the cluster repairs it by itself
 	Since    time.Time // zero: since the Board first found it
-	Planned  bool      // an administrator has brought it about, so its event is no alarm
+	Planned  bool      // an administrator has brought it about, or it passes by itself: its event is no alarm
+	Follows  bool      // another condition is its cause, and is the event for both
 	Step     uint8     // rises as the condition gets worse: each step is an event
 }
 
@@ -85,6 +87,7 @@ type Source func(v *fsm.View, add func(Condition))
 type Board struct {
 	mu      sync.Mutex
 	sources []Source
+	explain func(*fsm.View, List) List
 	since   map[identity]time.Time
 }
 
@@ -103,6 +106,10 @@ func (b *Board) Watch(s Source) {
 	b.sources = append(b.sources, s)
 }
 
+// Explain sets a function that sees what all sources have found together. It may mark conditions,
+// and add their common causes. It is set before the first Look.
+func (b *Board) Explain(f func(*fsm.View, List) List) { b.explain = f }
+
 // Look returns the present conditions. It has to be called regularly, so that the Board knows when
 // each began.
 func (b *Board) Look(v *fsm.View) List {
@@ -113,11 +120,22 @@ func (b *Board) Look(v *fsm.View) List {
 	for _, look := range sources {
 		look(v, func(c Condition) { all = append(all, c) })
 	}
+	if b.explain != nil {
+		all = b.explain(v, all)
+	}
 	b.date(all)
 	slices.SortStableFunc(all, func(a, b Condition) int {
-		return cmp.Or(cmp.Compare(b.Severity, a.Severity), a.Since.Compare(b.Since), cmp.Compare(a.Code, b.Code))
+		return cmp.Or(cmp.Compare(b.Severity, a.Severity), cmp.Compare(a.rank(), b.rank()), a.Since.Compare(b.Since), cmp.Compare(a.Code, b.Code))
 	})
 	return all
+}
+
+// rank puts causes before what follows from them.
+func (c *Condition) rank() int {
+	if c.Follows {
+		return 1
+	}
+	return 0
 }
 
 // date sets the time when each condition began, unless its source has set it, and forgets

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"pstorage/meta/metapb"
@@ -61,3 +62,19 @@ func (l List) Together() (out []*metapb.Condition) {
 
 // Word returns the name of a severity, as people and programs read it.
 func Word(s Severity) string { return strings.ToLower(s.String()) }
+
+// mostNamed is how many objects Name names.
+const mostNamed = 5
+
+// Name names objects of one kind in a sentence: "volumes a, b".
+func Name(kind string, objects []string) string {
+	named := objects[:min(len(objects), mostNamed)]
+	if len(objects) > 1 {
+		kind += "s"
+	}
+	text := kind + " " + strings.Join(named, ", ")
+	if more := len(objects) - len(named); more > 0 {
+		text += " and " + strconv.Itoa(more) + " more"
+	}
+	return text
+}

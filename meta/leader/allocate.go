@@ -37,7 +37,8 @@ type allocation struct {
 	failed  map[uint32]bool // servers not to be asked again
 	asked   []asked
 	places  int
-	done    bool // the replicas in missing are members
+	domain  string // that places counts
+	done    bool   // the replicas in missing are members
 }
 
 // asked is the request to one server in one round.
@@ -124,7 +125,11 @@ func (a *allocation) shortage(index uint32, have int) error {
 	if a.places >= int(a.file.Policy.Min) && len(a.failed) == 0 && !a.leader.awaitsServers() {
 		why = errFull
 	}
-	return fmt.Errorf("chunk %d of %s: %w: %d of at least %d", index, a.file.Path, why, have, a.file.Policy.Min)
+	if !a.leader.awaitsServers() {
+		a.leader.reportOf(a.file.ID, "allocation-failed", fmt.Sprintf("failed to allocate %d replicas, each on another %s, for a client on %s: %v; there were places for %d",
+			a.file.Policy.Min, a.domain, a.file.Node.Holder.GetHost(), why, have))
+	}
+	return fmt.Errorf("chunk %d of %s: %w: %d of at least %d, each on another %s", index, a.file.Path, why, have, a.file.Policy.Min, a.domain)
 }
 
 // awaitsServers tells whether some chunk server, which may have room, has not yet had the time to
@@ -146,7 +151,7 @@ func (a *allocation) pick() map[uint32][]uint32 {
 		all = append(all, reserve...)
 	}
 	all = slices.DeleteFunc(all, func(c placement.Candidate) bool { return a.failed[c.Server] })
-	a.places = max(a.places, placement.Places(all, domain))
+	a.places, a.domain = max(a.places, placement.Places(all, domain)), domain
 	for _, c := range all {
 		a.where[c.Server] = c.Place
 	}

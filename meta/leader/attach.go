@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -101,6 +102,7 @@ func (l *Leader) BadReplicas(s *sessions.Session, t *metapb.BadReplicas) {
 			bad = append(bad, k)
 			return true
 		}
+		l.Report(events.Event{Code: "chunk-server-error", Objects: []string{number(s.ID)}, What: hardError(v, t)})
 		blocks := func(b *fsm.Block) bool {
 			return b.Each(func(index uint32) bool { return mark(fsm.ChunkKey{File: b.File, Index: index}) })
 		}
@@ -123,4 +125,13 @@ func (l *Leader) BadReplicas(s *sessions.Session, t *metapb.BadReplicas) {
 	}
 	l.scrub.Found(bad)
 	l.recovery.Kick()
+}
+
+// hardError describes a chunk server's report of bad replicas.
+func hardError(v *fsm.View, t *metapb.BadReplicas) string {
+	f, err := v.File(t.File)
+	if t.File == 0 || err != nil {
+		return "reports a hard error: " + t.What
+	}
+	return fmt.Sprintf("reports a hard error on %s: %s", f.Path, t.What)
 }

@@ -22,6 +22,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 	err := l.View(func(v *fsm.View) error {
 		out.Cluster, out.ClusterId = v.Cluster()
 		out.Servers, out.Config = l.servers(v), config.All(v.Config())
+		countAbsent(v, out.Servers)
 		out.Scrubbing, out.Repaired, out.Awaiting = &metapb.Scrubbing{}, l.scrub.Repaired(), l.scrub.Awaiting()
 		for _, s := range out.Servers {
 			addScrubbing(out.Scrubbing, s.Scrubbing)
@@ -61,6 +62,16 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		return nil
 	})
 	return out, Status(err)
+}
+
+// countAbsent gives the servers that cannot report their replicas the number that the metadata
+// have.
+func countAbsent(v *fsm.View, all []*metapb.Server) {
+	for _, s := range all {
+		if s.State == metapb.Server_INACTIVE || s.State == metapb.Server_OFFLINE {
+			s.Replicas = v.Members(s.Id)
+		}
+	}
 }
 
 // SetConfig sets parameters.

@@ -2,15 +2,57 @@ package leader
 
 import (
 	"context"
+	"os"
+	"strings"
 
 	"pstorage/meta/config"
+	"pstorage/meta/daemons"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
 
 // Report has the cluster's log say that something has happened. It never blocks.
 func (l *Leader) Report(e events.Event) { l.events.Report(e) }
+
+// FlushEvents commits the events that were reported last.
+func (l *Leader) FlushEvents(ctx context.Context) { l.events.Write(ctx) }
+
+// beginEvents sets up the log of events, and the daemons that report to it.
+func (l *Leader) beginEvents() {
+	here, _ := os.Hostname() // without a name, no host is taken for this one
+	l.events, l.daemons = events.New(l, l.log), daemons.New(here, l.Done(), l)
+	l.Watch(l.daemons.Conditions)
+	_ = l.View(l.excuses.recall) // if that fails, this leader is ending
+}
+
+// reportLosses reports the committed changes that give data up.
+func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome) {
+	for _, f := range files {
+		for _, c := range f.Changes {
+			if len(outcomes) == 0 {
+				return
+			}
+			done := outcomes[0].Err == nil
+			if outcomes = outcomes[1:]; done && c.LostBlocks > 0 {
+				l.reportOf(f.File, "data-lost", "blocks were given up, as no good copy of them was left: reading them fails until they are written again (get-attr counts them)")
+			} else if done && c.Lost {
+				l.reportOf(f.File, "data-lost", "writes that were not flushed may be lost: all copies of a part have lost power at once")
+			}
+		}
+	}
+}
+
+// reportOf reports an event of a volume.
+func (l *Leader) reportOf(file uint64, code, what string) {
+	_ = l.View(func(v *fsm.View) error { // if that fails, this leader is ending
+		if f, err := v.File(file); err == nil {
+			l.Report(events.Event{Code: code, Objects: []string{strings.TrimPrefix(f.Path, "/")}, What: what})
+		}
+		return nil
+	})
+}
 
 // Parameters returns the cluster's parameters, by name.
 func (l *Leader) Parameters() (out map[string]string) {

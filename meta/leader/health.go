@@ -21,7 +21,7 @@ const healthEvery = time.Second
 
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
-	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.scarceRoom, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
+	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
@@ -49,6 +49,8 @@ func (l *Leader) Watch(s health.Source) { l.health.Watch(s) }
 // watchHealth checks the health at intervals, and has the log of events compare. The intervals grow
 // with the time that a check takes, as it does with very many volumes.
 func (l *Leader) watchHealth(ctx context.Context) {
+	var seen trends
+	_ = l.View(seen.recall) // if that fails, this leader is ending
 	t := time.NewTimer(healthEvery)
 	defer t.Stop()
 	for {
@@ -61,7 +63,9 @@ func (l *Leader) watchHealth(ctx context.Context) {
 		var servers events.Servers
 		start := time.Now()
 		err := l.View(func(v *fsm.View) error {
-			now, servers = l.health.Look(v), countStates(l.servers(v))
+			all := l.servers(v)
+			now, servers = l.health.Look(v), countStates(all)
+			l.followTrends(&seen, v, all)
 			return nil
 		})
 		t.Reset(max(healthEvery, time.Since(start)*ailingShare))
@@ -132,11 +136,13 @@ func (l *Leader) chunkServers(v *fsm.View, add func(health.Condition)) {
 			continue
 		case s.State != metapb.Server_ACTIVE && v.Server(s.Id).Incarnation == 0:
 			c.Code, c.What, c.Advice = "chunk-server-unused", "made, and never started", "start them (csd), or remove them with rm-cs"
+			c.Planned = true
 		case s.Replay != nil:
+			c.Planned = true
 			c.Code, c.What, c.Since = "chunk-server-replaying", "started, and not serving before the write journal is replayed (stat shows how far that is)", l.sessions.DownSince(s.Id)
 		case s.State == metapb.Server_INACTIVE:
 			c.Code, c.What, c.Since = "chunk-server-down", "not heard of; what they have is copied to others when they have been away for mds.wd.offline_tout", l.sessions.DownSince(s.Id)
-			c.Advice = "start them, or look at their hosts' network"
+			c.Advice = "start them, or look at their hosts' network, in both directions"
 		case s.State == metapb.Server_OFFLINE:
 			c.Code, c.What, c.Since = "chunk-server-offline", "not heard of for longer than mds.wd.offline_tout; what they had is copied to others", l.sessions.DownSince(s.Id)
 			c.Advice = "start them, or drop those that are lost for good with rm-cs -f"
@@ -159,10 +165,14 @@ func (l *Leader) chunkServers(v *fsm.View, add func(health.Condition)) {
 	}
 }
 
+// probation is how long a chunk server is still reported after it was taken back: if its network is
+// as bad as before, clients complain again by then.
+const probation = 10 * time.Second
+
 // unanswering reports a chunk server that sends heartbeats, but does not answer clients.
 func (l *Leader) unanswering(server uint32, c *health.Condition) bool {
 	h, known := l.sessions.HoldDown(server)
-	if !known {
+	if !known || time.Since(h.Until) > probation {
 		return false
 	}
 	c.Code, c.Since = "chunk-server-unanswering", h.Since

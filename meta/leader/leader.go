@@ -29,6 +29,7 @@
 //	package targets       serves the registry of iSCSI targets, on top of this package
 //	package disks         knows the health of disks
 //	package history       keeps the last day's figures
+//	package daemons       knows the cluster's processes, and probes their machines
 //	package events        writes the cluster's log of events
 //
 // # Invariant
@@ -56,6 +57,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/meta/config"
+	"pstorage/meta/daemons"
 	"pstorage/meta/disks"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
@@ -116,6 +118,9 @@ type Leader struct {
 	disks            disks.Registry
 	health           *health.Board
 	events           *events.Log
+	daemons          *daemons.Registry
+	excuses          excuses
+	quotaRefusals    quotaRefusals
 	history          *history.Recorder
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
@@ -135,9 +140,10 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.leases.forgetful = l.LeftOut().Has(rules.R1leader)
 	l.BindClients()
 	l.health = health.NewBoard(l.sources()...)
-	l.events = events.New(l, log)
+	l.health.Explain(l.explain)
 	l.history = history.New(l, log)
 	l.alive, l.end = context.WithCancel(context.Background())
+	l.beginEvents()
 	l.sessions = sessions.NewRegistry(c, log, func() { l.recovery.Rescan() })
 	l.sessions.LeaveOut(l.LeftOut())
 	if c.Verifying() {
@@ -180,7 +186,9 @@ func (l *Leader) Verify(ctx context.Context) error { return l.consensus.Verify(c
 
 // Propose commits a command in this leader's term.
 func (l *Leader) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
-	return l.consensus.Propose(ctx, c)
+	result, err := l.consensus.Propose(ctx, c)
+	l.quotaRefusals.note(err)
+	return result, err
 }
 
 // Key returns the cluster's key.
@@ -214,6 +222,7 @@ func (l *Leader) Alter(ctx context.Context, files []*fsmpb.FileChanges) ([]fsm.O
 	if err != nil {
 		return nil, err
 	}
+	l.reportLosses(files, r.Outcomes)
 	return r.Outcomes, nil
 }
 
@@ -249,7 +258,7 @@ func (l *Leader) DropServer(ctx context.Context, server uint32) error {
 }
 
 func propose[T any](ctx context.Context, l *Leader, c *fsmpb.Command) (out T, err error) {
-	r, err := l.consensus.Propose(ctx, c)
+	r, err := l.Propose(ctx, c)
 	if err != nil {
 		return out, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"pstorage/meta/balance"
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -26,6 +27,11 @@ func (l *Leader) dropServer(ctx context.Context, server uint32, force bool) erro
 	if err != nil {
 		return err
 	}
+	gone := events.Event{Code: "chunk-server-removed", Objects: []string{number(server)}, What: "was removed, as no chunk needs it any more"}
+	if force {
+		gone.Severity, gone.What = events.Warning, "was dropped by force, with its replicas"
+	}
+	l.Report(gone)
 	l.sessions.Remove(server)
 	l.recovery.Rescan()
 	return nil

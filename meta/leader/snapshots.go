@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -245,8 +246,9 @@ func snapshotAt(v *fsm.View, path, name string) (*fsmpb.Snapshot, error) {
 // TakeScheduled takes a snapshot that a schedule asks for, of a file that a client has open.
 func (l *Leader) TakeScheduled(ctx context.Context, in *metapb.SnapshotRequest, kinds uint32) error {
 	_, err := l.snapshots.TakeScheduled(ctx, in, kinds)
-	if errors.Is(err, snapshots.ErrFlushing) {
-		return nil // it is taken
+	if err == nil || errors.Is(err, snapshots.ErrFlushing) { // it is taken
+		l.Report(events.Event{Code: "snapshot-scheduled", What: "a scheduled snapshot was taken"}) // one line for all volumes
+		return nil
 	}
 	return err
 }

@@ -18,6 +18,9 @@ func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
 	j := &volumeJudge{v: v, places: l.newPlaces(v), add: add}
 	ailing := l.ailing(v)
 	v.Files(func(id uint64, n *fsmpb.Node) bool {
+		if n.Quota != nil {
+			l.quota(v, id, n.Quota, add)
+		}
 		if n.Directory {
 			return true
 		}
@@ -71,7 +74,8 @@ type volumeJudge struct {
 }
 
 func (j *volumeJudge) tell(code string, severity health.Severity, what, advice string) bool {
-	j.add(health.Condition{Code: code, Severity: severity, Kind: health.Volume, Object: j.name, What: what, Advice: advice})
+	j.add(health.Condition{Code: code, Severity: severity, Kind: health.Volume, Object: j.name, What: what, Advice: advice,
+		Planned: advice == "" && severity == health.Degraded}) // the cluster is making the copies, and the cause was an event
 	return true
 }
 

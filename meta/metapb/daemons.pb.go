@@ -33,6 +33,7 @@ type Daemon struct {
 	StartedUnix   int64                  `protobuf:"varint,6,opt,name=started_unix,json=startedUnix,proto3" json:"started_unix,omitempty"`
 	Metrics       string                 `protobuf:"bytes,7,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // HOST:PORT of its metrics page; empty: none
 	SilentUnix    int64                  `protobuf:"varint,8,opt,name=silent_unix,json=silentUnix,proto3" json:"silent_unix,omitempty"` // since when it is gone without a word; 0: it attends
+	Number        uint64                 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`                           // of a chunk server or a metadata server; 0: it is neither
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,10 +124,20 @@ func (x *Daemon) GetSilentUnix() int64 {
 	return 0
 }
 
+func (x *Daemon) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type FromDaemon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hello         *Daemon                `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	Hello         *Daemon                `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`      // comes first, and once
+	Started       bool                   `protobuf:"varint,3,opt,name=started,proto3" json:"started,omitempty"` // with hello: no leader has listed this process before
 	Part          *ReportPart            `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
+	Vitals        *Vitals                `protobuf:"bytes,4,opt,name=vitals,proto3" json:"vitals,omitempty"`
+	Stopped       bool                   `protobuf:"varint,5,opt,name=stopped,proto3" json:"stopped,omitempty"` // it ends because it was told to; the stream ends next
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -168,6 +179,13 @@ func (x *FromDaemon) GetHello() *Daemon {
 	return nil
 }
 
+func (x *FromDaemon) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
 func (x *FromDaemon) GetPart() *ReportPart {
 	if x != nil {
 		return x.Part
@@ -175,9 +193,25 @@ func (x *FromDaemon) GetPart() *ReportPart {
 	return nil
 }
 
+func (x *FromDaemon) GetVitals() *Vitals {
+	if x != nil {
+		return x.Vitals
+	}
+	return nil
+}
+
+func (x *FromDaemon) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+// One of the numbers is not 0: that of a report that the daemon is to send, or of a probe that it is to answer at once.
 type ToDaemon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        uint64                 `protobuf:"varint,1,opt,name=report,proto3" json:"report,omitempty"`
+	Probe         uint64                 `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,6 +253,98 @@ func (x *ToDaemon) GetReport() uint64 {
 	return 0
 }
 
+func (x *ToDaemon) GetProbe() uint64 {
+	if x != nil {
+		return x.Probe
+	}
+	return 0
+}
+
+// Vitals answers a probe.
+type Vitals struct {
+	state                  protoimpl.MessageState `protogen:"open.v1"`
+	Probe                  uint64                 `protobuf:"varint,1,opt,name=probe,proto3" json:"probe,omitempty"`
+	ClockUnixUs            int64                  `protobuf:"varint,2,opt,name=clock_unix_us,json=clockUnixUs,proto3" json:"clock_unix_us,omitempty"`
+	CertificateExpiresUnix int64                  `protobuf:"varint,3,opt,name=certificate_expires_unix,json=certificateExpiresUnix,proto3" json:"certificate_expires_unix,omitempty"` // of its machine; 0: it has none
+	Link                   string                 `protobuf:"bytes,4,opt,name=link,proto3" json:"link,omitempty"`                                                                      // the interface by which it reaches the leader
+	LinkMbits              uint32                 `protobuf:"varint,5,opt,name=link_mbits,json=linkMbits,proto3" json:"link_mbits,omitempty"`                                          // 0: not known
+	HalfDuplex             bool                   `protobuf:"varint,6,opt,name=half_duplex,json=halfDuplex,proto3" json:"half_duplex,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *Vitals) Reset() {
+	*x = Vitals{}
+	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Vitals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Vitals) ProtoMessage() {}
+
+func (x *Vitals) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Vitals.ProtoReflect.Descriptor instead.
+func (*Vitals) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Vitals) GetProbe() uint64 {
+	if x != nil {
+		return x.Probe
+	}
+	return 0
+}
+
+func (x *Vitals) GetClockUnixUs() int64 {
+	if x != nil {
+		return x.ClockUnixUs
+	}
+	return 0
+}
+
+func (x *Vitals) GetCertificateExpiresUnix() int64 {
+	if x != nil {
+		return x.CertificateExpiresUnix
+	}
+	return 0
+}
+
+func (x *Vitals) GetLink() string {
+	if x != nil {
+		return x.Link
+	}
+	return ""
+}
+
+func (x *Vitals) GetLinkMbits() uint32 {
+	if x != nil {
+		return x.LinkMbits
+	}
+	return 0
+}
+
+func (x *Vitals) GetHalfDuplex() bool {
+	if x != nil {
+		return x.HalfDuplex
+	}
+	return false
+}
+
 // A report is a tar archive, compressed by gzip, in pieces.
 type ReportPart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -232,7 +358,7 @@ type ReportPart struct {
 
 func (x *ReportPart) Reset() {
 	*x = ReportPart{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -244,7 +370,7 @@ func (x *ReportPart) String() string {
 func (*ReportPart) ProtoMessage() {}
 
 func (x *ReportPart) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[3]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -257,7 +383,7 @@ func (x *ReportPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportPart.ProtoReflect.Descriptor instead.
 func (*ReportPart) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{3}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReportPart) GetReport() uint64 {
@@ -296,7 +422,7 @@ type ListDaemonsRequest struct {
 
 func (x *ListDaemonsRequest) Reset() {
 	*x = ListDaemonsRequest{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +434,7 @@ func (x *ListDaemonsRequest) String() string {
 func (*ListDaemonsRequest) ProtoMessage() {}
 
 func (x *ListDaemonsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[4]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +447,7 @@ func (x *ListDaemonsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDaemonsRequest.ProtoReflect.Descriptor instead.
 func (*ListDaemonsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{4}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{5}
 }
 
 type ListDaemonsReply struct {
@@ -334,7 +460,7 @@ type ListDaemonsReply struct {
 
 func (x *ListDaemonsReply) Reset() {
 	*x = ListDaemonsReply{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -346,7 +472,7 @@ func (x *ListDaemonsReply) String() string {
 func (*ListDaemonsReply) ProtoMessage() {}
 
 func (x *ListDaemonsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[5]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -359,7 +485,7 @@ func (x *ListDaemonsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDaemonsReply.ProtoReflect.Descriptor instead.
 func (*ListDaemonsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{5}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListDaemonsReply) GetDaemons() []*Daemon {
@@ -385,7 +511,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -397,7 +523,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_daemons_proto_msgTypes[6]
+	mi := &file_meta_metapb_daemons_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -410,7 +536,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{6}
+	return file_meta_metapb_daemons_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReportRequest) GetId() string {
@@ -424,7 +550,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xcc\x01\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xe4\x01\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -434,13 +560,27 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\fstarted_unix\x18\x06 \x01(\x03R\vstartedUnix\x12\x18\n" +
 	"\ametrics\x18\a \x01(\tR\ametrics\x12\x1f\n" +
 	"\vsilent_unix\x18\b \x01(\x03R\n" +
-	"silentUnix\"n\n" +
+	"silentUnix\x12\x16\n" +
+	"\x06number\x18\t \x01(\x04R\x06number\"\xd4\x01\n" +
 	"\n" +
 	"FromDaemon\x12.\n" +
-	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x120\n" +
-	"\x04part\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.ReportPartR\x04part\"\"\n" +
+	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x12\x18\n" +
+	"\astarted\x18\x03 \x01(\bR\astarted\x120\n" +
+	"\x04part\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.ReportPartR\x04part\x120\n" +
+	"\x06vitals\x18\x04 \x01(\v2\x18.pstorage.meta.v1.VitalsR\x06vitals\x12\x18\n" +
+	"\astopped\x18\x05 \x01(\bR\astopped\"8\n" +
 	"\bToDaemon\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\x04R\x06report\"b\n" +
+	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x14\n" +
+	"\x05probe\x18\x02 \x01(\x04R\x05probe\"\xd0\x01\n" +
+	"\x06Vitals\x12\x14\n" +
+	"\x05probe\x18\x01 \x01(\x04R\x05probe\x12\"\n" +
+	"\rclock_unix_us\x18\x02 \x01(\x03R\vclockUnixUs\x128\n" +
+	"\x18certificate_expires_unix\x18\x03 \x01(\x03R\x16certificateExpiresUnix\x12\x12\n" +
+	"\x04link\x18\x04 \x01(\tR\x04link\x12\x1d\n" +
+	"\n" +
+	"link_mbits\x18\x05 \x01(\rR\tlinkMbits\x12\x1f\n" +
+	"\vhalf_duplex\x18\x06 \x01(\bR\n" +
+	"halfDuplex\"b\n" +
 	"\n" +
 	"ReportPart\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x12\n" +
@@ -470,31 +610,33 @@ func file_meta_metapb_daemons_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_daemons_proto_rawDescData
 }
 
-var file_meta_metapb_daemons_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_meta_metapb_daemons_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_meta_metapb_daemons_proto_goTypes = []any{
 	(*Daemon)(nil),             // 0: pstorage.meta.v1.Daemon
 	(*FromDaemon)(nil),         // 1: pstorage.meta.v1.FromDaemon
 	(*ToDaemon)(nil),           // 2: pstorage.meta.v1.ToDaemon
-	(*ReportPart)(nil),         // 3: pstorage.meta.v1.ReportPart
-	(*ListDaemonsRequest)(nil), // 4: pstorage.meta.v1.ListDaemonsRequest
-	(*ListDaemonsReply)(nil),   // 5: pstorage.meta.v1.ListDaemonsReply
-	(*ReportRequest)(nil),      // 6: pstorage.meta.v1.ReportRequest
+	(*Vitals)(nil),             // 3: pstorage.meta.v1.Vitals
+	(*ReportPart)(nil),         // 4: pstorage.meta.v1.ReportPart
+	(*ListDaemonsRequest)(nil), // 5: pstorage.meta.v1.ListDaemonsRequest
+	(*ListDaemonsReply)(nil),   // 6: pstorage.meta.v1.ListDaemonsReply
+	(*ReportRequest)(nil),      // 7: pstorage.meta.v1.ReportRequest
 }
 var file_meta_metapb_daemons_proto_depIdxs = []int32{
 	0, // 0: pstorage.meta.v1.FromDaemon.hello:type_name -> pstorage.meta.v1.Daemon
-	3, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
-	0, // 2: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
-	1, // 3: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
-	4, // 4: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
-	6, // 5: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
-	2, // 6: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
-	5, // 7: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
-	3, // 8: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 1: pstorage.meta.v1.FromDaemon.part:type_name -> pstorage.meta.v1.ReportPart
+	3, // 2: pstorage.meta.v1.FromDaemon.vitals:type_name -> pstorage.meta.v1.Vitals
+	0, // 3: pstorage.meta.v1.ListDaemonsReply.daemons:type_name -> pstorage.meta.v1.Daemon
+	1, // 4: pstorage.meta.v1.Daemons.Attend:input_type -> pstorage.meta.v1.FromDaemon
+	5, // 5: pstorage.meta.v1.Daemons.ListDaemons:input_type -> pstorage.meta.v1.ListDaemonsRequest
+	7, // 6: pstorage.meta.v1.Daemons.Report:input_type -> pstorage.meta.v1.ReportRequest
+	2, // 7: pstorage.meta.v1.Daemons.Attend:output_type -> pstorage.meta.v1.ToDaemon
+	6, // 8: pstorage.meta.v1.Daemons.ListDaemons:output_type -> pstorage.meta.v1.ListDaemonsReply
+	4, // 9: pstorage.meta.v1.Daemons.Report:output_type -> pstorage.meta.v1.ReportPart
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_daemons_proto_init() }
@@ -508,7 +650,7 @@ func file_meta_metapb_daemons_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_daemons_proto_rawDesc), len(file_meta_metapb_daemons_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

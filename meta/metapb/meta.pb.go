@@ -6840,11 +6840,13 @@ type PresentMdsRequest struct {
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	Applied       uint64                 `protobuf:"varint,6,opt,name=applied,proto3" json:"applied,omitempty"` // index of the last entry applied
 	Load          *MdsLoad               `protobuf:"bytes,7,opt,name=load,proto3" json:"load,omitempty"`
-	Level         uint64                 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`                    // of the newest commands of the log that it knows
-	KeyMark       []byte                 `protobuf:"bytes,40,opt,name=key_mark,json=keyMark,proto3" json:"key_mark,omitempty"` // of the cluster's key, if the server has it
-	Key           []byte                 `protobuf:"bytes,41,opt,name=key,proto3" json:"key,omitempty"`                        // the key, if the leader has reported that it lacks it
-	Protection    uint64                 `protobuf:"varint,42,opt,name=protection,proto3" json:"protection,omitempty"`         // the revision of the cluster's protection that it applies; 0: it cannot prove its identity yet
-	Node          []byte                 `protobuf:"bytes,43,opt,name=node,proto3" json:"node,omitempty"`                      // the machine that it runs on, if that has joined the cluster
+	Level         uint64                 `protobuf:"varint,8,opt,name=level,proto3" json:"level,omitempty"`                           // of the newest commands of the log that it knows
+	KeyMark       []byte                 `protobuf:"bytes,40,opt,name=key_mark,json=keyMark,proto3" json:"key_mark,omitempty"`        // of the cluster's key, if the server has it
+	Key           []byte                 `protobuf:"bytes,41,opt,name=key,proto3" json:"key,omitempty"`                               // the key, if the leader has reported that it lacks it
+	Protection    uint64                 `protobuf:"varint,42,opt,name=protection,proto3" json:"protection,omitempty"`                // the revision of the cluster's protection that it applies; 0: it cannot prove its identity yet
+	Node          []byte                 `protobuf:"bytes,43,opt,name=node,proto3" json:"node,omitempty"`                             // the machine that it runs on, if that has joined the cluster
+	UnheardMs     uint32                 `protobuf:"varint,44,opt,name=unheard_ms,json=unheardMs,proto3" json:"unheard_ms,omitempty"` // for how long it has heard nothing from a leader by Raft
+	Receivers     []string               `protobuf:"bytes,45,rep,name=receivers,proto3" json:"receivers,omitempty"`                   // of events, that are set up on its machine
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6959,6 +6961,20 @@ func (x *PresentMdsRequest) GetProtection() uint64 {
 func (x *PresentMdsRequest) GetNode() []byte {
 	if x != nil {
 		return x.Node
+	}
+	return nil
+}
+
+func (x *PresentMdsRequest) GetUnheardMs() uint32 {
+	if x != nil {
+		return x.UnheardMs
+	}
+	return 0
+}
+
+func (x *PresentMdsRequest) GetReceivers() []string {
+	if x != nil {
+		return x.Receivers
 	}
 	return nil
 }
@@ -11719,7 +11735,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1e\n" +
 	"\n" +
 	"protection\x18) \x01(\fR\n" +
-	"protection\"\xdd\x02\n" +
+	"protection\"\x9a\x03\n" +
 	"\x11PresentMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1d\n" +
 	"\n" +
@@ -11735,7 +11751,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"protection\x18* \x01(\x04R\n" +
 	"protection\x12\x12\n" +
-	"\x04node\x18+ \x01(\fR\x04node\"t\n" +
+	"\x04node\x18+ \x01(\fR\x04node\x12\x1d\n" +
+	"\n" +
+	"unheard_ms\x18, \x01(\rR\tunheardMs\x12\x1c\n" +
+	"\treceivers\x18- \x03(\tR\treceivers\"t\n" +
 	"\x0fPresentMdsReply\x12\x18\n" +
 	"\aremoved\x18\x01 \x01(\bR\aremoved\x12\x10\n" +
 	"\x03key\x18( \x01(\fR\x03key\x12\x1b\n" +

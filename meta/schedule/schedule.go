@@ -27,11 +27,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/google/uuid"
 
+	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -65,6 +67,8 @@ type Leader interface {
 	// was read, fences and reconciles it, and closes it.
 	TakesOver() bool
 	TakeOver(ctx context.Context, f *fsm.File) error
+	// Report has the cluster's log of events say something.
+	Report(events.Event)
 }
 
 // Engine takes scheduled snapshots for one leader.
@@ -211,6 +215,7 @@ func (e *Engine) run(ctx context.Context, j *job) {
 	delete(e.busy, j.file.ID)
 	if err != nil && ctx.Err() == nil {
 		e.log.Warn("the schedule of a file was not kept; it is tried again", "path", j.file.Path, "error", err)
+		e.leader.Report(events.Event{Code: "snapshot-failed", Objects: []string{strings.TrimPrefix(j.file.Path, "/")}, What: "its schedule was not kept, and is tried again: " + err.Error()})
 	}
 	if err != nil {
 		e.again[j.file.ID] = time.Now().Add(retry)

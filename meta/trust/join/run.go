@@ -105,6 +105,7 @@ type Service struct {
 	Cluster Cluster
 	Node    *trust.Node // this server, which knows whose certificates to renew
 	Log     *slog.Logger
+	Refused func(who net.Addr, why error) // hears of machines that get no certificate; may be nil
 
 	limits    Limits
 	exchanges atomic.Int32
@@ -123,6 +124,9 @@ func (s *Service) Serve(ctx context.Context, c *transport.Conn) {
 	defer stop()
 	if err := s.converse(ctx, c); err != nil {
 		s.Log.Warn("a machine has not joined", "from", c.RemoteAddr(), "reason", err)
+		if s.Refused != nil {
+			s.Refused(c.RemoteAddr(), err)
+		}
 	}
 }
 

@@ -39,7 +39,7 @@ type accepted struct {
 func (e *Endpoint) Listen(inner net.Listener, access trust.Access, join func(context.Context, *Conn)) *Listener {
 	l := &Listener{inner: inner, endpoint: e, access: access.Without(trust.Join), join: join, lobby: newLobby(), accepted: make(chan accepted)}
 	l.done, l.end = context.WithCancelCause(context.Background())
-	l.refusals.Log = e.Log
+	l.refusals.Log, l.refusals.Told = e.Log, e.Refused
 	if join != nil {
 		l.access[trust.Join] = 0
 	}

@@ -14,7 +14,8 @@ const refusalPause = time.Second
 
 // Refusals logs who was refused and why, but not as often as somebody may cause it.
 type Refusals struct {
-	Log *slog.Logger
+	Log  *slog.Logger
+	Told func(who net.Addr, why error) // hears of the refusals that are logged; may be nil
 
 	mu     sync.Mutex
 	last   time.Time
@@ -37,4 +38,7 @@ func (c *Refusals) Say(what string, who net.Addr, err error) {
 	c.last, c.unsaid = now, 0
 	c.mu.Unlock()
 	c.Log.Warn(what, "from", who, "reason", err, "unsaid", unsaid)
+	if c.Told != nil {
+		c.Told(who, err)
+	}
 }

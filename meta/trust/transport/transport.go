@@ -80,6 +80,8 @@ type Endpoint struct {
 	Mode func() Mode // as it is now; nil: Closed
 	CRC  func() bool // whether data may be plain after the handshake (trust.DataCRC), as it is now; nil: no
 	Log  *slog.Logger
+	// Refused hears of connections that its listeners refuse, one a second at most; may be nil.
+	Refused func(who net.Addr, why error)
 
 	open connections
 }

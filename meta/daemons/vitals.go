@@ -1,0 +1,102 @@
+package daemons
+
+import (
+	"slices"
+	"time"
+
+	"pstorage/meta/metapb"
+)
+
+const (
+	// probeEvery is how often a daemon is probed. Front ends are probed less often when there are so
+	// many daemons that the leader would send more than mostProbes a second.
+	probeEvery = time.Second
+	mostProbes = 1000
+	// answerTime is how long after the next probe was due a daemon's last answer still counts.
+	answerTime = 3 * time.Second
+
+	// A round trip is slow if it takes slowTrip, and slowFactor times as long as the daemon's fastest
+	// one: so a distant host is not slow. It takes slowRun such trips in a row to make a link slow,
+	// and as many fast ones to end that.
+	slowTrip   = 25 * time.Millisecond
+	slowFactor = 10
+	slowRun    = 3
+)
+
+// vitals is what the leader knows of a daemon by its probes. Guarded by Registry.mu.
+type vitals struct {
+	probe    uint64    // number of the last probe
+	sent     time.Time // of that probe; zero: it is answered
+	disturbs bool      // a report was under way meanwhile, so the trip says nothing of the network
+	until    time.Time // the last answer counts until then
+
+	said    *metapb.Vitals
+	offset  time.Duration // by which the daemon's clock is ahead of the leader's
+	doubt   time.Duration // by which that may be wrong
+	fastest time.Duration
+	trips   []time.Duration // the last slowRun
+	slow    bool
+}
+
+// next returns the number of the next probe; 0: the last one is not answered yet.
+func (v *vitals) next(now time.Time) uint64 {
+	if !v.sent.IsZero() {
+		return 0
+	}
+	v.probe++
+	v.sent, v.disturbs = now, false
+	return v.probe
+}
+
+// answer takes the answer to a probe. The next one is due after pause.
+func (v *vitals) answer(said *metapb.Vitals, now time.Time, pause time.Duration) {
+	if v.sent.IsZero() || said.Probe != v.probe {
+		return
+	}
+	trip := now.Sub(v.sent)
+	v.said, v.until = said, now.Add(pause+answerTime)
+	v.offset, v.doubt = time.UnixMicro(said.ClockUnixUs).Sub(v.sent.Add(trip/2)), trip/2
+	v.sent = time.Time{}
+	if !v.disturbs {
+		v.judge(trip)
+	}
+}
+
+func (v *vitals) judge(trip time.Duration) {
+	if len(v.trips) == 0 || trip < v.fastest {
+		v.fastest = trip
+	}
+	if v.trips = append(v.trips, trip); len(v.trips) < slowRun {
+		return
+	}
+	v.trips = v.trips[len(v.trips)-slowRun:]
+	switch limit := max(slowTrip, slowFactor*v.fastest); {
+	case slices.Min(v.trips) >= limit:
+		v.slow = true
+	case slices.Max(v.trips) < limit:
+		v.slow = false
+	}
+}
+
+// pause returns the time between two probes of a daemon. r.mu is held.
+func (r *Registry) pause(a *attendant) time.Duration {
+	if a.daemon.Number != 0 {
+		return probeEvery
+	}
+	return max(probeEvery, time.Duration(len(r.known))*time.Second/mostProbes)
+}
+
+// probe returns the number of a probe to send now, or 0, and when to ask again.
+func (r *Registry) probe(a *attendant) (number uint64, pause time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return a.vitals.next(time.Now()), r.pause(a)
+}
+
+func (r *Registry) answer(a *attendant, said *metapb.Vitals) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(said.Link) <= maxText {
+		a.vitals.answer(said, time.Now(), r.pause(a))
+	}
+}

@@ -1,0 +1,79 @@
+package meta
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/health"
+)
+
+const (
+	// lagTime is how long a metadata server may lack a committed entry, or hear nothing from the
+	// leader.
+	lagTime = 3 * time.Second
+	// catchUpTime is how long it may lag after its start: Raft tries it again only after a pause that
+	// has grown while it was away.
+	catchUpTime = 30 * time.Second
+	// mostMarks bounds what is remembered of a server that lags.
+	mostMarks = 64
+)
+
+// lag knows since when a metadata server lacks entries of the log.
+type lag struct {
+	marks   []commitMark  // that it has not reached, the oldest first
+	unheard time.Duration // for so long it had heard nothing from the leader at its last report
+}
+
+// commitMark says how far the log was committed at some time.
+type commitMark struct {
+	index uint64
+	at    time.Time
+}
+
+// note takes a server's report.
+func (l *lag) note(applied, committed uint64, unheard time.Duration) {
+	l.unheard = unheard
+	if len(l.marks) < mostMarks {
+		l.marks = append(l.marks, commitMark{committed, time.Now()})
+	}
+	l.marks = slices.DeleteFunc(l.marks, func(m commitMark) bool { return m.index <= applied })
+}
+
+// length returns for how long the server had lagged when it reported.
+func (l *lag) length(reported time.Time) time.Duration {
+	if len(l.marks) == 0 {
+		return l.unheard
+	}
+	return max(l.unheard, reported.Sub(l.marks[0].at))
+}
+
+// lagging is a health.Source: the metadata servers that run, and do not keep up with the log.
+func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, h := range m.heard {
+		length := h.lag.length(h.at)
+		if time.Since(h.at) > upFor || length < lagTime || h.load.GetUptimeSeconds() < uint64(catchUpTime.Seconds()) {
+			continue
+		}
+		c := health.Condition{Code: "metadata-server-lagging", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Since: h.at.Add(-length),
+			What: fmt.Sprintf("lags behind the log by %d entries: fewer others may fail before everything stops", h.behind), Advice: "look at its disk (%CTIME), its load and its network"}
+		if h.lag.unheard >= lagTime {
+			c.What = fmt.Sprintf("runs, and gets no commits: the leader's do not arrive at %s", h.from)
+			c.Advice = "look at the network from the leader to that address and port: firewalls, routes"
+		}
+		add(c)
+	}
+}
+
+// unheard returns for how long this server has heard nothing from a leader by Raft; 0: it never
+// has.
+func (s *Server) unheard() time.Duration {
+	if last := s.node.raft.LastContact(); !last.IsZero() {
+		return time.Since(last)
+	}
+	return 0
+}

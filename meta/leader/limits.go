@@ -1,0 +1,80 @@
+package leader
+
+import (
+	"errors"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"pstorage/meta/config"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/health"
+)
+
+// refusalAge is how long a quota counts as reached after it has refused a request, although some of
+// it is left.
+const refusalAge = time.Minute
+
+// quotaRefusals has, by folder, the last request that its quota has refused.
+type quotaRefusals struct {
+	mu   sync.Mutex
+	last map[string]quotaRefusal
+}
+
+type quotaRefusal struct {
+	at   time.Time
+	left uint64 // bytes of the quota
+}
+
+// note takes the outcome of a command.
+func (r *quotaRefusals) note(err error) {
+	q, refused := errors.AsType[*fsm.QuotaError](err)
+	if !refused {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.last == nil {
+		r.last = map[string]quotaRefusal{}
+	}
+	maps.DeleteFunc(r.last, func(_ string, old quotaRefusal) bool { return time.Since(old.at) > refusalAge })
+	r.last[q.Path] = quotaRefusal{time.Now(), q.Limit - min(q.Used, q.Limit)}
+}
+
+// lately tells whether a folder's quota has refused a request, and has no more left than then.
+func (r *quotaRefusals) lately(path string, left uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last, known := r.last[path]
+	return known && time.Since(last.at) <= refusalAge && left <= last.left
+}
+
+// quota reports a folder whose quota is used up, or too small for what was asked lately.
+func (l *Leader) quota(v *fsm.View, id uint64, q *fsmpb.Quota, add func(health.Condition)) {
+	path := v.Path(id)
+	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder, Object: path, Advice: "raise it (pstorage quota), or remove volumes there"}
+	if path != "/" {
+		c.Object = strings.TrimPrefix(path, "/")
+	}
+	switch {
+	case q.Used >= q.Limit:
+		c.What = "the quota is reached: no volume there can be made, or grow"
+	case l.quotaRefusals.lately(path, q.Limit-q.Used):
+		c.What = "the quota has refused a volume that was to be made, or to grow"
+	default:
+		return
+	}
+	add(c)
+}
+
+// fullServers reports the chunk servers that take no new replicas for lack of room.
+func (l *Leader) fullServers(v *fsm.View, add func(health.Condition)) {
+	for id, s := range l.sessions.Fleet(v, config.Parse(v.Config())) {
+		if s.Active && !s.Leaving && s.Free == 0 {
+			add(health.Condition{Code: "chunk-server-full", Severity: health.Warning, Kind: health.ChunkServer, Object: number(id),
+				What: "the disk is full: new data go to others", Advice: "see whether something else fills it (df, du); else add chunk servers, or remove volumes or snapshots"})
+		}
+	}
+}

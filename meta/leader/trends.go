@@ -1,0 +1,93 @@
+package leader
+
+import (
+	"fmt"
+
+	"pstorage/meta/events"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/recovery"
+)
+
+// In percent of the chunk servers' space.
+const (
+	// fillStep is the distance between the levels that are events when the cluster fills.
+	fillStep = 10
+	// fillSlack is how far below a level it has to be emptied until that is an event again.
+	fillSlack = 2
+	// fillWarning is the level from which on these events are warnings.
+	fillWarning = 80
+)
+
+// filledFormat is what the events of the levels say. A new leader reads the last level from it.
+const filledFormat = "the cluster is filled up to %d %%"
+
+// trends reports how the cluster fills, and when it begins and ends to rebuild replicas. Only
+// watchHealth uses it.
+type trends struct {
+	filled        int // the last level that was reported
+	replicating   bool
+	lacking, made uint64 // at the last look: chunks that lacked replicas, and replicas made so far
+}
+
+// recall reads from the log of events what earlier leaders have reported.
+func (t *trends) recall(v *fsm.View) error {
+	var knowsFill, knowsReplication bool
+	v.LastEvents(func(e *fsmpb.Event) bool {
+		switch {
+		case e.Code == "cluster-filled" && !knowsFill:
+			_, err := fmt.Sscanf(e.Message, filledFormat, &t.filled)
+			knowsFill, t.filled = err == nil, t.filled/fillStep*fillStep
+		case (e.Code == "replication-started" || e.Code == "replication-completed") && !knowsReplication:
+			knowsReplication, t.replicating = true, e.Code == "replication-started"
+		}
+		return !knowsFill || !knowsReplication
+	})
+	return nil
+}
+
+// fill reports the level of the disks. It cannot tell that while servers are away.
+func (t *trends) fill(servers []*metapb.Server, report func(events.Event)) {
+	for _, s := range servers {
+		if s.State == metapb.Server_INACTIVE || s.State == metapb.Server_ACTIVE && s.SpaceTotal == 0 {
+			return
+		}
+	}
+	total, free := metapb.SpaceOf(servers)
+	if total == 0 {
+		return
+	}
+	percent := int(100 * (1 - float64(free)/float64(total)))
+	if percent < t.filled+fillStep && percent >= t.filled-fillSlack {
+		return
+	}
+	e := events.Event{Code: "cluster-filled", What: fmt.Sprintf(filledFormat, percent)}
+	if percent >= fillWarning && percent > t.filled {
+		e.Severity = events.Warning
+	}
+	t.filled = percent / fillStep * fillStep
+	report(e)
+}
+
+// replication reports that missing replicas are being made, and that none is missing any more.
+// lacking is how many chunks lack some now. A rebuild may begin and end between two looks.
+func (t *trends) replication(p recovery.Progress, lacking uint64, report func(events.Event)) {
+	if !t.replicating && (p.Rebuilding > 0 || lacking < t.lacking && p.MadeReplicas > t.made) {
+		t.replicating = true
+		report(events.Event{Code: "replication-started", What: fmt.Sprintf("replication started, %d chunks are queued", max(lacking, t.lacking))})
+	}
+	if t.replicating && p.Rebuilding == 0 && lacking == 0 {
+		t.replicating = false
+		report(events.Event{Code: "replication-completed", What: "replication completed"})
+	}
+	t.lacking, t.made = lacking, p.MadeReplicas
+}
+
+// followTrends looks at the cluster once.
+func (l *Leader) followTrends(t *trends, v *fsm.View, servers []*metapb.Server) {
+	t.fill(servers, l.Report)
+	_, _, n := v.Totals()
+	n, _ = l.faring(v, n)
+	t.replication(l.recovery.Progress(), n.Degraded, l.Report)
+}

@@ -1,0 +1,203 @@
+package meta
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	"pstorage/meta/events"
+	"pstorage/meta/fsm"
+	"pstorage/meta/hapb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+// record has the log of events say what administrators have changed, and from which machine.
+func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	e := s.eventOf(req) // before the request removes what it names
+	l := s.leader.Load()
+	reply, err := handler(ctx, req)
+	if err != nil || e.Code == "" || l == nil {
+		return reply, err
+	}
+	switch r := reply.(type) {
+	case *metapb.CreateServerReply:
+		e.Objects = numbered(r.Id)
+	case *metapb.JoinMdsReply:
+		e.Objects = numbered(r.Id)
+	}
+	e.What += "; asked from " + caller(ctx)
+	l.Report(e)
+	return reply, nil
+}
+
+// eventOf describes a request. The code is empty if the request is worth no event.
+func (s *Server) eventOf(req any) events.Event {
+	for _, describe := range [...]func(any) events.Event{volumeEvent, s.snapshotEvent, serverEvent, s.trustEvent, targetEvent, nodeEvent} {
+		if e := describe(req); e.Code != "" {
+			return e
+		}
+	}
+	return events.Event{}
+}
+
+func event(code, what string, objects ...string) events.Event {
+	return events.Event{Code: code, What: what, Objects: objects}
+}
+
+func numbered[N uint32 | uint64](ids ...N) (out []string) {
+	for _, id := range ids {
+		out = append(out, strconv.FormatUint(uint64(id), 10))
+	}
+	return out
+}
+
+// named returns paths as commands take them.
+func named(paths ...string) (out []string) {
+	for _, p := range paths {
+		out = append(out, cmp.Or(strings.Trim(p, "/"), "/"))
+	}
+	return out
+}
+
+func either(first bool, a, b string) string {
+	if first {
+		return a
+	}
+	return b
+}
+
+func volumeEvent(req any) (none events.Event) {
+	switch in := req.(type) {
+	case *metapb.CreateRequest:
+		if !in.Directory {
+			return event("volume-created", "was created", named(in.Path)...)
+		}
+	case *metapb.CloneRequest:
+		return event("volume-created", "was cloned from "+named(in.Path)[0]+"@"+in.Snapshot, named(in.NewPath)...)
+	case *metapb.RemoveRequest:
+		return event("volume-removed", either(in.Force, "was removed by force", "was removed"), named(in.Path)...)
+	case *metapb.ResizeRequest:
+		return event("volume-changed", fmt.Sprintf("was resized to %d bytes", in.Size), named(in.Path)...)
+	case *metapb.SetAttributesRequest:
+		return event("volume-changed", "its attributes were set", named(in.Path)...)
+	case *metapb.SetQuotaRequest:
+		return event("quota-set", either(in.Limit == 0, "its quota was removed", fmt.Sprintf("its quota was set to %d bytes", in.Limit)), named(in.Path)...)
+	}
+	return none
+}
+
+func (s *Server) snapshotEvent(req any) (none events.Event) {
+	switch in := req.(type) {
+	case *metapb.SnapshotRequest:
+		return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)
+	case *metapb.DeleteSnapshotRequest:
+		label, path := s.snapshotNamed(in.Id)
+		return event("snapshot-deleted", "snapshot "+label+" was deleted", named(path)...)
+	case *metapb.SwitchSnapshotRequest:
+		label, path := s.snapshotNamed(in.Id)
+		return event("snapshot-switched", "was set back to snapshot "+label, named(path)...)
+	}
+	return none
+}
+
+func (s *Server) snapshotNamed(id []byte) (label, path string) {
+	_ = s.View(func(v *fsm.View) error { // a request for a snapshot that is not there fails
+		snapshot, err := v.Snapshot(id)
+		if err != nil {
+			return err
+		}
+		label = fsm.SnapshotLabel(snapshot)
+		f, err := v.File(snapshot.File)
+		if err == nil {
+			path = f.Path
+		}
+		return err
+	})
+	return label, path
+}
+
+// removals says what the actions of rm-cs do.
+var removals = map[metapb.RemoveServersRequest_Action]string{
+	metapb.RemoveServersRequest_RELEASE: "to be removed, once the data are elsewhere",
+	metapb.RemoveServersRequest_FORCE:   "to be removed by force",
+	metapb.RemoveServersRequest_CANCEL:  "not to be removed after all",
+}
+
+func serverEvent(req any) (none events.Event) {
+	switch in := req.(type) {
+	case *metapb.CreateServerRequest:
+		return event("chunk-server-added", "was made")
+	case *metapb.RemoveServersRequest:
+		if what := removals[in.Action]; what != "" {
+			return event("chunk-server-releasing", what, numbered(in.Ids...)...)
+		}
+	case *metapb.JoinMdsRequest:
+		return event("metadata-server-added", "was made, at "+in.Address)
+	case *metapb.RemoveMdsRequest:
+		return event("metadata-server-removed", "was removed", numbered(in.Id)...)
+	}
+	return none
+}
+
+func (s *Server) trustEvent(req any) (none events.Event) {
+	switch in := req.(type) {
+	case *metapb.RevokeNodeRequest:
+		var machine string
+		_ = s.View(func(v *fsm.View) error { machine = v.CertifiedNode(in.Id).GetMachine(); return nil }) // without a state, the request fails
+		return event("node-revoked", "was revoked", machine)
+	case *metapb.CreateTokenRequest:
+		return event("token-made", "a token was made, by which a machine can join with the roles "+in.Roles)
+	case *metapb.SetProtectionRequest:
+		if in.Crc != nil {
+			return event("protection-changed", "encrypt-data is "+either(in.GetCrc(), "off", "on"))
+		}
+		if in.Mode != fsm.ModeBoth { // a step on the way
+			return event("protection-changed", "require-auth is "+either(in.Mode == fsm.ModeClosed, "on", "off"))
+		}
+	}
+	return none
+}
+
+func targetEvent(req any) (none events.Event) {
+	const code = "target-changed"
+	switch in := req.(type) {
+	case *targetpb.CreateTargetRequest:
+		return event(code, "was created", in.Name)
+	case *targetpb.DeleteTargetRequest:
+		return event(code, "was deleted, with its LUNs", in.Name)
+	case *targetpb.AddLunRequest:
+		return event(code, fmt.Sprintf("LUN %d was added", in.Number), in.Name)
+	case *targetpb.RemoveLunRequest:
+		return event(code, fmt.Sprintf("LUN %d was removed", in.Number), in.Name)
+	case *targetpb.RegisterTargetRequest:
+		return event(code, either(in.Host == "", "was unregistered", "was registered on host "+in.Host), in.Name)
+	case *targetpb.StartTargetRequest:
+		return event(code, "was started", in.Name)
+	case *targetpb.StopTargetRequest:
+		return event(code, "was stopped", in.Name)
+	}
+	return none
+}
+
+func nodeEvent(req any) (none events.Event) {
+	const code = "ha-node-changed"
+	switch in := req.(type) {
+	case *hapb.JoinRequest:
+		return event(code, "takes part in high availability", in.Name)
+	case *hapb.LeaveRequest:
+		return event(code, "takes no part in high availability any more", in.Node)
+	case *hapb.DrainRequest:
+		return event(code, either(in.Undo, "is not drained any more", "is drained"), in.Node)
+	case *hapb.SetResourceRequest:
+		what := either(in.Create, "was added", either(in.GetResource().GetStopped(), "was set, and is stopped", "was set"))
+		return event("ha-resource-changed", what, in.GetResource().GetName())
+	case *hapb.DeleteResourceRequest:
+		return event("ha-resource-changed", "was deleted", in.Name)
+	}
+	return none
+}
