@@ -43,7 +43,11 @@ func Mount(dir string, names files.Namespace, o Options) (*Server, error) {
 			return nil, err
 		}
 	}
-	server, err := connect(newSystem(extend(names, o), o.Logger), dir, o)
+	system := newSystem(extend(names, o), o.Logger)
+	if err := system.learn(); err != nil {
+		return nil, fmt.Errorf("the root folder: %w", err)
+	}
+	server, err := connect(system, dir, o)
 	if err != nil {
 		return nil, err
 	}

@@ -37,6 +37,8 @@ type system struct {
 	log                *slog.Logger
 	kernel             *fuse.Server // set by Init
 
+	root  lastKnown[files.Info]
+	space lastKnown[files.Space]
 	modes atomic.Uint64 // grows with each change of permissions on this host; never 0
 
 	mu      sync.Mutex
@@ -98,6 +100,10 @@ func fillEntry(info files.Info, out *fuse.EntryOut) {
 func (s *system) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
+	if files.ID(in.NodeId) == files.Root {
+		info, err := s.rootInfo(c)
+		return s.attributes(info, err, out)
+	}
 	info, err := s.names.Stat(c, files.ID(in.NodeId))
 	return s.attributes(info, err, out)
 }
@@ -168,7 +174,7 @@ func fillAttributes(info files.Info, out *fuse.Attr) {
 func (s *system) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
 	c := newCall(cancel, in)
 	defer c.finish()
-	space, err := s.names.Space(c)
+	space, err := s.space.get(c, s.names.Space)
 	if err != nil {
 		return s.status(err)
 	}
