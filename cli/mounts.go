@@ -95,6 +95,11 @@ func (a *app) inMount(name string) (path string, ok bool) {
 		return "", false
 	}
 	m := mountAt(all, absolute)
+	if m.kind != fuse.TypeName { // it may lead there, as /vz/private does
+		if target, err := filepath.EvalSymlinks(absolute); err == nil {
+			absolute, m = target, mountAt(all, target)
+		}
+	}
 	if m.kind != fuse.TypeName || !a.use(strings.TrimPrefix(m.source, sourcePrefix)) {
 		return "", false
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
 )
@@ -107,9 +109,35 @@ func TestSecondHostIsRefusedADiskInUse(t *testing.T) {
 	must(t, user.Close())
 	other.wants(write+" | grep -c copied && head -c 5004 vm/disk | tail -c 4", "1\nused")
 
-	at := cluster.Place{IP: "127.0.0.1", Enter: one.ns.Enter()}
-	out, err := c.RunAt(newContext(t), at, "set-attr", "-R", one.dir+"/vm", "replicas=1")
-	if err != nil || !strings.Contains(out, "File: '"+one.dir+"/vm'") || !strings.Contains(out, "replicas=1:1") {
-		t.Errorf("attributes: %v, %s", err, out)
+	// The length of a disk is never old: QEMU asks for it once, when a guest arrives.
+	one.wants("stat -c %s vm/disk", "1048576")
+	other.wants("truncate -s 2M vm/disk && echo done", "done")
+	one.wants("stat -c %s vm/disk", "2097152")
+}
+
+// Attributes are set by paths in a mount, and df tells what the cluster can still take.
+func TestAMountTellsAboutItsCluster(t *testing.T) {
+	c := newCluster(t, cluster.Options{Servers: 2})
+	h := newMountHost(t, c)
+	link := filepath.Join(t.TempDir(), "private")
+	h.wants("mkdir vm && truncate -s 1M vm/disk && ln -s $PWD/vm "+link+" && cat .pstorage.info/cluster", cluster.Name)
+	for _, step := range []struct{ command, want string }{
+		{"set-attr " + h.dir + "/vm/disk replicas=2:2", "File: '" + h.dir + "/vm/disk'"},
+		{"set-attr -R " + link + " replicas=1", "File: '" + link + "'"},
+		{"get-attr -p /vm/disk", "replicas=1:1"},
+	} {
+		out, err := c.RunAt(newContext(t), cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}, strings.Fields(step.command)...)
+		if err != nil || !strings.Contains(out, step.want) {
+			t.Errorf("%s: %v, %s", step.command, err, out)
+		}
 	}
+	var disk, mount unix.Statfs_t
+	must(t, errors.Join(unix.Statfs(c.Dir, &disk), unix.Statfs(h.ns.Path(h.dir), &mount)))
+	// Two replicas share one disk, of which other tests take more or less meanwhile.
+	if free, raw := int64(mount.Bavail)*mount.Bsize, int64(disk.Bavail)*disk.Bsize; free < raw/8 || free > raw*3/4 || mount.Bavail > mount.Blocks {
+		t.Errorf("the mount has %d bytes free, in %d of %d blocks, and the disk %d", free, mount.Bavail, mount.Blocks, raw)
+	}
+	// Its host can shut down while the cluster is away.
+	c.MDS[0].Kill()
+	h.wants("cd / && umount "+h.dir+" && ls -A "+h.dir+" && echo done", "done")
 }
