@@ -142,6 +142,7 @@ func TestAFileGrowsOutOfItsRecord(t *testing.T) {
 	if at != int64(len(want)) {
 		t.Errorf("appended at %d", at)
 	}
+	wants(t, "beyond the longest volume", f.Truncate(ctx, 1<<51), syscall.EFBIG)
 	wantContent(t, f, append(want, more...))
 	wants(t, "close", f.Close(), 0)
 	wants(t, "end", h.Close(), 0)

@@ -3,6 +3,7 @@ package files
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -94,6 +95,9 @@ func (v *volume) reserve(ctx context.Context, end int64) error {
 	err := v.commitLocked(ctx, r.size, (end+step+block.Size-1)/block.Size*block.Size)
 	if number := Errno(err); number == syscall.EDQUOT || number == syscall.EINVAL {
 		err = v.commitLocked(ctx, r.size, end)
+	}
+	if Errno(err) == syscall.EINVAL { // no volume is that long
+		return fmt.Errorf("%w: %w", syscall.EFBIG, err)
 	}
 	return err
 }
