@@ -27,7 +27,7 @@ type contender struct {
 	name  string
 	uri   string
 	parts []part
-	blank bool // keeps no data
+	blank bool // keeps no data, or has those of another contender
 	stop  func() error
 }
 
@@ -183,16 +183,19 @@ func (c *contender) fill() error {
 	if strings.HasPrefix(c.uri, "iscsi://") {
 		return c.fillISCSI()
 	}
-	client, err := nbd.Connect(c.uri)
-	if err != nil {
-		return err
-	}
-	defer client.Close()
 	const step = 1 << 20
 	data := make([]byte, step)
 	for i := range data {
 		data[i] = byte(i * 131)
 	}
+	if path, isFile := strings.CutPrefix(c.uri, fileScheme); isFile {
+		return fillFile(path, data)
+	}
+	client, err := nbd.Connect(c.uri)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
 	for at := int64(0); at < min(client.Size, volumeSize); at += step {
 		if err := client.Write(data, at); err != nil {
 			return fmt.Errorf("fill %s: %w", c.name, err)

@@ -13,9 +13,10 @@
 //	iscsi    one replica over iSCSI, through libiscsi, against Debian's tgt on a file; and how a slow volume scales with depth
 //	protection  one replica over plain, authenticated and encrypted connections
 //
-// and, only on request, as it takes some minutes:
+// and, only on request, as they take some minutes:
 //
 //	ceph     writes that are flushed one by one, and what snapshots cost writers, against Ceph RBD
+//	mount    a file of a mount through fio, against the same volume over NBD and a mount of GlusterFS
 //
 // # DESIGN
 //
@@ -64,7 +65,7 @@ func run() (err error) {
 	flag.StringVar(&c.binary, "binary", "bin/pstorage", "the program to measure")
 	flag.DurationVar(&c.time, "time", 3*time.Second, "length of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "measurements of each benchmark")
-	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection", "what to measure; also: ceph")
+	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection", "what to measure; also: ceph, mount")
 	flag.Parse()
 	if c.only, err = regexp.Compile(*only); err != nil {
 		return err
@@ -77,7 +78,7 @@ func run() (err error) {
 	defer stop()
 	var errs []error
 	for _, suite := range strings.Split(c.suites, ",") {
-		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy, "cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph}[suite]
+		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy, "cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite}[suite]
 		if f == nil {
 			return fmt.Errorf("there is no suite %q", suite)
 		}

@@ -122,8 +122,8 @@ func fio(ctx context.Context, c config, who *contender, w benchmark) (s sample, 
 	if err != nil {
 		return s, err
 	}
-	r, err := workload.Fio(ctx, c.dir, "--name=j", "--ioengine=nbd", "--uri="+who.uri, "--rw="+direction, fmt.Sprintf("--bs=%d", w.pattern.Size),
-		fmt.Sprintf("--iodepth=%d", w.pattern.Depth), "--time_based", fmt.Sprintf("--runtime=%dms", c.time.Milliseconds()), fmt.Sprintf("--size=%d", volumeSize), "--norandommap")
+	r, err := workload.Fio(ctx, c.dir, append(who.fioEngine(), "--name=j", "--rw="+direction, fmt.Sprintf("--bs=%d", w.pattern.Size),
+		fmt.Sprintf("--iodepth=%d", w.pattern.Depth), "--time_based", fmt.Sprintf("--runtime=%dms", c.time.Milliseconds()), fmt.Sprintf("--size=%d", volumeSize), "--norandommap")...)
 	if err != nil {
 		return s, err
 	}
@@ -164,10 +164,7 @@ func clusterSuite(ctx context.Context, c config) error {
 	if _, err := cl.Run(ctx, "create", "bench", "-s", fmt.Sprint(volumeSize)); err != nil {
 		return err
 	}
-	us := &contender{name: "pstorage x3", uri: cl.NBD("bench"), stop: cl.Stop}
-	for _, p := range cl.Processes() {
-		us.parts = append(us.parts, part{p.Name, p.PID()})
-	}
+	us := &contender{name: "pstorage x3", uri: cl.NBD("bench"), parts: partsOf(cl.Processes()), stop: cl.Stop}
 	time.Sleep(idleTime)
 	idle, err := us.memory()
 	if err != nil {
