@@ -51,6 +51,8 @@ type runner struct {
 
 	moves, rounds int // of the trial failover
 
+	mount mountFlags
+
 	debian string // releases of Debian whose kernels the guests have, separated by commas
 }
 
@@ -93,6 +95,10 @@ var trials = []trial{
 	{"ploop-fio", (*runner).ploopFio},
 	{"ploop-power", (*runner).ploopPower},
 	{"ploop-libvirt", (*runner).ploopLibvirt},
+	{"mount-posix", (*runner).mountPOSIX},
+	{"mount-migration", (*runner).mountMigration},
+	{"mount-libvirt", (*runner).mountLibvirt},
+	{"guest-mount", (*runner).guestMount},
 }
 
 func main() {
@@ -131,6 +137,7 @@ func run() int {
 	flag.StringVar(&j.raced, "raced", "", "the program built with the race detector, for logins and abuse (default: build it, which needs a C compiler)")
 	flag.StringVar(&j.debian, "debian", "bullseye,bookworm,trixie", "`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
+	j.mount.add()
 	flag.Parse()
 	if err := j.complete(map[*int64]string{&j.bytes: *fio, &j.copied: *copied, &j.written: *written, &j.recovered: *recovered, &j.spaced: *spaced}); err != nil {
 		fmt.Fprintln(os.Stderr, "judge:", err)
