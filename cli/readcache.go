@@ -16,6 +16,7 @@ import (
 
 	"pstorage/blockstore/cache"
 	"pstorage/cli/daemon"
+	"pstorage/cs/smart"
 )
 
 const (
@@ -106,6 +107,7 @@ func (a *app) openCache(ctx context.Context, h serviceEnv, o cacheOptions) *read
 		r.log.Info("read cache open", "size", s.MainSize+s.BootSize, "kept", s.Used)
 	}
 	h.registry.MustRegister(cache.Collector(r.stats))
+	h.disks.Watch(smart.Cache, 0, filepath.Dir(o.path)) // also if the file could not be made
 	return r
 }
 

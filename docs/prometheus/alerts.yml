@@ -150,6 +150,14 @@ groups:
           summary: "{{ $labels.job }}: clients' requests take {{ $value | humanizeDuration }} on average"
           runbook: recovery.md#requests-wait-or-are-slow
 
+      - alert: PstorageReadCacheDown
+        expr: pstorage_read_cache_up == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the front end at {{ $labels.instance }} works without its read cache"
+          runbook: recovery.md#a-read-cache-has-failed
+
   - name: pstorage-high-availability
     rules:
       - alert: PstorageResourceNotServed

@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,10 +20,11 @@ import (
 func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 	smartctl := atadisk.New(t)
 	smartctl.Answer(atadisk.Disk{Reallocated: 8})
-	c := newCluster(t, cluster.Options{Servers: 1, Journal: 32, Closed: true, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
+	cache := []string{"-C", filepath.Join(t.TempDir(), "cache"), "-R", "8"}
+	c := newCluster(t, cluster.Options{Servers: 1, Journal: 32, Targets: cache, Closed: true, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
 	needDisk(t, c.Dir)
 	eventually.State(t, c, time.Minute, "a disk with all its uses warns", func(s print.Status) bool {
-		return slices.ContainsFunc(s.Disks, func(d print.Disk) bool { return len(d.Uses) == 3 && d.Smart.State == "warn" })
+		return slices.ContainsFunc(s.Disks, func(d print.Disk) bool { return len(d.Uses) == 4 && d.Smart.State == "warn" })
 	})
 	stat := command(t, c, "stat")
 	head, _, _ := strings.Cut(stat, "Space:")
@@ -31,7 +33,7 @@ func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 			t.Errorf("the first lines do not say %q:\n%s", want, stat)
 		}
 	}
-	if !strings.Contains(stat, "cs 1025, journal 1025, mds 1") {
+	if !strings.Contains(stat, "cache, cs 1025, journal 1025, mds 1") {
 		t.Errorf("no table of disks:\n%s", stat)
 	}
 

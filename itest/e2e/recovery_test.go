@@ -322,7 +322,7 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 	must(t, err)
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
-	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go"} { // tests that need virtual time, or servers that answer as the test says
+	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go", "../../blockstore/cache/*_test.go"} { // tests that need virtual time, or servers that answer as the test says
 		more, err := filepath.Glob(others)
 		must(t, err)
 		sources = append(sources, more...)

@@ -124,6 +124,7 @@ var troubles = map[string]map[string]string{
 	"PstorageChunkServerFull":    {`pstorage_cs_space_bytes{kind="free"}`: down, `pstorage_cs_space_bytes{kind="total"}`: "2x300"},
 	"PstorageRequestsFail":       {`pstorage_volume_errors_total{volume="v"}`: counting},
 	"PstorageRequestsSlow":       {`pstorage_mds_client_latency_seconds{}`: flag},
+	"PstorageReadCacheDown":      {`pstorage_read_cache_up{}`: down},
 	"PstorageResourceNotServed":  {`pstorage_mds_ha_resources{state="broken"}`: flag, `pstorage_mds_ha_resources{state="active"}`: down},
 	"PstorageFailover":           {`pstorage_mds_ha_decisions_total{reason="node-silent"}`: counting},
 	"PstorageNodeSilent":         {`pstorage_mds_ha_nodes{state="silent"}`: flag},

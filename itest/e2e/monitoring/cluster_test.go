@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -28,7 +29,8 @@ func TestPrometheusSeesAClusterAndItsTroubles(t *testing.T) {
 	t.Parallel()
 	smartctl, ctx := atadisk.New(t), eventually.Context(t)
 	smartctl.Answer(atadisk.Disk{Pending: 3})
-	c, err := cluster.New(ctx, binary, t.TempDir(), cluster.Options{Journal: 32, Metrics: true, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
+	cache := []string{"-C", filepath.Join(t.TempDir(), "cache"), "-R", "8"}
+	c, err := cluster.New(ctx, binary, t.TempDir(), cluster.Options{Journal: 32, Metrics: true, Targets: cache, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
 	must(t, err)
 	defer func() { must(t, c.Stop()) }()
 	p := startPrometheus(t, c)
@@ -86,7 +88,7 @@ func (p *prometheus) fillsDashboard() error {
 // checkPages checks that the daemons' metrics keep to Prometheus's conventions and are documented,
 // and that alerts use no others.
 func checkPages(t *testing.T, c *cluster.Cluster) {
-	served, manual := map[string]bool{}, read(t, docs+"metrics.md")
+	served, manual := map[string]bool{}, read(t, docs+"metrics.md")+read(t, docs+"cache.md")
 	for _, daemon := range []*cluster.Process{c.MDS[0], c.CS[0], c.Targets} {
 		page, err := get("http://" + daemon.MetricsAddress() + "/metrics")
 		must(t, err)
