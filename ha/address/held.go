@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"pstorage/meta/rules"
 )
 
 const (
@@ -48,6 +50,8 @@ type Config struct {
 	// Left returns how long this host still has the right to the address.
 	Left   func() time.Duration
 	Logger *slog.Logger
+	// LeftOut are the safety rules that a test switches off.
+	LeftOut rules.Set
 }
 
 // Held is an address that this host has.
@@ -147,6 +151,9 @@ func (h *Held) refresh() error {
 	seconds := lifetime(h.cfg.Left())
 	if seconds <= 0 {
 		return fmt.Errorf("address %s: %w", h.cfg.IP, ErrNoRight)
+	}
+	if h.cfg.LeftOut.Has(rules.R17lifetime) {
+		seconds = longestLifetime
 	}
 	if err := h.cfg.Kernel.Set(h.cfg.Index, h.cfg.IP, h.cfg.Subnet, seconds); err != nil {
 		return err

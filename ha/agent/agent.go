@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/hapb"
+	"pstorage/meta/rules"
 )
 
 // Lease is the node's lease. While it is bound, the node's volumes stop with it. Times are those of
@@ -42,6 +43,8 @@ type Config struct {
 	// not call the agent.
 	Joined func(joined bool)
 	Logger *slog.Logger // nil: nothing is logged
+	// LeftOut are the safety rules that a test switches off.
+	LeftOut rules.Set
 }
 
 // Agent serves what the leading metadata server orders.
@@ -78,7 +81,9 @@ func New(cfg Config) *Agent {
 
 // Start takes over what an earlier process has left, and begins to attend the leader.
 func (a *Agent) Start() {
-	a.restore()
+	if !a.cfg.LeftOut.Has(rules.R17left) {
+		a.restore()
+	}
 	a.wg.Go(a.attend)
 	a.wg.Go(a.watchLease)
 }
@@ -260,7 +265,7 @@ func (a *Agent) watchLease() {
 func (a *Agent) suspend() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.valid {
+	if !a.valid || a.cfg.LeftOut.Has(rules.R16hold) {
 		return
 	}
 	a.log.Warn("the leading metadata server has not confirmed this node in time: nothing is served until it does")

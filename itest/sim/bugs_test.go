@@ -58,6 +58,10 @@ var bugs = []planted{
 	{rules.CacheWrite, "a write leaves the old block in the read cache", cachedAndWritten},
 	{rules.CacheEpoch, "the read cache keeps its blocks although another host has held the volume", cachedAndWrittenElsewhere},
 	{rules.R12, "a replica is removed before the metadata servers have forgotten it", superfluous},
+	{rules.R16hold, "a node serves on when its lease has not been renewed", cutOffNode(false)},
+	{rules.R16begin, "a new leader takes every node for dead", cutOffNode(true)},
+	{rules.R17lifetime, "the kernel keeps an address longer than the node's lease lasts", hangingNode},
+	{rules.R17left, "a restarted daemon knows nothing of the address that is left", restartedNode},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,
@@ -71,7 +75,7 @@ var covered = map[rules.Set]string{
 
 // more are further situations, besides those of planted bugs, in which nothing may be found.
 var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll, "codes": zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false), "a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp, "the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
-	"a holder with a read cache is cut off": cachedAndCutOff, "clones": cutClone, "clones are flattened": flattenedClone}
+	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone}
 
 func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 	count := map[rules.Set]int{}

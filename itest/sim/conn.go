@@ -163,13 +163,13 @@ func (p *pipe) take(b []byte) (n int, wait time.Duration, err error) {
 // conn is one end of a connection. It implements net.Conn.
 type conn struct {
 	in, out     *pipe
-	near, far   address
+	near, far   hostPort
 	closed      chan struct{}
 	once        sync.Once
 	read, write deadline
 }
 
-func newConn(in, out *pipe, near, far address) *conn {
+func newConn(in, out *pipe, near, far hostPort) *conn {
 	c := &conn{in: in, out: out, near: near, far: far, closed: make(chan struct{})}
 	c.read.init()
 	c.write.init()

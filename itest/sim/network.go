@@ -245,7 +245,7 @@ func (n *network) dial(ctx context.Context, from, addr string) (net.Conn, error)
 		}
 		c, wait, err := n.try(from, to, there)
 		if err != nil {
-			return nil, &net.OpError{Op: "dial", Net: "sim", Addr: address(addr), Err: err}
+			return nil, &net.OpError{Op: "dial", Net: "sim", Addr: hostPort(addr), Err: err}
 		}
 		t := time.NewTimer(wait)
 		select {
@@ -255,7 +255,7 @@ func (n *network) dial(ctx context.Context, from, addr string) (net.Conn, error)
 			if c != nil {
 				_ = c.Close()
 			}
-			return nil, &net.OpError{Op: "dial", Net: "sim", Addr: address(addr), Err: ctx.Err()}
+			return nil, &net.OpError{Op: "dial", Net: "sim", Addr: hostPort(addr), Err: ctx.Err()}
 		}
 		if c != nil {
 			return c, nil
@@ -279,8 +279,8 @@ func (n *network) try(from, to, addr string) (net.Conn, time.Duration, error) {
 	}
 	there, back := n.newPipe(from, to), n.newPipe(to, from)
 	there.back, back.back = back, there
-	near := newConn(back, there, address(from+":0"), address(addr))
-	far := newConn(there, back, address(addr), address(from+":0"))
+	near := newConn(back, there, hostPort(from+":0"), hostPort(addr))
+	far := newConn(there, back, hostPort(addr), hostPort(from+":0"))
 	select {
 	case l.accepted <- far:
 		return near, n.delay() + n.delay(), nil
@@ -313,22 +313,22 @@ func (n *network) listen(addr string) (*listener, error) {
 	if h.listeners[addr] != nil {
 		return nil, fmt.Errorf("listen %s: %w", addr, syscall.EADDRINUSE)
 	}
-	l := &listener{net: n, host: name, addr: address(addr), accepted: make(chan *conn, backlog), closed: make(chan struct{})}
+	l := &listener{net: n, host: name, addr: hostPort(addr), accepted: make(chan *conn, backlog), closed: make(chan struct{})}
 	h.listeners[addr] = l
 	return l, nil
 }
 
 // address implements net.Addr.
-type address string
+type hostPort string
 
-func (a address) Network() string { return "sim" }
-func (a address) String() string  { return string(a) }
+func (a hostPort) Network() string { return "sim" }
+func (a hostPort) String() string  { return string(a) }
 
 // listener implements net.Listener.
 type listener struct {
 	net      *network
 	host     string
-	addr     address
+	addr     hostPort
 	accepted chan *conn
 	closed   chan struct{}
 	once     sync.Once

@@ -138,6 +138,7 @@ type Leader struct {
 func New(c Consensus, log *slog.Logger) *Leader {
 	l := &Leader{consensus: c, log: log, verified: make(chan struct{}), leases: newLeases(), random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
 	l.leases.forgetful = l.LeftOut().Has(rules.R1leader)
+	l.leases.nodes.forgetful = l.LeftOut().Has(rules.R16begin)
 	l.BindClients()
 	l.health = health.NewBoard(l.sources()...)
 	l.health.Explain(l.explain)

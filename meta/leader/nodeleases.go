@@ -27,11 +27,13 @@ type boundClient struct {
 type nodeLeases struct {
 	until map[string]time.Time   // by node
 	bound map[string]boundClient // by the client's id
+
+	forgetful bool // a test leaves out R16begin
 }
 
 // nodeDeadline is when others may take over from a node. l.mu is held.
 func (l *leases) nodeDeadline(node string) time.Time {
-	if t, ok := l.nodes.until[node]; ok {
+	if t, ok := l.nodes.until[node]; ok || l.nodes.forgetful {
 		return t
 	}
 	return l.since.Add(NodeLease)
