@@ -69,6 +69,7 @@ func (a *app) up(cmd *cobra.Command, flags upFlags) error {
 	d := daemonCommand{app: a, lock: filepath.Join(config.Dir, "lock"), services: config.Servers + 2, metrics: flags.metrics}
 	return d.run(cmd, func(ctx context.Context, h serviceEnv) (*running, error) {
 		config.Logger, config.Registry, config.Report, config.Disks = h.logger, h.registry, h.self.Write, h.disks
+		config.Version = version
 		cluster, err := embedded.Start(ctx, config)
 		if err != nil {
 			return nil, err

@@ -63,6 +63,7 @@ type Config struct {
 	RoomWait        time.Duration // how long writes wait for space in a full cluster before they fail
 	InsecureNetwork bool
 	Report          func(io.Writer) error // writes the process's report about itself
+	Version         string                // of the program, as stat shows it
 	Logger          *slog.Logger
 	Disks           *smart.Monitor // watches the disks that Dir is on; may be nil
 	Registry        prometheus.Registerer

@@ -45,7 +45,8 @@ type CS struct {
 	Machine  string    `json:"host_name,omitempty"`
 	Activity *Activity `json:"activity,omitempty"` // absent: it is not up, or its version measures nothing
 
-	fileSystem uint64 // as in metapb.Server
+	fileSystem  uint64 // as in metapb.Server
+	unanswering bool
 }
 
 // Replay is the progress in a write journal, in bytes. The total is an estimate.
@@ -103,16 +104,38 @@ func NewCS(c *metapb.Server) CS {
 // dropped servers are not shown.
 func (c CS) present() bool { return c.Status != "dropped" || c.Left > 0 }
 
-// flags returns J if the server has a write journal, and c if that has nothing that is missing in
-// the chunk files.
+// flags returns the letters of the guide. J: the server has a write journal; c: that has nothing
+// that is missing in the chunk files; H: its disk has failed requests; h: blocks had bad checksums;
+// T: clients get no answer from it.
 func (c CS) flags() string {
-	switch {
-	case c.Journal == 0:
-		return ""
-	case c.JournalU == 0:
-		return "Jc"
+	var out []byte
+	for i, has := range []bool{c.Journal > 0, c.Journal > 0 && c.JournalU == 0, c.DiskErrors > 0, c.Scrubbing.Bad > 0, c.unanswering} {
+		if has {
+			out = append(out, "JcHhT"[i])
+		}
 	}
-	return "J"
+	return string(out)
+}
+
+// markUnanswering notes which of the servers the conditions name as not answering their clients.
+func markUnanswering(servers []CS, conditions []Condition) {
+	for _, c := range conditions {
+		if c.Condition != "chunk-server-unanswering" {
+			continue
+		}
+		for i := range servers {
+			servers[i].unanswering = servers[i].unanswering || slices.Contains(c.Objects, fmt.Sprint(servers[i].ID))
+		}
+	}
+}
+
+// space returns the cells of all space and of that which is free. A server that is away has
+// reported neither.
+func (c CS) space() []Cell {
+	if c.Space.Total == 0 {
+		return []Cell{unknown, unknown}
+	}
+	return []Cell{amount(c.Space.Total), amount(c.Space.Free)}
 }
 
 // csBlock lists the chunk servers, those with problems first.
@@ -129,7 +152,7 @@ func csBlock(servers []CS, unaligned bool) Block {
 			continue
 		}
 		load, rmw := c.Activity.cells()
-		cells := slices.Concat([]Cell{number(c.ID), label(c.state()), amount(c.Space.Total), amount(c.Space.Free), number(c.Replicas)}, load)
+		cells := slices.Concat([]Cell{number(c.ID), label(c.state())}, c.space(), []Cell{number(c.Replicas)}, load)
 		if unaligned {
 			cells = append(cells, rmw...)
 		}

@@ -123,6 +123,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 		view.Allocatable = &Allocatable{a.GetAvailable(), a.GetCapacity()}
 	}
 	view.Conditions = newConditions(s.GetConditions())
+	markUnanswering(view.CS, view.Conditions)
 	if view.Health = healthWord(s.GetHealth()); view.Health == "" {
 		view.Health = view.health()
 	}

@@ -60,7 +60,8 @@ type Line struct {
 	Mood Mood
 }
 
-func label(s string) Cell { return Cell{Text: s} }
+// label returns a cell with a text, which may be a user's.
+func label(s string) Cell { return Cell{Text: printable(s)} }
 
 func number[N uint32 | uint64 | int](n N) Cell {
 	return Cell{strconv.FormatUint(uint64(n), 10), float64(n)}
@@ -236,7 +237,7 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 	for _, row := range rows {
 		r := Row{}
 		for _, cell := range row {
-			r.Cells = append(r.Cells, label(printable(cell)))
+			r.Cells = append(r.Cells, label(cell))
 		}
 		b.Rows = append(b.Rows, r)
 	}
