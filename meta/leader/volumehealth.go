@@ -135,6 +135,13 @@ func (j *volumeJudge) missing(servers []uint32) (text string, down bool) {
 type places struct {
 	strict bool
 	up     []placement.Candidate
+	known  map[fsm.Policy]spread // volumes are many, and their attributes few
+}
+
+// spread is the failure domain in which replicas are kept apart, and how many there are of it.
+type spread struct {
+	domain string
+	count  int
 }
 
 func (l *Leader) newPlaces(v *fsm.View) places {
@@ -143,7 +150,7 @@ func (l *Leader) newPlaces(v *fsm.View) places {
 	for id, s := range fleet {
 		s.Active, s.Held = s.Active || l.sessions.MayComeBack(id), false
 	}
-	return places{set.StrictFailureDomain, fleet.Candidates()}
+	return places{set.StrictFailureDomain, fleet.Candidates(), map[fsm.Policy]spread{}}
 }
 
 // hasPlaces tells whether there are enough failure domains for a volume's default number of
@@ -159,8 +166,11 @@ func (l *Leader) hasPlaces(v *fsm.View) bool {
 
 // short describes a lack of failure domains, if there is one, and what the administrator can do.
 func (p places) short(policy fsm.Policy, copies int) (what, advice string) {
-	_, domain := placement.Replicas(p.up, policy, p.strict)
-	n := placement.Places(p.up, domain)
+	if _, known := p.known[policy]; !known {
+		_, domain := placement.Replicas(p.up, policy, p.strict)
+		p.known[policy] = spread{domain, placement.Places(p.up, domain)}
+	}
+	domain, n := p.known[policy].domain, p.known[policy].count
 	if n >= copies {
 		return "", ""
 	}
