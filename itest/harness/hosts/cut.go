@@ -34,12 +34,17 @@ func (n *Net) cut(port string, w Way) error {
 
 // Part drops frames between two hosts, until Heal.
 func (h *Host) Part(other *Host) error {
-	return errors.Join(h.mute(other), other.mute(h))
+	return errors.Join(h.Mute(other), other.Mute(h))
 }
 
-// mute drops all frames from the host to another.
-func (h *Host) mute(other *Host) error {
+// Mute drops all frames from the host to another, until Heal.
+func (h *Host) Mute(other *Host) error {
 	return h.net.hub.run("nft", fmt.Sprintf("add rule bridge cut c iifname %s oifname %s drop", h.port(), other.port()))
+}
+
+// Shut drops what others send to a TCP port of the host, until Heal.
+func (h *Host) Shut(port string) error {
+	return h.net.hub.run("nft", fmt.Sprintf("add rule bridge cut c oifname %s tcp dport %s drop", h.port(), port))
 }
 
 // Heal ends all cuts.
