@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"pstorage/blockstore"
 	"pstorage/meta/client"
@@ -52,7 +53,7 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	case err != nil:
 		return "", err
 	case d != nil && !slices.Equal(d.Servers, []string{server}):
-		return "", fmt.Errorf("%s is mapped on this host already, as %s: unmap it", volume, d.Device)
+		return "", fmt.Errorf("%s is %s on this host already: unmap that, and end the programs that have it open", volume, d.Device)
 	case d != nil && d.Kept:
 		return d.Device, nil
 	}
@@ -70,6 +71,10 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
+// releaseTime is how long the kernel may take to give up a disk that is unmapped by force. It keeps one
+// that is still open, whose requests fail then.
+const releaseTime = time.Second
+
 // unmapDisk implements target.HA.Unmap.
 func (a *app) unmapDisk(ctx context.Context, volume, server string, force bool) error {
 	h, err := kernelHost()
@@ -83,8 +88,15 @@ func (a *app) unmapDisk(ctx context.Context, volume, server string, force bool) 
 		return err
 	}
 	h.Flush = a.flushInChild
-	if _, err := h.Unmap(ctx, volume, force); err != nil && !errors.Is(err, attach.ErrNotMapped) {
-		return err
+	limited := ctx
+	if force {
+		var cancel context.CancelFunc
+		limited, cancel = context.WithTimeout(ctx, releaseTime)
+		defer cancel()
 	}
-	return nil
+	_, err = h.Unmap(limited, volume, force)
+	if errors.Is(err, attach.ErrNotMapped) || errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && force {
+		return nil
+	}
+	return err
 }

@@ -23,7 +23,8 @@ type Disk interface {
 	Suspend()
 	// Connected reports whether Map was called since Suspend.
 	Connected() bool
-	// Unmap removes the disk, if there is one; by force although it is in use.
+	// Unmap removes the disk, if there is one. By force it does so although the disk is in use: then
+	// all requests fail, and the kernel keeps the disk until nobody has it open.
 	Unmap(ctx context.Context, force bool) error
 }
 
