@@ -1,9 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -26,11 +29,13 @@ const (
 	leastCacheGain = 10
 )
 
+var ssdFlag = flag.String("ssd", "", "`DIR` for the read cache of the trial cache (default: the trial's own folder)")
+
 // cacheLoads are the random reads that are compared.
 var cacheLoads = []struct{ kib, depth int }{{4, 1}, {4, 32}, {64, 16}, {1024, 4}}
 
 // readCache compares reads of a warm set through a targetd with a cache and without, on a host
-// whose link is slow. The cache is in the trial's folder, so on the disk of TMPDIR.
+// whose link is slow.
 func (j *runner) readCache(ctx context.Context) (said string, err error) {
 	lab, err := faults.NewLab(ctx, j.binary, j.dir, cluster.Options{Servers: 3, Replicas: "3:2"})
 	if err != nil {
@@ -65,9 +70,14 @@ func (j *runner) readCache(ctx context.Context) (said string, err error) {
 
 // cachedRates warms a cache, restarts its daemon, and measures.
 func (j *runner) cachedRates(ctx context.Context, lab *faults.Lab) ([]float64, error) {
+	ssd, err := os.MkdirTemp(cmp.Or(*ssdFlag, j.dir), "cache")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(ssd)
 	start := func() (*cluster.Process, error) {
 		return lab.Daemon(ctx, "targetd", "targetd", "--nbd", "unix:"+filepath.Join(j.dir, "cached"), "--iscsi", "",
-			"-C", filepath.Join(j.dir, "cache"), "-R", strconv.Itoa(4*warmSet>>20))
+			"-C", filepath.Join(ssd, "cache"), "-R", strconv.Itoa(4*warmSet>>20))
 	}
 	daemon, err := start()
 	if err != nil {
