@@ -25,8 +25,12 @@ func (s system) path(parts ...string) string {
 // attribute returns the content of a file of a disk in sysfs; empty if there is none.
 func (s system) attribute(disk, name string) string {
 	text, _ := os.ReadFile(s.path("sys/block", disk, name))
-	return strings.TrimSpace(string(text))
+	return validText(strings.TrimSpace(string(text)))
 }
+
+// validText replaces bytes that are no UTF-8. One of them would keep a whole report from being
+// sent.
+func validText(s string) string { return strings.ToValidUTF8(s, "?") }
 
 // deviceOf returns the number, MAJOR:MINOR, of the device that has a path, or that the path is. It
 // waits for as long as the path's file system does.

@@ -102,6 +102,14 @@ func TestFileSystemsWithNumbersOfTheirOwnAreFoundByTheirMounts(t *testing.T) {
 	}
 }
 
+func TestAModelNameThatIsNoUTF8CanBeSent(t *testing.T) {
+	h := layered(t)
+	h.write("sys/block/sda/device/model", "Odd\xff\xff \n")
+	if got := h.identify("sda").model; got != "Odd?" {
+		t.Errorf("%q", got)
+	}
+}
+
 func TestOnlyTheHostsOwnDisksArePhysical(t *testing.T) {
 	h := layered(t)
 	h.device("platform/host3/session1", "sdc")

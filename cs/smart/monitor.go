@@ -3,6 +3,7 @@ package smart
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"path/filepath"
@@ -83,6 +84,7 @@ type disk struct {
 
 // New returns a Monitor that watches nothing yet.
 func New(c Config) *Monitor {
+	c.Host, c.Daemon = validText(c.Host), validText(c.Daemon)
 	return &Monitor{config: c, system: "/", disks: map[string]*disk{}, changed: make(chan struct{}, 1), found: make(chan struct{}, 1),
 		smartctl: smartctl{program: c.Program, patience: patience, running: map[string]chan struct{}{}}}
 }
@@ -260,7 +262,7 @@ func (m *Monitor) note(d *disk, began time.Time, r result, err error) {
 		r.smart.CheckedUnix = began.Unix()
 	} else {
 		r.smart = proto.CloneOf(cmp.Or(d.result.smart, &metapb.Smart{}))
-		r.smart.Error = err.Error()
+		r.smart.Error, r.smart.Off = err.Error(), errors.Is(err, errOff)
 	}
 	d.result = result{cmp.Or(r.model, d.result.model), cmp.Or(r.serial, d.result.serial), r.smart}
 	d.due = began.Add(CheckEvery - reportEvery) // the next look at the clock may be so much later

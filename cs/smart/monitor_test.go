@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -105,7 +104,7 @@ func TestUnusedDisksAreWatchedByTheDaemonThatHasTheHost(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := layered(t).watch(Config{Program: Off, WholeHost: func() bool { return whole }})
 			d := l.after(0, "sdb")
-			if (d != nil) != whole || whole && (len(d.Uses) > 0 || !strings.Contains(d.Smart.Error, "switched off")) {
+			if (d != nil) != whole || whole && (len(d.Uses) > 0 || !d.Smart.Off) {
 				t.Errorf("the whole host: %t; %v", whole, d)
 			}
 		})

@@ -118,7 +118,7 @@ func sanitize(d *metapb.Disk) {
 func inherit(now, before []*metapb.Disk) {
 	for _, d := range now {
 		i := slices.IndexFunc(before, func(b *metapb.Disk) bool { return same(b, d) })
-		if i >= 0 && d.Smart.GetCheckedUnix() == 0 {
+		if i >= 0 && d.Smart.GetCheckedUnix() == 0 && !d.Smart.GetOff() {
 			adopt(d, before[i])
 		}
 	}

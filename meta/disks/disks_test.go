@@ -84,6 +84,16 @@ func TestAWarningEndsWhenTheDiskIsReplaced(t *testing.T) {
 	}
 }
 
+func TestSwitchingChecksOffEndsAWarning(t *testing.T) {
+	var r Registry
+	r.hear(t, "a", "csd", disk("S1", metapb.Smart_WARN))
+	r.hear(t, "a", "csd", &metapb.Disk{Name: "sda"})
+	r.hear(t, "a", "csd", &metapb.Disk{Name: "sda", Smart: &metapb.Smart{Off: true}})
+	if got := r.said(0); got != "" {
+		t.Error(got)
+	}
+}
+
 func TestASoundDiskHidesNoneOfAHostWithTheSameName(t *testing.T) {
 	var r Registry
 	r.hear(t, "localhost", "csd 1", disk("S1", metapb.Smart_WARN))

@@ -344,6 +344,7 @@ type Smart struct {
 	Celsius       *int32                 `protobuf:"zigzag32,5,opt,name=celsius,proto3,oneof" json:"celsius,omitempty"`
 	Wear          *uint32                `protobuf:"varint,6,opt,name=wear,proto3,oneof" json:"wear,omitempty"`                                                                           // percent of an SSD's rated endurance that is used; may exceed 100
 	Defects       map[string]uint64      `protobuf:"bytes,7,rep,name=defects,proto3" json:"defects,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // counters that should be 0, as far as the disk has them: "reallocated_sectors", ...
+	Off           bool                   `protobuf:"varint,8,opt,name=off,proto3" json:"off,omitempty"`                                                                                   // an administrator has switched checks off: earlier results do not count any more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -425,6 +426,13 @@ func (x *Smart) GetDefects() map[string]uint64 {
 		return x.Defects
 	}
 	return nil
+}
+
+func (x *Smart) GetOff() bool {
+	if x != nil {
+		return x.Off
+	}
+	return false
 }
 
 // DiskTraffic is what a disk did over the last 20 s, for whomever.
@@ -518,7 +526,7 @@ const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\x04slow\x18\t \x01(\bR\x04slow\"5\n" +
 	"\aDiskUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x16\n" +
-	"\x06server\x18\x02 \x01(\x04R\x06server\"\x8f\x03\n" +
+	"\x06server\x18\x02 \x01(\x04R\x06server\"\xa1\x03\n" +
 	"\x05Smart\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.pstorage.meta.v1.Smart.StateR\x05state\x12\x1a\n" +
 	"\bfindings\x18\x02 \x03(\tR\bfindings\x12\x14\n" +
@@ -526,7 +534,8 @@ const file_meta_metapb_disks_proto_rawDesc = "" +
 	"\fchecked_unix\x18\x04 \x01(\x03R\vcheckedUnix\x12\x1d\n" +
 	"\acelsius\x18\x05 \x01(\x11H\x00R\acelsius\x88\x01\x01\x12\x17\n" +
 	"\x04wear\x18\x06 \x01(\rH\x01R\x04wear\x88\x01\x01\x12>\n" +
-	"\adefects\x18\a \x03(\v2$.pstorage.meta.v1.Smart.DefectsEntryR\adefects\x1a:\n" +
+	"\adefects\x18\a \x03(\v2$.pstorage.meta.v1.Smart.DefectsEntryR\adefects\x12\x10\n" +
+	"\x03off\x18\b \x01(\bR\x03off\x1a:\n" +
 	"\fDefectsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"3\n" +
