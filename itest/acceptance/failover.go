@@ -17,14 +17,44 @@ import (
 const (
 	haNodes = 3
 	// recoveryTime is how long one event may take with all that belongs to it.
-	recoveryTime = 5 * time.Minute
+	recoveryTime = 10 * time.Minute
 )
 
 // failoverTrial lets hosts take over from each other while an initiator writes.
 type failoverTrial struct {
 	*failover.Lab
-	user *failover.User
-	seen []haResult
+	j     *runner
+	user  *failover.User
+	probe probe // whose waits count
+	seen  []haResult
+}
+
+// probe is an initiator that tells how long its requests have waited.
+type probe interface {
+	// begin begins to measure, and returns when requests are answered.
+	begin(context.Context) error
+	// await waits until some more are answered.
+	await(context.Context) error
+	// end returns the longest wait since begin.
+	end(context.Context) (time.Duration, error)
+}
+
+// userProbe is the lab's own initiator.
+type userProbe struct {
+	*failover.User
+	began time.Time
+}
+
+func (p *userProbe) begin(ctx context.Context) error {
+	err := p.Await(ctx)
+	p.began = time.Now()
+	return err
+}
+
+func (p *userProbe) await(ctx context.Context) error { return p.Await(ctx) }
+
+func (p *userProbe) end(context.Context) (time.Duration, error) {
+	return p.Longest(p.began, time.Now()), nil
 }
 
 // haResult is what an event has done to the initiator.
@@ -38,34 +68,52 @@ type haResult struct {
 
 // failover does to the host that serves a target whatever can happen to one, and measures how long
 // an initiator waits.
-func (j *runner) failover(ctx context.Context) (said string, err error) {
-	match, err := regexp.Compile(j.kinds)
-	if err != nil {
-		return "", err
-	}
+func (j *runner) failover(ctx context.Context) (string, error) {
+	return j.withFailover(ctx, func(t *failoverTrial) (string, error) { return "", t.run(ctx) })
+}
+
+// withFailover calls do while the lab's initiator writes, and while somebody asks who has the
+// address. Then it judges the waits.
+func (j *runner) withFailover(ctx context.Context, do func(*failoverTrial) (string, error)) (said string, err error) {
 	lab, err := failover.New(ctx, j.binary, j.dir, haNodes)
 	if err != nil {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, lab.Close()) }()
-	t := &failoverTrial{Lab: lab}
+	t := &failoverTrial{Lab: lab, j: j}
 	if t.user, err = lab.StartUser(); err != nil {
 		return "", err
 	}
+	t.probe = &userProbe{User: t.user}
 	watch, err := lab.WatchAddress()
 	if err != nil {
 		return "", err
 	}
-	for _, e := range haEvents(j.moves) {
-		if match.MatchString(e.name) && err == nil {
-			err = t.rounds(ctx, e, j.rounds)
-		}
-	}
+	said, err = do(t)
 	requests, userErr := t.user.Stop()
 	answers, watchErr := watch.Stop()
 	err = errors.Join(err, userErr, watchErr, t.table(), t.over())
-	return fmt.Sprintf("%d blocks written and read without an error; of %d answers to who has the address, no two came from two hosts at the same time; the reservation was kept",
-		requests, answers), err
+	return fmt.Sprintf("%s%d blocks written and read without an error; of %d answers to who has the address, no two came from two hosts at the same time; the reservation was kept",
+		said, requests, answers), err
+}
+
+// run lets all events happen that were asked for.
+func (t *failoverTrial) run(ctx context.Context) error {
+	match, err := regexp.Compile(t.j.kinds)
+	for _, e := range haEvents(t.j.moves) {
+		if err == nil && match.MatchString(e.name) {
+			err = t.rounds(ctx, e, t.j.rounds)
+		}
+	}
+	return err
+}
+
+// await waits until all initiators are answered.
+func (t *failoverTrial) await(ctx context.Context) error {
+	if err := t.user.Await(ctx); err != nil {
+		return err
+	}
+	return t.probe.await(ctx)
 }
 
 // rounds lets an event happen several times.
@@ -96,22 +144,21 @@ func (t *failoverTrial) round(ctx context.Context, e haEvent) (time.Duration, er
 	if err != nil {
 		return 0, err
 	}
-	if err := t.user.Await(ctx); err != nil {
+	if err := t.probe.begin(ctx); err != nil {
 		return 0, err
 	}
-	began := time.Now()
 	err = e.do(ctx, t, node)
 	if err == nil {
 		err = t.Ready(ctx)
 	}
 	if err == nil {
-		err = t.user.Await(ctx)
+		err = t.await(ctx)
 	}
-	longest := t.user.Longest(began, time.Now())
-	if err == nil {
-		err = t.Reserved()
+	if err != nil {
+		return 0, err
 	}
-	return longest, err
+	longest, err := t.probe.end(ctx)
+	return longest, errors.Join(err, t.Reserved())
 }
 
 // place has the target served where the leading metadata server is, or elsewhere, and returns the

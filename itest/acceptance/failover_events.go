@@ -58,7 +58,7 @@ func powerOff(ctx context.Context, t *failoverTrial, n *failover.Node) error {
 	if err := n.PowerOff(); err != nil {
 		return err
 	}
-	err := t.user.Await(ctx)
+	err := t.await(ctx)
 	return errors.Join(err, n.PowerOn(ctx))
 }
 
@@ -101,7 +101,7 @@ func planned(moves int) func(context.Context, *failoverTrial, *failover.Node) er
 			if err := t.Move(ctx, t.Nodes[i%len(t.Nodes)]); err != nil {
 				return fmt.Errorf("move %d: %w", i+1, err)
 			}
-			if err := t.user.Await(ctx); err != nil {
+			if err := t.await(ctx); err != nil {
 				return err
 			}
 		}

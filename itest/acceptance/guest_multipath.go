@@ -61,16 +61,25 @@ func (j *runner) upOnHost(ctx context.Context, host *hosts.Host) (*cluster.Proce
 // boot boots the guest with a network card on the hosts' switch, and with the settings that the
 // documentation recommends.
 func (m *multipathDisk) boot(ctx context.Context, j *runner) (err error) {
-	options := []string{"-f", guestWriter}
+	settings, err := j.recommendedSettings()
+	if err != nil {
+		return err
+	}
+	m.guest, err = j.bootOnSwitch(ctx, m.net, "multipath.sh", append(settings, "-f", guestWriter)...)
+	return err
+}
+
+// recommendedSettings returns the options that give a guest the documented iscsid.conf and
+// multipath.conf.
+func (j *runner) recommendedSettings() (options []string, err error) {
 	for name, heading := range map[string]string{"iscsid.conf": "## Linux: open-iscsi", "multipath.conf": "### multipath.conf"} {
 		path := filepath.Join(j.dir, name)
 		if err := writeRecommended(heading, path); err != nil {
-			return err
+			return nil, err
 		}
 		options = append(options, "-f", path)
 	}
-	m.guest, err = j.bootOnSwitch(ctx, m.net, "multipath.sh", options...)
-	return err
+	return options, nil
 }
 
 // run cuts one path, then the other, then both.

@@ -18,8 +18,11 @@ import (
 const (
 	frontCard   = "eth1"
 	frontSubnet = "10.78.0."
-	// Address moves with the target.
-	Address = frontSubnet + "200"
+	// Address and SecondAddress move with the target.
+	Address       = frontSubnet + "200"
+	SecondAddress = frontSubnet + "201"
+	// firstGuest is the last byte of the first guest's address.
+	firstGuest = 101
 	// Target and LUN are what users write to.
 	Target = "iqn.2014-04.com.pstorage:moved"
 	LUN    = 1
@@ -111,7 +114,7 @@ func (l *Lab) place(daemon string) cluster.Place {
 
 func (l *Lab) createTarget(ctx context.Context) error {
 	for _, command := range [][]string{
-		{"iscsi", "create", "-n", targetName, "-a", Address},
+		{"iscsi", "create", "-n", targetName, "-a", Address, "-a", SecondAddress},
 		{"iscsi", "lun-add", "-t", targetName, "-l", strconv.Itoa(LUN), "-s", targetSize},
 		{"iscsi", "start", "-t", targetName, "--wait", commandTime},
 	} {
@@ -124,14 +127,22 @@ func (l *Lab) createTarget(ctx context.Context) error {
 }
 
 // Served waits until a node serves the target, and returns which one.
-func (l *Lab) Served(ctx context.Context) (*Node, error) {
+func (l *Lab) Served(ctx context.Context) (*Node, error) { return l.servedNotBy(ctx, nil) }
+
+// AwaitOther waits until another node than this one serves the target.
+func (l *Lab) AwaitOther(ctx context.Context, n *Node) error {
+	_, err := l.servedNotBy(ctx, n)
+	return err
+}
+
+func (l *Lab) servedNotBy(ctx context.Context, not *Node) (*Node, error) {
 	return l.await(ctx, func(state print.HA) (*Node, error) {
 		for _, r := range state.Resources {
 			if r.Name != Resource {
 				continue
 			}
 			for _, n := range l.Nodes {
-				if r.Status == "active" && r.Node == n.Name {
+				if r.Status == "active" && r.Node == n.Name && n != not {
 					return n, nil
 				}
 			}
@@ -216,6 +227,14 @@ func (l *Lab) Move(ctx context.Context, to *Node) error {
 		err = fmt.Errorf("the target was not moved to %s", to.Name)
 	}
 	return err
+}
+
+// Tap adds a tap device for the n-th guest to the initiators' switch. It returns the beginning of the
+// command line that starts the guest, and its card as TAP,ADDRESS/LEN.
+func (l *Lab) Tap(n int) (enter []string, card string, err error) {
+	name := "tap" + strconv.Itoa(n)
+	enter, err = l.front.Tap(name)
+	return enter, fmt.Sprintf("%s,%s%d/24", name, frontSubnet, firstGuest+n), err
 }
 
 // connect calls f in the initiators' network.

@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"errors"
+	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -74,7 +75,7 @@ func (n *Node) PowerOff() error {
 		all.Go(p.Kill)
 	}
 	all.Wait()
-	return errors.Join(err, n.host.Forget(frontCard, Address))
+	return errors.Join(err, n.host.Forget(frontCard, Address), n.host.Forget(frontCard, SecondAddress), os.RemoveAll(filepath.Join(n.root, "run")))
 }
 
 // PowerOn starts the host again.

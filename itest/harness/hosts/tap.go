@@ -4,10 +4,15 @@ import "errors"
 
 // Tap adds a tap device to the switch, for a virtual machine. It returns the beginning of the
 // command line that starts the machine.
-func (n *Net) Tap(name string) (enter []string, err error) {
+func (n *Net) Tap(name string) (enter []string, err error) { return n.tap("hub", name) }
+
+// Tap is Net.Tap for this switch.
+func (s *Switch) Tap(name string) (enter []string, err error) { return s.net.tap(s.name, name) }
+
+func (n *Net) tap(bridge, name string) (enter []string, err error) {
 	return n.hub.Enter(), errors.Join(
 		n.hub.run("ip", "tuntap", "add", "dev", name, "mode", "tap"),
-		n.hub.run("ip", "link", "set", name, "master", "hub", "up"),
+		n.hub.run("ip", "link", "set", name, "master", bridge, "up"),
 	)
 }
 
