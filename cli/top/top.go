@@ -21,9 +21,10 @@ import (
 
 const (
 	// every is how long the screen waits before it asks again. A large cluster that needs long for an
-	// answer is asked less often: askShare bounds the share of the time.
-	every    = time.Second
-	askShare = 10
+	// answer is asked less often: askShare bounds the share of the time, and longestPause the wait.
+	every        = time.Second
+	askShare     = 10
+	longestPause = 3 * time.Second
 )
 
 // Look asks the metadata servers for the present state.
@@ -40,7 +41,8 @@ type Model struct {
 	last          print.Status
 	at            time.Time // of last; zero: there is none yet
 	began         time.Time
-	trouble       error // why the last question has no answer
+	took          time.Duration // of the last question
+	trouble       error         // why the last question has no answer
 
 	show   print.Options
 	detail bool // V
@@ -95,7 +97,9 @@ func (m Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		if m.trouble = msg.err; msg.err == nil {
 			m.last, m.at = msg.status, msg.at
 		}
-		return m, tea.Tick(max(every, askShare*msg.took), func(time.Time) tea.Msg { return again{} })
+		usual := min(m.took, msg.took) // one answer may have waited for an election
+		m.took = msg.took
+		return m, tea.Tick(min(max(every, askShare*usual), longestPause), func(time.Time) tea.Msg { return again{} })
 	case again:
 		return m, m.ask
 	case tick:

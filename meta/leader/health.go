@@ -53,6 +53,7 @@ func (l *Leader) watchHealth(ctx context.Context) {
 	_ = l.View(seen.recall) // if that fails, this leader is ending
 	t := time.NewTimer(healthEvery)
 	defer t.Stop()
+	var before time.Duration // that the last check took
 	for {
 		select {
 		case <-ctx.Done():
@@ -68,7 +69,9 @@ func (l *Leader) watchHealth(ctx context.Context) {
 			l.followTrends(&seen, v, all)
 			return nil
 		})
-		t.Reset(max(healthEvery, time.Since(start)*ailingShare))
+		took := time.Since(start)
+		t.Reset(max(healthEvery, min(before, took)*ailingShare)) // a single hiccup delays no event
+		before = took
 		if err != nil { // this server does not lead any more
 			continue
 		}
