@@ -34,7 +34,9 @@ func (j *runner) alarms(ctx context.Context) (said string, err error) {
 		}
 		o, failed := site.Try(ctx, f)
 		if failed != nil {
-			return "", fmt.Errorf("%s: %w", f.Name, failed)
+			fmt.Printf("      %s: %v\n", f.Name, failed)
+			err = errors.Join(err, fmt.Errorf("%s: see above", f.Name))
+			continue
 		}
 		fmt.Printf("      %s: %v\n", f.Name, o)
 		if tried++; o.Slowest() > alarms.Limit {

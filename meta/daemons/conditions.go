@@ -39,8 +39,8 @@ type host struct {
 func newHost(a *attendant) *host {
 	v := &a.vitals
 	h := &host{name: a.daemon.Host, offset: v.offset, doubt: v.doubt, usual: v.fastest, expires: v.said.CertificateExpiresUnix}
-	if v.slow {
-		h.trip = slices.Min(v.trips)
+	if v.slow() {
+		h.trip = v.slowTrip
 	}
 	if a.daemon.Kind == ChunkServer && v.said.LinkMbits > 0 {
 		h.link = v.said

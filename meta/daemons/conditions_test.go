@@ -96,9 +96,19 @@ func TestASlowNetworkIsFoundAndForgotten(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.hosts[2].set(func(m *machine) { m.trip = 400 * time.Millisecond })
 		s.within(1500*time.Millisecond, "") // a hiccup is nothing
-		s.within(3*time.Second, "h2: its network is slow: a round trip takes 400ms, and took 200µs")
+		s.within(4*time.Second, "h2: its network is slow: a round trip takes 400ms, and took 200µs")
 		s.hosts[2].set(func(m *machine) { m.trip = time.Millisecond })
-		s.within(5*time.Second, "")
+		s.within(10*time.Second, "")
+	})
+}
+
+// Most answers of a machine whose processors are overloaded are late, but not all.
+func TestABusyHostHasNoSlowNetwork(t *testing.T) {
+	atSite(t, func(s *site) {
+		for i := range 300 {
+			s.hosts[2].set(func(m *machine) { m.trip = time.Duration(1+min(i%8/2, 1)*80) * time.Millisecond })
+			s.within(230*time.Millisecond, "")
+		}
 	})
 }
 

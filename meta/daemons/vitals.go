@@ -1,7 +1,6 @@
 package daemons
 
 import (
-	"slices"
 	"time"
 
 	"pstorage/meta/metapb"
@@ -16,11 +15,16 @@ const (
 	answerTime = 3 * time.Second
 
 	// A round trip is slow if it takes slowTrip, and slowFactor times as long as the daemon's fastest
-	// one: so a distant host is not slow. It takes slowRun such trips in a row to make a link slow,
-	// and as many fast ones to end that.
+	// one: so a distant host is not slow.
 	slowTrip   = 25 * time.Millisecond
 	slowFactor = 10
-	slowRun    = 3
+	// A network is slow if all trips are, for slowTime and slowTrips times at least. Meanwhile probes
+	// come every hurriedProbes: a process that only waits for a processor answers one of them in time.
+	slowTime      = 3 * time.Second
+	slowTrips     = 3
+	hurriedProbes = 200 * time.Millisecond
+	// slowFor is how long it counts as slow after that, since queues drain now and then.
+	slowFor = 8 * time.Second
 )
 
 // vitals is what the leader knows of a daemon by its probes. Guarded by Registry.mu.
@@ -30,12 +34,20 @@ type vitals struct {
 	disturbs bool      // a report was under way meanwhile, so the trip says nothing of the network
 	until    time.Time // the last answer counts until then
 
-	said    *metapb.Vitals
-	offset  time.Duration // by which the daemon's clock is ahead of the leader's
-	doubt   time.Duration // by which that may be wrong
-	fastest time.Duration
-	trips   []time.Duration // the last slowRun
-	slow    bool
+	said      *metapb.Vitals
+	offset    time.Duration // by which the daemon's clock is ahead of the leader's
+	doubt     time.Duration // by which that may be wrong
+	fastest   time.Duration
+	streak    streak
+	slowTrip  time.Duration // the shortest of the last streak that was long enough
+	slowUntil time.Time
+}
+
+// streak is a series of slow round trips, up to the last one.
+type streak struct {
+	trips    int
+	began    time.Time
+	shortest time.Duration
 }
 
 // next returns the number of the next probe; 0: the last one is not answered yet.
@@ -58,25 +70,29 @@ func (v *vitals) answer(said *metapb.Vitals, now time.Time, pause time.Duration)
 	v.offset, v.doubt = time.UnixMicro(said.ClockUnixUs).Sub(v.sent.Add(trip/2)), trip/2
 	v.sent = time.Time{}
 	if !v.disturbs {
-		v.judge(trip)
+		v.judge(trip, now)
 	}
 }
 
-func (v *vitals) judge(trip time.Duration) {
-	if len(v.trips) == 0 || trip < v.fastest {
-		v.fastest = trip
+func (v *vitals) judge(trip time.Duration, now time.Time) {
+	if v.fastest == 0 || trip < v.fastest {
+		v.fastest = max(trip, 1)
 	}
-	if v.trips = append(v.trips, trip); len(v.trips) < slowRun {
+	s := &v.streak
+	if trip < max(slowTrip, slowFactor*v.fastest) {
+		*s = streak{}
 		return
 	}
-	v.trips = v.trips[len(v.trips)-slowRun:]
-	switch limit := max(slowTrip, slowFactor*v.fastest); {
-	case slices.Min(v.trips) >= limit:
-		v.slow = true
-	case slices.Max(v.trips) < limit:
-		v.slow = false
+	if s.trips == 0 {
+		s.began, s.shortest = now.Add(-trip), trip
+	}
+	s.trips, s.shortest = s.trips+1, min(s.shortest, trip)
+	if s.trips >= slowTrips && now.Sub(s.began) >= slowTime {
+		v.slowTrip, v.slowUntil = s.shortest, now.Add(slowFor)
 	}
 }
+
+func (v *vitals) slow() bool { return time.Now().Before(v.slowUntil) }
 
 // pause returns the time between two probes of a daemon. r.mu is held.
 func (r *Registry) pause(a *attendant) time.Duration {
@@ -90,7 +106,11 @@ func (r *Registry) pause(a *attendant) time.Duration {
 func (r *Registry) probe(a *attendant) (number uint64, pause time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return a.vitals.next(time.Now()), r.pause(a)
+	v := &a.vitals
+	if pause = r.pause(a); pause == probeEvery && v.streak.trips > 0 && time.Since(v.streak.began) <= slowTime {
+		pause = hurriedProbes
+	}
+	return v.next(time.Now()), pause
 }
 
 func (r *Registry) answer(a *attendant, said *metapb.Vitals) {

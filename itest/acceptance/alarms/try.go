@@ -15,7 +15,7 @@ const (
 	// Limit is how long the cluster may take to name a cause.
 	Limit = 10 * time.Second
 	// patience is how long anything is waited for.
-	patience = 2 * time.Minute
+	patience = time.Minute
 	// lookEvery is the pause between two looks.
 	lookEvery = 250 * time.Millisecond
 	// firstLines is how many lines of stat count as its first ones.
@@ -33,7 +33,6 @@ type Fault struct {
 // Outcome is how long the cluster took: to name the cause in each place, and to take it back.
 type Outcome struct {
 	Stat, Top, Event, Gone time.Duration
-	Screen                 string // of top, when it named the cause
 }
 
 // Slowest returns how long it took until the cause stood in all three places.
@@ -93,7 +92,7 @@ func (s *Site) calm(ctx context.Context) (last uint64, err error) {
 
 // look notes where the cause is named by now, and returns an error if that is not everywhere.
 func (s *Site) look(ctx context.Context, code, says string, after uint64, began time.Time, o *Outcome) error {
-	var stat string
+	var stat, screen string
 	if o.Stat == 0 {
 		stat, _ = s.Run(ctx, "stat") // it is asked again
 		if lines := strings.Split(stat, "\n"); has(strings.Join(lines[:min(len(lines), firstLines)], "\n"), says) {
@@ -101,8 +100,8 @@ func (s *Site) look(ctx context.Context, code, says string, after uint64, began 
 		}
 	}
 	if o.Top == 0 {
-		o.Screen, _ = s.tmux(ctx, "capture-pane", "-p")
-		if summary, _, _ := strings.Cut(o.Screen, "MDSID"); has(summary, says) {
+		screen, _ = s.tmux(ctx, "capture-pane", "-p")
+		if summary, _, _ := strings.Cut(screen, "MDSID"); has(summary, says) {
 			o.Top = time.Since(began)
 		}
 	}
@@ -111,7 +110,7 @@ func (s *Site) look(ctx context.Context, code, says string, after uint64, began 
 		o.Event = time.Since(began)
 	}
 	if min(o.Stat, o.Top, o.Event) == 0 {
-		return errors.Join(err, fmt.Errorf("%q is not named everywhere (%v):\n%s\n%s\n%s", says, o, stat, o.Screen, lines(all)))
+		return errors.Join(err, fmt.Errorf("%q is not named everywhere (%v):\n%s\n%s\n%s", says, o, stat, screen, lines(all)))
 	}
 	return nil
 }
