@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -14,6 +15,10 @@ import (
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )
+
+// copyMark begins the GUIDs of the snapshots that copy takes. By that check knows those that a
+// crash has left.
+const copyMark = "{c0b1c0b1-c0b1-"
 
 func (c *command) copyCommand() *cobra.Command {
 	var from, to string
@@ -81,7 +86,7 @@ func (c *command) atOneMoment(ctx context.Context, path string, f func(*image.Di
 		return err
 	}
 	if r != nil && s.ID == descriptor.Top {
-		s.ID = descriptor.NewGUID()
+		s.ID = copyMark + descriptor.NewGUID()[len(copyMark):]
 		if err := c.snapshot(ctx, s.Descriptor, s.ID); err != nil {
 			return err
 		}
@@ -92,6 +97,18 @@ func (c *command) atOneMoment(ctx context.Context, path string, f func(*image.Di
 		return err
 	}
 	return errors.Join(f(disk), disk.Close())
+}
+
+// deleteCopySnapshots deletes what copies have left of a disk that nobody uses.
+func deleteCopySnapshots(t *ploop.Tree) error {
+	for _, s := range t.States {
+		if strings.HasPrefix(string(s.ID), copyMark) && t.Find(s.ID) != nil {
+			if err := t.Delete(s.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (c *command) copy(ctx context.Context, from *image.Disk, to string) error {

@@ -220,7 +220,7 @@ func (c *command) check(path string, o checkOptions) error {
 		if o.readOnly || o.id != "" {
 			return nil
 		}
-		return t.FinishMerges()
+		return errors.Join(t.FinishMerges(), deleteCopySnapshots(t))
 	})
 }
 

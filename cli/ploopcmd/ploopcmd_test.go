@@ -112,6 +112,16 @@ func TestImagesOfATreeAreNotWrittenToByThemselves(t *testing.T) {
 	l.run(exitParameter, "mount", top[0])
 }
 
+func TestCheckDeletesTheSnapshotOfAnInterruptedCopy(t *testing.T) {
+	l := newLab(t)
+	l.run(0, "snapshot", "-u", copyMark+monday[len(copyMark):], l.disk())
+	l.run(0, "snapshot", "-u", tuesday, l.disk())
+	l.run(0, "check", l.disk())
+	if got := l.run(0, "snapshot-list", "-Hs", "-o", "uuid", l.disk()); got != tuesday+"\n" {
+		t.Error(got)
+	}
+}
+
 func TestOnlyAWholeCopyIsReceived(t *testing.T) {
 	l := newLab(t, "-f", "raw")
 	data := blocktest.Bytes(1, 3<<20)
