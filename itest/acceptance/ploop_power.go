@@ -6,21 +6,23 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/mounts"
 	"pstorage/ploop/descriptor"
 )
+
+// ploopCommandTime bounds each command of the trial.
+const ploopCommandTime = 3 * time.Minute
 
 // ploopStates has the sorted names of the files in each state of a disk.
 type ploopStates map[descriptor.GUID][]string
 
-// ploopChange is a command for the guest, and what the disk has after it.
+// ploopChange is a function of the trial's script, and what the disk has after it.
 type ploopChange struct {
 	command string
 	after   ploopStates
@@ -29,56 +31,58 @@ type ploopChange struct {
 // ploopKinds are the kinds of change. The power is cut during each in turn.
 var ploopKinds = []string{"add", "remove", "snapshot", "delete", "switch", "grow", "shrink", "convert", "copy"}
 
-// cutDisk is a ploop disk in a guest whose power is cut.
+// cutDisk is a ploop disk whose power is cut.
 type cutDisk struct {
-	random  *rand.Rand
-	guest   *cluster.Shell
-	states  ploopStates // as acknowledged
-	cutOff  ploopStates // as they are if the interrupted change was done
-	files   int         // how many were added
-	size    int         // MiB that it has at most
-	changes int
-	took    map[string]time.Duration // by kind, the last time
+	random         *rand.Rand
+	namespace      *mounts.Namespace
+	dir, functions string      // the trial's folder, and the path of its script
+	states         ploopStates // as acknowledged
+	cutOff         ploopStates // as they are if the interrupted change was done
+	files          int         // how many were added
+	size           int         // MiB that it has at most
+	changes        int
+	interrupted    int                      // how many cuts came before the command had ended
+	took           map[string]time.Duration // by kind, the last time
 }
 
 // ploopPower changes a mounted ploop disk in every way, and cuts the power in the middle.
-func (j *runner) ploopPower(ctx context.Context) (string, error) {
-	if err := guestImage(ctx); err != nil {
+func (j *runner) ploopPower(ctx context.Context) (said string, err error) {
+	d := &cutDisk{dir: j.dir, random: rand.New(rand.NewPCG(j.seed, 43)), states: ploopStates{descriptor.Top: nil}, size: 200, took: map[string]time.Duration{}}
+	if d.functions, err = filepath.Abs("itest/acceptance/ploop-power.sh"); err != nil {
 		return "", err
 	}
-	file := filepath.Join(j.dir, "disk")
-	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Truncate(file, 4<<30)); err != nil {
+	if d.namespace, err = mounts.New(); err != nil {
 		return "", err
 	}
-	d := &cutDisk{random: rand.New(rand.NewPCG(j.seed, 43)), states: ploopStates{descriptor.Top: nil}, size: 200, took: map[string]time.Duration{}}
-	for round := 0; round <= j.cuts; round++ {
-		var err error
-		if d.guest, err = j.bootShell(ctx, []string{"unshare", "--net"}, "guest", "ploop-power.sh", "-d", file, "-f", j.binary); err != nil {
-			return "", err
-		}
-		err = d.round(ctx, round, round == j.cuts)
-		if d.guest.Kill(); err != nil {
-			return "", fmt.Errorf("after %d cuts: %w", round, err)
+	defer func() {
+		_, unmounted := d.run(context.WithoutCancel(ctx), "unmount")
+		err = errors.Join(err, unmounted, d.namespace.Close())
+	}()
+	if _, err := d.run(ctx, "create "+j.binary); err != nil {
+		return "", err
+	}
+	for round := range j.cuts {
+		if err := d.round(ctx, ploopKinds[round%len(ploopKinds)]); err != nil {
+			return "", fmt.Errorf("round %d: %w", round+1, err)
 		}
 	}
-	return fmt.Sprintf("power cut %d times in %d changes; check found only images that were not closed; all states had their files and passed e2fsck", j.cuts, d.changes), nil
+	return fmt.Sprintf("power cut %d times, %d of them before the command had ended; check found only images that were not closed; all states had their files and passed e2fsck",
+		j.cuts, d.interrupted), nil
 }
 
-// round examines what the last cut has left, and changes the disk until the next one.
-func (d *cutDisk) round(ctx context.Context, round int, last bool) error {
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+// run calls a function of the trial's script.
+func (d *cutDisk) run(ctx context.Context, command string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, ploopCommandTime)
 	defer cancel()
-	prepare := d.recover
-	if round == 0 {
-		prepare = func(ctx context.Context) error { return doAll(ctx, d.guest, "create") }
-	}
-	if err := prepare(ctx); err != nil || last {
+	out, err := d.namespace.Run(ctx, d.dir, fmt.Sprintf("bash -c '. %q; %s' 2>&1", d.functions, command))
+	return strings.TrimSpace(out), err
+}
+
+// round changes the disk, cuts the power during a change of one kind, and examines what is left.
+func (d *cutDisk) round(ctx context.Context, kind string) error {
+	if _, err := d.run(ctx, "attach"); err != nil {
 		return err
 	}
-	if err := doAll(ctx, d.guest, "attach"); err != nil {
-		return err
-	}
-	kind := ploopKinds[round%len(ploopKinds)]
 	// By its first time it is known how long this kind takes. The rest gives it something to work on.
 	for _, kind := range []string{"add", "snapshot", "add", kind, "snapshot", "add"} {
 		if err := d.do(ctx, kind); err != nil {
@@ -90,30 +94,30 @@ func (d *cutDisk) round(ctx context.Context, round int, last bool) error {
 			return err
 		}
 	}
-	return d.cut(ctx, kind)
+	if err := d.cut(ctx, kind); err != nil {
+		return err
+	}
+	return d.recover(ctx)
 }
 
 func (d *cutDisk) do(ctx context.Context, kind string) error {
 	change, began := d.choose(kind), time.Now()
-	err := doAll(ctx, d.guest, change.command)
+	_, err := d.run(ctx, change.command)
 	d.states, d.took[kind] = change.after, time.Since(began)
 	return err
 }
 
 // cut cuts the power at a random time of a change.
 func (d *cutDisk) cut(ctx context.Context, kind string) error {
-	change, after := d.choose(kind), time.Duration(d.random.Int64N(int64(d.took[kind])))
-	until, cancel := context.WithTimeout(ctx, after)
-	defer cancel()
-	_, err := d.guest.Do(until, change.command)
-	d.guest.Kill()
-	if d.cutOff = change.after; err == nil {
+	change, seconds := d.choose(kind), d.random.Float64()*d.took[kind].Seconds()
+	outcome, err := d.run(ctx, fmt.Sprintf("cut_power %.3f %s", seconds, change.command))
+	if d.cutOff = change.after; outcome == "done" {
 		d.states = change.after
-	} else if !errors.Is(err, context.DeadlineExceeded) {
-		return err
+	} else {
+		d.interrupted++
 	}
-	fmt.Printf("      power cut %v after the beginning of: %s (done: %t)\n", after.Round(time.Millisecond), change.command, err == nil)
-	return ctx.Err()
+	fmt.Printf("      power cut after %.3f s of %s: %s\n", seconds, change.command, outcome)
+	return err
 }
 
 // choose returns a change of a kind. The disk has a file and a snapshot.
@@ -141,7 +145,7 @@ func (d *cutDisk) choose(kind string) ploopChange {
 		after[descriptor.Top], command = after[id], "offline snapshot-switch -u "+string(id)
 	case "grow":
 		d.size += 50
-		command = fmt.Sprintf("online resize -s %dm", d.size)
+		command = fmt.Sprintf("grow %dm", d.size)
 	case "shrink":
 		command = fmt.Sprintf("offline resize -s %dm", 180-d.changes%2*20)
 	case "convert":
@@ -152,7 +156,7 @@ func (d *cutDisk) choose(kind string) ploopChange {
 
 // recover repairs the disk, and compares all of its states with what was acknowledged.
 func (d *cutDisk) recover(ctx context.Context) error {
-	findings, err := d.guest.Do(ctx, "repair")
+	findings, err := d.run(ctx, "repair")
 	if err != nil {
 		return err
 	}
@@ -161,13 +165,13 @@ func (d *cutDisk) recover(ctx context.Context) error {
 			return fmt.Errorf("a cut does not explain this: %s", line)
 		}
 	}
-	ids, err := d.guest.Do(ctx, "snapshots")
+	ids, err := d.run(ctx, "snapshots")
 	if err != nil {
 		return err
 	}
 	found := ploopStates{}
 	for _, id := range append(strings.Fields(ids), string(descriptor.Top)) {
-		files, err := d.guest.Do(ctx, "examine "+id)
+		files, err := d.run(ctx, "examine "+id)
 		if err != nil {
 			return err
 		}

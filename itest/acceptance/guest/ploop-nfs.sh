@@ -3,12 +3,13 @@
 job=$PWD
 sed -i 's/pcs1/test/g' nfs-*.sh
 
-soon() { local n; for ((n = 0; n < 150; n++)); do ! "$@" > /dev/null 2>&1 || return 0; sleep 3; done; "$@"; }
+soon() { local n; for ((n = 0; n < 100; n++)); do ! "$@" > /dev/null 2>&1 || return 0; sleep 3; done; "$@"; }
 
 prepare() { # METADATA-SERVER
     tar -C / --keep-directory-symlink --no-overwrite-dir -xf installed.tar && cp nfs-*.sh /root &&
         sed -i 's/pcs1/test/' /etc/pstorage/daemons.env && mkdir -p /etc/pstorage/clusters/test && echo "$1" > /etc/pstorage/clusters/test/bs.list &&
         modprobe -a overlay nfsd nfsv3 nfsv4 fuse && mount -t cgroup2 none /sys/fs/cgroup && mkdir -p /dev/pstorage /nfsshare /nfsshare3 &&
+        echo 10 > /proc/sys/fs/nfs/nlm_grace_period && # or the first lock would wait for a minute
         ip link add switch type bridge && ip address flush dev eth0 && ip link set eth0 master switch && ip link set switch up &&
         ip address add 192.168.0.2/24 dev switch
 }
@@ -47,7 +48,7 @@ boot() { # NAME NUMBER
         ip -n "$1" address add "10.77.0.21$2/24" dev eth0 && ip -n "$1" address add "192.168.0.$2/24" dev eth0 &&
         ip -n "$1" link set eth0 up && ip -n "$1" link set lo up && mkdir "/sys/fs/cgroup/$1" || return
     (
-        cd / && echo $BASHPID | tee "$job/$1.pid" > "/sys/fs/cgroup/$1/cgroup.procs"
+        cd / && echo $BASHPID > "$job/$1.pid" && echo $BASHPID > "/sys/fs/cgroup/$1/cgroup.procs"
         exec nsenter --net="/run/netns/$1" unshare --pid --fork --mount-proc --uts --ipc --cgroup bash -c "$(declare -f become); become $1"
     ) > "$1.log" 2>&1 &
     soon on "$1" 'systemctl is-active basic.target'
