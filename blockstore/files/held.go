@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -23,7 +24,13 @@ type Held struct {
 	n     *inode
 	v     *volume
 	close sync.Once
+
+	stamped atomic.Int64 // when Submit has last set the time of modification, in unix nanoseconds
 }
+
+// stampInterval is how far the time of modification may lag behind the writes of Submit. A Sync
+// that has a new time to record takes a commit of the metadata servers, and twice as long.
+const stampInterval = 10 * time.Second
 
 // Hold opens a file, and takes its lease. If another client has that, it waits for some seconds,
 // and fails with EBUSY. A small file becomes a volume.
@@ -114,12 +121,22 @@ func (h *Held) WriteAt(p []byte, offset int64) (int, error) {
 func (h *Held) Submit(batch []*block.Request) {
 	for _, r := range batch {
 		if r.Op != block.Read {
-			h.v.modified.Store(time.Now().UnixNano())
+			h.stamp()
 			h.v.unsynced.Store(true)
 			break
 		}
 	}
 	h.v.Submit(batch)
+}
+
+// stamp notes that the file is being modified. The first write always counts: by that an earlier
+// holder sees that the file has changed (volume.left).
+func (h *Held) stamp() {
+	now := time.Now().UnixNano()
+	if since := now - h.stamped.Load(); since < 0 || since > int64(stampInterval) {
+		h.stamped.Store(now)
+		h.v.modified.Store(now)
+	}
 }
 
 // Truncate sets the length. What is added reads as zeros.

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta/client"
@@ -147,4 +148,29 @@ func TestWhoHasLostADiskNeverWritesToItAgain(t *testing.T) {
 	mine, err = a.Open(t.Context(), disk, descriptor.Top, false)
 	must(t, err)
 	must(t, mine.Close())
+}
+
+func TestFlushesOfOverwritesLeaveTheMetadataServersAlone(t *testing.T) {
+	t.Parallel()
+	newHost := start(t)
+	writer, watcher := newHost(1), newHost(2)
+	writer.create(t)
+	top, err := writer.Open(t.Context(), disk, descriptor.Top, true)
+	must(t, err)
+	const flushes = 20
+	recorded := map[int64]bool{} // times of modification
+	for range flushes {
+		blocktest.Must(t, top, blocktest.Write(0, blocktest.Bytes(1, 4096)))
+		must(t, top.Flush())
+		info := files.Info{ID: files.Root}
+		for _, name := range []string{"guests", "one", "root.hds"} {
+			info, err = watcher.names.Lookup(t.Context(), info.ID, name)
+			must(t, err)
+		}
+		recorded[info.Modified.UnixNano()] = true
+	}
+	must(t, top.Close())
+	if len(recorded) > flushes/2 {
+		t.Errorf("%d flushes have recorded %d times", flushes, len(recorded))
+	}
 }
