@@ -35,7 +35,8 @@ offline() { ploop umount $D && ploop "$@" $D && attach; }
 # The file system is written to meanwhile, and nobody syncs that.
 online() {
     dd if=/dev/urandom of=mnt/unsynced bs=64k count=64 status=none &
-    ploop "$@" $D && wait $!
+    ploop "$@" $D || { wait; return 1; }
+    wait $!
 }
 
 add() { # NAME
