@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
+	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
 )
 
@@ -50,24 +52,37 @@ func mountSuite(ctx context.Context, c config) (err error) {
 	if err != nil {
 		return err
 	}
-	medians, err := measure(c, benchmarks, contenders, mountFloors, func(who *contender, w benchmark) (sample, error) { return fioOnOpenFile(ctx, c, who, w) })
+	medians, err := measure(c, benchmarks, contenders, mountFloors, func(who *contender, w benchmark) (sample, error) { return fioOnOpenVolume(ctx, c, who, w) })
 	if err != nil {
 		return errors.Join(err, stop())
 	}
 	return errors.Join(table("A file of a mount through fio, three replicas (NBD: the same volume)", benchmarks, contenders, medians, mountFloors, 0), stop())
 }
 
-// fioOnOpenFile keeps a volume that is a file open for writing while fio runs, as a guest does. So
-// the mount takes the lease from the NBD server, and does not read beside it.
-func fioOnOpenFile(ctx context.Context, c config, who *contender, w benchmark) (sample, error) {
-	if path, isFile := strings.CutPrefix(who.uri, fileScheme); isFile {
-		file, err := os.OpenFile(path, os.O_RDWR, 0)
-		if err != nil {
-			return sample{}, err
-		}
-		defer file.Close()
+// fioOnOpenVolume has the volume open while fio runs, as a guest has. So the lease has passed
+// between the mount and the NBD server before the measurement begins.
+func fioOnOpenVolume(ctx context.Context, c config, who *contender, w benchmark) (sample, error) {
+	volume, err := who.open()
+	if err != nil {
+		return sample{}, err
 	}
+	defer volume.Close()
 	return fio(ctx, c, who, w)
+}
+
+// open opens the volume for writing, and waits until it answers.
+func (c *contender) open() (io.Closer, error) {
+	if path, isFile := strings.CutPrefix(c.uri, fileScheme); isFile {
+		return os.OpenFile(path, os.O_RDWR, 0)
+	}
+	client, err := nbd.Connect(c.uri)
+	if err != nil {
+		return nil, err
+	}
+	if err := client.Read(make([]byte, 4096), 0); err != nil {
+		return nil, errors.Join(err, client.Close())
+	}
+	return client, nil
 }
 
 // mounted mounts a cluster that has the volume "bench".
