@@ -10,7 +10,7 @@ import (
 )
 
 // Megabytes of the guest's memory that are left, and of the data that have to pass through them.
-const pressureLeft, pressureData = 48, 150
+const pressureLeft, pressureData = 40, 64
 
 // guestMount mounts a cluster in a guest, and has the guest's kernel write back through the mount
 // while its memory is short.

@@ -11,6 +11,10 @@ import (
 	"path/filepath"
 )
 
+// guestMemory is no multiple of 256 KiB. With one that is, QEMU 7.2 tracks the pages of an emulated
+// guest in another way, and a guest's kernel has crashed on its own memory after a migration.
+const guestMemory = "262152K"
+
 // plainQEMU is the hypervisor that starts QEMU itself.
 type plainQEMU struct {
 	g     *migratedGuest
@@ -33,7 +37,7 @@ func (q *plainQEMU) socket(host int, name string) string {
 // line returns the command line of the guest on a host.
 func (q *plainQEMU) line(host int) []string {
 	g := q.g
-	return []string{"qemu-system-x86_64", "-machine", "accel=tcg", "-cpu", "qemu64", "-m", "256", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
+	return []string{"qemu-system-x86_64", "-machine", "accel=tcg", "-cpu", "qemu64", "-m", guestMemory, "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
 		"-kernel", g.kernel, "-initrd", g.initrd, "-append", kernelArguments,
 		"-drive", "if=virtio,format=qcow2,cache=none,aio=native,discard=unmap,file=" + g.disk(), "-drive", "if=virtio,format=raw,readonly=on,file=" + g.job(),
 		"-chardev", "file,id=console,append=on,path=" + g.console(), "-serial", "chardev:console",

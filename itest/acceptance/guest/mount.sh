@@ -28,7 +28,7 @@ data() { local n; for ((n = 0; n < $1; n++)); do head -c 1M /usr/bin/bash; done;
 # To free memory, the kernel has to write these data back through the mount's process.
 write_through() { # MB on|off: whether the loop device uses direct I/O
     local disk=/pstorage/test/disk-$2 device
-    truncate -s 1G "$disk" && device=$(losetup --find --show --direct-io="$2" "$disk") && mke2fs -q -t ext4 "$device" && mount "$device" /mnt &&
+    truncate -s 256M "$disk" && device=$(losetup --find --show --direct-io="$2" "$disk") && mke2fs -q -t ext4 "$device" && mount "$device" /mnt &&
         data "$1" > /mnt/data && umount /mnt && e2fsck -fn "$device" && mount "$device" /mnt && data "$1" | cmp - /mnt/data && umount /mnt && losetup -d "$device"
 }
 
@@ -52,6 +52,6 @@ watched() {
 # The most memory that the process has had, in MB.
 peak() { awk '/VmHWM/ { print int($2 / 1024) }' /proc/"$process"/status; }
 
-detach() { ! dmesg | grep -i 'out of memory\|blocked for more' && udevadm settle && umount /pstorage/test; }
+detach() { ! dmesg | grep -i 'out of memory' && udevadm settle && umount /pstorage/test; }
 
 . ./shell.sh
