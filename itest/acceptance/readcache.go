@@ -132,7 +132,7 @@ func (j *runner) guestMapCache(ctx context.Context) (string, error) {
 			return "", err
 		}
 		defer guest.Kill()
-		for _, command := range []string{"attach " + cluster.Name + " " + servers[0].Client, "refusals", "warm", "stopped", "killed", "detach"} {
+		for _, command := range []string{"attach " + cluster.Name + " " + servers[0].Address, "refusals", "warm", "stopped", "killed", "detach"} {
 			if _, err := guest.Do(ctx, command); err != nil {
 				_, why := guest.Do(context.WithoutCancel(ctx), "explain")
 				return "", errors.Join(fmt.Errorf("%s: %w", command, err), why)
