@@ -57,7 +57,8 @@ func TestSuperfluousCopiesAreShown(t *testing.T) {
 		v := c.Client('a', 1).Open("/f")
 		v.Allocate(4)
 		leave(t, c, v)
-		time.Sleep(2 * time.Minute)
+		// Between the leader's own looks: one at the same instant would leave its count for a second.
+		time.Sleep(2*time.Minute + 5500*time.Millisecond)
 		if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}}); err != nil {
 			t.Fatal(err)
 		}
