@@ -57,7 +57,7 @@ With --follow and --json, each event is a JSON object on a line of its own.`,
 			}
 			defer meta.Close()
 			if follow {
-				return withSignals(cmd, func(ctx context.Context) error { return a.followEvents(ctx, meta, request) })
+				return untilEnded(cmd, func(ctx context.Context) error { return a.followEvents(ctx, meta, request) })
 			}
 			return a.showEvents(cmd.Context(), meta, request)
 		},

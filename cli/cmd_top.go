@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/cli/top"
 	"pstorage/meta/metapb"
@@ -29,11 +30,20 @@ When no metadata server answers, the last picture stays, with its age.`,
 				return err
 			}
 			defer meta.Close()
-			return withSignals(cmd, func(ctx context.Context) error {
+			a.silence.Store("no metadata server answers") // so that nothing is written across the screen, which says so itself
+			return untilEnded(cmd, func(ctx context.Context) error {
 				return top.Run(ctx, a.cluster, a.withHistory(meta, func(ctx context.Context) (print.Status, error) { return a.status(ctx, meta, topEvents) }))
 			})
 		},
 	}
+}
+
+// untilEnded calls f with a context that SIGINT and SIGTERM end. Unlike withSignals it lets SIGPIPE
+// pass, which a process also gets when a server at the other end of a connection has gone.
+func untilEnded(cmd *cobra.Command, f func(context.Context) error) error {
+	ctx, stop := daemon.UntilSignal(cmd.Context())
+	defer stop()
+	return f(ctx)
 }
 
 // status asks for what stat and top show, with so many of the last events.
