@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -32,6 +33,8 @@ func BenchmarkStatOfALargeCluster(b *testing.B) {
 		renewals = append(renewals, openVolume(b, c, i))
 	}
 	ctx, cancel := context.WithCancel(b.Context())
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
 	defer cancel()
 	renew := func() {
 		for _, r := range renewals {
@@ -39,11 +42,11 @@ func BenchmarkStatOfALargeCluster(b *testing.B) {
 		}
 	}
 	renew()
-	go func() {
+	renewing.Go(func() {
 		for tick := time.Tick(time.Second); ctx.Err() == nil; <-tick {
 			renew()
 		}
-	}()
+	})
 	for _, s := range all[:perHost] {
 		s.Stop()
 	}
@@ -61,7 +64,7 @@ func BenchmarkStatOfALargeCluster(b *testing.B) {
 	}
 	b.ReportMetric(float64(strings.Count(out.String(), "\n")), "lines")
 	if testing.Verbose() {
-		fmt.Print(out.String())
+		b.Log("\n" + out.String())
 	}
 }
 

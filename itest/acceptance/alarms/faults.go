@@ -122,8 +122,13 @@ func starveFollower(ctx context.Context, s *Site) (string, func() error, error) 
 }
 
 // stallWrites stops the process of a chunk server that a volume cannot do without.
-func stallWrites(_ context.Context, s *Site) (string, func() error, error) {
-	mend, err := s.underLoad("strict", 4<<10, s.CS[3].Pause, func() error { return s.CS[3].Signal(syscall.SIGCONT) })
+func stallWrites(ctx context.Context, s *Site) (string, func() error, error) {
+	if err := s.commands(ctx, "create strict -s 4M --chunk-size 4M --replicas 4:4"); err != nil {
+		return "", nil, err
+	}
+	mend, err := s.underLoad("strict", 4<<10, s.CS[3].Pause, func() error {
+		return errors.Join(s.CS[3].Signal(syscall.SIGCONT), s.commands(ctx, "set-attr strict replicas=4:2"))
+	})
 	return "volume strict: requests wait", mend, err
 }
 

@@ -64,7 +64,7 @@ func NewSite(ctx context.Context, binary, dir string) (_ *Site, err error) {
 		return nil, err
 	}
 	s.undo = append(s.undo, s.Stop, s.net.Heal)
-	if err := s.commands(ctx, "create all -s 16M --chunk-size 4M --replicas 4:2", "create strict -s 4M --chunk-size 4M --replicas 4:4", "mkdir team", "create team/v -s 1G"); err != nil {
+	if err := s.commands(ctx, "create all -s 16M --chunk-size 4M --replicas 4:2", "mkdir team", "create team/v -s 1G"); err != nil {
 		return nil, err
 	}
 	return s, s.openTop(ctx)
