@@ -40,7 +40,8 @@ func mappedDisk(h *attach.Host, volume string) (*attach.Status, error) {
 }
 
 // resourceDeadTimeout is how long the requests of a resource's disk wait for the cluster. The file
-// system is to go on after an outage, and the disk is removed anyway if the resource goes elsewhere.
+// system is to go on after an outage, and the disk is removed anyway if the resource goes
+// elsewhere.
 const resourceDeadTimeout = "24h"
 
 // mapDisk implements target.HA.Map.
@@ -71,8 +72,8 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// releaseTime is how long the kernel may take to give up a disk that is unmapped by force. It keeps one
-// that is still open, whose requests fail then.
+// releaseTime is how long the kernel may take to give up a disk that is unmapped by force. It keeps
+// one that is still open, whose requests fail then.
 const releaseTime = time.Second
 
 // unmapDisk implements target.HA.Unmap.

@@ -29,9 +29,9 @@ type HA struct {
 	Served func() (requests, bytes uint64)
 	// Folder is for records of what is served, and for sockets. The host empties it when it boots.
 	Folder string
-	// Map makes a volume a disk of this host by an NBD server, unless it is one, and returns the disk's
-	// path. Unmap undoes that, by force although the disk is in use. Neither touches a disk of another
-	// server.
+	// Map makes a volume a disk of this host by an NBD server, unless it is one, and returns the
+	// disk's path. Unmap undoes that, by force although the disk is in use. Neither touches a disk
+	// of another server.
 	Map   func(ctx context.Context, volume, server string) (device string, err error)
 	Unmap func(ctx context.Context, volume, server string, force bool) error
 }

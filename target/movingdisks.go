@@ -18,8 +18,8 @@ import (
 )
 
 // movingDisk implements parts.Disk. The disk has an NBD server of its own, at a unix socket that is
-// named after the resource's generation. So it finds the server again when the daemon was restarted,
-// and never after the resource was on another node (R16disk).
+// named after the resource's generation. So it finds the server again when the daemon was
+// restarted, and never after the resource was on another node (R16disk).
 type movingDisk struct {
 	of     *movable
 	volume string

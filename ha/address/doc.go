@@ -43,9 +43,11 @@
 // of the new owner knows no such connection, and resets it.
 //
 // A link can have a carrier and lead nowhere. So a host asks others in the subnet for their MAC
-// addresses all the time, as a bond's ARP monitor does: by ARP requests and neighbour solicitations,
-// which no firewall drops. It is isolated there if nobody answers (Network.Isolated).
+// addresses all the time, as a bond's ARP monitor does: by ARP requests and neighbour
+// solicitations, which no firewall drops. It is isolated there if nobody answers
+// (Network.Isolated).
 //
 // Goroutines: each Held has one. A Network has two that listen to other hosts, and one that asks
-// them. Locks: Network.mu guards the list of held addresses, monitor.mu the subnets that are watched.
+// them. Locks: Network.mu guards the list of held addresses, monitor.mu the subnets that are
+// watched.
 package address

@@ -16,11 +16,11 @@ const (
 	// refreshEvery is how often the kernel is given an address again.
 	refreshEvery = 500 * time.Millisecond
 	// removedWithin is how much longer than the right to it an address may stay on an interface if
-	// this process hangs. Nobody else may use it so soon: the leading metadata server waits for half a
-	// second longer than the node's lease lasts here (leader.NodeLease, NodeHold).
+	// this process hangs. Nobody else may use it so soon: the leading metadata server waits for
+	// half a second longer than the node's lease lasts here (leader.NodeLease, NodeHold).
 	removedWithin = 500 * time.Millisecond
-	// kernelSlack is how late the kernel removes an address at most (ADDRCONF_TIMER_FUZZ is lower on
-	// an idle machine: 50 ms were measured).
+	// kernelSlack is how late the kernel removes an address at most (ADDRCONF_TIMER_FUZZ is lower
+	// on an idle machine: 50 ms were measured).
 	kernelSlack = 100 * time.Millisecond
 	// longestLifetime is for how many seconds the kernel gets an address at most.
 	longestLifetime = 5

@@ -12,8 +12,8 @@ import (
 const (
 	// probeEvery is the time from one round of probes to the next.
 	probeEvery = 250 * time.Millisecond
-	// isolatedAfter is after how many rounds without any answer a host is isolated. Rounds are counted,
-	// not the time, so that a process that was stopped does not blame the network.
+	// isolatedAfter is after how many rounds without any answer a host is isolated. Rounds are
+	// counted, not the time, so that a process that was stopped does not blame the network.
 	isolatedAfter = 5
 	// mostNeighbours is how many hosts from the kernel's table are asked in a round.
 	mostNeighbours = 8
@@ -23,8 +23,8 @@ const (
 // those that Links has returned.
 func (n *Network) Watch(links []Link, peers []netip.Addr) { n.monitor.watch(links, peers) }
 
-// Isolated reports whether nobody has answered this host for over a second in the subnet of one of its
-// own addresses. It is false for subnets that are not watched.
+// Isolated reports whether nobody has answered this host for over a second in the subnet of one of
+// its own addresses. It is false for subnets that are not watched.
 func (n *Network) Isolated(own netip.Prefix) bool { return n.monitor.isolated(own) }
 
 // prober is what a monitor needs of the host's network.
@@ -111,8 +111,9 @@ func (m *monitor) round() {
 	}
 }
 
-// asked returns who is asked next. As long as a host answers, nobody else is bothered. A single peer
-// that is silent does not tell on which side the fault is, so routers and clients are asked too.
+// asked returns who is asked next. As long as a host answers, nobody else is bothered. A single
+// peer that is silent does not tell on which side the fault is, so routers and clients are asked
+// too.
 func (m *monitor) asked(own netip.Prefix, s *subnet) (all []station) {
 	if s.unanswered == 0 && s.last.ip.IsValid() {
 		return []station{s.last}

@@ -35,12 +35,12 @@ type Config struct {
 	Parts Maker
 	// Records remember what is served for the daemon's next process.
 	Records Records
-	// Links returns the host's interfaces; it is given the peers that the leader has named last. Load
-	// returns how busy the host is.
+	// Links returns the host's interfaces; it is given the peers that the leader has named last.
+	// Load returns how busy the host is.
 	Links func(peers []netip.Addr) *hapb.Links
 	Load  func() *hapb.Load
-	// Joined is called when the node has joined, before it has a lease, and when it has left. It must
-	// not call the agent.
+	// Joined is called when the node has joined, before it has a lease, and when it has left. It
+	// must not call the agent.
 	Joined func(joined bool)
 	Logger *slog.Logger // nil: nothing is logged
 	// LeftOut are the safety rules that a test switches off.

@@ -11,8 +11,8 @@
 //     newest orders that were taken by then. After that only newer orders start it again.
 //   - Parts are started in order, each after the one before it, and stopped in reverse. A part that
 //     could not be started is stopped too, as something of it may be left.
-//   - Parts never go on after another node has had their resource: they are stopped by force, and new
-//     ones are started.
+//   - Parts never go on after another node has had their resource: they are stopped by force, and
+//     new ones are started.
 //   - A resource is on record from before its first part starts until nothing of it is left. So the
 //     daemon's next process knows what a killed one has left.
 //   - What cannot be handed over to another node in time is served on.

@@ -12,13 +12,13 @@ type Part interface {
 	// Start starts the part. It returns when the part works: what needs it is started next. After
 	// Suspend it resumes the part. If it fails, Stop is called later.
 	Start(ctx context.Context) error
-	// Stop stops the part, and returns when nothing of it is left. Without force it fails if the part
-	// cannot end in order before ctx ends, and Start may be called again. With force, requests of
-	// clients may fail. Stopping a part that does not run is no error.
+	// Stop stops the part, and returns when nothing of it is left. Without force it fails if the
+	// part cannot end in order before ctx ends, and Start may be called again. With force, requests
+	// of clients may fail. Stopping a part that does not run is no error.
 	Stop(ctx context.Context, force bool) error
 	// Suspend is called when the node has lost its lease, after ctx of a call that is under way has
-	// ended. From then on the part answers no client, and tells none why. It does not wait, and may be
-	// called at any time.
+	// ended. From then on the part answers no client, and tells none why. It does not wait, and may
+	// be called at any time.
 	Suspend()
 }
 
@@ -38,8 +38,8 @@ type Quiescer interface {
 
 // Aborter is a Part that others may wait for while it is suspended, as programs do for a disk.
 type Aborter interface {
-	// Abort is called before the parts of a resource are stopped by force. If the part is suspended, it
-	// lets everything fail that waits for it.
+	// Abort is called before the parts of a resource are stopped by force. If the part is
+	// suspended, it lets everything fail that waits for it.
 	Abort(ctx context.Context) error
 }
 

@@ -20,7 +20,8 @@ type Records interface {
 	Save(order *hapb.Order) error
 	// Remove forgets a resource of which nothing is left. One without a record is no error.
 	Remove(resource string) error
-	// Load returns the orders on record. If some cannot be read, it returns the others and an error.
+	// Load returns the orders on record. If some cannot be read, it returns the others and an
+	// error.
 	Load() ([]*hapb.Order, error)
 }
 

@@ -211,8 +211,9 @@ func (r *runner) start(ctx context.Context) error {
 }
 
 // arrange gives the resource the parts that the order names. Those that it had before are stopped,
-// beginning with the first that is different; all, if they are outdated. While none was started they
-// are made again: the order to serve says more than that to prepare, such as who the clients are.
+// beginning with the first that is different; all, if they are outdated. While none was started
+// they are made again: the order to serve says more than that to prepare, such as who the clients
+// are.
 func (r *runner) arrange(ctx context.Context, order *hapb.Order) error {
 	want := order.GetResource().GetParts()
 	same := 0

@@ -13,9 +13,9 @@ import (
 )
 
 // Disk makes a volume a disk of this host for one generation of a resource. The host's kernel keeps
-// what it has read and not yet written, and that is out of date once another host has had the volume.
-// So the disk reaches the volume only from Map to Suspend, and no later generation revives it
-// (R16disk).
+// what it has read and not yet written, and that is out of date once another host has had the
+// volume. So the disk reaches the volume only from Map to Suspend, and no later generation revives
+// it (R16disk).
 type Disk interface {
 	// Map connects the disk, which it creates if there is none, and returns its path.
 	Map(ctx context.Context) (device string, err error)
@@ -23,14 +23,14 @@ type Disk interface {
 	Suspend()
 	// Connected reports whether Map was called since Suspend.
 	Connected() bool
-	// Unmap removes the disk, if there is one. By force it does so although the disk is in use: then
-	// all requests fail, and the kernel keeps the disk until nobody has it open.
+	// Unmap removes the disk, if there is one. By force it does so although the disk is in use:
+	// then all requests fail, and the kernel keeps the disk until nobody has it open.
 	Unmap(ctx context.Context, force bool) error
 }
 
 const (
-	// ploopDisk is the type of a mount whose volume is the descriptor of a ploop disk in the cluster.
-	// The file system, of whatever type, is in its first partition.
+	// ploopDisk is the type of a mount whose volume is the descriptor of a ploop disk in the
+	// cluster. The file system, of whatever type, is in its first partition.
 	ploopDisk = "ploop"
 	// unmountTime is how long a file system may write back when it has to end by force.
 	unmountTime = 20 * time.Second

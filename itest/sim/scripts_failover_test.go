@@ -161,7 +161,8 @@ var restartedNode = withNodes(func(f *failover, n *node) {
 	f.served(n)
 })
 
-// failingNodes: nodes and metadata servers fail as the seed says, while the service is moved by plan.
+// failingNodes: nodes and metadata servers fail as the seed says, while the service is moved by
+// plan.
 var failingNodes = withNodes(func(f *failover, _ *node) {
 	end := time.Now().Add(runTime)
 	var all sync.WaitGroup

@@ -9,11 +9,11 @@
 // failing run prints its trace, and its seed may have to be run several times to fail again.
 //
 // Parts: network.go and conn.go carry the bytes of Raft, gRPC and the data path. mds.go,
-// chunkserver.go, client.go and nodes.go are the processes. faults.go injects random faults, fleet.go removes
-// and adds servers, and scripts (stage_test.go) do both on purpose. snapshots.go takes and reads
-// snapshots, clones.go clones them, and trees.go does all of that with volumes that the seed
-// chooses. history.go and losses.go check the answers that clients got, verify.go the data on the
-// disks, and differences.go the extents and changes that exports rely on.
+// chunkserver.go, client.go and nodes.go are the processes. faults.go injects random faults,
+// fleet.go removes and adds servers, and scripts (stage_test.go) do both on purpose. snapshots.go
+// takes and reads snapshots, clones.go clones them, and trees.go does all of that with volumes that
+// the seed chooses. history.go and losses.go check the answers that clients got, verify.go the data
+// on the disks, and differences.go the extents and changes that exports rely on.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its

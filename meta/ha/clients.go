@@ -10,12 +10,13 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// recordEvery is the least time between two entries of the log that only update a node's connections.
+// recordEvery is the least time between two entries of the log that only update a node's
+// connections.
 const recordEvery = time.Second
 
 // clients are connected to a resource's addresses. The next node resets them: if they wait for an
-// answer, they would not notice for long that the resource has moved. The log has them too, a little
-// later, for the case that a node and the leader die together.
+// answer, they would not notice for long that the resource has moved. The log has them too, a
+// little later, for the case that a node and the leader die together.
 type clients struct {
 	generation uint64   // while which they were connected
 	now        []string // "LOCAL REMOTE"
@@ -57,8 +58,8 @@ func nodeBefore(r *fsmpb.Resource) string {
 	return ""
 }
 
-// recordedClients returns the connections to a resource's addresses that the log has for a node. s.mu
-// is held.
+// recordedClients returns the connections to a resource's addresses that the log has for a node.
+// s.mu is held.
 func (s *Service) recordedClients(r *fsmpb.Resource, node string) (out []string) {
 	addresses := addressesOf(r)
 	for _, c := range s.nodes[node].GetAttendance().GetConnections() {

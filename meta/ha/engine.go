@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// lookEvery is how often the engine looks, at least. What others change in the log is noticed as
-	// late as that.
+	// lookEvery is how often the engine looks, at least. What others change in the log is noticed
+	// as late as that.
 	lookEvery = 250 * time.Millisecond
 	// failTime is how long a resource may fail where it is before it is tried on another node.
 	failTime = 5 * time.Second

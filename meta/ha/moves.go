@@ -14,11 +14,11 @@ import (
 const (
 	// prepareTime is how long the new node may prepare, while the present one serves.
 	prepareTime = 2 * time.Second
-	// handOverTime is how long the present node may take to end what it has begun. Clients bear such a
-	// pause. If it takes longer, the node serves on.
+	// handOverTime is how long the present node may take to end what it has begun. Clients bear
+	// such a pause. If it takes longer, the node serves on.
 	handOverTime = 3 * time.Second
-	// programTime is that time for a resource with programs or file systems. It is not served while it
-	// ends, and would have to be started again if it took too long: so it is given time.
+	// programTime is that time for a resource with programs or file systems. It is not served while
+	// it ends, and would have to be started again if it took too long: so it is given time.
 	programTime = time.Minute
 	// answerTime is how much later its answer may come.
 	answerTime = 2 * time.Second

@@ -15,8 +15,9 @@ import (
 const (
 	// peersPerNetwork is how many other nodes a node is given to ask in each network.
 	peersPerNetwork = 3
-	// settleTime is how far apart nodes report the same change of a network, at most. No resource moves
-	// for a change that is younger: so none does if a switch fails or returns for all nodes at once.
+	// settleTime is how far apart nodes report the same change of a network, at most. No resource
+	// moves for a change that is younger: so none does if a switch fails or returns for all nodes
+	// at once.
 	settleTime = time.Second
 )
 
@@ -30,8 +31,8 @@ func prefixes(texts []string) (out []netip.Prefix) {
 	return out
 }
 
-// networks returns the node's own addresses on interfaces with a carrier, and those of them in whose
-// network nobody answers it. s.mu is held.
+// networks returns the node's own addresses on interfaces with a carrier, and those of them in
+// whose network nobody answers it. s.mu is held.
 func (x *session) networks() (up, isolated []netip.Prefix) {
 	for _, l := range x.links.GetLinks() {
 		if l.GetUp() {
@@ -105,8 +106,8 @@ func (s *Service) choosePeers() map[string][]string {
 	return peers
 }
 
-// isolatedNodes reports the nodes that nobody answers in a network where others are answered. s.mu is
-// held.
+// isolatedNodes reports the nodes that nobody answers in a network where others are answered. s.mu
+// is held.
 func (s *Service) isolatedNodes(add func(health.Condition)) {
 	reported := map[string]bool{}
 	for network, members := range s.frontNetworks() {

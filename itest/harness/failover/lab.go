@@ -78,7 +78,8 @@ func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error)
 			return nil, err
 		}
 	}
-	// A target that had to move too often counts as broken, and hosts are to fail all the time here.
+	// A target that had to move too often counts as broken, and hosts are to fail all the time
+	// here.
 	if _, err = l.Run(ctx, "shaman", "set-config", "max_moves=1000"); err != nil {
 		return nil, err
 	}
@@ -229,8 +230,8 @@ func (l *Lab) Move(ctx context.Context, to *Node) error {
 	return err
 }
 
-// Tap adds a tap device for the n-th guest to the initiators' switch. It returns the beginning of the
-// command line that starts the guest, and its card as TAP,ADDRESS/LEN.
+// Tap adds a tap device for the n-th guest to the initiators' switch. It returns the beginning of
+// the command line that starts the guest, and its card as TAP,ADDRESS/LEN.
 func (l *Lab) Tap(n int) (enter []string, card string, err error) {
 	name := "tap" + strconv.Itoa(n)
 	enter, err = l.front.Tap(name)

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// cutOffFrom returns an address of the resource under which clients cannot reach the node. It is not
-// valid if there is none.
+// cutOffFrom returns an address of the resource under which clients cannot reach the node. It is
+// not valid if there is none.
 func (n *Node) cutOffFrom(r *Resource) netip.Addr {
 	for _, ip := range r.Addresses {
 		if !within(n.Networks, ip) || within(n.Isolated, ip) {
