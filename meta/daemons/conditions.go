@@ -120,7 +120,7 @@ func (r *Registry) slowTrips(all []*host, warn warner) {
 		return
 	}
 	for _, h := range slow {
-		warn("network-slow", h.name, fmt.Sprintf("its network is slow: a round trip takes %v, and took %v", rounded(h.trip), rounded(h.usual)), linkAdvice)
+		warn("network-slow", h.name, fmt.Sprintf("its network is slow: a probe takes %v, and took %v", rounded(h.trip), rounded(h.usual)), linkAdvice)
 	}
 }
 

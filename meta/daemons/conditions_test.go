@@ -27,6 +27,7 @@ type machine struct {
 	ahead   time.Duration
 	expires time.Time
 	mbits   uint32
+	perByte time.Duration // of its narrowest link
 }
 
 func (m *machine) Context() context.Context { return m.ctx }
@@ -44,7 +45,7 @@ func (m *machine) Send(probe *metapb.ToDaemon) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v := &metapb.Vitals{Probe: probe.Probe, ClockUnixUs: time.Now().Add(m.trip/2 + m.ahead).UnixMicro(), CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits}
-	time.AfterFunc(m.trip, func() { m.says <- &metapb.FromDaemon{Vitals: v} })
+	time.AfterFunc(m.trip+time.Duration(len(probe.Padding))*m.perByte, func() { m.says <- &metapb.FromDaemon{Vitals: v} })
 	return nil
 }
 
@@ -96,7 +97,7 @@ func TestASlowNetworkIsFoundAndForgotten(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.hosts[2].set(func(m *machine) { m.trip = 400 * time.Millisecond })
 		s.within(1500*time.Millisecond, "") // a hiccup is nothing
-		s.within(4*time.Second, "h2: its network is slow: a round trip takes 400ms, and took 200µs")
+		s.within(4*time.Second, "h2: its network is slow: a probe takes 400ms, and took 200µs")
 		s.hosts[2].set(func(m *machine) { m.trip = time.Millisecond })
 		s.within(10*time.Second, "")
 	})
@@ -109,6 +110,18 @@ func TestABusyHostHasNoSlowNetwork(t *testing.T) {
 			s.hosts[2].set(func(m *machine) { m.trip = time.Duration(1+min(i%8/2, 1)*80) * time.Millisecond })
 			s.within(230*time.Millisecond, "")
 		}
+	})
+}
+
+func TestANarrowLinkIsFoundWhileClientsWait(t *testing.T) {
+	atSite(t, func(s *site) {
+		s.hosts[2].set(func(m *machine) { m.perByte = 160 * time.Nanosecond }) // 50 Mbit/s
+		s.within(time.Minute, "")
+		for range 5 {
+			s.list.Waited(700 * time.Millisecond)
+			time.Sleep(time.Second)
+		}
+		s.within(0, "h2: its network is slow: a probe takes 42ms, and took 200µs")
 	})
 }
 

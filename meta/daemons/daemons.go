@@ -73,8 +73,9 @@ type Registry struct {
 	deposed <-chan struct{}
 	began   time.Time
 
-	mu    sync.Mutex
-	known map[key]*attendant
+	mu         sync.Mutex
+	known      map[key]*attendant
+	largeUntil time.Time // probes are large until then
 }
 
 // key tells daemons apart. It stays when one is started again.
@@ -134,9 +135,7 @@ func (r *Registry) pass(ctx context.Context, a *attendant, stream grpc.BidiStrea
 		select {
 		case m.Report = <-a.asked:
 		case <-due.C:
-			var pause time.Duration
-			m.Probe, pause = r.probe(a)
-			due.Reset(pause)
+			due.Reset(r.probe(a, m))
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-r.deposed:

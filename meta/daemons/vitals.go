@@ -23,6 +23,10 @@ const (
 	slowTime      = 3 * time.Second
 	slowTrips     = 3
 	hurriedProbes = 200 * time.Millisecond
+	// While clients find their requests slow, probes are large: a narrow link need not have a queue,
+	// and then small ones pass in no time. Those of one round have at most mostPadding bytes.
+	largeProbe  = 256 << 10
+	mostPadding = 16 << 20
 	// slowFor is how long it counts as slow after that, since queues drain now and then.
 	slowFor = 8 * time.Second
 )
@@ -102,15 +106,31 @@ func (r *Registry) pause(a *attendant) time.Duration {
 	return max(probeEvery, time.Duration(len(r.known))*time.Second/mostProbes)
 }
 
-// probe returns the number of a probe to send now, or 0, and when to ask again.
-func (r *Registry) probe(a *attendant) (number uint64, pause time.Duration) {
+// padding is what makes probes large. Nothing writes to it.
+var padding [largeProbe]byte
+
+// Waited tells how long a client's requests take on average.
+func (r *Registry) Waited(d time.Duration) {
+	if d < slowTrip {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.largeUntil = time.Now().Add(answerTime)
+}
+
+// probe makes m a probe, unless the last one is not answered yet, and returns when to ask again.
+func (r *Registry) probe(a *attendant, m *metapb.ToDaemon) (pause time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	v := &a.vitals
 	if pause = r.pause(a); pause == probeEvery && v.streak.trips > 0 && time.Since(v.streak.began) <= slowTime {
 		pause = hurriedProbes
 	}
-	return v.next(time.Now()), pause
+	if m.Probe = v.next(time.Now()); time.Now().Before(r.largeUntil) && a.daemon.Host != r.here {
+		m.Padding = padding[:min(largeProbe, mostPadding/max(len(r.known), 1))]
+	}
+	return pause
 }
 
 func (r *Registry) answer(a *attendant, said *metapb.Vitals) {

@@ -172,6 +172,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	l.waiting.note(in.Held, out.Lost)
 	l.partlyReconciled.note(in.Held, out.Lost)
 	l.reports.note(in, out.Lost)
+	l.daemons.Waited(time.Duration(in.Io.GetLatencyUs()) * time.Microsecond)
 	out.Protection = l.news(in)
 	return out, nil
 }

@@ -212,6 +212,7 @@ type ToDaemon struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        uint64                 `protobuf:"varint,1,opt,name=report,proto3" json:"report,omitempty"`
 	Probe         uint64                 `protobuf:"varint,2,opt,name=probe,proto3" json:"probe,omitempty"`
+	Padding       []byte                 `protobuf:"bytes,3,opt,name=padding,proto3" json:"padding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -258,6 +259,13 @@ func (x *ToDaemon) GetProbe() uint64 {
 		return x.Probe
 	}
 	return 0
+}
+
+func (x *ToDaemon) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
 }
 
 // Vitals answers a probe.
@@ -568,10 +576,11 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\astarted\x18\x03 \x01(\bR\astarted\x120\n" +
 	"\x04part\x18\x02 \x01(\v2\x1c.pstorage.meta.v1.ReportPartR\x04part\x120\n" +
 	"\x06vitals\x18\x04 \x01(\v2\x18.pstorage.meta.v1.VitalsR\x06vitals\x12\x18\n" +
-	"\astopped\x18\x05 \x01(\bR\astopped\"8\n" +
+	"\astopped\x18\x05 \x01(\bR\astopped\"R\n" +
 	"\bToDaemon\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x14\n" +
-	"\x05probe\x18\x02 \x01(\x04R\x05probe\"\xd0\x01\n" +
+	"\x05probe\x18\x02 \x01(\x04R\x05probe\x12\x18\n" +
+	"\apadding\x18\x03 \x01(\fR\apadding\"\xd0\x01\n" +
 	"\x06Vitals\x12\x14\n" +
 	"\x05probe\x18\x01 \x01(\x04R\x05probe\x12\"\n" +
 	"\rclock_unix_us\x18\x02 \x01(\x03R\vclockUnixUs\x128\n" +
