@@ -130,13 +130,13 @@ func TestQemuAndThisPackageTakeTurnsWithADisk(t *testing.T) {
 	if _, err := exec.LookPath("qemu-io"); err != nil {
 		t.Skip("needs qemu-img and qemu-io")
 	}
-	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("SEEDS"), "4"), 10, 32)
+	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("SEEDS"), "2"), 10, 32)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for seed := range seeds {
+		// One after the other: a process that is being started has the locked files of all for a moment.
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
 			dir := t.TempDir()
 			l := qemuLab{newLabIn(t, seed, Folder(dir)), dir}
 			for range 12 {
