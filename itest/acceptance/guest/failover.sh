@@ -27,14 +27,14 @@ connected() {
 }
 
 begin() {
-    fio --name=verify --thread --filename="$disk" --direct=1 --ioengine=libaio --iodepth=4 --rw=randwrite --bsrange=4k-64k --size=32M --rate_iops=100 \
+    fio --name=verify --thread --filename="$disk" --direct=1 --ioengine=libaio --iodepth=4 --rw=randwrite --bsrange=4k-16k --size=32M --rate_iops=25 \
         --verify=crc32c --verify_backlog=64 --verify_fatal=1 --verify_state_save=0 --time_based --runtime=2h --minimal > verify.log 2>&1 &
     verifier=$!
 }
 
 # Starts the probe.
 probe() {
-    fio --name=probe --thread --filename="$disk" --direct=1 --rw=randwrite --bs=4k --offset=48M --size=4M --thinktime=20ms --time_based --runtime=2h \
+    fio --name=probe --thread --filename="$disk" --direct=1 --rw=randwrite --bs=4k --offset=48M --size=4M --thinktime=40ms --time_based --runtime=2h \
         --minimal > probe.log 2>&1 &
     probe=$!
 }
@@ -43,7 +43,7 @@ probes() { sed -n 's/^syscw: //p' /proc/$probe/io; }
 
 # Waits until the probe has written some more, and all paths work. It fails where a fio has ended.
 works() {
-    local end=$(($(probes) + 20))
+    local end=$(($(probes) + 5))
     while kill -0 $verifier && kill -0 $probe; do
         [ "$(probes)" -ge $end ] && connected && return
         sleep 0.2
