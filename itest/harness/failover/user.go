@@ -20,6 +20,8 @@ const (
 	blocks = 1024
 	// loginTime is after what time an initiator gives up a login and tries again.
 	loginTime = 500 * time.Millisecond
+	// requestPause is the pause between two requests, which leaves the processors to what is measured.
+	requestPause = 5 * time.Millisecond
 	// loginPause is the pause between two logins.
 	loginPause = 10 * time.Millisecond
 	// resetTime is how long a request may wait on one connection. The initiator sends nothing
@@ -87,7 +89,7 @@ func (u *User) run() {
 		select {
 		case <-u.stop:
 			return
-		default:
+		case <-time.After(requestPause):
 		}
 		began := time.Now()
 		err := u.request(n, began)
