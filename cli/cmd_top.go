@@ -38,8 +38,8 @@ When no metadata server answers, the last picture stays, with its age.`,
 	}
 }
 
-// untilEnded calls f with a context that SIGINT and SIGTERM end. Unlike withSignals it lets SIGPIPE
-// pass, which a process also gets when a server at the other end of a connection has gone.
+// untilEnded calls f with a context that SIGINT and SIGTERM end. It is for commands that have
+// nothing to clean up, and so may end with their terminal or their reader.
 func untilEnded(cmd *cobra.Command, f func(context.Context) error) error {
 	ctx, stop := daemon.UntilSignal(cmd.Context())
 	defer stop()

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -30,23 +29,6 @@ const (
 	// cleanTime is how long a stopped command may take to remove its temporary resources.
 	cleanTime = 10 * time.Second
 )
-
-// withSignals calls f with a context that a signal ends, so that f can remove its temporary
-// resources. Two of the signals report that nobody reads the pipe any more, and that the terminal
-// is gone; the latter is ignored under nohup.
-func withSignals(cmd *cobra.Command, f func(context.Context) error) error {
-	signals := []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE}
-	if !signal.Ignored(syscall.SIGHUP) {
-		signals = append(signals, syscall.SIGHUP)
-	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), signals...)
-	defer stop()
-	err := f(ctx)
-	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("stopped: %w", err)
-	}
-	return err
-}
 
 func (a *app) outIsTerminal() bool {
 	f, ok := a.out.(*os.File)
