@@ -23,7 +23,14 @@ import (
 // version is set by the linker.
 var version = "dev"
 
+// defaultPath is where other programs are looked for if the caller names no folders, as mount(8)
+// does when it calls its helpers.
+const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
 func main() {
+	if _, named := os.LookupEnv("PATH"); !named {
+		_ = os.Setenv("PATH", defaultPath) // it fails for invalid names only
+	}
 	a := &app{
 		in: os.Stdin, out: os.Stdout, err: os.Stderr, env: os.Getenv,
 		interactive:  term.IsTerminal(int(os.Stdin.Fd())),
