@@ -144,7 +144,8 @@ func cutOff(nodes []Node) string {
 			silent = append(silent, n.Silent)
 		}
 	}
-	if len(silent) < 2 || 2*len(silent) <= len(nodes) {
+	anyDead := slices.ContainsFunc(nodes, func(n Node) bool { return n.Life == Dead }) // a new leader has heard none yet
+	if !anyDead || len(silent) < 2 || 2*len(silent) <= len(nodes) {
 		return ""
 	}
 	if last := slices.Min(silent); last >= patience || slices.Max(silent)-last > togetherTime {

@@ -151,6 +151,12 @@ func TestNodesThatStaySilentAreNotWaitedForLong(t *testing.T) {
 	}
 }
 
+func TestANewLeaderDoesNotTakeItselfForCutOff(t *testing.T) {
+	if r := Decide(State{Nodes: []Node{{ID: "a", Life: Perhaps}, {ID: "b", Life: Perhaps}}}); r.Waits != "" {
+		t.Error(r.Waits)
+	}
+}
+
 func TestAHostKeepsItsOwnAddress(t *testing.T) {
 	a := dead("a")
 	a.Own = []netip.Addr{ip('t')}
