@@ -29,6 +29,8 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 		e.Objects = numbered(r.Id)
 	case *metapb.JoinMdsReply:
 		e.Objects = numbered(r.Id)
+	case *hapb.Node: // requests may name it by its identity
+		e.Objects = []string{cmp.Or(r.Name, r.Id)}
 	}
 	e.What += "; asked from " + caller(ctx)
 	l.Report(e)
