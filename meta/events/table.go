@@ -26,8 +26,8 @@ type Kind struct {
 	System   string
 	Severity Severity // of most; a condition that makes users wait is an Error
 	Object   string   // kind of the objects
-	// Hourly bounds the lines of an hour, so that a script or a stranger cannot push everything else
-	// out of the log; 0: there is no bound.
+	// Hourly bounds the lines of an hour, so that a script or a stranger cannot push everything
+	// else out of the log; 0: there is no bound.
 	Hourly int
 
 	// Of conditions only:
@@ -37,6 +37,11 @@ type Kind struct {
 	Becomes  string        // the condition that takes its place when it lasts
 	Ended    string        // what is said when it ends
 }
+
+// noticed is how long it takes until all silent chunk servers of a host count as inactive: their
+// last heartbeats are up to a second apart. Then the event is about the host, and not about the
+// first.
+const noticed = 6500 * time.Millisecond
 
 // Restarted daemons are back within restart, and then have what they serve again within recovering.
 const (
@@ -82,7 +87,7 @@ var Kinds = []Kind{
 	{Code: "chunk-server-full", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "has room again"},
 	{Code: "chunk-server-unused", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: 10 * time.Minute, Ended: "started"},
 	{Code: "chunk-server-replaying", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: restart, Ended: "has replayed its write journal"},
-	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer, Settles: restart, Becomes: "chunk-server-offline", Ended: "heard of again"},
+	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer, Settles: noticed, Becomes: "chunk-server-offline", Ended: "heard of again"},
 	{Code: "chunk-server-offline", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "heard of again, or removed"},
 	{Code: "chunk-server-unanswering", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "answers clients again"},
 	{Code: "chunk-server-failing", System: Metadata, Severity: Error, Object: health.ChunkServer, Ended: "does not report failures any more"},

@@ -98,7 +98,7 @@ func (w *watched) start(servers ...*metatest.Server) {
 	for _, s := range servers {
 		w.Leader().Started(daemonOf(s))
 	}
-	time.Sleep(3 * time.Second) // they open their stores
+	time.Sleep(3300 * time.Millisecond) // they open their stores, and attach between two looks of the leader
 	for _, s := range servers {
 		s.Start()
 	}
