@@ -3,10 +3,12 @@ package leader_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -55,24 +57,35 @@ func TestEachChunkIsInOneState(t *testing.T) {
 func TestSuperfluousCopiesAreShown(t *testing.T) {
 	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
 		v := c.Client('a', 1).Open("/f")
+		v.Reconcile()
 		v.Allocate(4)
 		leave(t, c, v)
-		// Between the leader's own looks: one at the same instant would leave its count for a second.
-		time.Sleep(2*time.Minute + 5500*time.Millisecond)
-		if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}}); err != nil {
-			t.Fatal(err)
+		time.Sleep(2 * time.Minute)
+		synctest.Wait()
+		counted := make(chan struct{})
+		c.Before = func(cmd *fsmpb.Command) { // recovery drops no copy before they are counted
+			if cmd.GetSetAttributes() == nil {
+				<-counted
+			}
 		}
-		seen := &metapb.ChunkStates{}
+		for range 2 { // the second search is due while recovery is busy with the first
+			if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}}); err != nil {
+				t.Error(err)
+			}
+			time.Sleep(1500 * time.Millisecond)
+		}
+		if n := wellbeing(t, c).States; n.Overcommitted != 4 || n.Healthy != 0 {
+			t.Errorf("with a copy too many: %v", n)
+		}
+		close(counted)
 		for range 100 {
-			n := wellbeing(t, c).States
-			proto.Merge(seen, n)
-			if n.Overcommitted+n.Deleting+n.Healthy != 4 {
+			if n := wellbeing(t, c).States; n.Overcommitted+n.Deleting+n.Healthy != 4 {
 				t.Fatalf("%v", n)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		if n := wellbeing(t, c).States; seen.Overcommitted == 0 || n.Healthy != 4 {
-			t.Errorf("seen %v, at the end %v", seen, n)
+		if n := wellbeing(t, c).States; n.Healthy != 4 {
+			t.Errorf("at the end: %v", n)
 		}
 	})
 }
