@@ -117,6 +117,7 @@ func rollingRestart(ctx context.Context, t *failoverTrial, _ *failover.Node) err
 			func() error { return n.Restart(ctx) },
 			func() error { _, err := n.Run(ctx, "shaman", "undrain"); return err },
 			func() error { return t.Ready(ctx) },
+			func() error { return t.await(ctx) }, // or the next move follows before the initiator has logged in
 		} {
 			if err := step(); err != nil {
 				return fmt.Errorf("%s: %w", n.Name, err)
