@@ -1,6 +1,7 @@
 package top
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -57,7 +58,7 @@ func cluster(servers, clients int) print.Status {
 }
 
 func shown(s print.Status, width, height int) Model {
-	m := New(nil, "pcs1", nil)
+	m := New(context.Background(), "pcs1", nil)
 	at := time.Now()
 	m.now = func() time.Time { return at }
 	m.width, m.height, m.last, m.at = width, height, s, at
@@ -156,7 +157,7 @@ func TestTheLastPictureStaysWhenNobodyAnswers(t *testing.T) {
 }
 
 func TestNothingIsKnownAtFirst(t *testing.T) {
-	m := New(nil, "pcs1", nil)
+	m := New(t.Context(), "pcs1", nil)
 	if text := m.text(); !strings.HasPrefix(text, "asking the metadata servers of pcs1") {
 		t.Errorf("%s", text)
 	}
