@@ -21,7 +21,7 @@ help:
 
 ## build      bin/pstorage
 build:
-	$(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/pstorage ./cli
+	$(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/pstorage .
 
 ## run        start a whole cluster: pstorage up --data $(DATA) (ARGS= for more flags)
 run: build

@@ -118,7 +118,7 @@ func (j *runner) buildRaced(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("the race detector: %w", err)
 	}
 	binary := filepath.Join(j.dir, "pstorage-race")
-	build := exec.CommandContext(ctx, "go", "build", "-race", "-trimpath", "-o", binary, "./cli")
+	build := exec.CommandContext(ctx, "go", "build", "-race", "-trimpath", "-o", binary, ".")
 	build.Env = append(os.Environ(), "CGO_ENABLED=1")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)

@@ -64,6 +64,7 @@ var allowed = map[string][]string{
 	"cli/daemon":            {"meta/lockfile"},
 	"cli/report":            {"meta/metapb"},
 	"cli":                   {"meta/lockfile", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	module:                  {"cli"},
 	"itest/model":           nil,
 	"itest":                 {"cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
 	"blockstore/blocktest":  {"blockstore/block"},

@@ -17,7 +17,7 @@ func WithProgram(path *string, run func() int) int {
 	}
 	defer os.RemoveAll(dir)
 	*path = filepath.Join(dir, "pstorage")
-	build := exec.Command("go", "build", "-o", *path, "pstorage/cli")
+	build := exec.Command("go", "build", "-o", *path, "pstorage")
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "build:", err)

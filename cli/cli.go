@@ -1,4 +1,4 @@
-// Command pstorage is the whole product in one binary: the daemons, the administrator's tools, and
+// Package cli has the commands of the pstorage binary: the daemons, the administrator's tools, and
 // a complete cluster in one process (pstorage up).
 //
 // # DESIGN
@@ -11,23 +11,28 @@
 // sub-commands.
 //
 // Exit codes: see the constants in errors.go; `pstorage help exit-codes` shows them.
-package main
+package cli
 
 import (
+	"cmp"
 	"context"
 	"os"
+	"runtime/debug"
 
 	"golang.org/x/term"
 )
 
-// version is set by the linker.
+// version is what the program calls itself. Main sets it.
 var version = "dev"
 
 // defaultPath is where other programs are looked for if the caller names no folders, as mount(8)
 // does when it calls its helpers.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-func main() {
+// Main runs the command that the process's arguments name, and returns its exit code. If the linker
+// has given the program no version, it takes the one that the Go tool has recorded.
+func Main(linked string) int {
+	version = cmp.Or(linked, recordedVersion(), version)
 	if _, named := os.LookupEnv("PATH"); !named {
 		_ = os.Setenv("PATH", defaultPath) // it fails for invalid names only
 	}
@@ -37,5 +42,19 @@ func main() {
 		readPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
 		connect:      connectMeta, connectTargets: connectTargets, connectHA: connectHA, answers: answers, askNetworks: askNetworks, hold: holdVolumes, startCleaner: startCleaner,
 	}
-	os.Exit(a.run(context.Background(), arguments(os.Args)))
+	return a.run(context.Background(), arguments(os.Args))
+}
+
+// recordedVersion returns the abbreviated commit that the program was built from, or nothing.
+func recordedVersion() string {
+	info, ok := debug.ReadBuildInfo()
+	if !ok {
+		return ""
+	}
+	for _, setting := range info.Settings {
+		if setting.Key == "vcs.revision" {
+			return setting.Value[:min(8, len(setting.Value))]
+		}
+	}
+	return ""
 }
