@@ -9,7 +9,10 @@ import (
 const programName = "pstorage"
 
 // ownNames are other names of the binary, and the sub-commands that they stand for.
-var ownNames = map[string][]string{"ploop": {"ploop"}, "mount.ploop": {"ploop", "mount.ploop"}, "shaman": {"shaman"}, mountHelper: {"mount"}}
+var ownNames = map[string][]string{
+	"ploop": {"ploop"}, "mount.ploop": {"ploop", "mount.ploop"}, "shaman": {"shaman"}, mountHelper: {"mount"},
+	"prepare_pstorage_drive": {"prepare-drive"},
+}
 
 // arguments converts the arguments of the process to those of the pstorage command: the program
 // name pstorage-X stands for the sub-command X, and each of ownNames for what is said there.

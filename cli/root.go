@@ -41,6 +41,7 @@ func (a *app) commands() []*cobra.Command {
 		a.statCommand(), a.topCommand(), a.getEventCommand(), a.historyCommand(), a.discoverCommand(), a.listServicesCommand(), a.hostIDCommand(),
 		a.authNodeCommand(), a.listNodesCommand(), a.revokeNodeCommand(), a.makeTokenCommand(), a.requireAuthCommand(), a.encryptDataCommand(), a.rotateCACommand(),
 		a.makeReportCommand(), a.csCheckCommand(), a.csRecoverCommand(), a.csDumpCommand(), a.mdsDumpCommand(), a.mdsRecoverCommand(),
+		a.flushCheckCommand(), a.prepareDriveCommand(), a.hotplugdCommand(), a.adviseCommand(),
 		a.versionCommand(), a.benchTargetCommand(), a.cleanUpCommand(),
 	}
 }
