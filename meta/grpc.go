@@ -55,6 +55,7 @@ func (s *Server) serve() {
 	metapb.RegisterEventsServer(s.grpc, &eventsRouter{server: s})
 	metapb.RegisterDisksServer(s.grpc, &disksRouter{server: s})
 	metapb.RegisterHistoryServer(s.grpc, &historyRouter{server: s})
+	metapb.RegisterConsoleServer(s.grpc, &consoleRouter{server: s})
 	metapb.RegisterChunkServersServer(s.grpc, &streams{server: s})
 	targetpb.RegisterTargetsServer(s.grpc, &targetRouter{server: s})
 	hapb.RegisterHAServer(s.grpc, &haRouter{server: s})

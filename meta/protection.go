@@ -231,6 +231,12 @@ func (p *protection) allCredentials() ([]*trust.Credentials, error) {
 }
 
 func (p *protection) certify(by sealedAuthority, accepted []sealedAuthority, generation uint64, now time.Time) (*trust.Credentials, error) {
+	return p.sign(by, accepted, trust.Identity{Cluster: p.identity.ClusterID, Node: mdsNode(p.identity.ClusterID, p.identity.Node),
+		Roles: trust.Metadata, Generation: generation, Machine: fmt.Sprintf("metadata server %d", p.identity.Node), ClusterName: p.identity.Cluster}, now)
+}
+
+// sign makes credentials with a new key for an identity.
+func (p *protection) sign(by sealedAuthority, accepted []sealedAuthority, id trust.Identity, now time.Time) (*trust.Credentials, error) {
 	authority, err := p.open(by)
 	if err != nil {
 		return nil, err
@@ -239,8 +245,7 @@ func (p *protection) certify(by sealedAuthority, accepted []sealedAuthority, gen
 	if err != nil {
 		return nil, err
 	}
-	certificate, err := authority.Sign(request.Bytes(), trust.Identity{Cluster: p.identity.ClusterID, Node: mdsNode(p.identity.ClusterID, p.identity.Node),
-		Roles: trust.Metadata, Generation: generation, Machine: fmt.Sprintf("metadata server %d", p.identity.Node), ClusterName: p.identity.Cluster}, now)
+	certificate, err := authority.Sign(request.Bytes(), id, now)
 	if err != nil {
 		return nil, err
 	}

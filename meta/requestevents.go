@@ -32,14 +32,14 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 	case *hapb.Node: // requests may name it by its identity
 		e.Objects = []string{cmp.Or(r.Name, r.Id)}
 	}
-	e.What += "; asked from " + caller(ctx)
+	e.What += "; asked from " + caller(ctx) + consoleUser(ctx)
 	l.Report(e)
 	return reply, nil
 }
 
 // eventOf describes a request. The code is empty if the request is worth no event.
 func (s *Server) eventOf(req any) events.Event {
-	for _, describe := range [...]func(any) events.Event{volumeEvent, s.snapshotEvent, serverEvent, s.trustEvent, targetEvent, nodeEvent} {
+	for _, describe := range [...]func(any) events.Event{volumeEvent, s.snapshotEvent, serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent} {
 		if e := describe(req); e.Code != "" {
 			return e
 		}

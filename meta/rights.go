@@ -110,6 +110,11 @@ var rights = map[string]trust.Roles{
 	hapb.HA_CleanupBroken_FullMethodName:           mayChange,
 	metapb.Daemons_Report_FullMethodName:           mayChange,
 
+	metapb.Console_SetConsoleAccount_FullMethodName:    mayChange,
+	metapb.Console_DeleteConsoleAccount_FullMethodName: mayChange,
+	metapb.Console_ListConsoleAccounts_FullMethodName:  mayChange,
+	metapb.Console_MakeLink_FullMethodName:             mayChange,
+
 	metapb.Meta_CreateServer_FullMethodName:     mayAddServers,
 	metapb.ChunkServers_Attach_FullMethodName:   trust.Chunks,
 	metapb.ChunkServers_Starting_FullMethodName: trust.Chunks,

@@ -15,6 +15,7 @@
 //	lock            held by the process that runs
 //	protection.json who may connect to the cluster, as the state last said (protection.go)
 //	networks.json   the cluster's networks, as the state last said (networks.go)
+//	console.pem     the web console's certificate and key (console.go)
 //	secret.key      the key that the secrets of accounts are sealed with (key.go), mode 0600: in the
 //	                folders of metadata servers, and nowhere else
 //
@@ -166,6 +167,7 @@ type Server struct {
 	seen  *position.Record // what this server has seen committed
 
 	passwords passwords
+	link      atomic.Pointer[func() string] // makes a link to the web console; nil: there is none
 
 	stop    context.CancelFunc
 	absent  chan struct{} // presence has ended

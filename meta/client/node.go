@@ -54,6 +54,9 @@ const followTime = 5 * time.Second
 // follow renews the machine's certificate if the cluster's authorities have changed since it was
 // made. It does so to the end, also if the client is closed: commands end soon.
 func (m *member) follow(now *metapb.MembersReply) {
+	if m.file == nil { // WithEndpoint
+		return
+	}
 	own, err := m.file.Credentials()
 	if err != nil || own.Identity.Generation >= now.GetAuthorities() {
 		return

@@ -45,6 +45,8 @@ const (
 	// maxDaemons is for all that can be connected, and those that were lately.
 	maxDaemons = 20000
 	maxText    = 1000
+	// maxDescription bounds all that a daemon says of itself, in bytes.
+	maxDescription = 16 << 10
 	// remembered is how long a daemon is listed that is gone without a word.
 	remembered = time.Hour
 	// gathering is how long after an election the list may lack daemons.
@@ -202,7 +204,7 @@ func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*attendant, err
 			return nil, status.Error(codes.InvalidArgument, "a daemon has to say who it is")
 		}
 	}
-	if len(d.Version) > maxText || len(d.Metrics) > maxText {
+	if len(d.Version) > maxText || len(d.Metrics) > maxText || proto.Size(d) > maxDescription {
 		return nil, status.Error(codes.InvalidArgument, "a daemon says too much")
 	}
 	d = proto.CloneOf(d)

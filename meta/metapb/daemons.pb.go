@@ -31,9 +31,11 @@ type Daemon struct {
 	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"` // name of the machine
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	StartedUnix   int64                  `protobuf:"varint,6,opt,name=started_unix,json=startedUnix,proto3" json:"started_unix,omitempty"`
-	Metrics       string                 `protobuf:"bytes,7,opt,name=metrics,proto3" json:"metrics,omitempty"`                          // HOST:PORT of its metrics page; empty: none
-	SilentUnix    int64                  `protobuf:"varint,8,opt,name=silent_unix,json=silentUnix,proto3" json:"silent_unix,omitempty"` // since when it is gone without a word; 0: it attends
-	Number        uint64                 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`                           // of a chunk server or a metadata server; 0: it is neither
+	Metrics       string                 `protobuf:"bytes,7,opt,name=metrics,proto3" json:"metrics,omitempty"`                              // HOST:PORT of its metrics page; empty: none
+	SilentUnix    int64                  `protobuf:"varint,8,opt,name=silent_unix,json=silentUnix,proto3" json:"silent_unix,omitempty"`     // since when it is gone without a word; 0: it attends
+	Number        uint64                 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`                               // of a chunk server or a metadata server; 0: it is neither
+	FrontEnds     []string               `protobuf:"bytes,20,rep,name=front_ends,json=frontEnds,proto3" json:"front_ends,omitempty"`        // of a targetd: where it serves volumes, as it prints that: "nbd://HOST:PORT/", "iscsi://HOST:PORT"
+	OnlyExports   bool                   `protobuf:"varint,21,opt,name=only_exports,json=onlyExports,proto3" json:"only_exports,omitempty"` // it serves only registered exports over NBD
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +131,20 @@ func (x *Daemon) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *Daemon) GetFrontEnds() []string {
+	if x != nil {
+		return x.FrontEnds
+	}
+	return nil
+}
+
+func (x *Daemon) GetOnlyExports() bool {
+	if x != nil {
+		return x.OnlyExports
+	}
+	return false
 }
 
 type FromDaemon struct {
@@ -558,7 +574,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xe4\x01\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xa6\x02\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -569,7 +585,10 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\ametrics\x18\a \x01(\tR\ametrics\x12\x1f\n" +
 	"\vsilent_unix\x18\b \x01(\x03R\n" +
 	"silentUnix\x12\x16\n" +
-	"\x06number\x18\t \x01(\x04R\x06number\"\xd4\x01\n" +
+	"\x06number\x18\t \x01(\x04R\x06number\x12\x1d\n" +
+	"\n" +
+	"front_ends\x18\x14 \x03(\tR\tfrontEnds\x12!\n" +
+	"\fonly_exports\x18\x15 \x01(\bR\vonlyExports\"\xd4\x01\n" +
 	"\n" +
 	"FromDaemon\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x12\x18\n" +

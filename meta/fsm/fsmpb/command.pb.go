@@ -102,6 +102,8 @@ type Command struct {
 	//	*Command_PlaceResource
 	//	*Command_RecordEvents
 	//	*Command_RecordSample
+	//	*Command_SetConsoleAccount
+	//	*Command_DeleteConsoleAccount
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -790,6 +792,24 @@ func (x *Command) GetRecordSample() *RecordSample {
 	return nil
 }
 
+func (x *Command) GetSetConsoleAccount() *SetConsoleAccount {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetConsoleAccount); ok {
+			return x.SetConsoleAccount
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteConsoleAccount() *DeleteConsoleAccount {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteConsoleAccount); ok {
+			return x.DeleteConsoleAccount
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -1078,6 +1098,14 @@ type Command_RecordSample struct {
 	RecordSample *RecordSample `protobuf:"bytes,180,opt,name=record_sample,json=recordSample,proto3,oneof"`
 }
 
+type Command_SetConsoleAccount struct {
+	SetConsoleAccount *SetConsoleAccount `protobuf:"bytes,190,opt,name=set_console_account,json=setConsoleAccount,proto3,oneof"`
+}
+
+type Command_DeleteConsoleAccount struct {
+	DeleteConsoleAccount *DeleteConsoleAccount `protobuf:"bytes,191,opt,name=delete_console_account,json=deleteConsoleAccount,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Command() {}
 
 func (*Command_Create) isCommand_Command() {}
@@ -1219,6 +1247,10 @@ func (*Command_PlaceResource) isCommand_Command() {}
 func (*Command_RecordEvents) isCommand_Command() {}
 
 func (*Command_RecordSample) isCommand_Command() {}
+
+func (*Command_SetConsoleAccount) isCommand_Command() {}
+
+func (*Command_DeleteConsoleAccount) isCommand_Command() {}
 
 // Init is the first command of a cluster.
 type Init struct {
@@ -6457,6 +6489,171 @@ func (x *PlaceResource) GetBroken() string {
 	return ""
 }
 
+// SetConsoleAccount creates an account of the web console, or changes one: then an empty role or hash stays as it is.
+type SetConsoleAccount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Account       *ConsoleAccount        `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	Create        bool                   `protobuf:"varint,2,opt,name=create,proto3" json:"create,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetConsoleAccount) Reset() {
+	*x = SetConsoleAccount{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetConsoleAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetConsoleAccount) ProtoMessage() {}
+
+func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
+func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
+	if x != nil {
+		return x.Account
+	}
+	return nil
+}
+
+func (x *SetConsoleAccount) GetCreate() bool {
+	if x != nil {
+		return x.Create
+	}
+	return false
+}
+
+type DeleteConsoleAccount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteConsoleAccount) Reset() {
+	*x = DeleteConsoleAccount{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteConsoleAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteConsoleAccount) ProtoMessage() {}
+
+func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
+func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *DeleteConsoleAccount) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type ConsoleAccount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	Hash          []byte                 `protobuf:"bytes,3,opt,name=hash,proto3" json:"hash,omitempty"`
+	Changed       int64                  `protobuf:"varint,4,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsoleAccount) Reset() {
+	*x = ConsoleAccount{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsoleAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsoleAccount) ProtoMessage() {}
+
+func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
+func (*ConsoleAccount) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *ConsoleAccount) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ConsoleAccount) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *ConsoleAccount) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *ConsoleAccount) GetChanged() int64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
 // RecordSample puts a minute of the cluster's history (package meta/history) in the place of the same minute of the day before.
 type RecordSample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6468,7 +6665,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6480,7 +6677,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6493,7 +6690,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -6523,7 +6720,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6732,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6745,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -6590,7 +6787,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6602,7 +6799,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6615,7 +6812,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Delivered) GetTo() string {
@@ -6645,7 +6842,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6657,7 +6854,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6670,7 +6867,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetMember) GetId() string {
@@ -6749,7 +6946,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6761,7 +6958,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6774,7 +6971,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -7017,7 +7214,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7029,7 +7226,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7042,7 +7239,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -7105,7 +7302,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7117,7 +7314,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7130,7 +7327,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -7166,7 +7363,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7178,7 +7375,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7191,7 +7388,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Server) GetId() uint32 {
@@ -7287,7 +7484,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7299,7 +7496,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7312,7 +7509,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -7379,7 +7576,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7391,7 +7588,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7404,7 +7601,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Member) GetId() string {
@@ -7475,7 +7672,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7487,7 +7684,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7500,7 +7697,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Target) GetName() string {
@@ -7590,7 +7787,7 @@ type Portal struct {
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7602,7 +7799,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7615,7 +7812,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Portal) GetAddress() string {
@@ -7643,7 +7840,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7655,7 +7852,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7668,7 +7865,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -7704,7 +7901,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7716,7 +7913,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7729,7 +7926,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -7772,7 +7969,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7784,7 +7981,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7797,7 +7994,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Account) GetUser() string {
@@ -7840,7 +8037,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7852,7 +8049,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7865,7 +8062,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -7909,7 +8106,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7921,7 +8118,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7934,7 +8131,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -7977,7 +8174,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7989,7 +8186,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8002,7 +8199,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Host) GetId() string {
@@ -8049,7 +8246,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8061,7 +8258,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8074,7 +8271,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Export) GetName() string {
@@ -8156,7 +8353,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8168,7 +8365,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8181,7 +8378,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -8300,7 +8497,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8312,7 +8509,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8325,7 +8522,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -8359,7 +8556,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8371,7 +8568,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8384,7 +8581,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -8459,7 +8656,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8471,7 +8668,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8484,7 +8681,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -8548,7 +8745,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8560,7 +8757,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8573,7 +8770,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -8617,7 +8814,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8629,7 +8826,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8642,7 +8839,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ServingNode) GetId() string {
@@ -8685,7 +8882,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8697,7 +8894,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8710,7 +8907,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -8754,7 +8951,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8766,7 +8963,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8779,7 +8976,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -8825,7 +9022,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8837,7 +9034,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8850,7 +9047,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Resource) GetName() string {
@@ -8908,7 +9105,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8920,7 +9117,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8933,7 +9130,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -8984,7 +9181,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8996,7 +9193,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9009,7 +9206,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -9061,7 +9258,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9073,7 +9270,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9086,7 +9283,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -9151,7 +9348,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9360,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9373,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -9271,7 +9468,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9283,7 +9480,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9296,7 +9493,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -9345,7 +9542,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xe2&\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xa3(\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x120\n" +
 	"\x04init\x18\x01 \x01(\v2\x1a.pstorage.meta.fsm.v1.InitH\x00R\x04init\x12:\n" +
@@ -9436,7 +9633,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x0fdelete_resource\x18\x99\x01 \x01(\v2$.pstorage.meta.fsm.v1.DeleteResourceH\x00R\x0edeleteResource\x12M\n" +
 	"\x0eplace_resource\x18\x9a\x01 \x01(\v2#.pstorage.meta.fsm.v1.PlaceResourceH\x00R\rplaceResource\x12J\n" +
 	"\rrecord_events\x18\xaa\x01 \x01(\v2\".pstorage.meta.fsm.v1.RecordEventsH\x00R\frecordEvents\x12J\n" +
-	"\rrecord_sample\x18\xb4\x01 \x01(\v2\".pstorage.meta.fsm.v1.RecordSampleH\x00R\frecordSampleB\t\n" +
+	"\rrecord_sample\x18\xb4\x01 \x01(\v2\".pstorage.meta.fsm.v1.RecordSampleH\x00R\frecordSample\x12Z\n" +
+	"\x13set_console_account\x18\xbe\x01 \x01(\v2'.pstorage.meta.fsm.v1.SetConsoleAccountH\x00R\x11setConsoleAccount\x12c\n" +
+	"\x16delete_console_account\x18\xbf\x01 \x01(\v2*.pstorage.meta.fsm.v1.DeleteConsoleAccountH\x00R\x14deleteConsoleAccountB\t\n" +
 	"\acommand\"\xc8\x01\n" +
 	"\x04Init\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1d\n" +
@@ -9850,7 +10049,17 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x129\n" +
 	"\x05event\x18\x03 \x01(\v2#.pstorage.meta.fsm.v1.ResourceEventR\x05event\x12\x16\n" +
-	"\x06broken\x18\x04 \x01(\tR\x06broken\":\n" +
+	"\x06broken\x18\x04 \x01(\tR\x06broken\"k\n" +
+	"\x11SetConsoleAccount\x12>\n" +
+	"\aaccount\x18\x01 \x01(\v2$.pstorage.meta.fsm.v1.ConsoleAccountR\aaccount\x12\x16\n" +
+	"\x06create\x18\x02 \x01(\bR\x06create\"*\n" +
+	"\x14DeleteConsoleAccount\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"f\n" +
+	"\x0eConsoleAccount\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
+	"\x04hash\x18\x03 \x01(\fR\x04hash\x12\x18\n" +
+	"\achanged\x18\x04 \x01(\x03R\achanged\":\n" +
 	"\fRecordSample\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x16\n" +
 	"\x06sample\x18\x02 \x01(\fR\x06sample\"\x80\x02\n" +
@@ -10141,127 +10350,130 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_command_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
-	(*Command)(nil),           // 0: pstorage.meta.fsm.v1.Command
-	(*Init)(nil),              // 1: pstorage.meta.fsm.v1.Init
-	(*Attributes)(nil),        // 2: pstorage.meta.fsm.v1.Attributes
-	(*CreateNode)(nil),        // 3: pstorage.meta.fsm.v1.CreateNode
-	(*RemoveNode)(nil),        // 4: pstorage.meta.fsm.v1.RemoveNode
-	(*SetAttributes)(nil),     // 5: pstorage.meta.fsm.v1.SetAttributes
-	(*Resize)(nil),            // 6: pstorage.meta.fsm.v1.Resize
-	(*Holder)(nil),            // 7: pstorage.meta.fsm.v1.Holder
-	(*Grant)(nil),             // 8: pstorage.meta.fsm.v1.Grant
-	(*Reconciled)(nil),        // 9: pstorage.meta.fsm.v1.Reconciled
-	(*CloseFile)(nil),         // 10: pstorage.meta.fsm.v1.CloseFile
-	(*Allocate)(nil),          // 11: pstorage.meta.fsm.v1.Allocate
-	(*NewChunk)(nil),          // 12: pstorage.meta.fsm.v1.NewChunk
-	(*Alter)(nil),             // 13: pstorage.meta.fsm.v1.Alter
-	(*FileChanges)(nil),       // 14: pstorage.meta.fsm.v1.FileChanges
-	(*FoundFile)(nil),         // 15: pstorage.meta.fsm.v1.FoundFile
-	(*Heard)(nil),             // 16: pstorage.meta.fsm.v1.Heard
-	(*Change)(nil),            // 17: pstorage.meta.fsm.v1.Change
-	(*CreateServer)(nil),      // 18: pstorage.meta.fsm.v1.CreateServer
-	(*UpdateServer)(nil),      // 19: pstorage.meta.fsm.v1.UpdateServer
-	(*ServersChanged)(nil),    // 20: pstorage.meta.fsm.v1.ServersChanged
-	(*ServerChanged)(nil),     // 21: pstorage.meta.fsm.v1.ServerChanged
-	(*SetConfig)(nil),         // 22: pstorage.meta.fsm.v1.SetConfig
-	(*Swept)(nil),             // 23: pstorage.meta.fsm.v1.Swept
-	(*SweptBlock)(nil),        // 24: pstorage.meta.fsm.v1.SweptBlock
-	(*Forget)(nil),            // 25: pstorage.meta.fsm.v1.Forget
-	(*ForgetChunk)(nil),       // 26: pstorage.meta.fsm.v1.ForgetChunk
-	(*JoinMember)(nil),        // 27: pstorage.meta.fsm.v1.JoinMember
-	(*RemoveMember)(nil),      // 28: pstorage.meta.fsm.v1.RemoveMember
-	(*Recovered)(nil),         // 29: pstorage.meta.fsm.v1.Recovered
-	(*RaiseLevel)(nil),        // 30: pstorage.meta.fsm.v1.RaiseLevel
-	(*TakeSnapshots)(nil),     // 31: pstorage.meta.fsm.v1.TakeSnapshots
-	(*TakeSnapshot)(nil),      // 32: pstorage.meta.fsm.v1.TakeSnapshot
-	(*SnapshotFlushed)(nil),   // 33: pstorage.meta.fsm.v1.SnapshotFlushed
-	(*GiveUpSnapshots)(nil),   // 34: pstorage.meta.fsm.v1.GiveUpSnapshots
-	(*DeleteSnapshot)(nil),    // 35: pstorage.meta.fsm.v1.DeleteSnapshot
-	(*Merged)(nil),            // 36: pstorage.meta.fsm.v1.Merged
-	(*ProtectSnapshot)(nil),   // 37: pstorage.meta.fsm.v1.ProtectSnapshot
-	(*CloneNode)(nil),         // 38: pstorage.meta.fsm.v1.CloneNode
-	(*SwitchSnapshot)(nil),    // 39: pstorage.meta.fsm.v1.SwitchSnapshot
-	(*Flatten)(nil),           // 40: pstorage.meta.fsm.v1.Flatten
-	(*Flattened)(nil),         // 41: pstorage.meta.fsm.v1.Flattened
-	(*Emptied)(nil),           // 42: pstorage.meta.fsm.v1.Emptied
-	(*SetIncoming)(nil),       // 43: pstorage.meta.fsm.v1.SetIncoming
-	(*SetSchedule)(nil),       // 44: pstorage.meta.fsm.v1.SetSchedule
-	(*Schedule)(nil),          // 45: pstorage.meta.fsm.v1.Schedule
-	(*SetQuota)(nil),          // 46: pstorage.meta.fsm.v1.SetQuota
-	(*ReleaseServer)(nil),     // 47: pstorage.meta.fsm.v1.ReleaseServer
-	(*DropServer)(nil),        // 48: pstorage.meta.fsm.v1.DropServer
-	(*CreateTarget)(nil),      // 49: pstorage.meta.fsm.v1.CreateTarget
-	(*SetTarget)(nil),         // 50: pstorage.meta.fsm.v1.SetTarget
-	(*DeleteTarget)(nil),      // 51: pstorage.meta.fsm.v1.DeleteTarget
-	(*AddLun)(nil),            // 52: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),         // 53: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),           // 54: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),       // 55: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),        // 56: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),     // 57: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),  // 58: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),      // 59: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),   // 60: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),            // 61: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),           // 62: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),         // 63: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),      // 64: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),      // 65: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),     // 66: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),         // 67: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),        // 68: pstorage.meta.fsm.v1.RevokeNode
-	(*BindServer)(nil),        // 69: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),          // 70: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),   // 71: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),        // 72: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),         // 73: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),       // 74: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),        // 75: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),            // 76: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),      // 77: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),         // 78: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),    // 79: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil), // 80: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),       // 81: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),    // 82: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),     // 83: pstorage.meta.fsm.v1.PlaceResource
-	(*RecordSample)(nil),      // 84: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),      // 85: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),         // 86: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),         // 87: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),              // 88: pstorage.meta.fsm.v1.Node
-	(*Posix)(nil),             // 89: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),             // 90: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),            // 91: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),        // 92: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),            // 93: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),            // 94: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),            // 95: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),         // 96: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),               // 97: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),           // 98: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),      // 99: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),          // 100: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),              // 101: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),            // 102: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),          // 103: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),         // 104: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),        // 105: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),     // 106: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),         // 107: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),       // 108: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),      // 109: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),        // 110: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),          // 111: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),  // 112: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),              // 113: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),     // 114: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),             // 115: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil), // 116: pstorage.meta.fsm.v1.StandingCondition
-	nil,                       // 117: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                       // 118: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	(*Command)(nil),              // 0: pstorage.meta.fsm.v1.Command
+	(*Init)(nil),                 // 1: pstorage.meta.fsm.v1.Init
+	(*Attributes)(nil),           // 2: pstorage.meta.fsm.v1.Attributes
+	(*CreateNode)(nil),           // 3: pstorage.meta.fsm.v1.CreateNode
+	(*RemoveNode)(nil),           // 4: pstorage.meta.fsm.v1.RemoveNode
+	(*SetAttributes)(nil),        // 5: pstorage.meta.fsm.v1.SetAttributes
+	(*Resize)(nil),               // 6: pstorage.meta.fsm.v1.Resize
+	(*Holder)(nil),               // 7: pstorage.meta.fsm.v1.Holder
+	(*Grant)(nil),                // 8: pstorage.meta.fsm.v1.Grant
+	(*Reconciled)(nil),           // 9: pstorage.meta.fsm.v1.Reconciled
+	(*CloseFile)(nil),            // 10: pstorage.meta.fsm.v1.CloseFile
+	(*Allocate)(nil),             // 11: pstorage.meta.fsm.v1.Allocate
+	(*NewChunk)(nil),             // 12: pstorage.meta.fsm.v1.NewChunk
+	(*Alter)(nil),                // 13: pstorage.meta.fsm.v1.Alter
+	(*FileChanges)(nil),          // 14: pstorage.meta.fsm.v1.FileChanges
+	(*FoundFile)(nil),            // 15: pstorage.meta.fsm.v1.FoundFile
+	(*Heard)(nil),                // 16: pstorage.meta.fsm.v1.Heard
+	(*Change)(nil),               // 17: pstorage.meta.fsm.v1.Change
+	(*CreateServer)(nil),         // 18: pstorage.meta.fsm.v1.CreateServer
+	(*UpdateServer)(nil),         // 19: pstorage.meta.fsm.v1.UpdateServer
+	(*ServersChanged)(nil),       // 20: pstorage.meta.fsm.v1.ServersChanged
+	(*ServerChanged)(nil),        // 21: pstorage.meta.fsm.v1.ServerChanged
+	(*SetConfig)(nil),            // 22: pstorage.meta.fsm.v1.SetConfig
+	(*Swept)(nil),                // 23: pstorage.meta.fsm.v1.Swept
+	(*SweptBlock)(nil),           // 24: pstorage.meta.fsm.v1.SweptBlock
+	(*Forget)(nil),               // 25: pstorage.meta.fsm.v1.Forget
+	(*ForgetChunk)(nil),          // 26: pstorage.meta.fsm.v1.ForgetChunk
+	(*JoinMember)(nil),           // 27: pstorage.meta.fsm.v1.JoinMember
+	(*RemoveMember)(nil),         // 28: pstorage.meta.fsm.v1.RemoveMember
+	(*Recovered)(nil),            // 29: pstorage.meta.fsm.v1.Recovered
+	(*RaiseLevel)(nil),           // 30: pstorage.meta.fsm.v1.RaiseLevel
+	(*TakeSnapshots)(nil),        // 31: pstorage.meta.fsm.v1.TakeSnapshots
+	(*TakeSnapshot)(nil),         // 32: pstorage.meta.fsm.v1.TakeSnapshot
+	(*SnapshotFlushed)(nil),      // 33: pstorage.meta.fsm.v1.SnapshotFlushed
+	(*GiveUpSnapshots)(nil),      // 34: pstorage.meta.fsm.v1.GiveUpSnapshots
+	(*DeleteSnapshot)(nil),       // 35: pstorage.meta.fsm.v1.DeleteSnapshot
+	(*Merged)(nil),               // 36: pstorage.meta.fsm.v1.Merged
+	(*ProtectSnapshot)(nil),      // 37: pstorage.meta.fsm.v1.ProtectSnapshot
+	(*CloneNode)(nil),            // 38: pstorage.meta.fsm.v1.CloneNode
+	(*SwitchSnapshot)(nil),       // 39: pstorage.meta.fsm.v1.SwitchSnapshot
+	(*Flatten)(nil),              // 40: pstorage.meta.fsm.v1.Flatten
+	(*Flattened)(nil),            // 41: pstorage.meta.fsm.v1.Flattened
+	(*Emptied)(nil),              // 42: pstorage.meta.fsm.v1.Emptied
+	(*SetIncoming)(nil),          // 43: pstorage.meta.fsm.v1.SetIncoming
+	(*SetSchedule)(nil),          // 44: pstorage.meta.fsm.v1.SetSchedule
+	(*Schedule)(nil),             // 45: pstorage.meta.fsm.v1.Schedule
+	(*SetQuota)(nil),             // 46: pstorage.meta.fsm.v1.SetQuota
+	(*ReleaseServer)(nil),        // 47: pstorage.meta.fsm.v1.ReleaseServer
+	(*DropServer)(nil),           // 48: pstorage.meta.fsm.v1.DropServer
+	(*CreateTarget)(nil),         // 49: pstorage.meta.fsm.v1.CreateTarget
+	(*SetTarget)(nil),            // 50: pstorage.meta.fsm.v1.SetTarget
+	(*DeleteTarget)(nil),         // 51: pstorage.meta.fsm.v1.DeleteTarget
+	(*AddLun)(nil),               // 52: pstorage.meta.fsm.v1.AddLun
+	(*RemoveLun)(nil),            // 53: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),              // 54: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),          // 55: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),           // 56: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),        // 57: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),     // 58: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),         // 59: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),      // 60: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),               // 61: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),              // 62: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),            // 63: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),         // 64: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),         // 65: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),        // 66: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),            // 67: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),           // 68: pstorage.meta.fsm.v1.RevokeNode
+	(*BindServer)(nil),           // 69: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),             // 70: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),      // 71: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),           // 72: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),            // 73: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),          // 74: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),           // 75: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),               // 76: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),         // 77: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),            // 78: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),       // 79: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),    // 80: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),          // 81: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),       // 82: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),        // 83: pstorage.meta.fsm.v1.PlaceResource
+	(*SetConsoleAccount)(nil),    // 84: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil), // 85: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),       // 86: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),         // 87: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),         // 88: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),            // 89: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),            // 90: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                 // 91: pstorage.meta.fsm.v1.Node
+	(*Posix)(nil),                // 92: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                // 93: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),               // 94: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),           // 95: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),               // 96: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),               // 97: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),               // 98: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),            // 99: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                  // 100: pstorage.meta.fsm.v1.Lun
+	(*Account)(nil),              // 101: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),         // 102: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),             // 103: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                 // 104: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),               // 105: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),             // 106: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),            // 107: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),           // 108: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),        // 109: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),            // 110: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),          // 111: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),         // 112: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),           // 113: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),             // 114: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),     // 115: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                 // 116: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),        // 117: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                // 118: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),    // 119: pstorage.meta.fsm.v1.StandingCondition
+	nil,                          // 120: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                          // 121: pstorage.meta.fsm.v1.Posix.AttributesEntry
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	1,   // 0: pstorage.meta.fsm.v1.Command.init:type_name -> pstorage.meta.fsm.v1.Init
@@ -10278,7 +10490,7 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	19,  // 11: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
 	22,  // 12: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
 	23,  // 13: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	87,  // 14: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	90,  // 14: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
 	25,  // 15: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
 	27,  // 16: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
 	28,  // 17: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
@@ -10333,74 +10545,77 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	81,  // 66: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
 	82,  // 67: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
 	83,  // 68: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	85,  // 69: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	84,  // 70: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	2,   // 71: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	100, // 72: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	2,   // 73: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	7,   // 74: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	12,  // 75: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	14,  // 76: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	17,  // 77: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	15,  // 78: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	16,  // 79: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	92,  // 80: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	21,  // 81: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	117, // 82: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	24,  // 83: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	26,  // 84: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	32,  // 85: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	103, // 86: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	2,   // 87: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	100, // 88: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	45,  // 89: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	94,  // 90: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	94,  // 91: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	55,  // 92: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	2,   // 93: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	55,  // 94: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	59,  // 95: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	60,  // 96: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	101, // 97: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	102, // 98: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	104, // 99: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	106, // 100: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	107, // 101: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	104, // 102: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	89,  // 103: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	75,  // 104: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	109, // 105: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	110, // 106: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	112, // 107: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	114, // 108: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	115, // 109: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	116, // 110: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	116, // 111: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	86,  // 112: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	2,   // 113: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	7,   // 114: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	100, // 115: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	45,  // 116: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	90,  // 117: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	89,  // 118: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	118, // 119: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	92,  // 120: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	95,  // 121: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	97,  // 122: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	96,  // 123: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	104, // 124: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	104, // 125: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	104, // 126: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	109, // 127: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	110, // 128: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	112, // 129: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	114, // 130: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	113, // 131: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	132, // [132:132] is the sub-list for method output_type
-	132, // [132:132] is the sub-list for method input_type
-	132, // [132:132] is the sub-list for extension type_name
-	132, // [132:132] is the sub-list for extension extendee
-	0,   // [0:132] is the sub-list for field type_name
+	88,  // 69: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	87,  // 70: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	84,  // 71: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	85,  // 72: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	2,   // 73: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	103, // 74: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	2,   // 75: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	7,   // 76: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	12,  // 77: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	14,  // 78: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	17,  // 79: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	15,  // 80: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	16,  // 81: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	95,  // 82: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	21,  // 83: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	120, // 84: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	24,  // 85: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	26,  // 86: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	32,  // 87: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	106, // 88: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	2,   // 89: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	103, // 90: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	45,  // 91: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	97,  // 92: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	97,  // 93: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	55,  // 94: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	2,   // 95: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	55,  // 96: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	59,  // 97: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	60,  // 98: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	104, // 99: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	105, // 100: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	107, // 101: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	109, // 102: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	110, // 103: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	107, // 104: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	92,  // 105: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	75,  // 106: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	112, // 107: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	113, // 108: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	115, // 109: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	117, // 110: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	86,  // 111: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	118, // 112: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	119, // 113: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	119, // 114: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	89,  // 115: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	2,   // 116: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	7,   // 117: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	103, // 118: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	45,  // 119: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	93,  // 120: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	92,  // 121: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	121, // 122: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	95,  // 123: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	98,  // 124: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	100, // 125: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	99,  // 126: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	107, // 127: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	107, // 128: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	107, // 129: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	112, // 130: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	113, // 131: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	115, // 132: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	117, // 133: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	116, // 134: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	135, // [135:135] is the sub-list for method output_type
+	135, // [135:135] is the sub-list for method input_type
+	135, // [135:135] is the sub-list for extension type_name
+	135, // [135:135] is the sub-list for extension extendee
+	0,   // [0:135] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -10480,6 +10695,8 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_PlaceResource)(nil),
 		(*Command_RecordEvents)(nil),
 		(*Command_RecordSample)(nil),
+		(*Command_SetConsoleAccount)(nil),
+		(*Command_DeleteConsoleAccount)(nil),
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[19].OneofWrappers = []any{}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[32].OneofWrappers = []any{}
@@ -10492,7 +10709,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   119,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,153 @@
+package meta
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/metadata"
+
+	"pstorage/meta/client"
+	"pstorage/meta/fsm"
+	"pstorage/meta/networks"
+	"pstorage/meta/trust"
+	"pstorage/meta/trust/transport"
+)
+
+// consoleFile has the certificate and the key that the web console shows to browsers, as PEM. It is
+// kept so that an exception which a browser has made for it outlasts a restart.
+const consoleFile = "console.pem"
+
+// Console is what a metadata server gives to the web console in its process. All of it works
+// without a leader.
+type Console struct {
+	server *Server
+
+	mu      sync.Mutex
+	website *tls.Certificate
+	own     *trust.Credentials
+}
+
+// Console returns the server's part of a web console.
+func (s *Server) Console() *Console { return &Console{server: s} }
+
+// Offer has the server answer MakeLink with what link returns.
+func (c *Console) Offer(link func() string) { c.server.link.Store(&link) }
+
+// Networks returns the cluster's networks as the server last knew them.
+func (c *Console) Networks() networks.Texts { return c.server.networks.Load().Texts }
+
+// Account returns the role and the password hash of an account, by this server's copy of the state.
+// The role is empty if there is no such account.
+func (c *Console) Account(name string) (role string, hash []byte) {
+	_ = c.server.View(func(v *fsm.View) error { // without a state there are no accounts
+		a := v.ConsoleAccount(name)
+		role, hash = a.GetRole(), a.GetHash()
+		return nil
+	})
+	return role, hash
+}
+
+// Authority returns the certificate (DER) of the authority that signs; nil: there is none yet.
+func (c *Console) Authority() []byte { return c.server.protection.now.Load().Certificate }
+
+// Certificate returns one that browsers accept for these hosts, by the cluster's present authority.
+func (c *Console) Certificate(hosts []string) (*tls.Certificate, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.server.protection
+	j := p.now.Load()
+	if len(j.Certificate) == 0 {
+		return nil, fsm.ErrNoAuthority
+	}
+	if c.website == nil {
+		c.website = readWebsite(p.dir)
+	}
+	if c.website != nil && serves(c.website.Leaf, j.Certificate, hosts) {
+		return c.website, nil
+	}
+	authority, err := p.open(j.authorities()[0])
+	if err != nil {
+		return nil, err
+	}
+	if c.website, err = authority.SignWebsite(hosts, time.Now()); err != nil {
+		return nil, err
+	}
+	if err := keepWebsite(p.dir, c.website); err != nil {
+		p.log.Warn("the console's certificate cannot be kept for the next start", "error", err)
+	}
+	return c.website, nil
+}
+
+// serves tells whether a certificate is by the authority, for all hosts, and good for another
+// month.
+func serves(leaf *x509.Certificate, authority []byte, hosts []string) bool {
+	signer, err := x509.ParseCertificate(authority)
+	return err == nil && leaf.CheckSignatureFrom(signer) == nil && time.Until(leaf.NotAfter) > trust.WebsiteTime/12 && time.Now().After(leaf.NotBefore) &&
+		!slices.ContainsFunc(hosts, func(host string) bool { return leaf.VerifyHostname(host) != nil })
+}
+
+// readWebsite returns nil if the folder has no certificate that can be used: a new one will do.
+func readWebsite(dir string) *tls.Certificate {
+	text, err := os.ReadFile(filepath.Join(dir, consoleFile))
+	if err != nil {
+		return nil
+	}
+	pair, err := tls.X509KeyPair(text, text)
+	if err != nil {
+		return nil
+	}
+	return &pair
+}
+
+func keepWebsite(dir string, c *tls.Certificate) error {
+	key, err := x509.MarshalPKCS8PrivateKey(c.PrivateKey)
+	if err != nil {
+		return err
+	}
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Leaf.Raw})
+	return writeWhole(dir, consoleFile, append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...))
+}
+
+// Connect returns a client by which the console acts for a user, with an administrator's rights. It
+// does not depend on the roles of the machine: the server has the authority's key anyway.
+func (c *Console) Connect(user string, options ...client.Option) (*client.Client, error) {
+	s := c.server
+	endpoint := &transport.Endpoint{Node: &trust.Node{Credentials: c.credentials, Revoked: s.protection.revoked}, Mode: s.protection.mode, Log: s.log}
+	return client.New([]string{s.ClientAddr()}, append(options, client.WithEndpoint(endpoint), client.WithUser(user))...)
+}
+
+// credentials returns the console's as a node. They follow the server's own.
+func (c *Console) credentials() (*trust.Credentials, error) {
+	p := c.server.protection
+	server, err := p.credentials()
+	if err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.own != nil && !c.own.Due(time.Now()) && slices.EqualFunc(c.own.Authorities, server.Authorities, (*x509.Certificate).Equal) {
+		return c.own, nil
+	}
+	id, j := server.Identity, p.now.Load()
+	id.Node, id.Roles = uuid.NewSHA1(id.Node, []byte("console")), trust.Admin|trust.Client
+	c.own, err = p.sign(j.authorities()[0], j.authorities(), id, time.Now())
+	return c.own, err
+}
+
+// consoleUser returns the words by which an event names the user of the web console for whom a
+// request was made; empty if it was not.
+func consoleUser(ctx context.Context) string {
+	if names := metadata.ValueFromIncomingContext(ctx, client.UserHeader); len(names) > 0 {
+		return fmt.Sprintf(", at the console by %.64s", names[0])
+	}
+	return ""
+}

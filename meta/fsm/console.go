@@ -1,0 +1,77 @@
+package fsm
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"regexp"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// Limits of the web console's accounts. Part of the format.
+const (
+	maxConsoleAccounts = 256
+	maxConsoleHash     = 256
+)
+
+// consolePrefix begins the keys of the accounts in the bucket "cluster". Part of the format.
+const consolePrefix = "console/"
+
+var consoleName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
+
+// ConsoleAccount returns an account of the web console, nil if there is none.
+func (v *View) ConsoleAccount(name string) *fsmpb.ConsoleAccount { return v.consoleAccount(name) }
+
+// ConsoleAccounts returns the accounts of the web console, by name.
+func (v *View) ConsoleAccounts() (all []*fsmpb.ConsoleAccount) {
+	for _, key := range keysWith(v.cluster, []byte(consolePrefix)) {
+		all = append(all, v.consoleAccount(string(key[len(consolePrefix):])))
+	}
+	return all
+}
+
+func (tx *txn) consoleAccount(name string) *fsmpb.ConsoleAccount {
+	a := &fsmpb.ConsoleAccount{}
+	if !tx.getMessage(tx.cluster, []byte(consolePrefix+name), a) {
+		return nil
+	}
+	return a
+}
+
+// setConsoleAccount creates or changes an account. Each hash has a salt of its own: so an account
+// that is there with the same hash was created by an earlier attempt of the same request.
+func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAccount, error) {
+	want := c.GetAccount()
+	have := tx.consoleAccount(want.GetName())
+	switch {
+	case !consoleName.MatchString(want.GetName()):
+		return nil, fmt.Errorf("a name has 1 to 64 letters, digits and . _ @ -, and begins with a letter or digit: %w", ErrInvalid)
+	case c.Create && have != nil && !bytes.Equal(have.Hash, want.Hash):
+		return nil, fmt.Errorf("account %s: %w", want.Name, ErrExists)
+	case !c.Create && have == nil:
+		return nil, fmt.Errorf("account %s: %w", want.Name, ErrUnknownAccount)
+	case have == nil && len(keysWith(tx.cluster, []byte(consolePrefix))) >= maxConsoleAccounts:
+		return nil, fmt.Errorf("the console has at most %d accounts: %w", maxConsoleAccounts, ErrInvalid)
+	}
+	next := &fsmpb.ConsoleAccount{Name: want.Name, Role: cmp.Or(want.Role, have.GetRole()), Hash: want.Hash, Changed: want.Changed}
+	if len(next.Hash) == 0 {
+		next.Hash = have.GetHash()
+	}
+	if next.Role != "admin" && next.Role != "viewer" {
+		return nil, fmt.Errorf("role %q: must be admin or viewer: %w", shorten(next.Role), ErrInvalid)
+	}
+	if len(next.Hash) == 0 || len(next.Hash) > maxConsoleHash {
+		return nil, fmt.Errorf("a password hash of %d bytes: %w", len(next.Hash), ErrInvalid)
+	}
+	tx.putMessage(tx.cluster, []byte(consolePrefix+next.Name), next)
+	return next, nil
+}
+
+func (tx *txn) deleteConsoleAccount(c *fsmpb.DeleteConsoleAccount) error {
+	if tx.consoleAccount(c.Name) == nil {
+		return fmt.Errorf("account %s: %w", shorten(c.Name), ErrUnknownAccount)
+	}
+	tx.delete(tx.cluster, []byte(consolePrefix+c.Name))
+	return nil
+}
