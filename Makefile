@@ -72,10 +72,10 @@ install: build
 	install -D bin/pstorage $(DESTDIR)$(PREFIX)/bin/pstorage
 	for name in $(NAMES); do ln -sf pstorage $(DESTDIR)$(PREFIX)/bin/$$name; done
 	mkdir -p $(DESTDIR)/sbin && for name in $(HELPERS); do ln -sf $(PREFIX)/bin/pstorage $(DESTDIR)/sbin/$$name; done
-	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/systemd/system docs/systemd/*.service
-	sed -i 's|/usr/local/bin/|$(PREFIX)/bin/|g' $(patsubst docs/systemd/%,$(DESTDIR)$(PREFIX)/lib/systemd/system/%,$(wildcard docs/systemd/*.service))
-	install -D -m 644 docs/systemd/modprobe-ploop.conf $(DESTDIR)$(PREFIX)/lib/modprobe.d/pstorage-ploop.conf
-	[ -e $(DESTDIR)/etc/pstorage/daemons.env ] || install -D -m 644 docs/systemd/daemons.env $(DESTDIR)/etc/pstorage/daemons.env
+	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/systemd/system cli/packaging/systemd/*.service
+	sed -i 's|/usr/local/bin/|$(PREFIX)/bin/|g' $(patsubst cli/packaging/systemd/%,$(DESTDIR)$(PREFIX)/lib/systemd/system/%,$(wildcard cli/packaging/systemd/*.service))
+	install -D -m 644 cli/packaging/modprobe/pstorage-ploop.conf $(DESTDIR)$(PREFIX)/lib/modprobe.d/pstorage-ploop.conf
+	[ -e $(DESTDIR)/etc/pstorage/daemons.env ] || install -D -m 644 cli/packaging/etc/daemons.env $(DESTDIR)/etc/pstorage/daemons.env
 
 ## clean      what was built
 clean:
