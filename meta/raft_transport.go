@@ -101,12 +101,18 @@ func pass[T any](g *raftTransport, out *T, ask func(out *T) error) error {
 	}
 }
 
-// AppendEntries is the transport's.
+// AppendEntries is the transport's. A leader that is refused by a server in a later term steps
+// down, but Raft leaves it in its own term. If that server is far ahead (raiseTerm) and does not
+// stand for election, it would depose one leader after the other. So the leader takes its term.
 func (g *raftTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	if g.withheld.Load() {
 		return errWithheld
 	}
-	return pass(g, out, func(out *raft.AppendEntriesResponse) error { return g.Transport.AppendEntries(id, at, in, out) })
+	err := pass(g, out, func(out *raft.AppendEntriesResponse) error { return g.Transport.AppendEntries(id, at, in, out) })
+	if err == nil && out.Term > in.Term && g.floor != nil {
+		go g.raiseTerm(raft.ServerID(in.ID), out.Term) // Raft may be waiting for this goroutine
+	}
+	return err
 }
 
 // AppendEntriesPipeline is the transport's.

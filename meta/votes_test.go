@@ -201,3 +201,32 @@ func TestAShutGateWaitsForNoSilentServer(t *testing.T) {
 		})
 	}
 }
+
+// ahead is a transport to a server whose term is far ahead.
+type ahead struct {
+	raft.Transport
+	term uint64
+}
+
+func (a ahead) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _ *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+	out.Term = a.term
+	return nil
+}
+
+// Otherwise the others would elect one leader after the other, and each would be deposed.
+func TestALeaderTakesTheTermOfAServerThatRefusesIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const later = 1_800_000_000
+		_, own := raft.NewInmemTransport("own")
+		g := newRaftTransport(ahead{own, later}, newVoteFloor(nil, nil))
+		defer g.Close()
+		requests := g.Consumer()
+		in := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("1")}, Term: 22}
+		if err := g.AppendEntries("2", "other", in, &raft.AppendEntriesResponse{}); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := (<-requests).Command.(*raft.RequestVoteRequest); got == nil || got.Term != later || string(got.ID) != "1" {
+			t.Errorf("Raft is handed %+v", got)
+		}
+	})
+}
