@@ -163,8 +163,10 @@ func reverted(read func(s *stage, v *volume, c *chunkServer, idle *actor, sn *vo
 		s.need(err)
 		a.closes()
 		s.part(c.name, s.metaNames(), true)
+		s.part(now.name, s.metaNames(), true) // if the leader knew the server to be down, clients would avoid it
 		c.revert(now)
 		s.need(read(s, v, c, idle, sn))
+		s.part(now.name, s.metaNames(), false)
 		s.part(c.name, s.metaNames(), false)
 		time.Sleep(inactive)
 		if !s.isUp(c) {
