@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
 )
 
@@ -197,8 +199,11 @@ func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
 		must(t, network.Host(i).Unalias(network.Host(i).Address()))
 	}
 	l.goesOn(c)
-	if out := command(t, c, "stat"); strings.Contains(out, "10.77.") || strings.Contains(out, "outside") || !strings.Contains(out, "healthy") {
-		t.Errorf("after the move:\n%s", out)
-	}
+	eventually.Succeeds(t, time.Minute, func() error { // connections at the old addresses take a while to time out
+		if out := command(t, c, "stat"); strings.Contains(out, "10.77.") || strings.Contains(out, "outside") || !strings.Contains(out, "healthy") {
+			return fmt.Errorf("after the move:\n%s", out)
+		}
+		return nil
+	})
 	l.end()
 }

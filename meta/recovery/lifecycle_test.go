@@ -353,9 +353,10 @@ func TestWhatOnlyADroppedServerHadIsLost(t *testing.T) {
 				t.Errorf("%v is what an old replica has", k)
 			}
 		}
-		if st := c.status(t); st.Lost != 0 || st.LostBlocks == 0 {
-			t.Errorf("status says %d chunks are lost, and %d blocks", st.Lost, st.LostBlocks)
-		}
+		c.Within(2*time.Second, "status, which counts once a second, has lost blocks in place of lost chunks", func() bool {
+			st := c.status(t)
+			return st.Lost == 0 && st.LostBlocks > 0
+		})
 	})
 }
 
