@@ -9,19 +9,24 @@ DATA       ?= .data
 SEEDS      ?= 20
 FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
-NAMES      := pstorage-mdsd pstorage-csd pstorage-targetd pstorage-iscsi pstorage-nbd pstorage-mount shaman ploop
-HELPERS    := mount.fuse.pstorage mount.ploop
+NFPM       ?= v2.48.0
+PACKAGES   ?= bin
 
 export CGO_ENABLED ?= 0
 
-.PHONY: help build run test race fuzz sim sim-bugs model bench judge lint proto install clean
+LDFLAGS = -s -w -X main.version=$(VERSION)
+# The program installs its own files. One that is built for another processor cannot run here.
+INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,bin/pstorage) install-files
+RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
+
+.PHONY: help build run test race fuzz sim sim-bugs model bench judge lint proto install uninstall packages clean
 
 help:
 	@sed -n '/^##/s/^## //p' Makefile
 
 ## build      bin/pstorage
 build:
-	$(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/pstorage .
+	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/pstorage .
 
 ## run        start a whole cluster: pstorage up --data $(DATA) (ARGS= for more flags)
 run: build
@@ -67,15 +72,30 @@ lint:
 proto:
 	for f in $$(git ls-files '*.proto'); do protoc --go_out=. --go_opt=module=pstorage --go-grpc_out=. --go-grpc_opt=module=pstorage $$f || exit 1; done
 
-## install    the binary, the names it answers to and the systemd units, below DESTDIR and PREFIX; their configuration in /etc/pstorage, if there is none
+## install    the program, its other names, units, manual and completions, below DESTDIR and PREFIX; what is missing in /etc/pstorage
 install: build
-	install -D bin/pstorage $(DESTDIR)$(PREFIX)/bin/pstorage
-	for name in $(NAMES); do ln -sf pstorage $(DESTDIR)$(PREFIX)/bin/$$name; done
-	mkdir -p $(DESTDIR)/sbin && for name in $(HELPERS); do ln -sf $(PREFIX)/bin/pstorage $(DESTDIR)/sbin/$$name; done
-	install -D -m 644 -t $(DESTDIR)$(PREFIX)/lib/systemd/system cli/packaging/systemd/*.service
-	sed -i 's|/usr/local/bin/|$(PREFIX)/bin/|g' $(patsubst cli/packaging/systemd/%,$(DESTDIR)$(PREFIX)/lib/systemd/system/%,$(wildcard cli/packaging/systemd/*.service))
-	install -D -m 644 cli/packaging/modprobe/pstorage-ploop.conf $(DESTDIR)$(PREFIX)/lib/modprobe.d/pstorage-ploop.conf
-	[ -e $(DESTDIR)/etc/pstorage/daemons.env ] || install -D -m 644 cli/packaging/etc/daemons.env $(DESTDIR)/etc/pstorage/daemons.env
+	install -D bin/pstorage "$(DESTDIR)$(PREFIX)/bin/pstorage"
+	$(INSTALL_FILES) --destdir "$(DESTDIR)" --prefix "$(PREFIX)"
+	$(INSTALL_FILES) --destdir "$(DESTDIR)" --configure
+	$(RELOAD)
+
+## uninstall  what install has put there, but /etc/pstorage; it stops no daemon
+uninstall: build
+	$(INSTALL_FILES) --destdir "$(DESTDIR)" --prefix "$(PREFIX)" --remove
+	rm -f "$(DESTDIR)$(PREFIX)/bin/pstorage"
+	$(RELOAD)
+
+## packages   a deb and an rpm in PACKAGES (bin), for GOARCH; VERSION=1.2.0 names them
+packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
+packages: build .cache/nfpm-$(NFPM)/nfpm
+	tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && umask 022 && \
+	install -D bin/pstorage "$$tree/usr/bin/pstorage" && \
+	$(INSTALL_FILES) --destdir "$$tree" --prefix /usr --helpers /usr/sbin && \
+	cli/packaging/scripts/build .cache/nfpm-$(NFPM)/nfpm '$(VERSION)' $$($(GO) env GOARCH) "$$tree" "$(PACKAGES)"
+
+# nfpm is a tool: go.mod does not know of it.
+.cache/nfpm-$(NFPM)/nfpm:
+	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM)
 
 ## clean      what was built
 clean:

@@ -170,7 +170,7 @@ func TestVolumeInUseIsRemovedOnlyByForce(t *testing.T) {
 
 func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
 	for _, command := range (&app{}).root().Commands() {
-		if command.Name() == "help" || command.Name() == "completion" {
+		if command.Name() == "help" || command.Name() == "completion" || command.IsAdditionalHelpTopicCommand() {
 			continue
 		}
 		if command.Short == "" || command.Example == "" {
@@ -213,6 +213,7 @@ func TestOtherNamesOfTheBinaryAreSubcommands(t *testing.T) {
 	for argv, want := range map[string]string{
 		"/usr/bin/pstorage stat": "stat", "pstorage-mdsd -r x": "mdsd -r x", "pstorage-1.2 ls": "ls", "other ls": "ls", "pstorage": "",
 		"/usr/sbin/ploop init -s 1g x": "ploop init -s 1g x", "/sbin/mount.ploop x y": "ploop mount.ploop x y", "/usr/local/bin/shaman stat": "shaman stat",
+		"shaman __complete mo": "__complete shaman mo", "pstorage-make-cs __complete --t": "__complete make-cs --t",
 	} {
 		if got := strings.Join(arguments(strings.Fields(argv)), " "); got != want {
 			t.Errorf("%s is pstorage %q, want %q", argv, got, want)

@@ -34,7 +34,7 @@ The servers that -b names are added to the cluster's bs.list on this machine, wh
 
 The password is asked for. It does not leave this machine, nor anything by which it could be guessed. A token (make-token) is for machines that are installed unattended.
 
-Who can read /etc/pstorage/clusters/CLUSTER/auth_digest.key can do what the machine's roles allow: by default only root.`,
+Who can read /etc/pstorage/clusters/CLUSTER/auth_digest.key can do what the machine's roles allow: by default root, and the members of the group pstorage, if there is one.`,
 		Example: `  pstorage -c pcs1 auth-node
   pstorage -c pcs1 auth-node --roles client --token-file /root/token`,
 		Args: exactly(),
@@ -88,7 +88,7 @@ func (a *app) authNode(ctx context.Context, n authNode) error {
 	if err != nil {
 		return notJoined(a.cluster, err)
 	}
-	if err := trust.NewFile(a.layout(), slog.Default()).Write(got); err != nil {
+	if err := a.saveCredentials(got); err != nil {
 		return err
 	}
 	if err := a.listBootstrap(a.servers); err != nil { // so that further commands need no -b

@@ -144,8 +144,9 @@ func (a *app) makeCS(cmd *cobra.Command, o cs.CreateOptions, place csPlace) (err
 	if err := recordService(a.layout(), made); err != nil {
 		return err
 	}
+	start := a.howToStart(cmd.Context(), made, address.address)
 	return a.show(made, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "created chunk server %d in %s\nstart it: %s\n", id, o.Dir, a.startLine("csd", o.Dir, address.address))
+		_, err := fmt.Fprintf(w, "created chunk server %d in %s\nstart it: %s\n", id, o.Dir, start)
 		return err
 	})
 }
@@ -179,7 +180,7 @@ The address given with -a is remembered. Where this machine has other addresses 
 			}
 			cluster, _ := clusterOf(dir, "cs")
 			d := daemonCommand{app: a, cluster: cluster, name: dir, lock: filepath.Join(dir, lockName), services: 1, metrics: metrics}
-			return d.run(cmd, func(ctx context.Context, h serviceEnv) (*running, error) {
+			err = d.run(cmd, func(ctx context.Context, h serviceEnv) (*running, error) {
 				where, err := a.applyPlace(dir, given)
 				if err != nil {
 					return nil, err
@@ -195,6 +196,10 @@ The address given with -a is remembered. Where this machine has other addresses 
 				}
 				return r, err
 			})
+			if errors.Is(err, cs.ErrRemoved) {
+				err = errors.Join(err, a.retire(cmd.Context(), cluster, dir))
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")

@@ -18,11 +18,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore"
 	"pstorage/cli/daemon"
+	"pstorage/cli/size"
 	"pstorage/cs"
 	"pstorage/cs/smart"
 	"pstorage/meta"
@@ -115,14 +117,31 @@ func (a *app) makeMDS(cmd *cobra.Command, m makeMDS) (err error) {
 	if err := recordService(a.layout(), made); err != nil {
 		return err
 	}
+	a.warnOfSmallDisk(m.dir)
+	start := a.howToStart(cmd.Context(), made, m.address)
 	return a.show(made, func(w io.Writer) error {
 		what := fmt.Sprintf("created metadata server %d of cluster %s in %s", made.ID, a.cluster, m.dir)
 		if m.first {
 			what = fmt.Sprintf("created cluster %s with its metadata server in %s", a.cluster, m.dir)
 		}
-		_, err := fmt.Fprintf(w, "%s\nstart it: %s\n", what, a.startLine("mdsd", m.dir, m.address))
+		_, err := fmt.Fprintf(w, "%s\nstart it: %s\n", what, start)
 		return err
 	})
+}
+
+// metadataRoom is the free space that the guide asks for on a metadata server's disk.
+const metadataRoom = 10 << 30
+
+// warnOfSmallDisk warns if the disk of a new metadata server may fill up as the cluster grows.
+// Nodes below PSTORAGE_ROOT are for trials, and need less.
+func (a *app) warnOfSmallDisk(dir string) {
+	var disk unix.Statfs_t
+	if a.prefix() != "" || unix.Statfs(dir, &disk) != nil {
+		return
+	}
+	if free := disk.Bavail * uint64(disk.Bsize); free < metadataRoom {
+		fmt.Fprintf(a.err, "warning: %s has only %s free: keep %s for a metadata server, which ends when its disk is full\n", dir, size.Format(free), size.Format(metadataRoom))
+	}
 }
 
 // protects reports whether a new metadata server has to answer only machines that have joined the

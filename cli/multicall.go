@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
 )
 
 const programName = "pstorage"
@@ -21,12 +23,21 @@ func arguments(argv []string) []string {
 		return nil
 	}
 	if sub, ok := strings.CutPrefix(filepath.Base(argv[0]), programName+"-"); ok && isSubcommand(sub) {
-		return append([]string{sub}, argv[1:]...)
+		return prepend([]string{sub}, argv[1:])
 	}
 	if own, ok := ownNames[filepath.Base(argv[0])]; ok {
-		return slices.Concat(own, argv[1:])
+		return prepend(own, argv[1:])
 	}
 	return argv[1:]
+}
+
+// prepend puts the words of a sub-command before its arguments. A shell's request for completions
+// stays the first word.
+func prepend(command, args []string) []string {
+	if len(args) > 0 && (args[0] == cobra.ShellCompRequestCmd || args[0] == cobra.ShellCompNoDescRequestCmd) {
+		return slices.Concat(args[:1], command, args[1:])
+	}
+	return slices.Concat(command, args)
 }
 
 // isSubcommand reports whether there is such a sub-command. So a binary that was only renamed

@@ -29,6 +29,7 @@ Then:        pstorage ls; pstorage stat
 	_ = root.RegisterFlagCompletionFunc("cluster", a.completeClusters)
 	root.SetFlagErrorFunc(a.wrongFlag)
 	root.AddCommand(a.commands()...)
+	root.AddCommand(topics()...)
 	return root
 }
 
@@ -42,6 +43,7 @@ func (a *app) commands() []*cobra.Command {
 		a.authNodeCommand(), a.listNodesCommand(), a.revokeNodeCommand(), a.makeTokenCommand(), a.requireAuthCommand(), a.encryptDataCommand(), a.rotateCACommand(),
 		a.makeReportCommand(), a.csCheckCommand(), a.csRecoverCommand(), a.csDumpCommand(), a.mdsDumpCommand(), a.mdsRecoverCommand(),
 		a.flushCheckCommand(), a.prepareDriveCommand(), a.hotplugdCommand(), a.adviseCommand(),
+		a.upgradeCheckCommand(), a.restartServicesCommand(), a.installFilesCommand(), a.generatorCommand(),
 		a.versionCommand(), a.benchTargetCommand(), a.cleanUpCommand(),
 	}
 }

@@ -43,8 +43,10 @@ func servicesFile(l discovery.Layout) string { return filepath.Join(l.Etc, "serv
 
 // recordService records a new server, so that list-services and the service manager find it.
 func recordService(l discovery.Layout, s service) error {
-	return appendLine(servicesFile(l), fmt.Sprintf("%s %d %s", s.Kind, s.ID, s.Dir))
+	return appendLine(servicesFile(l), s.line())
 }
+
+func (s service) line() string { return fmt.Sprintf("%s %d %s", s.Kind, s.ID, s.Dir) }
 
 // appendLine appends a line to a text file, durably. It creates the file and its folder if
 // necessary. The last newline may be missing: people edit these files too, and a full disk may have

@@ -1,0 +1,57 @@
+package packaging
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// hostIDSize is the number of random bytes in host_id: 16 hexadecimal digits, as in the guide.
+const hostIDSize = 8
+
+// Configure gives the host below a root the configuration files that it lacks. They belong to the
+// administrator from then on: no package owns them, so none replaces or deletes them.
+//
+// With identify, a host that was never part of a cluster also gets a random host_id. Any other is
+// known by its name, and stays so: its iSCSI targets may be registered under that name.
+func Configure(root string, identify bool) error {
+	etc := filepath.Join(root, "/etc/pstorage")
+	if err := os.MkdirAll(etc, 0o755); err != nil {
+		return err
+	}
+	var errs []error
+	if identify && absent(filepath.Join(etc, "clusters")) && absent(filepath.Join(root, "/var/lib/pstorage")) {
+		id := make([]byte, hostIDSize)
+		_, _ = rand.Read(id) // never fails
+		errs = append(errs, create(filepath.Join(etc, "host_id"), hex.EncodeToString(id)+"\n"))
+	}
+	entries, _ := embedded.ReadDir("etc")
+	for _, e := range entries {
+		errs = append(errs, create(filepath.Join(etc, e.Name()), read("etc/"+e.Name())))
+	}
+	return errors.Join(errs...)
+}
+
+func absent(name string) bool {
+	_, err := os.Lstat(name)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// create writes a file unless it exists. A crash leaves no file that is cut short.
+func create(name, text string) error {
+	if !absent(name) {
+		return nil
+	}
+	file, err := os.OpenFile(name+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(text)
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	return os.Rename(file.Name(), name)
+}
