@@ -13,6 +13,7 @@ import (
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/members"
 	"pstorage/itest/model/replication"
+	"pstorage/itest/model/resume"
 	"pstorage/itest/model/search"
 )
 
@@ -28,6 +29,7 @@ func run(args []string, out, errors io.Writer) int {
 	flags.IntVar(&o.MaxStates, "states", 0, "give up after so many (0: never)")
 	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
+	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
 	bounds(flags, &m.Bounds)
@@ -49,6 +51,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := length.RuleOf(*without); err == nil && (*lengths || rule != length.None) {
 		return tell(out, rule, search.Run(&length.Model{Without: rule}, o))
+	}
+	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
+		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
 	}
 	if rule, err := failover.RuleOf(*without); err == nil && (*failing || rule != failover.None) {
 		return runFailover(out, rule, o)
@@ -91,17 +96,16 @@ type rule interface {
 }
 
 func listRules(out io.Writer) {
-	for _, r := range replication.Rules() {
-		fmt.Fprintf(out, "%-12s %s\n", r, r.Without())
-	}
-	for _, r := range members.Rules() {
-		fmt.Fprintf(out, "%-12s %s\n", r, r.Without())
-	}
-	for _, r := range length.Rules() {
-		fmt.Fprintf(out, "%-12s %s\n", r, r.Without())
-	}
-	for _, r := range failover.Rules() {
-		fmt.Fprintf(out, "%-12s %s\n", r, r.Without())
+	list(out, replication.Rules())
+	list(out, members.Rules())
+	list(out, length.Rules())
+	list(out, failover.Rules())
+	list(out, resume.Rules())
+}
+
+func list[R rule](out io.Writer, rules []R) {
+	for _, r := range rules {
+		fmt.Fprintf(out, "%-12v %s\n", r, r.Without())
 	}
 }
 
