@@ -24,6 +24,13 @@ func (v *Volume) Close() error {
 	return v.closeErr
 }
 
+// CloseUnchanged is Close for a user that has changed neither the file's length nor anything below
+// it. A client that has lost the lease before can then still resume (OpenOptions.Resumes).
+func (v *Volume) CloseUnchanged() error {
+	v.mayChange.Store(false)
+	return v.Close()
+}
+
 func (v *Volume) close() error {
 	v.closed.Store(true)
 	v.spaceWaits.retryNow()
@@ -136,7 +143,7 @@ func (v *Volume) releaseLease(ctx context.Context, clean bool) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rpcTimeout) // it outlasts an election
 	defer cancel()
 	v.lease.given.Store(true)
-	_, err := v.c.meta.CloseFile(ctx, &metapb.CloseFileRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Clean: clean})
+	_, err := v.c.meta.CloseFile(ctx, &metapb.CloseFileRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Clean: clean, Unchanged: !v.mayChange.Load()})
 	switch status.Code(err) {
 	case codes.OK:
 		return true

@@ -141,6 +141,8 @@ type OpenOptions struct {
 	File uint64
 	// Now has Open fail soon if another client keeps the file open, instead of waiting for it.
 	Now bool
+	// Resumes is the Volume.DataEpoch under which the user has held the file, and lost the lease.
+	Resumes uint64
 
 	brief     bool      // opened by a takeover, for a moment: losing the lease is no fault
 	leftOut   rules.Set // set by tests

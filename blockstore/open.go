@@ -1,6 +1,7 @@
 package blockstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 	opt.leftOut |= c.cfg.LeftOut
 	sent := c.leaseNow()
 	rep, err := c.meta.Open(ctx, &metapb.OpenRequest{Client: c.me, Path: path, Incoming: opt.Incoming, ReadsParent: true, Initiators: true,
-		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now})
+		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now, ReadOnly: opt.ReadOnly, Resumes: opt.Resumes})
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
@@ -66,9 +67,14 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 			return nil, fmt.Errorf("open %s: %w", path, errors.Join(err, v.Close()))
 		}
 	}
+	v.mayChange.Store(true)
 	v.log.Info("volume open", "size", v.Size(), "servers", len(v.allServers()))
 	return v, nil
 }
+
+// DataEpoch returns the number for OpenOptions.Resumes. It is that which the options named only if
+// no other client can have changed the file since (R18).
+func (v *Volume) DataEpoch() uint64 { return v.dataEpoch }
 
 func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, error) {
 	info := rep.File
@@ -76,7 +82,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	if info == nil || rep.Epoch == 0 || len(info.Layers) == 0 || size < 1<<20 || size&(size-1) != 0 || size > 1<<28 {
 		return nil, fmt.Errorf("the metadata servers describe it badly: %v", rep)
 	}
-	v := &Volume{c: c, path: info.Path, file: info.Id, epoch: rep.Epoch,
+	v := &Volume{c: c, path: info.Path, file: info.Id, epoch: rep.Epoch, dataEpoch: cmp.Or(rep.DataEpoch, rep.Epoch),
 		shift: shiftOf(size), opt: opt,
 		drained: make(chan struct{}, 1), repairWork: make(chan struct{}, 1)}
 	v.minReplicas.Store(int32(max(info.Effective.ReplicasMin, 1)))
@@ -94,7 +100,6 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.servers.Store(new([]*volumeServer))
 	v.size.Store(deviceSize(info, opt))
 	v.losses.file.Store(info.Losses)
-	v.table.grow(v.chunksFor(v.Size()))
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	v.filler.ctx, v.filler.cancel = context.WithCancel(v.ctx)
 	return v, nil

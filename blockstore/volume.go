@@ -21,6 +21,8 @@ type Volume struct {
 	path        string
 	file        uint64
 	epoch       uint64
+	dataEpoch   uint64
+	mayChange   atomic.Bool   // the user may have changed the file under this lease
 	layer       atomic.Uint32 // the layer that writes go to; changes only while no write is in flight (R11)
 	minReplicas atomic.Int32  // replicas in sync that a chunk needs to be written; may change while the volume is open
 	shift       uint
@@ -90,7 +92,6 @@ func (v *Volume) Size() int64 { return v.size.Load() }
 // holds it.
 func (v *Volume) Grow(size int64) {
 	for old := v.size.Load(); size > old; old = v.size.Load() {
-		v.table.grow(v.chunksFor(size))
 		if v.size.CompareAndSwap(old, size) {
 			v.log.Info("volume has grown", "size", size)
 			return
@@ -99,8 +100,6 @@ func (v *Volume) Grow(size int64) {
 }
 
 func (v *Volume) chunkSize() int64 { return 1 << v.shift }
-
-func (v *Volume) chunksFor(size int64) uint32 { return uint32((size + v.chunkSize() - 1) >> v.shift) }
 
 func shiftOf(size uint64) uint { return uint(bits.TrailingZeros64(size)) }
 

@@ -129,13 +129,12 @@ func (h *Held) Submit(batch []*block.Request) {
 	h.v.Submit(batch)
 }
 
-// stamp notes that the file is being modified. The first write always counts: by that an earlier
-// holder sees that the file has changed (volume.left).
+// stamp notes that the file is being modified. The first write always counts.
 func (h *Held) stamp() {
 	now := time.Now().UnixNano()
 	if since := now - h.stamped.Load(); since < 0 || since > int64(stampInterval) {
+		h.v.modify()
 		h.stamped.Store(now)
-		h.v.modified.Store(now)
 	}
 }
 

@@ -94,17 +94,12 @@ func (n *inode) forgetStale() {
 }
 
 // adopt makes a volume that was just opened the file's content. After a lost lease it checks that
-// the file is as this client has left it: recovery takes leases too, and changes nothing. mu is
-// held exclusively.
-func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
-	i, err := n.c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(n.id)})
-	if err != nil {
-		return errors.Join(err, opened.Close())
-	}
-	v := newVolume(opened, &n.modified, i.Modified)
-	if n.dropped != nil && !n.dropped.left(v) {
+// the file is as this client has left it (R18). mu is held exclusively.
+func (n *inode) adopt(opened *blockstore.Volume) error {
+	v := newVolume(opened, &n.modified)
+	if n.dropped != nil && !v.resumes(n.dropped) {
 		n.modified.Store(0)
-		return errors.Join(n.becomeStale("it is not as this host has left it"), opened.Close())
+		return errors.Join(n.becomeStale("it may not be as this host has left it"), opened.CloseUnchanged())
 	}
 	n.small, n.volume, n.dropped = nil, v, nil
 	v.OnWanted(func() {
@@ -117,11 +112,15 @@ func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
 // openVolume takes the lease, and waits for a while if another client has it. mu is held
 // exclusively.
 func (n *inode) openVolume(ctx context.Context) error {
+	options := blockstore.OpenOptions{File: uint64(n.id), SetsLength: true, Now: true, RoomWait: n.c.cfg.RoomWait}
+	if n.dropped != nil {
+		options.Resumes = n.dropped.DataEpoch()
+	}
 	for end := time.Now().Add(n.c.cfg.Wait); ; {
-		v, err := n.c.cfg.Store.Open(ctx, fmt.Sprint("file ", n.id), blockstore.OpenOptions{File: uint64(n.id), SetsLength: true, Now: true, RoomWait: n.c.cfg.RoomWait})
+		v, err := n.c.cfg.Store.Open(ctx, fmt.Sprint("file ", n.id), options)
 		switch {
 		case err == nil:
-			return n.adopt(ctx, v)
+			return n.adopt(v)
 		case Errno(err) != syscall.EBUSY || time.Now().After(end):
 			return err
 		}

@@ -12,6 +12,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/blockstore"
+	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/client"
@@ -71,6 +73,41 @@ func TestAWriterDoesNotGoOnAfterAnotherHostHasWritten(t *testing.T) {
 	f = a.open(t, id)
 	wantContent(t, f, want)
 	wants(t, "write after opening it again", f.WriteAt(ctx, []byte{3}, 0), 0)
+}
+
+// Neither of them leaves a new length or time on record.
+func TestAWriterDoesNotGoOnAfterWritesThatLeaveNoTrace(t *testing.T) {
+	t.Parallel()
+	k := start(t)
+	for name, write := range map[string]func(twin *host, id files.ID){
+		"a front end": func(twin *host, id files.ID) {
+			v, err := twin.store.Open(t.Context(), "", blockstore.OpenOptions{File: uint64(id)})
+			wants(t, "open as a volume", err, 0)
+			blocktest.Must(t, v, blocktest.Write(0, make([]byte, 4096)))
+			wants(t, "close", v.Close(), 0)
+		},
+		"a mount that never syncs": func(twin *host, id files.ID) {
+			wants(t, "write", twin.open(t, id).WriteAt(t.Context(), make([]byte, 4096), 0), 0)
+		},
+	} {
+		a := k.mount(t)
+		f, id := a.disk(t, name, 1, diskSize)
+		write(k.as(t, a.id), id)
+		wants(t, "write after "+name, f.WriteAt(t.Context(), make([]byte, 4096), 0), syscall.ESTALE)
+	}
+}
+
+func TestAWriterGoesOnAfterATakeover(t *testing.T) {
+	t.Parallel()
+	k := start(t)
+	a := k.mount(t)
+	f, id := a.disk(t, "disk", 1, diskSize)
+	for range 2 {
+		_, err := k.as(t, a.id).store.Open(t.Context(), "", blockstore.OpenOptions{File: uint64(id), ReadOnly: true})
+		wants(t, "take over", err, 0)
+		wants(t, "write", f.WriteAt(t.Context(), make([]byte, 4096), 0), 0)
+		wants(t, "sync", f.Sync(t.Context()), 0)
+	}
 }
 
 func TestAWriterGoesOnAfterALostLeaseOnlyIfNothingIsMissing(t *testing.T) {

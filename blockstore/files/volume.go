@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -31,6 +30,7 @@ type volume struct {
 	tainted  int64         // from length up to here, bytes may not be zeros
 	modified *atomic.Int64 // as inode.modified
 	unsynced atomic.Bool   // something was written since the last flush
+	changed  atomic.Bool   // the user has changed the file under this lease
 	record   record
 }
 
@@ -38,28 +38,29 @@ type volume struct {
 type record struct {
 	mu             sync.Mutex
 	size, capacity int64
-	// modified is the time of the last write, in unix nanoseconds: that which is known to be on
-	// record, and that which was sent last.
-	modified [2]int64
 
 	cuts    int   // counts truncations, and writes beyond the end that have failed
 	reverts int64 // if power fails, bytes from size up to here may be something else than zeros
 }
 
-func newVolume(v *blockstore.Volume, modified *atomic.Int64, onRecord int64) *volume {
+func newVolume(v *blockstore.Volume, modified *atomic.Int64) *volume {
 	size, capacity := v.Length()
 	out := &volume{Volume: v, length: size, tainted: capacity, modified: modified}
 	out.record.size, out.record.capacity, out.record.reverts = size, capacity, capacity
-	out.record.modified = [2]int64{onRecord, onRecord}
 	return out
 }
 
-// left reports whether a volume that was opened later has the length that v had, and nobody has
-// put a write on record since v did. inode.mu is held exclusively.
-func (v *volume) left(later *volume) bool {
-	v.record.mu.Lock()
-	defer v.record.mu.Unlock()
-	return later.length == v.length && slices.Contains(v.record.modified[:], later.record.modified[0])
+// resumes reports whether v goes on where an earlier volume of the file has lost its lease: nobody
+// else has written since, and nothing is missing at the end (R18compare). inode.mu is held
+// exclusively.
+func (v *volume) resumes(earlier *volume) bool {
+	return v.DataEpoch() == earlier.DataEpoch() && v.length == earlier.length
+}
+
+// modify notes that the user changes the file now.
+func (v *volume) modify() {
+	v.changed.Store(true)
+	v.modified.Store(time.Now().UnixNano())
 }
 
 // commitLocked puts the length on record. record.mu is held.
@@ -70,15 +71,13 @@ func (v *volume) commitLocked(ctx context.Context, size, capacity int64) error {
 	}
 	modified := time.Time{}
 	if at != 0 {
-		modified, r.modified[1] = time.Unix(0, at), at
+		modified = time.Unix(0, at)
 	}
 	if err := v.SetLength(ctx, size, capacity, modified); err != nil {
 		return err
 	}
 	v.modified.CompareAndSwap(at, 0)
-	if r.size, r.capacity = size, capacity; at != 0 {
-		r.modified[0] = at
-	}
+	r.size, r.capacity = size, capacity
 	return nil
 }
 
@@ -121,7 +120,7 @@ func (v *volume) extend(ctx context.Context, size int64) error {
 func (v *volume) setLength(size int64) {
 	v.length = size
 	v.NoteLength(size)
-	v.modified.Store(time.Now().UnixNano())
+	v.modify()
 }
 
 // truncate sets the length. The shorter one is on record before anything is cleared (R15cut,
@@ -130,6 +129,7 @@ func (v *volume) truncate(ctx context.Context, size int64) error {
 	if size >= v.length {
 		return v.extend(ctx, size)
 	}
+	v.changed.Store(true) // a commit that fails may have been done
 	r := &v.record
 	r.mu.Lock()
 	err := v.commitLocked(ctx, min(r.size, size), max(r.capacity, v.length))
@@ -155,14 +155,13 @@ func (v *volume) clear(ctx context.Context, from, to int64) error {
 	if from >= to {
 		return nil
 	}
-	v.unsynced.Store(true)
 	if in := from % sector; in != 0 {
 		part, err := v.sectorAt(ctx, from-in)
 		if err != nil {
 			return err
 		}
 		clear(part[in:])
-		if err := v.run(ctx, block.Write, from-in, sector, part); err != nil {
+		if err := v.change(ctx, block.Write, from-in, sector, part); err != nil {
 			return err
 		}
 		from += sector - in
@@ -170,7 +169,7 @@ func (v *volume) clear(ctx context.Context, from, to int64) error {
 	if to = (to + sector - 1) / sector * sector; from >= to {
 		return nil
 	}
-	return v.run(ctx, block.Discard, from, to-from, nil)
+	return v.change(ctx, block.Discard, from, to-from, nil)
 }
 
 func (v *volume) sectorAt(ctx context.Context, at int64) ([]byte, error) {
@@ -196,9 +195,8 @@ func (v *volume) readAt(ctx context.Context, p []byte, offset int64) (int, error
 
 // writeWithin writes whole sectors within the length. inode.mu is held.
 func (v *volume) writeWithin(ctx context.Context, p []byte, offset int64) error {
-	v.modified.Store(time.Now().UnixNano())
-	v.unsynced.Store(true)
-	return v.run(ctx, block.Write, offset, int64(len(p)), p)
+	v.modify()
+	return v.change(ctx, block.Write, offset, int64(len(p)), p)
 }
 
 // writeExclusive writes anything anywhere. inode.mu is held exclusively.
@@ -251,9 +249,8 @@ func (v *volume) taint(to int64) {
 
 // punch makes zeros of whole sectors within the length, and frees their space.
 func (v *volume) punch(ctx context.Context, offset, length int64) error {
-	v.modified.Store(time.Now().UnixNano())
-	v.unsynced.Store(true)
-	return v.run(ctx, block.Discard, offset, length, nil)
+	v.modify()
+	return v.change(ctx, block.Discard, offset, length, nil)
 }
 
 // seek finds the next data or the next hole. inode.mu is held.
@@ -354,7 +351,20 @@ func (v *volume) close(ctx context.Context, removed bool) error {
 			v.record.mu.Unlock()
 		}
 	}
+	if !v.changed.Load() { // R18unchanged
+		return errors.Join(err, v.CloseUnchanged())
+	}
 	return errors.Join(err, v.Close())
+}
+
+// change is run for an operation that changes data. Only one that has succeeded is left to be
+// synced: the others are done again, or reported.
+func (v *volume) change(ctx context.Context, op block.Op, offset, length int64, p []byte) error {
+	err := v.run(ctx, op, offset, length, p)
+	if err == nil {
+		v.unsynced.Store(true)
+	}
+	return err
 }
 
 // waiter takes the completed requests of one call.

@@ -29,8 +29,9 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 	if err := tx.mayImport(c.File, n, c.Incoming); err != nil {
 		return nil, err
 	}
-	n.Epoch = max(n.Epoch+1, number(tx.cluster.Get(epochKey)))
-	n.Holder, n.Clean = c.Holder, false
+	next := max(n.Epoch+1, number(tx.cluster.Get(epochKey)))
+	tx.beginDataEpoch(n, c, next)
+	n.Epoch, n.Holder, n.Clean = next, c.Holder, false
 	if !c.Initiators {
 		tx.forgetInitiators(c.File, n)
 	}
@@ -118,6 +119,9 @@ func (tx *txn) closeFile(c *fsmpb.CloseFile) (*File, error) {
 		return nil, err
 	}
 	n.Holder, n.Clean = nil, c.Clean && n.ReconciledEpoch == n.Epoch
+	if c.Unchanged {
+		undoDataEpoch(n)
+	}
 	tx.putNode(c.File, n)
 	if n.Clean {
 		tx.show(c.File, n, math.MaxUint32)

@@ -59,6 +59,8 @@ const (
 	sampleLevel = 11
 	// diskLevel: LUNs show ploop disks (AddLun.disk).
 	diskLevel = 11
+	// dataEpochLevel: files have data epochs (Grant.read_only and resumes, CloseFile.unchanged).
+	dataEpochLevel = 11
 	// connectionLevel: records of nodes have the connections of their clients
 	// (Attendance.connections).
 	connectionLevel = 11
@@ -83,6 +85,9 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	}
 	if slices.ContainsFunc(c.GetServersChanged().GetServers(), func(s *fsmpb.ServerChanged) bool { return s.Beats > 0 }) {
 		return beatsLevel
+	}
+	if g := c.GetGrant(); g.GetReadOnly() || g.GetResumes() != 0 || c.GetClose().GetUnchanged() {
+		return dataEpochLevel
 	}
 	if c.GetGrant().GetHolder().GetLengths() || slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool { return f.Length != nil }) {
 		return fileLevel
@@ -139,6 +144,9 @@ func (v *View) KnowsServing() bool { return v.level() >= servingLevel }
 
 // KnowsEvents tells whether all members know the log of events.
 func (v *View) KnowsEvents() bool { return v.level() >= eventLevel }
+
+// KnowsDataEpochs tells whether all members know the data epochs of files.
+func (v *View) KnowsDataEpochs() bool { return v.level() >= dataEpochLevel }
 
 // KnowsConnections tells whether all members know the connections of nodes.
 func (v *View) KnowsConnections() bool { return v.level() >= connectionLevel }

@@ -72,7 +72,7 @@ func (l *Leader) open(ctx context.Context, in *metapb.OpenRequest, judge func(*f
 	wait, cancel := context.WithTimeout(ctx, bumpWait)
 	defer cancel()
 	l.sessions.Publish(g.Ended).Wait(wait)
-	out := &metapb.OpenReply{File: info(g.File), Epoch: g.File.Node.Epoch, LeaseMs: LeaseTime.Milliseconds()}
+	out := &metapb.OpenReply{File: info(g.File), Epoch: g.File.Node.Epoch, DataEpoch: g.File.Node.DataEpoch, LeaseMs: LeaseTime.Milliseconds()}
 	err = l.View(func(v *fsm.View) error { out.Servers = l.servers(v); return nil })
 	return out, Status(err)
 }
@@ -102,10 +102,13 @@ func toOpen(v *fsm.View, in *metapb.OpenRequest) (*fsm.File, error) {
 
 func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*fsm.File) error) (g *fsm.Granted, err error) {
 	var f *fsm.File
-	keeps, sets := in.Initiators, in.SetsLength
+	c := &fsmpb.Grant{Holder: &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host}, Incoming: in.Incoming}
 	if err := l.View(func(v *fsm.View) (err error) {
-		keeps = keeps && v.KnowsInitiators()
-		sets = sets && v.KnowsFiles()
+		c.Initiators = in.Initiators && v.KnowsInitiators()
+		c.Holder.Lengths = in.SetsLength && v.KnowsFiles()
+		if v.KnowsDataEpochs() {
+			c.ReadOnly, c.Resumes = in.ReadOnly, in.Resumes
+		}
 		f, err = toOpen(v, in)
 		return err
 	}); err != nil {
@@ -126,8 +129,8 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 			clientName(f.Node.Holder.Id), f.Node.Holder.Host, left.Round(time.Millisecond))
 	}
 	defer func() { l.leases.endGrant(f.ID, err == nil) }()
-	return propose[*fsm.Granted](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Grant{Grant: &fsmpb.Grant{File: f.ID, Epoch: f.Node.Epoch,
-		Holder: &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host, Lengths: sets}, Incoming: in.Incoming, Initiators: keeps}}})
+	c.File, c.Epoch = f.ID, f.Node.Epoch
+	return propose[*fsm.Granted](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Grant{Grant: c}})
 }
 
 // ownLease tells whether a client can get the lease without waiting: the file has no holder; or
@@ -223,8 +226,11 @@ func (l *Leader) CloseFile(ctx context.Context, in *metapb.CloseFileRequest) (*m
 	if err := checkClient(in.Client); err != nil {
 		return nil, Status(err)
 	}
-	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Close{Close: &fsmpb.CloseFile{
-		File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Clean: in.Clean}}})
+	c := &fsmpb.CloseFile{File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Clean: in.Clean}
+	err := l.View(func(v *fsm.View) error { c.Unchanged = in.Unchanged && v.KnowsDataEpochs(); return nil })
+	if err == nil {
+		_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Close{Close: c}})
+	}
 	if err != nil {
 		return nil, Status(err)
 	}

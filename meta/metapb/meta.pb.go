@@ -1625,6 +1625,7 @@ type OpenRequest struct {
 	SetsLength    bool                   `protobuf:"varint,41,opt,name=sets_length,json=setsLength,proto3" json:"sets_length,omitempty"`
 	File          uint64                 `protobuf:"varint,42,opt,name=file,proto3" json:"file,omitempty"`
 	Now           bool                   `protobuf:"varint,43,opt,name=now,proto3" json:"now,omitempty"`
+	Resumes       uint64                 `protobuf:"varint,60,opt,name=resumes,proto3" json:"resumes,omitempty"` // the data epoch under which the client has held the file before
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1729,12 +1730,20 @@ func (x *OpenRequest) GetNow() bool {
 	return false
 }
 
+func (x *OpenRequest) GetResumes() uint64 {
+	if x != nil {
+		return x.Resumes
+	}
+	return 0
+}
+
 type OpenReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	File          *FileInfo              `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"` // as it is after the grant: the holder uses its layers until a Hold names others
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	LeaseMs       int64                  `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"` // from the moment the holder *sent* this or a later renewal; it stops before that by its margin
 	Servers       []*Server              `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
+	DataEpoch     uint64                 `protobuf:"varint,60,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"` // the one that the request resumes, if no other client can have changed the file since (R18); 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1795,6 +1804,13 @@ func (x *OpenReply) GetServers() []*Server {
 		return x.Servers
 	}
 	return nil
+}
+
+func (x *OpenReply) GetDataEpoch() uint64 {
+	if x != nil {
+		return x.DataEpoch
+	}
+	return 0
 }
 
 // Protection says how connections to chunk servers are made, and who may make them. Clients and chunk servers hear it from the leader: at first, and after each change.
@@ -2658,6 +2674,7 @@ type CloseFileRequest struct {
 	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Clean         bool                   `protobuf:"varint,4,opt,name=clean,proto3" json:"clean,omitempty"`
+	Unchanged     bool                   `protobuf:"varint,60,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2716,6 +2733,13 @@ func (x *CloseFileRequest) GetEpoch() uint64 {
 func (x *CloseFileRequest) GetClean() bool {
 	if x != nil {
 		return x.Clean
+	}
+	return false
+}
+
+func (x *CloseFileRequest) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
 	}
 	return false
 }
@@ -11245,7 +11269,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06Client\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04host\x18\x03 \x01(\tR\x04host\"\xb0\x02\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\"\xca\x02\n" +
 	"\vOpenRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1b\n" +
@@ -11259,12 +11283,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vsets_length\x18) \x01(\bR\n" +
 	"setsLength\x12\x12\n" +
 	"\x04file\x18* \x01(\x04R\x04file\x12\x10\n" +
-	"\x03now\x18+ \x01(\bR\x03now\"\xa0\x01\n" +
+	"\x03now\x18+ \x01(\bR\x03now\x12\x18\n" +
+	"\aresumes\x18< \x01(\x04R\aresumes\"\xbf\x01\n" +
 	"\tOpenReply\x12.\n" +
 	"\x04file\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x03R\aleaseMs\x122\n" +
-	"\aservers\x18\x04 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\x96\x01\n" +
+	"\aservers\x18\x04 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\x12\x1d\n" +
+	"\n" +
+	"data_epoch\x18< \x01(\x04R\tdataEpoch\"\x96\x01\n" +
 	"\n" +
 	"Protection\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
@@ -11367,12 +11394,13 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05heard\x18\x04 \x01(\x04R\x05heard\"\x0e\n" +
-	"\fSettledReply\"\x84\x01\n" +
+	"\fSettledReply\"\xa2\x01\n" +
 	"\x10CloseFileRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05clean\x18\x04 \x01(\bR\x05clean\"\x10\n" +
+	"\x05clean\x18\x04 \x01(\bR\x05clean\x12\x1c\n" +
+	"\tunchanged\x18< \x01(\bR\tunchanged\"\x10\n" +
 	"\x0eCloseFileReply\"\xd0\x01\n" +
 	"\x10SetLengthRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +

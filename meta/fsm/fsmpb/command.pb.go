@@ -1731,6 +1731,7 @@ func (x *Holder) GetLengths() bool {
 }
 
 // Grant: epoch is the one before the grant; incoming, the snapshot that the holder goes on importing; initiators: the holder records which initiators have identified the file.
+// read_only: the holder changes nothing; resumes: the data epoch under which it has held the file before (R18).
 type Grant struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
@@ -1738,6 +1739,8 @@ type Grant struct {
 	Holder        *Holder                `protobuf:"bytes,3,opt,name=holder,proto3" json:"holder,omitempty"`
 	Incoming      []byte                 `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"`
 	Initiators    bool                   `protobuf:"varint,21,opt,name=initiators,proto3" json:"initiators,omitempty"`
+	ReadOnly      bool                   `protobuf:"varint,60,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
+	Resumes       uint64                 `protobuf:"varint,61,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1805,6 +1808,20 @@ func (x *Grant) GetInitiators() bool {
 		return x.Initiators
 	}
 	return false
+}
+
+func (x *Grant) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
+}
+
+func (x *Grant) GetResumes() uint64 {
+	if x != nil {
+		return x.Resumes
+	}
+	return 0
 }
 
 type Reconciled struct {
@@ -1881,6 +1898,7 @@ type CloseFile struct {
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Client        []byte                 `protobuf:"bytes,3,opt,name=client,proto3" json:"client,omitempty"`
 	Clean         bool                   `protobuf:"varint,4,opt,name=clean,proto3" json:"clean,omitempty"`
+	Unchanged     bool                   `protobuf:"varint,60,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1939,6 +1957,13 @@ func (x *CloseFile) GetClient() []byte {
 func (x *CloseFile) GetClean() bool {
 	if x != nil {
 		return x.Clean
+	}
+	return false
+}
+
+func (x *CloseFile) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
 	}
 	return false
 }
@@ -6925,21 +6950,23 @@ type Node struct {
 	LostBlocks      uint64                 `protobuf:"varint,15,opt,name=lost_blocks,json=lostBlocks,proto3" json:"lost_blocks,omitempty"`  // how many blocks were given up: no good copy of them was left
 	ParentSnapshot  []byte                 `protobuf:"bytes,16,opt,name=parent_snapshot,json=over,proto3" json:"parent_snapshot,omitempty"` // the snapshot that the file reads missing blocks from; empty: none
 	Flattening      bool                   `protobuf:"varint,17,opt,name=flattening,proto3" json:"flattening,omitempty"`
-	ReplacedBy      uint64                 `protobuf:"varint,18,opt,name=replaced_by,json=formerOf,proto3" json:"replaced_by,omitempty"` // of a retired state: the file that has its name now
-	Emptying        bool                   `protobuf:"varint,19,opt,name=emptying,proto3" json:"emptying,omitempty"`                     // of a retired state: its last layer is still to be emptied
-	Incoming        *Incoming              `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"`                      // an import into the file has not ended
-	Identity        uint64                 `protobuf:"varint,27,opt,name=identity,proto3" json:"identity,omitempty"`                     // the first file that had the name, by which users identify the volume; 0: itself
-	Schedule        *Schedule              `protobuf:"bytes,21,opt,name=schedule,proto3" json:"schedule,omitempty"`                      // of snapshots; none: none are taken
-	Quota           *Quota                 `protobuf:"bytes,22,opt,name=quota,proto3" json:"quota,omitempty"`                            // of a directory; none: no limit
-	Unheard         uint64                 `protobuf:"varint,23,opt,name=unheard,proto3" json:"unheard,omitempty"`                       // how many of the latest losses may not have been reported to users
-	Capacity        uint64                 `protobuf:"varint,40,opt,name=capacity,proto3" json:"capacity,omitempty"`                     // if above size: how far the holder may write, and where there may be something else than zeros (R15)
-	Posix           *Posix                 `protobuf:"bytes,41,opt,name=posix,proto3" json:"posix,omitempty"`                            // absent: as the release made it
-	Link            string                 `protobuf:"bytes,42,opt,name=link,proto3" json:"link,omitempty"`                              // target of a symbolic link; empty: it is none
-	Small           uint64                 `protobuf:"varint,43,opt,name=small,proto3" json:"small,omitempty"`                           // not 0: the file's content is in the bucket "contents", with this revision
-	Token           uint64                 `protobuf:"fixed64,44,opt,name=token,proto3" json:"token,omitempty"`                          // of the command that has made it
-	Removed         bool                   `protobuf:"varint,45,opt,name=removed,proto3" json:"removed,omitempty"`                       // it has lost its name, and is deleted when its holder closes it
-	Disk            string                 `protobuf:"bytes,60,opt,name=disk,proto3" json:"disk,omitempty"`                              // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data; empty: none
-	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`                 // if Reservations.known is complete: one more than the number of recoveries when the file was made
+	ReplacedBy      uint64                 `protobuf:"varint,18,opt,name=replaced_by,json=formerOf,proto3" json:"replaced_by,omitempty"`                 // of a retired state: the file that has its name now
+	Emptying        bool                   `protobuf:"varint,19,opt,name=emptying,proto3" json:"emptying,omitempty"`                                     // of a retired state: its last layer is still to be emptied
+	Incoming        *Incoming              `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"`                                      // an import into the file has not ended
+	Identity        uint64                 `protobuf:"varint,27,opt,name=identity,proto3" json:"identity,omitempty"`                                     // the first file that had the name, by which users identify the volume; 0: itself
+	Schedule        *Schedule              `protobuf:"bytes,21,opt,name=schedule,proto3" json:"schedule,omitempty"`                                      // of snapshots; none: none are taken
+	Quota           *Quota                 `protobuf:"bytes,22,opt,name=quota,proto3" json:"quota,omitempty"`                                            // of a directory; none: no limit
+	Unheard         uint64                 `protobuf:"varint,23,opt,name=unheard,proto3" json:"unheard,omitempty"`                                       // how many of the latest losses may not have been reported to users
+	Capacity        uint64                 `protobuf:"varint,40,opt,name=capacity,proto3" json:"capacity,omitempty"`                                     // if above size: how far the holder may write, and where there may be something else than zeros (R15)
+	Posix           *Posix                 `protobuf:"bytes,41,opt,name=posix,proto3" json:"posix,omitempty"`                                            // absent: as the release made it
+	Link            string                 `protobuf:"bytes,42,opt,name=link,proto3" json:"link,omitempty"`                                              // target of a symbolic link; empty: it is none
+	Small           uint64                 `protobuf:"varint,43,opt,name=small,proto3" json:"small,omitempty"`                                           // not 0: the file's content is in the bucket "contents", with this revision
+	Token           uint64                 `protobuf:"fixed64,44,opt,name=token,proto3" json:"token,omitempty"`                                          // of the command that has made it
+	Removed         bool                   `protobuf:"varint,45,opt,name=removed,proto3" json:"removed,omitempty"`                                       // it has lost its name, and is deleted when its holder closes it
+	Disk            string                 `protobuf:"bytes,60,opt,name=disk,proto3" json:"disk,omitempty"`                                              // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data; empty: none
+	DataEpoch       uint64                 `protobuf:"varint,61,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`                  // epoch of the grant with which the last writer began (R18); 0: not known
+	PriorDataEpoch  uint64                 `protobuf:"varint,62,opt,name=prior_data_epoch,json=priorDataEpoch,proto3" json:"prior_data_epoch,omitempty"` // the one before it
+	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`                                 // if Reservations.known is complete: one more than the number of recoveries when the file was made
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -7189,6 +7216,20 @@ func (x *Node) GetDisk() string {
 		return x.Disk
 	}
 	return ""
+}
+
+func (x *Node) GetDataEpoch() uint64 {
+	if x != nil {
+		return x.DataEpoch
+	}
+	return 0
+}
+
+func (x *Node) GetPriorDataEpoch() uint64 {
+	if x != nil {
+		return x.PriorDataEpoch
+	}
+	return 0
 }
 
 func (x *Node) GetInitiators() uint64 {
@@ -9680,7 +9721,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x18\n" +
-	"\alengths\x18\x14 \x01(\bR\alengths\"\xa3\x01\n" +
+	"\alengths\x18\x14 \x01(\bR\alengths\"\xda\x01\n" +
 	"\x05Grant\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x124\n" +
@@ -9688,18 +9729,21 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\bincoming\x18\x14 \x01(\fR\bincoming\x12\x1e\n" +
 	"\n" +
 	"initiators\x18\x15 \x01(\bR\n" +
-	"initiators\"d\n" +
+	"initiators\x12\x1b\n" +
+	"\tread_only\x18< \x01(\bR\breadOnly\x12\x18\n" +
+	"\aresumes\x18= \x01(\x04R\aresumes\"d\n" +
 	"\n" +
 	"Reconciled\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06client\x18\x03 \x01(\fR\x06client\x12\x14\n" +
-	"\x05heard\x18\x04 \x01(\x04R\x05heard\"c\n" +
+	"\x05heard\x18\x04 \x01(\x04R\x05heard\"\x81\x01\n" +
 	"\tCloseFile\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06client\x18\x03 \x01(\fR\x06client\x12\x14\n" +
-	"\x05clean\x18\x04 \x01(\bR\x05clean\"\x84\x01\n" +
+	"\x05clean\x18\x04 \x01(\bR\x05clean\x12\x1c\n" +
+	"\tunchanged\x18< \x01(\bR\tunchanged\"\x84\x01\n" +
 	"\bAllocate\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -10076,7 +10120,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xfc\a\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xc5\b\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -10113,7 +10157,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05small\x18+ \x01(\x04R\x05small\x12\x14\n" +
 	"\x05token\x18, \x01(\x06R\x05token\x12\x18\n" +
 	"\aremoved\x18- \x01(\bR\aremoved\x12\x12\n" +
-	"\x04disk\x18< \x01(\tR\x04disk\x12\x1e\n" +
+	"\x04disk\x18< \x01(\tR\x04disk\x12\x1d\n" +
+	"\n" +
+	"data_epoch\x18= \x01(\x04R\tdataEpoch\x12(\n" +
+	"\x10prior_data_epoch\x18> \x01(\x04R\x0epriorDataEpoch\x12\x1e\n" +
 	"\n" +
 	"initiators\x18\x1e \x01(\x04R\n" +
 	"initiators\"\x9d\x02\n" +
