@@ -11,12 +11,13 @@ FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 NFPM       ?= v2.48.0
 PACKAGES   ?= bin
+PROGRAM    := bin/pstorage
 
 export CGO_ENABLED ?= 0
 
 LDFLAGS = -s -w -X main.version=$(VERSION)
 # The program installs its own files. One that is built for another processor cannot run here.
-INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,bin/pstorage) install-files
+INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
 .PHONY: help build run test race fuzz sim sim-bugs model bench judge lint proto install uninstall packages clean
@@ -26,11 +27,11 @@ help:
 
 ## build      bin/pstorage
 build:
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/pstorage .
+	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(PROGRAM) .
 
 ## run        start a whole cluster: pstorage up --data $(DATA) (ARGS= for more flags)
 run: build
-	bin/pstorage up --data $(DATA) $(ARGS)
+	$(PROGRAM) up --data $(DATA) $(ARGS)
 
 ## test       lint, unit tests, tests with real clients and processes
 test:
@@ -74,7 +75,7 @@ proto:
 
 ## install    the program, its other names, units, manual and completions, below DESTDIR and PREFIX; what is missing in /etc/pstorage
 install: build
-	install -D bin/pstorage "$(DESTDIR)$(PREFIX)/bin/pstorage"
+	install -D $(PROGRAM) "$(DESTDIR)$(PREFIX)/bin/pstorage"
 	$(INSTALL_FILES) --destdir "$(DESTDIR)" --prefix "$(PREFIX)"
 	$(INSTALL_FILES) --destdir "$(DESTDIR)" --configure
 	$(RELOAD)
@@ -89,7 +90,7 @@ uninstall: build
 packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 packages: build .cache/nfpm-$(NFPM)/nfpm
 	tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && umask 022 && \
-	install -D bin/pstorage "$$tree/usr/bin/pstorage" && \
+	install -D $(PROGRAM) "$$tree/usr/bin/pstorage" && \
 	$(INSTALL_FILES) --destdir "$$tree" --prefix /usr --helpers /usr/sbin && \
 	cli/packaging/scripts/build .cache/nfpm-$(NFPM)/nfpm '$(VERSION)' $$($(GO) env GOARCH) "$$tree" "$(PACKAGES)"
 

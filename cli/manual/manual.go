@@ -99,7 +99,7 @@ func (p *page) paragraphs(text string) {
 		}
 		var indented []string
 		for line := range strings.SplitSeq(paragraph, "\n") {
-			if strings.HasPrefix(line, " ") {
+			if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "\t") {
 				indented = append(indented, line)
 				continue
 			}

@@ -104,6 +104,9 @@ var trials = []trial{
 	{"mount-migration", (*runner).mountMigration},
 	{"mount-libvirt", (*runner).mountLibvirt},
 	{"guest-mount", (*runner).guestMount},
+	{"packages-deb", packagesDeb},
+	{"packages-rpm", packagesRPM},
+	{"packages-release", packagesRelease},
 }
 
 func main() {

@@ -13,46 +13,16 @@ import (
 	"testing"
 
 	"pstorage/itest/harness/hosts"
+	"pstorage/itest/harness/recipe"
 )
 
-// recipeFile has the recipe for a cluster of three hosts, in the section recipeSection.
-const (
-	recipeFile    = "../../docs/getting-started.md"
-	recipeSection = "## Three hosts\n"
-)
+// recipeFile has the recipe for a cluster of three hosts.
+const recipeFile = "../../docs/getting-started.md"
 
-// step is a block of lines that the reader copies, and the host that they are for.
-type step struct{ where, lines string }
-
-// asking matches a step that is one command, which asks for the cluster's password. Lines pasted
-// after it would be taken for the password.
-var asking = regexp.MustCompile(`^ *(pstorage [^\n]*( -p| auth-node))\n$`)
-
-// answered returns the lines of a step. One that asks for the password gets a terminal, where the
-// password is typed twice.
-func (s step) answered() string {
-	if m := asking.FindStringSubmatch(s.lines); m != nil {
-		return `printf 'correct horse\ncorrect horse\n' | script -qec "` + m[1] + `" /dev/null`
-	}
-	return s.lines
-}
-
-// recipe reads the steps of the recipe. Each is a paragraph that begins with the host in bold,
-// followed by indented lines.
-func recipe(t *testing.T) (steps []step) {
+func recipeSteps(t *testing.T) []recipe.Step {
 	t.Helper()
-	text, err := os.ReadFile(recipeFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, found := strings.Cut(string(text), recipeSection)
-	if !found {
-		t.Fatalf("%s has no section %s", recipeFile, recipeSection)
-	}
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, m := range regexp.MustCompile(`(?s)\n\*\*On ([^*]+)\*\*.*?\n\n((?:    [^\n]*\n)+)`).FindAllStringSubmatch(section, -1) {
-		steps = append(steps, step{m[1], m[2]})
-	}
+	steps, err := recipe.Read(recipeFile)
+	must(t, err)
 	return steps
 }
 
@@ -82,6 +52,11 @@ restart) shift; for unit; do kill $(cat /run/$unit.pid); tail --pid=$(cat /run/$
 *) echo "systemctl $*: only enable --now and restart are known here"; exit 1 ;;
 esac
 for unit; do
+    if [ $unit = pstorage-csd ]; then
+        made=$(mktemp -d); /usr/lib/systemd/system-generators/pstorage-generator $made
+        systemctl enable --now $(sed -n 's/^Wants=\(.*\).service/\1/p' $made/$unit.service.d/*)
+        continue
+    fi
     name=${unit%%@*}; instance=${unit#*@}
     [ "$name" = "$unit" ] || name=$name@
     file=/usr/lib/systemd/system/$name.service
@@ -104,7 +79,7 @@ type recipeHost struct {
 
 func newRecipeHost(t *testing.T, n *hosts.Host, number int) *recipeHost {
 	t.Helper()
-	h := &recipeHost{address: "10.30.100." + strconv.Itoa(100+number)}
+	h := &recipeHost{address: recipe.Address(number - 1)}
 	if err := n.Alias(h.address); err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +138,7 @@ func newRecipeHosts(t *testing.T, ctx context.Context) (*hosts.Net, []*recipeHos
 }
 
 // follow does what a recipe says, and checks that the cluster is whole in the end.
-func follow(t *testing.T, ctx context.Context, steps []step, all []*recipeHost) {
+func follow(t *testing.T, ctx context.Context, steps []recipe.Step, all []*recipeHost) {
 	t.Helper()
 	if len(steps) != 8 {
 		t.Fatalf("the recipe has %d steps", len(steps))
@@ -171,8 +146,8 @@ func follow(t *testing.T, ctx context.Context, steps []step, all []*recipeHost) 
 	last := ""
 	for _, s := range steps {
 		for i, h := range all {
-			if s.where == h.address || s.where == "each host" || s.where == "any host" && i == 1 {
-				last = h.paste(t, ctx, s.answered())
+			if s.IsFor(i) {
+				last = h.paste(t, ctx, s.Answered())
 			}
 		}
 	}
@@ -187,7 +162,7 @@ func follow(t *testing.T, ctx context.Context, steps []step, all []*recipeHost) 
 func TestTheRecipeForThreeHostsWorks(t *testing.T) {
 	ctx := newContext(t)
 	_, all := newRecipeHosts(t, ctx)
-	follow(t, ctx, recipe(t), all)
+	follow(t, ctx, recipeSteps(t), all)
 	if out := all[2].paste(t, ctx, "qemu-io -f raw -c 'write -P 7 0 1M' -c flush nbd://127.0.0.1:10809/demo"); !strings.Contains(out, "wrote 1048576") {
 		t.Errorf("the volume: %s", out)
 	}
@@ -195,9 +170,9 @@ func TestTheRecipeForThreeHostsWorks(t *testing.T) {
 }
 
 // byNameAlone returns the steps without the address that they give to hosts that join.
-func byNameAlone(steps []step) []step {
+func byNameAlone(steps []recipe.Step) []recipe.Step {
 	for i := range steps {
-		steps[i].lines = strings.ReplaceAll(steps[i].lines, " -b 10.30.100.101 auth-node", " auth-node")
+		steps[i].Lines = strings.ReplaceAll(steps[i].Lines, " -b 10.30.100.101 auth-node", " auth-node")
 	}
 	return steps
 }
@@ -208,15 +183,15 @@ func TestTheRecipeWorksByDNSAlone(t *testing.T) {
 	ctx := newContext(t)
 	network, all := newRecipeHosts(t, ctx)
 	serveZone(t, ctx, named, network, all)
-	follow(t, ctx, byNameAlone(recipe(t)), all)
+	follow(t, ctx, byNameAlone(recipeSteps(t)), all)
 }
 
 // And where they find it by zeroconf.
 func TestTheRecipeWorksByZeroconfAlone(t *testing.T) {
 	ctx := newContext(t)
 	_, all := newRecipeHosts(t, ctx)
-	steps := byNameAlone(recipe(t))
-	steps[0].lines += "sed -i 's/^MDSD_ARGS=/&--zeroconf /' /etc/pstorage/daemons.env\n"
+	steps := byNameAlone(recipeSteps(t))
+	steps[0].Lines += "sed -i 's/^MDSD_ARGS=/&--zeroconf /' /etc/pstorage/daemons.env\n"
 	follow(t, ctx, steps, all)
 }
 
@@ -239,10 +214,10 @@ func TestTheRecipeForTwoNetworksWorks(t *testing.T) {
 		t.Fatalf("the section begins with\n%s", blocks[0])
 	}
 	_, first, _ = strings.Cut(first, "\n")
-	steps := recipe(t)
+	steps := recipeSteps(t)
 	for i, s := range steps {
-		s.lines = regexp.MustCompile(`    pstorage -c pcs1 make-mds -I [^\n]*\n`).ReplaceAllString(s.lines, first)
-		steps[i].lines = regexp.MustCompile(`    pstorage -c pcs1 make-mds -a [^\n]*\n`).ReplaceAllString(s.lines, others)
+		s.Lines = regexp.MustCompile(`    pstorage -c pcs1 make-mds -I [^\n]*\n`).ReplaceAllString(s.Lines, first)
+		steps[i].Lines = regexp.MustCompile(`    pstorage -c pcs1 make-mds -a [^\n]*\n`).ReplaceAllString(s.Lines, others)
 	}
 	follow(t, ctx, steps, all)
 	all[1].paste(t, ctx, blocks[1])

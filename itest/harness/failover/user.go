@@ -44,7 +44,7 @@ type wait struct{ began, ended time.Time }
 // User writes blocks of the target and reads them again, one after the other, until Stop. It logs
 // in again whenever the connection breaks, as initiators do.
 type User struct {
-	lab     *Lab
+	connect func(initiator string) (*iscsi.Session, error)
 	session *iscsi.Session // used by one goroutine at a time
 	stop    chan struct{}
 	ended   chan struct{}
@@ -56,8 +56,11 @@ type User struct {
 }
 
 // StartUser starts a user that has reserved the disk for itself.
-func (l *Lab) StartUser() (*User, error) {
-	u := &User{lab: l, stop: make(chan struct{}), ended: make(chan struct{})}
+func (l *Lab) StartUser() (*User, error) { return StartUser(l.login) }
+
+// StartUser starts a user of any target that has the disk LUN. connect logs in to it.
+func StartUser(connect func(initiator string) (*iscsi.Session, error)) (*User, error) {
+	u := &User{connect: connect, stop: make(chan struct{}), ended: make(chan struct{})}
 	if err := u.reserve(); err != nil {
 		return nil, err
 	}
@@ -167,7 +170,7 @@ func (u *User) attempt(lba uint64, data []byte) ([]byte, error) {
 }
 
 func (u *User) login() (err error) {
-	u.session, err = u.lab.login(userName)
+	u.session, err = u.connect(userName)
 	return err
 }
 
