@@ -1,0 +1,61 @@
+package drive
+
+import (
+	"bytes"
+	"io"
+)
+
+const (
+	block = 4096
+	// tableArea is how many bytes at each end of a disk a partition table may take.
+	tableArea = 32 << 10
+	// endArea is how many bytes at each end are searched for data, and zeroed. All known signatures
+	// are there.
+	endArea = 16 << 20
+	// samples is how many places between the ends are searched. A rotating disk takes 3 s for that.
+	samples    = 256
+	sampleSize = 64 << 10
+)
+
+// unfinishedMark is the end of an unfinished partition's name, as a table has it (UTF-16).
+var unfinishedMark = []byte("u\x00n\x00f\x00i\x00n\x00i\x00s\x00h\x00e\x00d\x00")
+
+// isBlank reports whether a disk without partitions and signatures looks as if nobody had written
+// to it. Encrypted disks and databases on raw devices have data and no signature. Reading all of a
+// disk would take a day, so it reads both ends, and samples of the rest.
+func isBlank(disk io.ReaderAt, size int64, hasTable bool) (bool, error) {
+	buffer := make([]byte, endArea)
+	for _, at := range []int64{0, size - tableArea} {
+		area := buffer[:tableArea]
+		if _, err := disk.ReadAt(area, at); err != nil {
+			return false, err
+		}
+		// A table that was cut off has no signature yet.
+		if !hasTable && !isErased(area) && !bytes.Contains(area, unfinishedMark) {
+			return false, nil
+		}
+	}
+	type extent struct{ at, length int64 }
+	extents := []extent{{tableArea, endArea - tableArea}, {size - endArea, endArea - tableArea}}
+	for i := range int64(samples) {
+		extents = append(extents, extent{endArea + (size-2*endArea)/samples/block*block*i, sampleSize})
+	}
+	for _, e := range extents {
+		if _, err := disk.ReadAt(buffer[:e.length], e.at); err != nil || !isErased(buffer[:e.length]) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// isErased reports whether each block has only zeros, or only ones, as some flash memory has.
+func isErased(data []byte) bool {
+	for len(data) > 0 {
+		b := data[:min(block, len(data))]
+		if b[0] != 0 && b[0] != 0xff || bytes.Count(b, b[:1]) != len(b) {
+			return false
+		}
+		data = data[len(b):]
+	}
+	return true
+}

@@ -1,0 +1,167 @@
+package drive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// lockTime is how long a claim waits for udev, which locks a disk while it examines it.
+	lockTime  = 10 * time.Second
+	lockPause = 50 * time.Millisecond
+)
+
+// Claim is a disk that nobody else uses, until Release.
+type Claim struct {
+	Disk    Disk
+	Content Content
+
+	lock      *os.File
+	exclusive *os.File // keeps mounts and other devices off the disk; nil while a partition is worked on
+}
+
+// Claim takes the disk for this process and inspects it. It returns ErrInUse, with the users, if
+// the disk is in use.
+func (d Disk) Claim(ctx context.Context) (*Claim, error) {
+	c := &Claim{Disk: d}
+	if err := c.take(ctx); err != nil {
+		c.Release()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Claim) take(ctx context.Context) (err error) {
+	if users := c.Disk.Users(); len(users) > 0 {
+		return c.inUse(strings.Join(users, "; "))
+	}
+	if c.lock, err = os.Open(c.Disk.Path()); err != nil {
+		return err
+	}
+	if err := c.awaitLock(ctx); err != nil {
+		return err
+	}
+	if err := c.exclude(); err != nil {
+		return err
+	}
+	// The kernel may have cached what the disk had before it was written through a partition.
+	if err := unix.IoctlSetInt(int(c.lock.Fd()), unix.BLKFLSBUF, 0); err != nil {
+		return fmt.Errorf("%s: dropping its cache: %w", c.Disk.Path(), err)
+	}
+	return c.inspect(ctx)
+}
+
+func (c *Claim) inUse(how string) error {
+	return fmt.Errorf("%s is %w: %s", c.Disk.Path(), ErrInUse, how)
+}
+
+func (c *Claim) awaitLock(ctx context.Context) error {
+	for end := time.Now().Add(lockTime); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(lockPause) {
+		if err := unix.Flock(int(c.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
+			return err
+		}
+	}
+	return errors.Join(ctx.Err(), c.inUse("another program has locked it"))
+}
+
+// exclude opens the disk exclusively. It does so for reading only: when a disk that was open for
+// writing is closed, udev has the kernel read its table again.
+func (c *Claim) exclude() (err error) {
+	c.exclusive, err = os.OpenFile(c.Disk.Path(), os.O_RDONLY|os.O_EXCL, 0)
+	if errors.Is(err, unix.EBUSY) {
+		return c.inUse("the kernel holds it, as for a mount in a container or a pool of ZFS or Btrfs")
+	}
+	return err
+}
+
+// admit ends the exclusive use, so that a partition can be formatted or mounted.
+func (c *Claim) admit() {
+	if c.exclusive != nil {
+		c.exclusive.Close() // nothing was written to it
+		c.exclusive = nil
+	}
+}
+
+// Release lets others use the disk.
+func (c *Claim) Release() {
+	c.admit()
+	if c.lock != nil {
+		c.lock.Close() // nothing was written to it
+		c.lock = nil
+	}
+}
+
+func (c *Claim) inspect(ctx context.Context) (err error) {
+	if c.Content, err = c.Disk.Probe(ctx); err != nil {
+		return err
+	}
+	if len(c.Content.Volumes) == 0 {
+		blank, err := isBlank(c.exclusive, c.Disk.Size(), c.Content.Table != "")
+		c.Content.Unknown = !blank
+		return err
+	}
+	volumes := slices.DeleteFunc(slices.Clone(c.Content.Volumes), func(v Volume) bool { return v.kind == biosBoot })
+	if len(volumes) != 1 || !volumes[0].NamedUnfinished() {
+		return nil
+	}
+	unused, err := c.isUnused(ctx, volumes[0])
+	if unused {
+		c.Content.Unfinished = strings.TrimSuffix(volumes[0].Name, unfinishedSuffix)
+	}
+	return err
+}
+
+// isUnused reports whether an unfinished partition is still as Prepare has left it.
+func (c *Claim) isUnused(ctx context.Context, v Volume) (unused bool, err error) {
+	if v.Type == "" {
+		return true, nil
+	}
+	if CheckFilesystem(v.Type) != nil || !strings.HasPrefix(v.Label, PlainName) {
+		return false, nil
+	}
+	err = c.look(ctx, v, func(dir string) (err error) {
+		unused, err = IsEmpty(dir)
+		return err
+	}, "ro")
+	if errors.Is(err, unix.EUCLEAN) || errors.Is(err, unix.EINVAL) {
+		unused, err = true, nil // mkfs has not come to its end
+	}
+	return unused, errors.Join(err, c.exclude())
+}
+
+// device returns the device file of a volume. The kernel is told of a partition if it does not know
+// it.
+func (c *Claim) device(ctx context.Context, v Volume) (string, error) {
+	if v.Number == 0 {
+		return c.Disk.Path(), nil
+	}
+	if path := c.Disk.nodeOf(v); path != "" {
+		return path, nil
+	}
+	if err := c.forgetPartitions(ctx); err != nil {
+		return "", err
+	}
+	if _, err := run(ctx, "", "partx", "--add", c.Disk.Path()); err != nil {
+		return "", err
+	}
+	if path := c.Disk.nodeOf(v); path != "" {
+		return path, nil
+	}
+	return "", fmt.Errorf("the kernel has not taken up partition %d of %s", v.Number, c.Disk.Path())
+}
+
+// forgetPartitions removes the disk's partitions from the kernel, not from the disk.
+func (c *Claim) forgetPartitions(ctx context.Context) error {
+	if len(c.Disk.devices()) == 1 {
+		return nil
+	}
+	_, err := run(ctx, "", "partx", "--delete", c.Disk.Path())
+	return err
+}

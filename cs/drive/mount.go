@@ -1,0 +1,152 @@
+package drive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+)
+
+// mountFlags are those of a chunk server's disk, and mountOptions the same for /etc/fstab. A host
+// has to start although one of these disks is dead.
+const (
+	mountFlags   = unix.MS_NOATIME | unix.MS_NODEV | unix.MS_NOSUID
+	mountOptions = "noatime,nodev,nosuid,nofail"
+)
+
+// Mount is a mounted file system.
+type Mount struct {
+	Dir    string
+	Device string // its device file
+	Whole  bool   // the root of the file system is mounted, not a folder in it
+}
+
+// Mounts returns the mounts of the disk and its partitions in this namespace.
+func (d Disk) Mounts() (mounts []Mount, err error) {
+	nodes := map[string]string{}
+	for _, dir := range d.devices() {
+		nodes[attribute(dir, "dev")] = node(filepath.Base(dir))
+	}
+	all, err := mountinfo.GetMounts(nil)
+	for _, m := range all {
+		if path, ours := nodes[deviceNumber(m.Major, m.Minor)]; ours {
+			mounts = append(mounts, Mount{m.Mountpoint, path, m.Root == "/"})
+		}
+	}
+	return mounts, err
+}
+
+// MountedAt returns where the whole of a volume is mounted; empty: nowhere.
+func (d Disk) MountedAt(v Volume) (string, error) {
+	device := d.Path()
+	if v.Number > 0 {
+		device = d.nodeOf(v)
+	}
+	mounts, err := d.Mounts()
+	if i := slices.IndexFunc(mounts, func(m Mount) bool { return m.Whole && m.Device == device }); i >= 0 {
+		return mounts[i].Dir, nil
+	}
+	return "", err
+}
+
+// MountState says whether something is mounted at a folder, which is absolute and without links,
+// and whether the disk of that is still present. It does not touch the file system.
+func MountState(dir string) (mounted, present bool, err error) {
+	found, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != dir, false })
+	if err != nil || len(found) == 0 {
+		return false, false, err
+	}
+	top := found[len(found)-1]
+	if top.Major == 0 {
+		return true, true, nil // it has no disk that could be missing
+	}
+	disks, err := List()
+	for _, d := range disks {
+		if slices.ContainsFunc(d.devices(), func(dir string) bool { return attribute(dir, "dev") == deviceNumber(top.Major, top.Minor) }) {
+			return true, true, nil
+		}
+	}
+	return true, false, err
+}
+
+// CheckMountPoint fails if something is mounted at a folder, or if it has files that a mount would
+// hide. It need not exist.
+func CheckMountPoint(dir string) error {
+	mounted, err := mountinfo.Mounted(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if mounted {
+		return fmt.Errorf("%s is %w: something is mounted there", dir, ErrInUse)
+	}
+	entries, err := os.ReadDir(dir)
+	if len(entries) > 0 {
+		return fmt.Errorf("%s is %w: it is not empty", dir, ErrInUse)
+	}
+	return err
+}
+
+// Mount mounts a volume at a folder, which is created. The folder is made immutable first, where
+// its file system can do that: so nobody fills the disk of the system while this one is away.
+func (c *Claim) Mount(ctx context.Context, v Volume, dir string) error {
+	device, err := c.device(ctx, v)
+	if err != nil {
+		return err
+	}
+	if err := CheckMountPoint(dir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	setImmutable(dir, true)
+	c.admit()
+	if err := unix.Mount(device, dir, v.Type, mountFlags, ""); err != nil {
+		return errors.Join(fmt.Errorf("mounting %s at %s: %w", device, dir, err), RemoveMountPoint(dir))
+	}
+	return nil
+}
+
+// RemoveMountPoint removes the folder that Mount has created. Nothing may be mounted there.
+func RemoveMountPoint(dir string) error {
+	setImmutable(dir, false)
+	if err := unix.Rmdir(dir); err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("removing %s: %w", dir, err)
+	}
+	return nil
+}
+
+// immutableFlag is FS_IMMUTABLE_FL (ioctl_iflags(2)).
+const immutableFlag = 0x10
+
+// setImmutable does what it can: not all file systems have the flag, and it is a second defence.
+func setImmutable(dir string, on bool) {
+	folder, err := os.Open(dir)
+	if err != nil {
+		return
+	}
+	defer folder.Close()
+	flags, err := unix.IoctlGetUint32(int(folder.Fd()), unix.FS_IOC_GETFLAGS)
+	if err != nil {
+		return
+	}
+	if flags &^= immutableFlag; on {
+		flags |= immutableFlag
+	}
+	_ = unix.IoctlSetPointerInt(int(folder.Fd()), unix.FS_IOC_SETFLAGS, int(flags))
+}
+
+// IsEmpty reports whether the root of a file system has nothing but what mkfs makes.
+func IsEmpty(dir string) (bool, error) {
+	entries, err := os.ReadDir(dir)
+	return err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != "lost+found" }), err
+}

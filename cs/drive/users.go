@@ -1,0 +1,86 @@
+package drive
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Users says who uses the disk or its partitions, in a phrase for each. It cannot see mounts of
+// other namespaces, nor pools of ZFS; Claim fails for these too.
+func (d Disk) Users() (users []string) {
+	var nodes []string
+	for _, dir := range d.devices() {
+		path := node(filepath.Base(dir))
+		nodes = append(nodes, path)
+		holders, _ := os.ReadDir(filepath.Join(dir, "holders"))
+		for _, holder := range holders {
+			users = append(users, fmt.Sprintf("%s is part of %s", path, holderName(Disk(holder.Name()))))
+		}
+	}
+	mounts, _ := d.Mounts()
+	for _, m := range mounts {
+		users = append(users, fmt.Sprintf("%s is mounted at %s", m.Device, m.Dir))
+	}
+	return slices.Concat(users, swapping(nodes), looping(nodes), opened(nodes))
+}
+
+func holderName(holder Disk) string {
+	if name := holder.attribute("dm/name"); name != "" {
+		return "/dev/mapper/" + name
+	}
+	return holder.Path()
+}
+
+func swapping(nodes []string) (users []string) {
+	for line := range strings.Lines(attribute("/proc/swaps")) {
+		if path, _, _ := strings.Cut(line, " "); slices.Contains(nodes, path) {
+			users = append(users, path+" is swap space")
+		}
+	}
+	return users
+}
+
+// looping finds loop devices on top of the nodes. They do not open them exclusively.
+func looping(nodes []string) (users []string) {
+	all, _ := List()
+	for _, other := range all {
+		if path := other.attribute("loop/backing_file"); slices.Contains(nodes, path) {
+			users = append(users, fmt.Sprintf("%s is behind %s", path, other.Path()))
+		}
+	}
+	return users
+}
+
+// opened finds other processes that have one of the nodes open, as a hypervisor has the disk of its
+// guest. It reads only links, since stat(2) would wait for every file system that hangs.
+func opened(nodes []string) (users []string) {
+	processes, _ := os.ReadDir("/proc")
+	for _, p := range processes {
+		if pid, err := strconv.Atoi(p.Name()); err != nil || pid == os.Getpid() {
+			continue
+		}
+		dir := filepath.Join("/proc", p.Name())
+		files, _ := os.ReadDir(filepath.Join(dir, "fd"))
+		for _, file := range files {
+			path, _ := os.Readlink(filepath.Join(dir, "fd", file.Name()))
+			if slices.Contains(nodes, path) && !isBystander(dir) {
+				users = append(users, fmt.Sprintf("%s is open in process %s (%s)", path, p.Name(), attribute(dir, "comm")))
+				break
+			}
+		}
+	}
+	return users
+}
+
+// isBystander reports whether a process has a disk open only for a moment, and keeps no data on it:
+// it examines the disk, or it is a child of this one that has yet to close what it has inherited.
+func isBystander(process string) bool {
+	if slices.Contains([]string{"(udev-worker)", "systemd-udevd", "smartctl", "smartd"}, attribute(process, "comm")) {
+		return true
+	}
+	return strings.Contains(attribute(process, "status"), fmt.Sprintf("\nPPid:\t%d\n", os.Getpid()))
+}
