@@ -1,0 +1,199 @@
+package hotplug
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"pstorage/cs"
+	"pstorage/cs/drive"
+)
+
+const (
+	// settleTime lets udev's rules claim a new disk first, for multipath, LVM or an array.
+	settleTime = time.Second
+	// retryTime is the pause after a failure, such as a cluster that does not answer.
+	retryTime = 5 * time.Second
+	// busyTries is how often a disk is tried that is in use: others may only be examining it.
+	busyTries = 3
+)
+
+// bay is one disk, from when it is plugged in until it is pulled.
+type bay struct {
+	*Daemon
+	disk drive.Disk
+	log  *slog.Logger
+	dir  string // where the disk is mounted; empty: not yet
+}
+
+func (d *Daemon) newBay(disk drive.Disk) *bay {
+	return &bay{Daemon: d, disk: disk, log: d.Log.With("disk", disk.Path())}
+}
+
+// tend brings the disk into service, and takes it out when it is pulled.
+func (b *bay) tend(ctx context.Context) {
+	b.log.Info("found a disk", "model", b.disk.Model(), "bytes", b.disk.Size())
+	defer b.vacate()
+	b.resume()
+	b.persist(ctx)
+	<-ctx.Done()
+	if !errors.Is(context.Cause(ctx), errPulled) {
+		return
+	}
+	b.log.Info("the disk was pulled")
+	if b.dir != "" {
+		b.release(b.dir, b.log)
+	}
+}
+
+// resume takes over the mount of an earlier daemon at once, in case the disk is pulled before it
+// has been examined.
+func (b *bay) resume() {
+	mounts, _ := b.disk.Mounts() // examine looks again, and reports errors
+	for _, m := range mounts {
+		if b.owns(m.Dir) {
+			_ = b.occupy(m.Dir) // so does mount
+		}
+	}
+}
+
+// persist tries until the disk serves, or it is clear that it has to be left alone.
+func (b *bay) persist(ctx context.Context) {
+	var busy int
+	var logged string
+	for wait := settleTime; pause(ctx, wait); wait = retryTime {
+		err := b.serve(ctx)
+		if errors.Is(err, drive.ErrInUse) {
+			busy++
+		}
+		switch {
+		case err == nil, ctx.Err() != nil:
+			return
+		case isRefusal(err) || busy == busyTries:
+			b.log.Info("the disk is left alone", "reason", err)
+			return
+		case err.Error() != logged && !errors.Is(err, drive.ErrInUse):
+			logged = err.Error()
+			b.log.Warn("the disk does not serve yet; trying again", "error", err)
+		}
+	}
+}
+
+// pause waits, and reports whether the context is still live.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
+
+// serve takes the steps that are left: format, mount, create the chunk server, start it.
+func (b *bay) serve(ctx context.Context) error {
+	if err := b.mount(ctx); err != nil {
+		return err
+	}
+	folder, id, err := b.findServer(ctx, b.dir)
+	if isRefusal(err) {
+		return errors.Join(err, b.giveBack())
+	}
+	if err != nil {
+		return err
+	}
+	server := filepath.Join(b.dir, folder)
+	if id == nil {
+		if id, err = b.create(ctx, server); err != nil {
+			return err
+		}
+	}
+	if err := b.Cluster.Record(id.Server, server); err != nil {
+		return err
+	}
+	if err := b.Runner.Start(server); err != nil {
+		return err
+	}
+	b.log.Info("started the chunk server", "id", id.Server, "folder", server)
+	return nil
+}
+
+func (b *bay) create(ctx context.Context, server string) (*cs.Identity, error) {
+	if !b.owns(b.dir) {
+		defer b.vacate()
+		return nil, refusef("it has no chunk server, and somebody else has mounted it at %s", b.dir)
+	}
+	if err := b.Cluster.Create(ctx, server); err != nil {
+		return nil, err
+	}
+	id, err := cs.LoadIdentity(server)
+	if err == nil {
+		b.log.Info("created a chunk server", "id", id.Server, "tier", b.Config.Tier)
+	}
+	return &id, err
+}
+
+// giveBack leaves a mounted disk as it was found.
+func (b *bay) giveBack() error {
+	defer b.vacate()
+	if b.owns(b.dir) {
+		return b.unmount(b.dir)
+	}
+	return nil
+}
+
+// mount sets b.dir. It formats the disk first if that is empty.
+func (b *bay) mount(ctx context.Context) error {
+	p, err := b.examine(ctx)
+	if err != nil {
+		return err
+	}
+	if p.mounted != "" {
+		return b.occupy(p.mounted)
+	}
+	defer p.claim.Release()
+	if p.format {
+		p.volume, _, err = p.claim.Prepare(ctx, drive.Options{
+			Filesystem: b.Config.Filesystem, Name: drive.HotplugName, Progress: func(step string) { b.log.Info(step) },
+		})
+		if err != nil {
+			return err
+		}
+	}
+	dir := filepath.Join(b.Config.MountPath, p.volume.UUID)
+	if !b.owns(dir) {
+		return refusef("its file system has no proper UUID: %q", p.volume.UUID)
+	}
+	if _, present, _ := drive.MountState(dir); present { // Mount reports an error
+		return refusef("it is a copy of the disk that is mounted at %s", dir)
+	}
+	if err := b.occupy(dir); err != nil {
+		return err
+	}
+	if err := p.claim.Mount(ctx, p.volume, dir); err != nil {
+		b.vacate()
+		return err
+	}
+	b.log.Info("mounted the disk", "folder", dir)
+	return nil
+}
+
+// occupy makes a mount point this bay's. A disk may return under another name while the bay of its
+// old name still stops its chunk server, and that bay must not meet the new mount.
+func (b *bay) occupy(dir string) error {
+	if dir == b.dir {
+		return nil
+	}
+	b.vacate()
+	if other, taken := b.occupied.LoadOrStore(dir, b.disk.Path()); taken {
+		return fmt.Errorf("%s is still the mount point of %s", dir, other)
+	}
+	b.dir = dir
+	return nil
+}
+
+func (b *bay) vacate() {
+	b.occupied.Delete(b.dir)
+	b.dir = ""
+}

@@ -1,0 +1,170 @@
+package hotplug
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"pstorage/cs"
+	"pstorage/cs/drive"
+)
+
+// serverFolders are where a chunk server may be on a disk. New ones are made in the first.
+var serverFolders = []string{"cs", "."}
+
+// refusal is the reason for leaving a disk alone. Trying again would not change it.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+func refusef(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }
+
+func isRefusal(err error) bool {
+	var r refusal
+	return errors.As(err, &r) || errors.Is(err, drive.ErrUnfit)
+}
+
+// plan is what is to be done with a disk.
+type plan struct {
+	mounted string       // where it is mounted already; if set, the other fields are not
+	claim   *drive.Claim // to be released by the caller
+	format  bool
+	volume  drive.Volume // to be mounted, unless the disk is formatted
+	server  *cs.Identity // that is on the volume; nil: none
+}
+
+// examine decides what is to be done with the disk. It does not change it.
+func (b *bay) examine(ctx context.Context) (p plan, err error) {
+	content, err := b.disk.Probe(ctx)
+	if err != nil {
+		return p, err
+	}
+	if v, found := labelled(content); found {
+		if p.mounted, err = b.disk.MountedAt(v); err != nil || p.mounted != "" {
+			return p, err
+		}
+	}
+	if p.claim, err = b.disk.Claim(ctx); err != nil {
+		return p, err
+	}
+	if err := b.decide(ctx, &p); err != nil {
+		p.claim.Release()
+		return plan{}, err
+	}
+	return p, nil
+}
+
+// decide completes the plan for a claimed disk.
+func (b *bay) decide(ctx context.Context, p *plan) error {
+	if twin := b.disk.Twin(); twin != "" {
+		return refusef("%s is a second path to it", twin.Path())
+	}
+	content := p.claim.Content
+	if v, found := labelled(content); found {
+		p.volume = v
+		return p.claim.Peek(ctx, v, func(dir string) (err error) {
+			_, p.server, err = b.findServer(ctx, dir)
+			return err
+		})
+	}
+	if content.HasData() || content.Unfinished == drive.PlainName {
+		return refusef("it has %v", content)
+	}
+	lines, err := b.Fstab.Naming(b.disk, content)
+	if len(lines) > 0 {
+		return refusef("%s names it: %s", b.Fstab, strings.Join(lines, "; "))
+	}
+	p.format = true
+	return errors.Join(err, b.disk.CheckFit())
+}
+
+// labelled returns the volume that is meant for hot plugging. The label of XFS is too short for the
+// name, so that of the partition counts as well.
+func labelled(c drive.Content) (drive.Volume, bool) {
+	i := slices.IndexFunc(c.Volumes, func(v drive.Volume) bool {
+		named := v.Name == drive.HotplugName || v.Label == drive.HotplugName && !v.NamedUnfinished()
+		return named && drive.CheckFilesystem(v.Type) == nil
+	})
+	if i < 0 {
+		return drive.Volume{}, false
+	}
+	return c.Volumes[i], true
+}
+
+// findServer returns the chunk server on a mounted disk, and its folder there. If the disk has none
+// and may get one, the identity is nil.
+func (b *bay) findServer(ctx context.Context, dir string) (folder string, id *cs.Identity, err error) {
+	for _, folder := range serverFolders {
+		id, err := cs.LoadIdentity(filepath.Join(dir, folder))
+		switch {
+		case err == nil:
+			return folder, &id, b.checkCluster(ctx, id)
+		case errors.Is(err, cs.ErrIdentity):
+			return "", nil, refusef("the identity of its chunk server is damaged")
+		case !errors.Is(err, cs.ErrNoIdentity):
+			return "", nil, err
+		}
+	}
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if name := entry.Name(); name != "lost+found" && name != serverFolders[0] {
+			return "", nil, refusef("it has no chunk server, but other files, such as %q", name)
+		}
+	}
+	return serverFolders[0], nil, err
+}
+
+// checkCluster refuses a chunk server of another cluster. While the cluster does not answer, the
+// name decides: its metadata servers admit no stranger in any case.
+func (b *bay) checkCluster(ctx context.Context, id cs.Identity) error {
+	if id.Cluster != b.Config.Cluster {
+		return refusef("it has chunk server %d of cluster %s", id.Server, id.Cluster)
+	}
+	if ours, err := b.Cluster.ID(ctx); err == nil && !bytes.Equal(ours, id.ClusterID[:]) {
+		return refusef("it has chunk server %d of another cluster that is also called %s", id.Server, id.Cluster)
+	}
+	return nil
+}
+
+// Forecast is what the daemon would do with a disk.
+type Forecast struct {
+	Disk   string `json:"disk"`
+	Action string `json:"action"` // format, create, start or leave
+	Reason string `json:"reason"`
+}
+
+// DryRun examines the disks that the configuration selects, whether or not it is enabled.
+func (d *Daemon) DryRun(ctx context.Context) ([]Forecast, error) {
+	present, err := drive.List()
+	all := []Forecast{}
+	for _, disk := range d.Config.selected(present) {
+		action, reason := d.newBay(disk).forecast(ctx)
+		all = append(all, Forecast{disk.Path(), action, reason})
+	}
+	return all, err
+}
+
+func (b *bay) forecast(ctx context.Context) (action, reason string) {
+	p, err := b.examine(ctx)
+	if p.mounted != "" {
+		_, p.server, err = b.findServer(ctx, p.mounted)
+	} else if err == nil {
+		p.claim.Release()
+	}
+	switch {
+	case err != nil:
+		return "leave", err.Error()
+	case p.format:
+		return "format", fmt.Sprintf("it has %v", p.claim.Content)
+	case p.server != nil:
+		return "start", fmt.Sprintf("it has chunk server %d", p.server.Server)
+	case p.mounted != "" && !b.owns(p.mounted):
+		return "leave", "somebody else has mounted it at " + p.mounted
+	}
+	return "create", "it has the label " + drive.HotplugName + ", and no chunk server"
+}

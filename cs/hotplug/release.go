@@ -1,0 +1,55 @@
+package hotplug
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/cs/drive"
+)
+
+// release stops the chunk server of a disk that is gone, and unmounts the disk.
+func (d *Daemon) release(dir string, log *slog.Logger) {
+	for _, folder := range serverFolders {
+		server := filepath.Join(dir, folder)
+		if err := d.Runner.Stop(server); err != nil {
+			log.Error("the chunk server cannot be stopped; its disk stays mounted", "folder", server, "error", err)
+			return
+		}
+		if !d.owns(dir) {
+			continue // the administrator has put it on the list
+		}
+		if err := d.Cluster.Forget(server); err != nil {
+			log.Warn("the chunk server stays in this host's list", "folder", server, "error", err)
+		}
+	}
+	if err := d.unmount(dir); err != nil {
+		log.Error("the disk cannot be unmounted", "folder", dir, "error", err)
+		return
+	}
+	log.Info("the disk is released; its chunk server stays a member of the cluster until rm-cs", "folder", dir)
+}
+
+// unmount unmounts a disk whose chunk server was stopped. If others still use it, it is detached
+// from them, but only if its mount point is immutable. Otherwise they would go on in the file
+// system below.
+func (d *Daemon) unmount(dir string) error {
+	mounted, _, err := drive.MountState(dir)
+	if err == nil && mounted {
+		err = unix.Unmount(dir, unix.UMOUNT_NOFOLLOW)
+	}
+	if errors.Is(err, unix.EBUSY) && d.owns(dir) {
+		err = unix.Unmount(dir, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
+	}
+	// Systemd unmounts what it knows to be gone, and may have been faster.
+	if err != nil && !errors.Is(err, unix.EINVAL) {
+		return fmt.Errorf("umount: %w", err)
+	}
+	if d.owns(dir) {
+		return drive.RemoveMountPoint(dir)
+	}
+	return nil
+}

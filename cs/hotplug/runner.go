@@ -1,0 +1,116 @@
+package hotplug
+
+import (
+	"context"
+	"log/slog"
+	"os/exec"
+	"runtime"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// Runner keeps chunk servers running.
+type Runner interface {
+	// Start starts the chunk server in a folder, unless it runs, and again whenever it ends.
+	Start(dir string) error
+	// Stop ends it, if it runs. Afterwards it makes no more system calls.
+	Stop(dir string) error
+	// Close is called when the daemon ends.
+	Close()
+}
+
+const (
+	// stopTime is how long a child has to end after SIGTERM, and then after SIGKILL.
+	stopTime = 6 * time.Second
+	// A child that fails is started again after a pause, which doubles up to longestPause.
+	firstPause   = time.Second
+	longestPause = time.Minute
+)
+
+// Children runs chunk servers as children of the daemon, on a host without systemd. They end with
+// it.
+type Children struct {
+	// Command returns the command that runs the chunk server in a folder until SIGTERM.
+	Command func(ctx context.Context, dir string) *exec.Cmd
+	Log     *slog.Logger
+
+	mu      sync.Mutex
+	running map[string]*child // by folder
+}
+
+type child struct {
+	stop context.CancelFunc
+	done chan struct{}
+}
+
+// Start implements Runner.
+func (c *Children) Start(dir string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.running[dir] != nil {
+		return nil
+	}
+	if c.running == nil {
+		c.running = map[string]*child{}
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	started := &child{stop, make(chan struct{})}
+	c.running[dir] = started
+	go func() {
+		defer close(started.done)
+		c.supervise(ctx, dir)
+	}()
+	return nil
+}
+
+func (c *Children) supervise(ctx context.Context, dir string) {
+	runtime.LockOSThread() // the parent-death signal comes when this thread ends
+	defer runtime.UnlockOSThread()
+	for wait := firstPause; ; wait = min(2*wait, longestPause) {
+		command, began := c.Command(ctx, dir), time.Now()
+		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
+		command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
+		command.WaitDelay = stopTime
+		err := command.Run()
+		if ctx.Err() != nil {
+			return
+		}
+		if time.Since(began) > longestPause {
+			wait = firstPause
+		}
+		c.Log.Warn("the chunk server has ended, and will be started again", "folder", dir, "error", err, "after", wait)
+		if !pause(ctx, wait) {
+			return
+		}
+	}
+}
+
+// Stop implements Runner.
+func (c *Children) Stop(dir string) error {
+	c.mu.Lock()
+	stopped := c.running[dir]
+	delete(c.running, dir)
+	c.mu.Unlock()
+	if stopped == nil {
+		return nil
+	}
+	stopped.stop()
+	select {
+	case <-stopped.done:
+	case <-time.After(2 * stopTime):
+		c.Log.Warn("the chunk server was killed, and still waits for its disk", "folder", dir)
+	}
+	return nil
+}
+
+// Close implements Runner. It stops all children at once.
+func (c *Children) Close() {
+	var stopping sync.WaitGroup
+	c.mu.Lock()
+	for dir := range c.running {
+		stopping.Go(func() { _ = c.Stop(dir) }) // it does not fail
+	}
+	c.mu.Unlock()
+	stopping.Wait()
+}
