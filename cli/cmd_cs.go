@@ -25,6 +25,7 @@ func (a *app) makeCSCommand() *cobra.Command {
 	var o cs.CreateOptions
 	var tier string
 	var journalMB int64
+	var noChecksums bool
 	cmd := &cobra.Command{
 		Use: "make-cs -r DIR [-t TIER] [-j PATH -s MB]", Short: "Create a chunk server",
 		Long: `Create a chunk server in a folder, one per disk, and make it known to the cluster. Its metadata server must be running.
@@ -42,6 +43,9 @@ something else. The tier cannot be changed later: remove the server and make a n
 			if o.Dir, err = a.newServer(o.Dir); err != nil {
 				return err
 			}
+			if noChecksums {
+				fmt.Fprintln(a.err, "warning: -S has no effect: checksums are always on, and need no space on an SSD")
+			}
 			place := csPlace{cmp.Or(o.Host, asMachine), cmp.Or(o.Location, asMachine)}
 			if err := a.placeCS(&o, tier); err != nil {
 				return err
@@ -55,6 +59,7 @@ something else. The tier cannot be changed later: remove the server and make a n
 	cmd.Flags().StringVar(&o.Host, "host", "", "identity of the machine instead of what /etc/pstorage/host_id says")
 	cmd.Flags().StringVarP(&o.Journal, "journal", "j", "", "`PATH` of a folder for a write journal, best on an SSD")
 	cmd.Flags().Int64VarP(&journalMB, "journal-size", "s", 0, "size of the journal in `MB` (32 at least)")
+	cmd.Flags().BoolVarP(&noChecksums, "no-checksums", "S", false, "has no effect: checksums are always on")
 	cmd.Flags().StringVarP(&o.Address, "address", "a", "", "`HOST:PORT` for clients and other chunk servers, remembered (default: in the cluster's back network, or else where it reaches the metadata servers from, any port)")
 	a.daemonFlags(cmd)
 	return cmd
@@ -130,12 +135,13 @@ func (a *app) makeCS(cmd *cobra.Command, o cs.CreateOptions, place csPlace) (err
 		return err
 	}
 	o.CallTime = max(a.timeout, 1) // 0 would mean no limit
+	o.Furnish = func() error {
+		// An attempt that has failed may have left another address.
+		return errors.Join(os.RemoveAll(filepath.Join(o.Dir, addressName)), address.save(o.Dir), place.save(o.Dir))
+	}
 	id, err := cs.Create(cmd.Context(), o)
 	if err != nil {
 		return a.explain("create chunk server in "+o.Dir, err)
-	}
-	if err := errors.Join(address.save(o.Dir), place.save(o.Dir)); err != nil {
-		return err
 	}
 	if err := (disk.OS{}).CheckHoles(o.Dir); err != nil {
 		fmt.Fprintf(a.err, "warning: the first writes after a snapshot, and to clones, will be slow: %v\nbetter remove the chunk server and make it on XFS or ext4 with blocks of 4 KiB\n", err)
@@ -144,6 +150,7 @@ func (a *app) makeCS(cmd *cobra.Command, o cs.CreateOptions, place csPlace) (err
 	if err := recordService(a.layout(), made); err != nil {
 		return err
 	}
+	a.warnOfDisks(o)
 	start := a.howToStart(cmd.Context(), made, address.address)
 	return a.show(made, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "created chunk server %d in %s\nstart it: %s\n", id, o.Dir, start)

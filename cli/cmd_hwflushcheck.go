@@ -1,9 +1,23 @@
 package cli
 
 import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"pstorage/cli/daemon"
+	"pstorage/cs/flushcheck"
 )
 
 // flushCheckOptions are the flags of hwflush-check.
@@ -32,7 +46,15 @@ The client tells the server of each block that the disk has flushed. If one of t
 exit code 6. Otherwise it begins the next round. Ctrl-C ends the check and removes its files.`,
 		Example: "  pstorage hwflush-check -l\n  pstorage hwflush-check -s pstorage1.example.com -d /mnt/test -t 10",
 		Args:    exactly(),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := o.check(); err != nil {
+				return err
+			}
+			if o.listen {
+				return a.serveFlushCheck(cmd.Context(), o)
+			}
+			return a.runFlushCheck(cmd.Context(), o)
+		},
 	}
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.listen, "listen", "l", false, "be the server")
@@ -43,4 +65,180 @@ exit code 6. Otherwise it begins the next round. Ctrl-C ends the check and remov
 	flags.StringVar(&o.codeFile, "code-file", "", "`FILE` with the server's code (default: /var/lib/pstorage/hwflush-check.code)")
 	flags.DurationVar(&o.duration, "time", 0, "end the check after writing for `TIME` (default: go on until the power fails)")
 	return cmd
+}
+
+func (o flushCheckOptions) check() error {
+	switch {
+	case o.listen == (o.server != ""):
+		return usagef("give -l on the machine that keeps its power, and -s HOST -d DIR on the one with the disk")
+	case o.listen && (o.dir != "" || o.duration != 0):
+		return usagef("-d and --time are for the client (-s)")
+	case o.listen:
+		return nil
+	case o.address != "":
+		return usagef("-a is for the server (-l); the client takes -s HOST:PORT")
+	case o.dir == "":
+		return usagef("which disk? Name a folder on it with -d DIR")
+	case !isFolder(o.dir):
+		return usagef("there is no folder %s: is the disk mounted?", o.dir)
+	case o.threads < 1 || o.threads > flushcheck.MaxWriters:
+		return usagef("-t %d: must be 1 to %d", o.threads, flushcheck.MaxWriters)
+	case o.duration < 0:
+		return usagef("--time %v: must not be negative", o.duration)
+	}
+	return nil
+}
+
+// flushCheckAddress adds the default port to a host's name or address.
+func flushCheckAddress(address string) string {
+	if _, _, err := net.SplitHostPort(address); err == nil {
+		return address
+	}
+	return net.JoinHostPort(strings.Trim(address, "[]"), strconv.Itoa(flushcheck.DefaultPort))
+}
+
+// codePath returns the file in which either side keeps the code.
+func (a *app) codePath(o flushCheckOptions) string {
+	if o.codeFile != "" {
+		return o.codeFile
+	}
+	return filepath.Join("/", a.prefix(), "var/lib/pstorage/hwflush-check.code")
+}
+
+func loadCode(path string) (flushcheck.Code, error) {
+	text, err := readPasswordFile(path)
+	if err != nil {
+		return flushcheck.Code{}, fmt.Errorf("the code: %w", err)
+	}
+	code, err := flushcheck.ParseCode(text)
+	if err != nil {
+		return code, usagef("%s: %w", path, err)
+	}
+	return code, nil
+}
+
+// saveCode keeps the code for the next start, which may follow a power cut. Without that it only
+// has to be typed again.
+func (a *app) saveCode(path string, code flushcheck.Code) {
+	err := os.MkdirAll(filepath.Dir(path), 0o755)
+	if err == nil {
+		err = os.WriteFile(path+".new", nil, 0o600) // replaceFile keeps these permissions
+	}
+	if err == nil {
+		err = replaceFile(path, code.String()+"\n")
+	}
+	if err != nil {
+		fmt.Fprintf(a.err, "warning: the code cannot be kept for the next start (--code-file names another place): %v\n", err)
+	}
+}
+
+func (a *app) serveFlushCheck(ctx context.Context, o flushCheckOptions) error {
+	listener, err := net.Listen("tcp", flushCheckAddress(o.address))
+	if err != nil {
+		return err
+	}
+	defer listener.Close()
+	code, err := loadCode(a.codePath(o))
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && o.codeFile == "" {
+		code, err = flushcheck.NewCode(), nil
+		a.saveCode(a.codePath(o), code)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, stop := daemon.UntilSignal(ctx)
+	defer stop()
+	a.printURLs([]string{"listening at " + listener.Addr().String(), "code for the clients: " + code.String()})
+	server := &flushcheck.Server{Code: code, Report: func(line string) { fmt.Fprintln(a.out, time.Now().Format(time.DateTime), line) }}
+	return server.Serve(ctx, listener)
+}
+
+// dialFlushCheck connects with the code that was kept. If there is none that the server takes, it
+// asks for one.
+func (a *app) dialFlushCheck(ctx context.Context, o flushCheckOptions) (*flushcheck.Client, error) {
+	host, _ := os.Hostname() // the server also goes by the address
+	boot, err := os.ReadFile(bootFile)
+	if err != nil {
+		return nil, err
+	}
+	dial := func(code flushcheck.Code) (*flushcheck.Client, error) {
+		return flushcheck.Dial(ctx, flushCheckAddress(o.server), code, o.dir, flushcheck.Machine{Host: host, Boot: string(boot)})
+	}
+	code, err := loadCode(a.codePath(o))
+	if err == nil {
+		var client *flushcheck.Client
+		if client, err = dial(code); !errors.Is(err, flushcheck.ErrCode) {
+			return client, err
+		}
+	}
+	if o.codeFile != "" && !errors.Is(err, fs.ErrNotExist) || !a.interactive {
+		return nil, coded(exitRefused, fmt.Errorf("%w; put the code that the server shows into %s", err, a.codePath(o)))
+	}
+	fmt.Fprint(a.err, "The code that the server shows: ")
+	typed, _ := bufio.NewReader(a.in).ReadString('\n') // what is cut off is no code
+	if code, err = flushcheck.ParseCode(typed); err != nil {
+		return nil, coded(exitUsage, err)
+	}
+	client, err := dial(code)
+	if err == nil {
+		a.saveCode(a.codePath(o), code)
+	}
+	return client, err
+}
+
+func (a *app) runFlushCheck(ctx context.Context, o flushCheckOptions) error {
+	client, err := a.dialFlushCheck(ctx, o)
+	if err == nil {
+		defer client.Close()
+		ctx, stop := daemon.UntilSignal(ctx)
+		defer stop()
+		if err = a.judgeLastRound(ctx, client); err == nil {
+			err = a.writeRound(ctx, client, o)
+		}
+	}
+	switch {
+	case errors.Is(err, flushcheck.ErrServer):
+		return coded(exitUnreachable, err)
+	case errors.Is(err, flushcheck.ErrCode), errors.Is(err, flushcheck.ErrBusy):
+		return coded(exitRefused, err)
+	}
+	return err
+}
+
+func (a *app) judgeLastRound(ctx context.Context, client *flushcheck.Client) error {
+	verdict, err := client.Judge(ctx)
+	if errors.Is(err, flushcheck.ErrForgotten) {
+		fmt.Fprintln(a.err, err)
+		return nil
+	}
+	if verdict == nil {
+		if err == nil {
+			a.say("this is the first round in this folder")
+		}
+		return err
+	}
+	err = errors.Join(err, a.show(verdict, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, verdict)
+		return err
+	}))
+	if verdict.Files > 0 {
+		return coded(exitDamaged, errors.Join(errors.New("do not use this disk until its write cache is off or protected, and it has passed"), err))
+	}
+	return err
+}
+
+func (a *app) writeRound(ctx context.Context, client *flushcheck.Client, o flushCheckOptions) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var began time.Time
+	err := client.Write(ctx, o.threads, func() {
+		if began = time.Now(); o.duration > 0 {
+			time.AfterFunc(o.duration, cancel)
+		}
+		a.say("writing with %d threads: after 15 s or more, cut this machine's power, and then repeat this command", o.threads)
+	})
+	if err == nil {
+		a.say("ended without a power cut, after %d flushes (%.0f a second)", client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
+	}
+	return err
 }

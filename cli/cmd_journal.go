@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -52,7 +53,7 @@ when the server ended count as incomplete and are rebuilt from others.`,
 			if err := f.check(cmd.Flags().Changed("size")); err != nil {
 				return err
 			}
-			dir, err := a.ownFolder(f.dir, "cs")
+			dir, err := a.ownFolder(withoutData(f.dir), "cs")
 			if err != nil {
 				return err
 			}
@@ -68,6 +69,19 @@ when the server ended count as incomplete and are rebuilt from others.`,
 	flags.BoolVar(&f.lost, "force", false, "with -d: the journal cannot be read any more")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask")
 	return cmd
+}
+
+// withoutData returns the server's folder for DIR/data, as the guide names it, unless there is such
+// a folder.
+func withoutData(dir string) string {
+	if filepath.Base(dir) != "data" || isFolder(dir) {
+		return dir
+	}
+	above := filepath.Dir(filepath.Clean(dir))
+	if _, err := cs.LoadIdentity(above); err != nil {
+		return dir
+	}
+	return above
 }
 
 func (f journalFlags) check(sized bool) error {

@@ -10,8 +10,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,12 +32,12 @@ type service struct {
 	Kind string `json:"type"` // mds or cs
 	ID   uint64 `json:"id"`
 	Dir  string `json:"path"`
-	// Running says that its daemon runs. PID is the daemon's process id. It is 0 if there is none, or
-	// if it could not be saved, as on a full disk.
+	// Running says that its daemon runs. PID is the daemon's process id. It is 0 if there is none,
+	// or if it could not be saved, as on a full disk.
 	Running bool `json:"running"`
 	PID     int  `json:"pid"`
-	// State is the state of a chunk server in the cluster; empty if the cluster was not asked, or does
-	// not answer.
+	// State is the state of a chunk server in the cluster; empty if the cluster was not asked, or
+	// does not answer.
 	State string `json:"state,omitempty"`
 }
 
@@ -43,7 +45,44 @@ func servicesFile(l discovery.Layout) string { return filepath.Join(l.Etc, "serv
 
 // recordService records a new server, so that list-services and the service manager find it.
 func recordService(l discovery.Layout, s service) error {
-	return appendLine(servicesFile(l), s.line())
+	return withServices(l, func(path string) error { return appendLine(path, s.line()) })
+}
+
+// forgetService removes the lines of a folder, and reports whether there were any.
+func forgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
+	err = withServices(l, func(path string) error {
+		text, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		kept := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(string(text))), func(line string) bool {
+			s, ok := parseService(strings.TrimRight(line, "\r\n"))
+			return ok && s.Dir == dir
+		}), "")
+		if err != nil || kept == string(text) {
+			return err
+		}
+		forgotten = true
+		return replaceFile(path, kept)
+	})
+	return forgotten && err == nil, err
+}
+
+// withServices lets one process at a time change services.list. It locks the folder, since the file
+// may be replaced.
+func withServices(l discovery.Layout, change func(path string) error) error {
+	if err := os.MkdirAll(l.Etc, 0o755); err != nil {
+		return err
+	}
+	folder, err := os.Open(l.Etc)
+	if err != nil {
+		return err
+	}
+	defer folder.Close()
+	if err := syscall.Flock(int(folder.Fd()), syscall.LOCK_EX); err != nil {
+		return fmt.Errorf("locking %s: %w", l.Etc, err)
+	}
+	return change(servicesFile(l))
 }
 
 func (s service) line() string { return fmt.Sprintf("%s %d %s", s.Kind, s.ID, s.Dir) }

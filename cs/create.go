@@ -35,6 +35,10 @@ type CreateOptions struct {
 	Journal     string // folder of a write journal; empty: none
 	JournalSize int64  // in bytes
 
+	// Furnish writes the caller's own files into Dir, if it is not nil. It is called before the
+	// server is registered, so that no crash leaves a server without them.
+	Furnish func() error
+
 	CallTime time.Duration // bounds each call to the metadata servers, but not the work on the disk; 0: no bound of its own
 }
 
@@ -81,6 +85,11 @@ func Create(ctx context.Context, o CreateOptions) (id uint32, err error) {
 	}
 	if err := makeStore(o.Disk, at); err != nil {
 		return 0, err
+	}
+	if o.Furnish != nil {
+		if err := o.Furnish(); err != nil {
+			return 0, err
+		}
 	}
 	if err := makeJournal(o, at); err != nil {
 		return 0, err

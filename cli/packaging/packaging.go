@@ -94,7 +94,10 @@ func (p Program) embedded() (files []File) {
 
 func (p Program) links() []File {
 	program := p.at("bin", p.Commands.Name())
-	files := []File{p.link(p.at("lib/systemd/system-generators", Generator), program)}
+	files := []File{
+		p.link(p.at("lib/systemd/system-generators", Generator), program),
+		p.link(p.at("libexec/pstorage/prepare_pstorage_drive"), program), // where the guide has it
+	}
 	for name := range p.Names {
 		if isHelper(name) {
 			files = append(files, p.link(path.Join(p.Helpers, name), program))
