@@ -94,6 +94,8 @@ var trials = []trial{
 	{"cache", (*runner).readCache},
 	{"guest-map-cache", (*runner).guestMapCache},
 	{"space", (*runner).space},
+	{"hwflush", (*runner).hwflush},
+	{"hotplug", (*runner).hotplug},
 	{"guest-ploop", (*runner).guestPloop},
 	{"ploop-nfs", (*runner).ploopNFS},
 	{"ploop-nfs-moved", (*runner).ploopNFSMoved},

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"pstorage/itest/harness/cluster"
+)
+
+// plugTime is how long a disk may take from being plugged in until it serves.
+const plugTime = time.Minute
+
+var hotplugGuest = []string{"env", guestDebian + "=trixie", "GUEST_CPUS=1", "GUEST_MEMORY=1024", "GUEST_PACKAGES=systemd,fdisk"}
+
+// hotplug has hotplugd run as it is installed, under systemd and beside udev, with a disk that the
+// kernel really loses.
+func (j *runner) hotplug(ctx context.Context) (string, error) {
+	root := filepath.Join(j.dir, "installed")
+	disks := []string{filepath.Join(j.dir, "new"), filepath.Join(j.dir, "held")}
+	err := errors.Join(
+		runTail(ctx, append(hotplugGuest, guestScript, "image")...),
+		runTail(ctx, "make", "--assume-old=build", "install", "DESTDIR="+root),
+		runTail(ctx, "cp", j.binary, filepath.Join(root, "usr/local/bin/pstorage")),
+		runTail(ctx, "tar", "-C", root, "-cf", root+".tar", "."),
+		runTail(ctx, "truncate", "-s", "2G", disks[0], disks[1]),
+	)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	defer cancel()
+	guest, err := j.bootShell(ctx, hotplugGuest, "guest", "hotplug.sh", "-f", root+".tar", "-d", disks[0], "-d", disks[1])
+	if err != nil {
+		return "", err
+	}
+	defer guest.Kill()
+	took, err := plugAndPull(ctx, guest)
+	if err != nil {
+		_, why := guest.Do(ctx, "explain; false")
+		return "", errors.Join(err, why)
+	}
+	said := fmt.Sprintf("a new disk served after %v; pulled and returned twice with its data; disks in use were left alone", took.Round(time.Second))
+	if took > plugTime {
+		return said, tooSlow{fmt.Errorf("a new disk took %v, over %v", took, plugTime)}
+	}
+	return said, nil
+}
+
+// plugAndPull returns how long the new disk took to serve.
+func plugAndPull(ctx context.Context, guest *cluster.Shell) (time.Duration, error) {
+	if err := doAll(ctx, guest, "boot", "prepare"); err != nil {
+		return 0, err
+	}
+	began := time.Now()
+	if err := doAll(ctx, guest, "plug"); err != nil {
+		return 0, err
+	}
+	took := time.Since(began)
+	return took, doAll(ctx, guest, "fill", "pull", "plug", "compare", "outlasts_daemon", "pull", "plug", "compare", "others_untouched")
+}
