@@ -37,6 +37,7 @@ scripts:
 overrides:
   deb:
     depends: [passwd]
+    recommends: [e2fsprogs, fdisk, smartmontools]
   rpm:
     depends: [/bin/sh, /usr/sbin/groupadd, /usr/bin/timeout, /usr/bin/sed, /usr/bin/grep]
 deb:
