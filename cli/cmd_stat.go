@@ -20,7 +20,8 @@ const (
 )
 
 func (a *app) statCommand() *cobra.Command {
-	return &cobra.Command{
+	var hwid bool
+	cmd := &cobra.Command{
 		Use: "stat [VOLUME...]", Short: "Show the state of the cluster, or what volumes take",
 		Long: `Show the cluster's health with what it is lacking, since when, and what to do; space, chunks and servers.
 
@@ -42,6 +43,9 @@ Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
 		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --json\n  pstorage -c pcs1 stat db logs",
 		ValidArgsFunction: a.completeVolumes,
 		RunE: func(cmd *cobra.Command, names []string) error {
+			if hwid {
+				return a.showHWID(cmd.Context())
+			}
 			if len(names) > 0 {
 				return a.statVolumes(cmd, names)
 			}
@@ -58,6 +62,8 @@ Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&hwid, "license-hwid", false, "show only the id by which licenses name the cluster")
+	return cmd
 }
 
 func (a *app) versionCommand() *cobra.Command {

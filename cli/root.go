@@ -44,6 +44,7 @@ func (a *app) commands() []*cobra.Command {
 		a.makeReportCommand(), a.csCheckCommand(), a.csRecoverCommand(), a.csDumpCommand(), a.mdsDumpCommand(), a.mdsRecoverCommand(),
 		a.flushCheckCommand(), a.prepareDriveCommand(), a.hotplugdCommand(), a.adviseCommand(),
 		a.upgradeCheckCommand(), a.restartServicesCommand(), a.installFilesCommand(), a.generatorCommand(),
+		a.loadLicenseCommand(), a.updateLicenseCommand(), a.viewLicenseCommand(), a.removeLicenseCommand(), a.signLicenseCommand(),
 		a.versionCommand(), a.benchTargetCommand(), a.cleanUpCommand(),
 	}
 }

@@ -21,22 +21,13 @@ var synonyms = [][]string{
 	{"switch", "rollback", "revert", "restore"},
 }
 
-// notHere are commands of the guide of 2014 that have no counterpart here, with the reasons.
-var notHere = map[string]string{
-	"auth-node":    "hosts need no password here: make-mds alone asks for it",
-	"load-license": "there are no licences here", "show-license": "there are no licences here", "update-license": "there are no licences here",
-	"mount": "volumes are served over NBD and iSCSI (targetd), or are disks of this host (nbd map)",
-}
-
 // unknownCommand handles a name that is no sub-command of cmd.
 func (a *app) unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
 	message := fmt.Sprintf("there is no command %q", args[0])
-	if why := notHere[args[0]]; why != "" && !cmd.HasParent() {
-		message += ": " + why
-	} else if near := meant(cmd, args[0]); len(near) > 0 {
+	if near := meant(cmd, args[0]); len(near) > 0 {
 		message += "; did you mean " + strings.Join(near, ", ") + "?"
 	}
 	return usagef("%s", message)

@@ -10,7 +10,7 @@ import (
 func TestOfWhatIsNotThereTheCommandIsNamed(t *testing.T) {
 	for line, want := range map[string]string{
 		"creat x -s 1G":         `there is no command "creat"; did you mean create?`,
-		"load-license -p X":     `there is no command "load-license"`,
+		"load-licence -p X":     "did you mean load-license?",
 		"statt":                 "did you mean stat?",
 		"craete x --size 1G":    "did you mean create?",
 		"health":                "did you mean stat?",

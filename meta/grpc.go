@@ -54,6 +54,7 @@ func (s *Server) serve() {
 	metapb.RegisterFilesServer(s.grpc, &filesRouter{server: s})
 	metapb.RegisterEventsServer(s.grpc, &eventsRouter{server: s})
 	metapb.RegisterDisksServer(s.grpc, &disksRouter{server: s})
+	metapb.RegisterLicensesServer(s.grpc, &licenseRouter{server: s})
 	metapb.RegisterHistoryServer(s.grpc, &historyRouter{server: s})
 	metapb.RegisterConsoleServer(s.grpc, &consoleRouter{server: s})
 	metapb.RegisterChunkServersServer(s.grpc, &streams{server: s})

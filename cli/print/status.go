@@ -48,6 +48,7 @@ type Status struct {
 	States      *ChunkStates `json:"chunk_states,omitempty"`
 	Led         uint64       `json:"epoch_seconds,omitempty"` // for how long the leading metadata server has led
 	Replication *Replication `json:"replication,omitempty"`
+	License     *License     `json:"license,omitempty"`
 	Rooms       []Room       `json:"rooms"`
 	Disks       []Disk       `json:"disks,omitempty"`
 	// History is what top shows of the last day; nil: it was not asked for, or not given.
@@ -107,6 +108,7 @@ func NewStatus(s *metapb.StatusReply) Status {
 	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), newClients(s.GetInUse()), newChunkStates(s.GetStates()), s.GetLedSeconds()
 	view.Replication, view.Rooms = newReplication(s.GetReplication()), newRooms(s.GetRooms())
 	view.Events = NewEvents(s.GetEvents())
+	view.License = NewLicense(s.GetLicense())
 	view.Disks = newDisks(s.GetDisks())
 	view.Networks = newNetworks(s.GetNetworks())
 	view.Protection = newProtection(s.GetProtection())

@@ -84,6 +84,9 @@ func (s Status) summarizeServers(l *summary) {
 	}
 	l.add(markMood(s.avail() == s.present()), "CS nodes:  %d of %d (%d avail, %d inactive, %d offline, %d releasing%s)",
 		s.avail(), s.present(), s.avail(), s.count("inactive"), s.count("offline"), s.count("releasing"), failing)
+	if s.License != nil {
+		l.add(markMood(s.License.Reason == ""), "%s", s.License.Line())
+	}
 	if r := s.Replication; r != nil {
 		l.more(func(w io.Writer) {
 			fmt.Fprintf(w, "Replication:  %d norm,  %d limit", r.Norm, r.Limit)

@@ -44,6 +44,7 @@ type Settings struct {
 	VerifyChunks        int               // mds.wd.verify_chunks, per minute and chunk server; 0: none
 	VerifyRate          uint64            // mds.wd.verify_rate, bytes per second and chunk server; 0: no limit
 	Rebalance           bool              // mds.wd.rebalance
+	ManualRecovery      bool              // no parameter: the license lacks automatic recovery
 	Networks            networks.Settings // net.back, net.front
 	ServeMode           string            // ha.mode: which node takes over (package decide)
 	ServeMoves          int               // ha.max_moves: after so many within ServePeriod, a resource is broken

@@ -155,6 +155,8 @@ var Kinds = []Kind{
 	{Code: "outside-network", System: Network, Severity: Warning, Object: health.ChunkServer, Ended: "inside again"},
 
 	{Code: "setting-changed", System: Settings},
+	{Code: "license-changed", System: Settings, Hourly: many},
+	{Code: "license-limit", System: Settings, Severity: Warning, Ended: "the license is not in the way any more"},
 	{Code: "delivery-failing", System: Settings, Severity: Warning, Settles: time.Minute, Ended: "events are delivered again"},
 	{Code: "delivery-unequal", System: Settings, Severity: Warning, Object: health.MetadataServer, Settles: 10 * time.Minute, Ended: "has the same receivers of events as the others"},
 }

@@ -66,6 +66,8 @@ const (
 	connectionLevel = 11
 	// consoleLevel: the web console has accounts (SetConsoleAccount, DeleteConsoleAccount).
 	consoleLevel = 11
+	// licenseLevel: the cluster may have a license (SetLicense).
+	licenseLevel = 11
 )
 
 // newer has the commands of a level above the first, by their number in the Command message. A new
@@ -75,7 +77,7 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 	116: machineLevel, 117: rotationLevel,
 	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
 	150: servingLevel, 151: servingLevel, 152: servingLevel, 153: servingLevel, 154: servingLevel,
-	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel}
+	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel, 200: licenseLevel}
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.

@@ -417,6 +417,8 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 		return nil, tx.recordEvents(c.RecordEvents)
 	case *fsmpb.Command_RecordSample:
 		return nil, tx.recordSample(c.RecordSample)
+	case *fsmpb.Command_SetLicense:
+		return nil, tx.setLicense(c.SetLicense)
 	case *fsmpb.Command_SetConsoleAccount:
 		return tx.setConsoleAccount(c.SetConsoleAccount)
 	case *fsmpb.Command_DeleteConsoleAccount:

@@ -96,7 +96,7 @@ func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err e
 				a.missing[i] = nil
 			}
 		}
-		return nil
+		return l.licensed.admit(v, uint64(len(a.missing))*a.file.Policy.ChunkSize)
 	})
 	return a, err
 }

@@ -27,6 +27,9 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	if err != nil {
 		return nil, Status(err)
 	}
+	if err := l.allowReplicas(in.Attributes); err != nil {
+		return nil, Status(err)
+	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Clone{Clone: &fsmpb.CloneNode{
 		Snapshot: s.Id, Path: in.NewPath, Attributes: attributesIn(in.Attributes), Created: unixNow()}}})
 	if err != nil {

@@ -53,6 +53,7 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		out.States, out.LedSeconds = l.chunkStates(v, n.Chunks), uint64(time.Since(l.leases.since).Seconds())
 		out.Replication = copies(v)
 		out.Allocatable, out.Rooms = l.layout(v, out.Replication)
+		out.License = l.describeLicense(v)
 		out.Networks = l.networks(v).message()
 		if in.GetEvents() > 0 {
 			out.Events = events.List(v, &metapb.ListEventsRequest{Limit: in.Events}).Events

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
+	"pstorage/meta/license"
 	"pstorage/meta/snapshots"
 )
 
@@ -100,6 +101,8 @@ var statusCodes = []struct {
 	{fsm.ErrNotImporting, codes.FailedPrecondition},
 	{fsm.ErrNoBase, codes.FailedPrecondition},
 	{fsm.ErrUnclean, codes.FailedPrecondition},
+	{license.ErrRefused, codes.FailedPrecondition},
+	{license.ErrMalformed, codes.InvalidArgument},
 	{fsm.ErrQuota, codes.FailedPrecondition},
 	{fsm.ErrNotReconciled, codes.Unavailable},
 	{snapshots.ErrBusy, codes.Unavailable},

@@ -21,7 +21,7 @@ const healthEvery = time.Second
 
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
-	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
+	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.licenseConditions, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
@@ -122,8 +122,14 @@ func (l *Leader) recoveredMetadata(v *fsm.View, add func(health.Condition)) {
 	}
 }
 
-func (l *Leader) stoppedRecovery(_ *fsm.View, add func(health.Condition)) {
-	if l.recovery.Progress().Stopped {
+func (l *Leader) stoppedRecovery(v *fsm.View, add func(health.Condition)) {
+	switch {
+	case !l.recovery.Progress().Stopped:
+	case licensedSettings(v).ManualRecovery:
+		add(health.Condition{Code: "recovery-stopped", Severity: health.Failure,
+			What:   "chunk servers are offline, and the license does not include automatic recovery: what they had is not copied to others",
+			Advice: "start them; where they are lost for good, drop them with rm-cs -f"})
+	default:
 		add(health.Condition{Code: "recovery-stopped", Severity: health.Failure,
 			What:   "more chunk servers or hosts are offline than mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow: what they had is not copied to others",
 			Advice: "start them; where they are lost for good, drop them with rm-cs -f, or raise the parameters"})

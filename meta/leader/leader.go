@@ -125,6 +125,7 @@ type Leader struct {
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
 	files            fileLocks
+	licensed         licensedData
 	ailingChunks     ailingCache
 	verified         chan struct{} // closed when the metadata are verified (verify_metadata.go)
 	end              context.CancelFunc
@@ -211,7 +212,7 @@ func (l *Leader) LeftOut() rules.Set {
 
 // Settings returns the cluster's parameters.
 func (l *Leader) Settings() (s config.Settings) {
-	if err := l.View(func(v *fsm.View) error { s = config.Parse(v.Config()); return nil }); err != nil {
+	if err := l.View(func(v *fsm.View) error { s = licensedSettings(v); return nil }); err != nil {
 		return config.Parse(nil)
 	}
 	return s

@@ -20,6 +20,9 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 	if err := newVolume(in.Path); err != nil && !in.Directory {
 		return nil, Status(err)
 	}
+	if err := l.allowReplicas(in.Attributes); err != nil {
+		return nil, Status(err)
+	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{
 		Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(), Incoming: incomingIn(in.Incoming)}}})
 	if err != nil {
@@ -141,6 +144,9 @@ func (l *Leader) Lookup(_ context.Context, in *metapb.LookupRequest) (out *metap
 
 // SetAttributes changes the attributes that a file or directory has of its own.
 func (l *Leader) SetAttributes(ctx context.Context, in *metapb.SetAttributesRequest) (*metapb.FileInfo, error) {
+	if err := l.allowReplicas(in.Attributes); err != nil {
+		return nil, Status(err)
+	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttributes{SetAttributes: &fsmpb.SetAttributes{
 		Path: in.Path, Attributes: attributesIn(in.Attributes)}}})
 	if err != nil {

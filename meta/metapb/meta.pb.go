@@ -5393,6 +5393,7 @@ type StatusReply struct {
 	Disks         []*Disk         `protobuf:"bytes,110,rep,name=disks,proto3" json:"disks,omitempty"`  // by StatusRequest.clients
 	Rooms         []*Room         `protobuf:"bytes,95,rep,name=rooms,proto3" json:"rooms,omitempty"`   // with the default number of copies: of the tiers that have servers, and by failure domain
 	Events        []*Event        `protobuf:"bytes,96,rep,name=events,proto3" json:"events,omitempty"` // by StatusRequest.events; the oldest first
+	License       *License        `protobuf:"bytes,120,opt,name=license,proto3" json:"license,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5689,6 +5690,13 @@ func (x *StatusReply) GetRooms() []*Room {
 func (x *StatusReply) GetEvents() []*Event {
 	if x != nil {
 		return x.Events
+	}
+	return nil
+}
+
+func (x *StatusReply) GetLicense() *License {
+	if x != nil {
+		return x.License
 	}
 	return nil
 }
@@ -11152,7 +11160,7 @@ var File_meta_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x17meta/metapb/disks.proto\"#\n" +
+	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\"#\n" +
 	"\tNotLeader\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xae\x01\n" +
 	"\n" +
@@ -11591,7 +11599,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"writeBytes\"A\n" +
 	"\rStatusRequest\x12\x18\n" +
 	"\aclients\x18\x01 \x01(\bR\aclients\x12\x16\n" +
-	"\x06events\x18\x02 \x01(\rR\x06events\"\xac\f\n" +
+	"\x06events\x18\x02 \x01(\rR\x06events\"\xe1\f\n" +
 	"\vStatusReply\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1d\n" +
 	"\n" +
@@ -11640,7 +11648,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vreplication\x18^ \x01(\v2\x1d.pstorage.meta.v1.ReplicationR\vreplication\x12,\n" +
 	"\x05disks\x18n \x03(\v2\x16.pstorage.meta.v1.DiskR\x05disks\x12,\n" +
 	"\x05rooms\x18_ \x03(\v2\x16.pstorage.meta.v1.RoomR\x05rooms\x12/\n" +
-	"\x06events\x18` \x03(\v2\x17.pstorage.meta.v1.EventR\x06events\x1a9\n" +
+	"\x06events\x18` \x03(\v2\x17.pstorage.meta.v1.EventR\x06events\x123\n" +
+	"\alicense\x18x \x01(\v2\x19.pstorage.meta.v1.LicenseR\alicense\x1a9\n" +
 	"\vConfigEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x01\n" +
@@ -12342,6 +12351,7 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	nil,                              // 154: pstorage.meta.v1.SetConfigReply.NotesEntry
 	(*Disk)(nil),                     // 155: pstorage.meta.v1.Disk
 	(*Event)(nil),                    // 156: pstorage.meta.v1.Event
+	(*License)(nil),                  // 157: pstorage.meta.v1.License
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -12417,172 +12427,173 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	155, // 70: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
 	80,  // 71: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
 	156, // 72: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	72,  // 73: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	78,  // 74: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	72,  // 75: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 76: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 77: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	86,  // 78: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	133, // 79: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	86,  // 80: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	95,  // 81: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	118, // 82: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	106, // 83: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	106, // 84: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	152, // 85: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	153, // 86: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	154, // 87: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	25,  // 88: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 89: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	118, // 90: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 91: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	27,  // 92: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	123, // 93: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	125, // 94: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	127, // 95: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	149, // 96: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	150, // 97: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	130, // 98: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	128, // 99: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	122, // 100: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	124, // 101: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	126, // 102: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	73,  // 103: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	28,  // 104: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	129, // 105: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	134, // 106: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	136, // 107: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	132, // 108: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	25,  // 109: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	133, // 110: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	135, // 111: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 112: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 113: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	137, // 114: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	139, // 115: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	140, // 116: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	141, // 117: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	142, // 118: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	145, // 119: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	143, // 120: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	144, // 121: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	146, // 122: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	147, // 123: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	148, // 124: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	137, // 125: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	138, // 126: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	135, // 127: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 128: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 129: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 130: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 131: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 132: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 133: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 134: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	135, // 135: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	14,  // 136: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	15,  // 137: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	17,  // 138: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	19,  // 139: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	20,  // 140: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	21,  // 141: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	23,  // 142: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	30,  // 143: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	32,  // 144: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	34,  // 145: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	36,  // 146: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	37,  // 147: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	40,  // 148: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	42,  // 149: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	44,  // 150: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	46,  // 151: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	50,  // 152: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	53,  // 153: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	55,  // 154: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	57,  // 155: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	59,  // 156: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	61,  // 157: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	62,  // 158: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	63,  // 159: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	64,  // 160: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	13,  // 161: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	10,  // 162: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	12,  // 163: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	66,  // 164: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	68,  // 165: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	70,  // 166: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	75,  // 167: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	107, // 168: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	108, // 169: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	110, // 170: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	112, // 171: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	114, // 172: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	87,  // 173: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	89,  // 174: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	91,  // 175: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	104, // 176: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	93,  // 177: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	96,  // 178: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	98,  // 179: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	102, // 180: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	100, // 181: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	116, // 182: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	121, // 183: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	119, // 184: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 185: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	16,  // 186: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	18,  // 187: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 188: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 189: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 190: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	24,  // 191: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	31,  // 192: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	33,  // 193: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	35,  // 194: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 195: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	38,  // 196: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	41,  // 197: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	43,  // 198: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	45,  // 199: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	47,  // 200: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	52,  // 201: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	54,  // 202: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	56,  // 203: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	58,  // 204: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	60,  // 205: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 206: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 207: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 208: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	65,  // 209: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	6,   // 210: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 211: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 212: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	67,  // 213: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	69,  // 214: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	71,  // 215: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	76,  // 216: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	106, // 217: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	109, // 218: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	111, // 219: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	113, // 220: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	115, // 221: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	88,  // 222: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	90,  // 223: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	92,  // 224: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	105, // 225: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	94,  // 226: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	97,  // 227: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	99,  // 228: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	103, // 229: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	101, // 230: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	117, // 231: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	131, // 232: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	120, // 233: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	185, // [185:234] is the sub-list for method output_type
-	136, // [136:185] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	157, // 73: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	72,  // 74: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	78,  // 75: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	72,  // 76: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	1,   // 77: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	2,   // 78: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	86,  // 79: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	133, // 80: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	86,  // 81: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	95,  // 82: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	118, // 83: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	106, // 84: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	106, // 85: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	152, // 86: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	153, // 87: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	154, // 88: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	25,  // 89: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	3,   // 90: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	118, // 91: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	0,   // 92: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	27,  // 93: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	123, // 94: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	125, // 95: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	127, // 96: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	149, // 97: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	150, // 98: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	130, // 99: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	128, // 100: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	122, // 101: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	124, // 102: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	126, // 103: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	73,  // 104: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	28,  // 105: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	129, // 106: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	134, // 107: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	136, // 108: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	132, // 109: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	25,  // 110: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	133, // 111: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	135, // 112: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 113: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 114: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	137, // 115: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	139, // 116: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	140, // 117: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	141, // 118: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	142, // 119: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	145, // 120: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	143, // 121: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	144, // 122: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	146, // 123: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	147, // 124: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	148, // 125: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	137, // 126: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	138, // 127: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	135, // 128: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 129: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 130: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 131: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 132: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 133: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 134: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 135: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	135, // 136: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	14,  // 137: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	15,  // 138: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	17,  // 139: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	19,  // 140: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	20,  // 141: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	21,  // 142: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	23,  // 143: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	30,  // 144: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	32,  // 145: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	34,  // 146: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	36,  // 147: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	37,  // 148: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	40,  // 149: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	42,  // 150: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	44,  // 151: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	46,  // 152: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	50,  // 153: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	53,  // 154: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	55,  // 155: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	57,  // 156: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	59,  // 157: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	61,  // 158: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	62,  // 159: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	63,  // 160: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	64,  // 161: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	13,  // 162: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	10,  // 163: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	12,  // 164: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	66,  // 165: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	68,  // 166: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	70,  // 167: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	75,  // 168: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	107, // 169: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	108, // 170: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	110, // 171: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	112, // 172: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	114, // 173: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	87,  // 174: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	89,  // 175: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	91,  // 176: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	104, // 177: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	93,  // 178: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	96,  // 179: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	98,  // 180: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	102, // 181: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	100, // 182: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	116, // 183: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	121, // 184: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	119, // 185: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 186: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	16,  // 187: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	18,  // 188: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 189: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 190: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 191: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	24,  // 192: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	31,  // 193: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	33,  // 194: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	35,  // 195: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 196: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	38,  // 197: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	41,  // 198: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	43,  // 199: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	45,  // 200: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	47,  // 201: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	52,  // 202: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	54,  // 203: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	56,  // 204: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	58,  // 205: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	60,  // 206: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 207: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 208: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 209: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	65,  // 210: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	6,   // 211: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 212: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 213: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	67,  // 214: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	69,  // 215: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	71,  // 216: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	76,  // 217: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	106, // 218: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	109, // 219: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	111, // 220: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	113, // 221: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	115, // 222: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	88,  // 223: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	90,  // 224: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	92,  // 225: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	105, // 226: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	94,  // 227: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	97,  // 228: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	99,  // 229: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	103, // 230: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	101, // 231: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	117, // 232: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	131, // 233: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	120, // 234: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	186, // [186:235] is the sub-list for method output_type
+	137, // [137:186] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -12592,6 +12603,7 @@ func file_meta_metapb_meta_proto_init() {
 	}
 	file_meta_metapb_events_proto_init()
 	file_meta_metapb_disks_proto_init()
+	file_meta_metapb_license_proto_init()
 	file_meta_metapb_meta_proto_msgTypes[26].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[64].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[76].OneofWrappers = []any{}

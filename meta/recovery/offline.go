@@ -91,7 +91,7 @@ func (e *Engine) isDisaster(v *fsm.View, set config.Settings) bool {
 			hosts++
 		}
 	}
-	return set.MaxOffline > 0 && servers > set.MaxOffline || set.MaxOfflineHosts > 0 && hosts > set.MaxOfflineHosts
+	return set.ManualRecovery && servers > 0 || set.MaxOffline > 0 && servers > set.MaxOffline || set.MaxOfflineHosts > 0 && hosts > set.MaxOfflineHosts
 }
 
 // findUnmissed finds offline servers that no chunk has as a member, or, except for corrupt

@@ -185,6 +185,9 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, kinds uint32) (c *fsmpb.TakeSn
 		if len(in.Origin) > 0 && len(in.Paths) > 1 {
 			return fmt.Errorf("an origin for %d files: %w", len(in.Paths), fsm.ErrInvalid)
 		}
+		if err := v.License().AllowSnapshots(); err != nil && len(in.Origin) == 0 {
+			return err
+		}
 		late = len(in.Origin) == 0 // a snapshot that ends an import can be read at once: the importer has flushed
 		for i, path := range in.Paths {
 			f, err := v.Lookup(path)

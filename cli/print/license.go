@@ -1,0 +1,80 @@
+package print
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"time"
+
+	"pstorage/cli/size"
+	"pstorage/meta/license"
+	"pstorage/meta/metapb"
+)
+
+// License is a license with its state.
+type License struct {
+	license.Terms
+	Fingerprint string         `json:"provider_fingerprint"`
+	Status      license.Status `json:"status"`
+	Reason      string         `json:"reason,omitempty"`
+	Data        uint64         `json:"data"` // bytes that count against the capacity
+}
+
+// NewLicense converts the cluster's license to its view; nil if it has none.
+func NewLicense(m *metapb.License) *License {
+	l, err := license.Decode(m.GetText())
+	if err != nil {
+		return nil
+	}
+	return &License{l.Terms, l.Fingerprint(), license.Status(m.Status), m.Reason, m.Data}
+}
+
+// Line is what stat says of the license.
+func (l *License) Line() string {
+	line := fmt.Sprintf("License: %s is %s", l.KeyNumber, l.Status)
+	if l.Capacity > 0 {
+		line += fmt.Sprintf(", %s capacity, %s used", size.Format(l.Capacity*license.GB), size.Format(l.Data))
+	}
+	return line
+}
+
+// LicenseText writes a license for people. hwid is the cluster's.
+func LicenseText(w io.Writer, hwid string, l *License) error {
+	if _, err := fmt.Fprintf(w, "HWID: %s\n", hwid); err != nil {
+		return err
+	}
+	if l == nil {
+		_, err := fmt.Fprintln(w, "There is no license: nothing is limited.")
+		return err
+	}
+	quote, switched := strconv.Quote, map[bool]int{true: 1}
+	fmt.Fprintln(w, "PCSSTOR")
+	for _, field := range [][2]any{
+		{"status", quote(string(l.Status))}, {"version", "1.0"}, {"expiration", expiration(l.Expiration)}, {"graceperiod", l.GracePeriod},
+		{"key_number", quote(l.KeyNumber)}, {"platform", quote("Linux")}, {"product", quote("PCSS")}, {"gracecapacity", l.GraceCapacity},
+		{"autorecovery", switched[l.AutoRecovery]}, {"autorebalance", switched[l.AutoRebalance]}, {"snapshots", switched[l.Snapshots]},
+		{"capacity", limit(l.Capacity)}, {"replicas", limit(uint64(l.Replicas))}, {"provider", quote(l.Fingerprint)},
+	} {
+		fmt.Fprintf(w, "        %s=%v\n", field[0], field[1])
+	}
+	if l.Reason != "" {
+		fmt.Fprintf(w, "The license %s.\n", l.Reason)
+	}
+	return nil
+}
+
+const unlimited = `"unlimited"`
+
+func expiration(t time.Time) string {
+	if t.IsZero() {
+		return unlimited
+	}
+	return t.Local().Format(`"01/02/2006 15:04:05"`)
+}
+
+func limit(n uint64) string {
+	if n == 0 {
+		return unlimited
+	}
+	return strconv.FormatUint(n, 10)
+}
