@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/cli/size"
+	"pstorage/cs"
 	"pstorage/cs/drive"
 )
 
@@ -142,7 +143,7 @@ func (a *app) confirmDrive(claim *drive.Claim, o prepareOptions) error {
 	if content.HasData() && len(content.Volumes) > 0 {
 		fmt.Fprintf(a.err, "%s (%s) has:\n", disk.Path(), name)
 		for _, v := range content.Volumes {
-			fmt.Fprintf(a.err, "  %v, %s\n", v, size.Format(uint64(v.Size)))
+			fmt.Fprintf(a.err, "  %v, %s%s\n", v, size.Format(uint64(v.Size)), serversOn(claim, v))
 		}
 	} else {
 		fmt.Fprintf(a.err, "%s (%s) has %v.\n", disk.Path(), name, content)
@@ -162,6 +163,29 @@ func (a *app) confirmDrive(claim *drive.Claim, o prepareOptions) error {
 		flag = "--force"
 	}
 	return a.confirm(fmt.Sprintf("ALL data on %s will be completely destroyed. Are you sure to continue?", disk.Path()), flag)
+}
+
+// serversOn names the chunk servers in the root of a volume and in its folders, if it can be read.
+func serversOn(claim *drive.Claim, v drive.Volume) (text string) {
+	if drive.CheckFilesystem(v.Type) != nil {
+		return ""
+	}
+	_ = claim.Peek(v, func(root string) error {
+		entries, err := os.ReadDir(root)
+		dirs := []string{root}
+		for _, entry := range entries {
+			if entry.IsDir() {
+				dirs = append(dirs, filepath.Join(root, entry.Name()))
+			}
+		}
+		for _, dir := range dirs {
+			if id, err := cs.LoadIdentity(dir); err == nil {
+				text += fmt.Sprintf(", with chunk server %d of cluster %q", id.Server, id.Cluster)
+			}
+		}
+		return err
+	})
+	return text
 }
 
 func (a *app) mountDrive(ctx context.Context, claim *drive.Claim, v drive.Volume, dir string) error {

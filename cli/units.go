@@ -18,6 +18,7 @@ import (
 
 	"pstorage/cli/packaging"
 	"pstorage/cli/systemd"
+	"pstorage/cs/hotplug"
 	"pstorage/meta/discovery"
 	"pstorage/meta/trust"
 )
@@ -188,6 +189,8 @@ func (a *app) chunkServerUnits() (servers []systemd.Server, err error) {
 	for _, e := range entries {
 		clusters = append(clusters, e.Name())
 	}
+	// At boot the disks of hotplugd are not mounted yet. It starts their servers itself.
+	plugging, _ := hotplug.LoadConfig(a.hotplugFile("")) // hotplugd reports mistakes
 	seen := map[string]bool{}
 	for _, cluster := range slices.DeleteFunc(clusters, func(name string) bool { return discovery.CheckName(name) != nil }) {
 		all, err := startable(discovery.Paths(a.prefix(), cluster))
@@ -197,7 +200,7 @@ func (a *app) chunkServerUnits() (servers []systemd.Server, err error) {
 			if cluster != main {
 				server.Cluster = cluster
 			}
-			if !seen[s.Dir] && filepath.IsAbs(s.Dir) {
+			if !seen[s.Dir] && filepath.IsAbs(s.Dir) && !plugging.Awaits(s.Dir) {
 				servers, seen[s.Dir] = append(servers, server), true
 			}
 		}

@@ -111,7 +111,7 @@ func (c *Claim) inspect(ctx context.Context) (err error) {
 	if len(volumes) != 1 || !volumes[0].NamedUnfinished() {
 		return nil
 	}
-	unused, err := c.isUnused(ctx, volumes[0])
+	unused, err := c.isUnused(volumes[0])
 	if unused {
 		c.Content.Unfinished = strings.TrimSuffix(volumes[0].Name, unfinishedSuffix)
 	}
@@ -119,21 +119,24 @@ func (c *Claim) inspect(ctx context.Context) (err error) {
 }
 
 // isUnused reports whether an unfinished partition is still as Prepare has left it.
-func (c *Claim) isUnused(ctx context.Context, v Volume) (unused bool, err error) {
+func (c *Claim) isUnused(v Volume) (unused bool, err error) {
 	if v.Type == "" {
 		return true, nil
 	}
 	if CheckFilesystem(v.Type) != nil || !strings.HasPrefix(v.Label, PlainName) {
 		return false, nil
 	}
-	err = c.look(ctx, v, func(dir string) (err error) {
+	err = c.look(v, func(dir string) (err error) {
 		unused, err = IsEmpty(dir)
 		return err
-	}, "ro")
-	if errors.Is(err, unix.EUCLEAN) || errors.Is(err, unix.EINVAL) {
-		unused, err = true, nil // mkfs has not come to its end
+	})
+	switch {
+	case errors.Is(err, unix.EUCLEAN), errors.Is(err, unix.EINVAL):
+		return true, nil // mkfs has not come to its end
+	case errors.Is(err, unix.EROFS):
+		return false, nil // its journal has changes, so it has been mounted
 	}
-	return unused, errors.Join(err, c.exclude())
+	return unused, err
 }
 
 // device returns the device file of a volume. The kernel is told of a partition if it does not know

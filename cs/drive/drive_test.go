@@ -232,12 +232,34 @@ func TestAnInterruptedPreparationIsKnownAndFinished(t *testing.T) {
 }
 
 func TestAnUnfinishedDiskThatWasUsedSinceHasData(t *testing.T) {
-	for _, use := range []string{`mount "$DISK"p1 DIR; touch DIR/mine; umount DIR`, `mkfs.ext4 -qF "$DISK"p1`, `mkswap "$DISK"p1`} {
+	for _, use := range []string{`mount "$DISK"p1 DIR; touch DIR/mine; umount DIR; rmdir DIR`, `mkfs.ext4 -qF "$DISK"p1`, `mkswap "$DISK"p1`} {
 		loop := loopdisk.New(t).Plug("")
 		interrupt(t, loop, Options{Filesystem: "ext4", Name: HotplugName}, 2)
 		loop.Shell(strings.ReplaceAll(use, "DIR", t.TempDir()))
 		if c := content(t, loop); !c.HasData() {
 			t.Errorf("%s: the disk has %v", use, c)
+		}
+	}
+}
+
+func TestPeekingChangesNothingEvenAfterACrash(t *testing.T) {
+	for _, mkfs := range []string{"mkfs.ext4", "mkfs.xfs"} {
+		loop, dir := loopdisk.New(t).Plug(""), t.TempDir()
+		loop.Shell(mkfs + ` -q "$DISK"; mount "$DISK" ` + dir + `; cd ` + dir + `; echo x >kept; echo x >orphan`)
+		orphan, err := os.Open(dir + "/orphan")
+		must(t, errors.Join(err, os.Remove(dir+"/orphan")))
+		loop.Shell(`fsfreeze -f ` + dir + `; fsfreeze -u ` + dir + `; touch ` + dir + `/late; sync ` + dir + `/late`)
+		loop.Pull()
+		must(t, orphan.Close())
+		before := loop.Plug("").Fingerprint()
+		c := claim(t, loop)
+		must(t, c.Peek(c.Content.Volumes[0], func(dir string) error {
+			_, err := os.Stat(dir + "/kept")
+			return err
+		}))
+		c.Release()
+		if loop.Detach(); loop.Fingerprint() != before {
+			t.Errorf("%s: the disk was changed", mkfs)
 		}
 	}
 }

@@ -1,32 +1,71 @@
 package drive
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"golang.org/x/sys/unix"
 )
 
-// Peek calls f with a folder that shows a volume of ext4 or XFS, for reading. Its journal is not
-// replayed, so the latest changes before a crash may not be seen.
-func (c *Claim) Peek(ctx context.Context, v Volume, f func(dir string) error) error {
-	return c.look(ctx, v, f, "ro", "norecovery")
-}
+// loopTries bounds how often other programs may take the free loop device first.
+const loopTries = 100
 
-// look mounts a volume without attaching it anywhere (fsmount(2)). So no other process sees the
-// mount, and it ends with this one, however that ends.
-func (c *Claim) look(ctx context.Context, v Volume, f func(dir string) error, options ...string) error {
-	device, err := c.device(ctx, v)
+// Peek calls f with a folder that shows a volume of ext4 or XFS. Not a byte of the disk changes. So
+// the journal is not replayed, and the latest changes before a crash may not be seen.
+func (c *Claim) Peek(v Volume, f func(dir string) error) error { return c.look(v, f, "norecovery") }
+
+// look mounts a volume through a read-only loop device. Mount options alone would not do: ext4
+// removes orphaned files from any device that it can write to. The mount is not attached anywhere
+// (fsmount(2)), so no other process sees it, and it ends with this one, however that ends.
+func (c *Claim) look(v Volume, f func(dir string) error, options ...string) error {
+	view, err := readOnlyView(c.Disk.Path(), v)
 	if err != nil {
-		return err
+		return fmt.Errorf("a loop device for reading %s: %w", c.Disk.Path(), err)
 	}
-	c.admit()
-	mount, err := mountDetached(device, v.Type, options)
+	defer view.Close()
+	if v.Type == "xfs" {
+		options = append(options, "nouuid") // a copy of it may be mounted
+	}
+	mount, err := mountDetached(view.Name(), v.Type, append(options, "ro"))
 	if err != nil {
-		return fmt.Errorf("mounting %s for reading: %w", device, err)
+		return fmt.Errorf("mounting %s for reading: %w", c.Disk.Path(), err)
 	}
 	return errors.Join(f(fmt.Sprintf("/proc/self/fd/%d", mount)), unix.Close(mount))
+}
+
+// readOnlyView returns a loop device that shows a volume, until it is closed.
+func readOnlyView(path string, v Volume) (*os.File, error) {
+	disk, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer disk.Close()
+	control, err := os.Open("/dev/loop-control")
+	if err != nil {
+		return nil, err
+	}
+	defer control.Close()
+	config := unix.LoopConfig{Fd: uint32(disk.Fd()), Info: unix.LoopInfo64{
+		Offset: uint64(v.Start), Sizelimit: uint64(v.Size), Flags: unix.LO_FLAGS_READ_ONLY | unix.LO_FLAGS_AUTOCLEAR,
+	}}
+	for range loopTries {
+		number, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
+		if err != nil {
+			return nil, err
+		}
+		view, err := os.Open(fmt.Sprint("/dev/loop", number))
+		if err == nil {
+			if err = unix.IoctlLoopConfigure(int(view.Fd()), &config); err == nil {
+				return view, nil
+			}
+			view.Close()
+		}
+		if !errors.Is(err, unix.EBUSY) && !errors.Is(err, unix.ENXIO) {
+			return nil, err
+		}
+	}
+	return nil, errors.New("none stays free")
 }
 
 func mountDetached(device, filesystem string, options []string) (mount int, err error) {

@@ -54,7 +54,7 @@ func (b *bay) tend(ctx context.Context) {
 func (b *bay) resume() {
 	mounts, _ := b.disk.Mounts() // examine looks again, and reports errors
 	for _, m := range mounts {
-		if b.owns(m.Dir) {
+		if b.Config.owns(m.Dir) {
 			_ = b.occupy(m.Dir) // so does mount
 		}
 	}
@@ -120,7 +120,7 @@ func (b *bay) serve(ctx context.Context) error {
 }
 
 func (b *bay) create(ctx context.Context, server string) (*cs.Identity, error) {
-	if !b.owns(b.dir) {
+	if !b.Config.owns(b.dir) {
 		defer b.vacate()
 		return nil, refusef("it has no chunk server, and somebody else has mounted it at %s", b.dir)
 	}
@@ -137,7 +137,7 @@ func (b *bay) create(ctx context.Context, server string) (*cs.Identity, error) {
 // giveBack leaves a mounted disk as it was found.
 func (b *bay) giveBack() error {
 	defer b.vacate()
-	if b.owns(b.dir) {
+	if b.Config.owns(b.dir) {
 		return b.unmount(b.dir)
 	}
 	return nil
@@ -162,7 +162,7 @@ func (b *bay) mount(ctx context.Context) error {
 		}
 	}
 	dir := filepath.Join(b.Config.MountPath, p.volume.UUID)
-	if !b.owns(dir) {
+	if !b.Config.owns(dir) {
 		return refusef("its file system has no proper UUID: %q", p.volume.UUID)
 	}
 	if _, present, _ := drive.MountState(dir); present { // Mount reports an error

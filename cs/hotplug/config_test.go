@@ -1,10 +1,14 @@
 package hotplug
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/google/uuid"
 )
 
 func TestWithoutAConfigurationNothingIsEnabled(t *testing.T) {
@@ -46,6 +50,19 @@ func TestAMistakeIsRefusedWithItsLine(t *testing.T) {
 	}
 	if _, err := parseConfig("ENABLE_HOTPLUG=yes"); err == nil {
 		t.Error("enabled without a cluster")
+	}
+}
+
+func TestOnlyServersOnItsOwnMissingDisksAreAwaited(t *testing.T) {
+	path, err := filepath.EvalSymlinks(t.TempDir())
+	here, away := filepath.Join(path, uuid.NewString(), "cs"), filepath.Join(path, uuid.NewString(), "cs")
+	if err := errors.Join(err, os.MkdirAll(here, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	for server, want := range map[string]bool{here: false, away: true, filepath.Dir(away): true, path + "/disk1/cs": false} {
+		if got := (Config{MountPath: path}).Awaits(server); got != want {
+			t.Errorf("%s: %v", server, got)
+		}
 	}
 }
 

@@ -127,7 +127,7 @@ func (d *Daemon) releaseLeftovers() {
 	}
 	for _, entry := range entries {
 		dir := filepath.Join(d.Config.MountPath, entry.Name())
-		if !d.owns(dir) {
+		if !d.Config.owns(dir) {
 			continue
 		}
 		if _, present, err := drive.MountState(dir); err == nil && !present {
@@ -136,7 +136,16 @@ func (d *Daemon) releaseLeftovers() {
 	}
 }
 
+// Awaits reports whether a chunk server's folder is on a disk that the daemon has yet to mount.
+func (c Config) Awaits(server string) bool {
+	if path, err := filepath.EvalSymlinks(c.MountPath); err == nil {
+		c.MountPath = path
+	}
+	_, err := os.Stat(server)
+	return err != nil && (c.owns(server) || c.owns(filepath.Dir(server)))
+}
+
 // owns reports whether a mount point is one that the daemon makes.
-func (d *Daemon) owns(dir string) bool {
-	return filepath.Dir(dir) == d.Config.MountPath && uuid.Validate(filepath.Base(dir)) == nil
+func (c Config) owns(dir string) bool {
+	return filepath.Dir(dir) == c.MountPath && uuid.Validate(filepath.Base(dir)) == nil
 }

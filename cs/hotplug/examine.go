@@ -67,7 +67,7 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 	content := p.claim.Content
 	if v, found := labelled(content); found {
 		p.volume = v
-		return p.claim.Peek(ctx, v, func(dir string) (err error) {
+		return p.claim.Peek(v, func(dir string) (err error) {
 			_, p.server, err = b.findServer(ctx, dir)
 			return err
 		})
@@ -163,7 +163,7 @@ func (b *bay) forecast(ctx context.Context) (action, reason string) {
 		return "format", fmt.Sprintf("it has %v", p.claim.Content)
 	case p.server != nil:
 		return "start", fmt.Sprintf("it has chunk server %d", p.server.Server)
-	case p.mounted != "" && !b.owns(p.mounted):
+	case p.mounted != "" && !b.Config.owns(p.mounted):
 		return "leave", "somebody else has mounted it at " + p.mounted
 	}
 	return "create", "it has the label " + drive.HotplugName + ", and no chunk server"

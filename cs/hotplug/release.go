@@ -19,7 +19,7 @@ func (d *Daemon) release(dir string, log *slog.Logger) {
 			log.Error("the chunk server cannot be stopped; its disk stays mounted", "folder", server, "error", err)
 			return
 		}
-		if !d.owns(dir) {
+		if !d.Config.owns(dir) {
 			continue // the administrator has put it on the list
 		}
 		if err := d.Cluster.Forget(server); err != nil {
@@ -41,14 +41,14 @@ func (d *Daemon) unmount(dir string) error {
 	if err == nil && mounted {
 		err = unix.Unmount(dir, unix.UMOUNT_NOFOLLOW)
 	}
-	if errors.Is(err, unix.EBUSY) && d.owns(dir) {
-		err = unix.Unmount(dir, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
+	if errors.Is(err, unix.EBUSY) && d.Config.owns(dir) {
+		return unix.Unmount(dir, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH) // the mount point stays in their way
 	}
 	// Systemd unmounts what it knows to be gone, and may have been faster.
 	if err != nil && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("umount: %w", err)
 	}
-	if d.owns(dir) {
+	if d.Config.owns(dir) {
 		return drive.RemoveMountPoint(dir)
 	}
 	return nil

@@ -14,7 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"pstorage/cli/print"
+	"pstorage/cs/drive"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/loopdisk"
@@ -121,13 +124,29 @@ func (h *plugHost) awaitReleased() {
 	h.t.Helper()
 	eventually.Succeeds(h.t, plugTime, func() error {
 		if left, err := os.ReadDir(h.mounts); err != nil || len(left) > 0 {
-			return fmt.Errorf("%v are left: %w", left, err)
+			return errors.Join(err, h.checkBarred(left))
 		}
 		return nil
 	})
 	if out, _ := h.run("-c", cluster.Name, "list-services"); strings.Contains(out, h.mounts) {
 		h.t.Errorf("a server is still listed:\n%s", out)
 	}
+}
+
+// checkBarred fails unless nothing is mounted at some mount points, and nothing can be written
+// there. They stay if a process still used the disk.
+func (h *plugHost) checkBarred(points []os.DirEntry) error {
+	for _, point := range points {
+		dir := filepath.Join(h.mounts, point.Name())
+		if mounted, _, err := drive.MountState(dir); mounted || err != nil {
+			return errors.Join(err, fmt.Errorf("%s is mounted", dir))
+		}
+		if err := unix.Access(dir, unix.W_OK); err == nil {
+			return fmt.Errorf("%s can be written to", dir)
+		}
+		h.t.Cleanup(func() { _ = drive.RemoveMountPoint(dir) }) // the test's folder is not removed otherwise
+	}
+	return nil
 }
 
 // awaitServer waits for a chunk server of tier 1 that is active on a host.
@@ -235,7 +254,8 @@ func TestHotplugdLeavesAloneWhatIsNotItsOwn(t *testing.T) {
 	c, _ := plugCluster(t)
 	h, scratch := newPlugHost(t, c, "one", "0.0.1"), t.TempDir()
 	namesake, _ := plugCluster(t)
-	labelled := `mkfs.ext4 -q -E lazy_itable_init=0 -L pstorage-hotplug "$DISK"; mount "$DISK" ` + scratch + `; %s; umount ` + scratch
+	labelled := `mkfs.ext4 -q -E lazy_itable_init=0 -L pstorage-hotplug "$DISK"; mount "$DISK" ` + scratch + `; %s; umount ` + scratch +
+		"; rmdir " + scratch + "; mkdir " + scratch // ends the copies of the mount in other tests' namespaces
 	reasons := map[*loopdisk.Disk]string{}
 	for script, reason := range map[string]string{
 		`mkfs.ext4 -q -L photos "$DISK"`:                 "photos",
@@ -324,4 +344,7 @@ func TestPreparingAsksAsMuchAsThereIsToLose(t *testing.T) {
 	}
 	h.expect("-c "+cluster.Name+" configure-cs -r "+dir+"/data", 0, "has a write journal")
 	h.expect("-c "+cluster.Name+" make-cs -S -r "+dir+"/second", 0, "is on the same disk as "+dir, "checksums")
+	disk.Shell("fsfreeze -f " + dir + "; fsfreeze -u " + dir) // empties the journal, even if another namespace keeps the mount
+	disk.Plug("")
+	h.expect("prepare-drive -y "+disk.Device, 5, `with chunk server 1026 of cluster "test"`, "chunk server 1027", "fstab names it")
 }
