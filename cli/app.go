@@ -32,6 +32,9 @@ type app struct {
 	env          func(string) string
 	interactive  bool
 	readPassword func() ([]byte, error)
+	// ask and askPassword take the place of the terminal when the web console runs a command.
+	ask         func(question string) (yes bool)
+	askPassword func() []byte
 	// connect returns a client of the metadata servers, and the closer of its connections.
 	connect func(a *app) (metapb.MetaClient, io.Closer, error)
 	// connectTargets is connect for the registry of iSCSI targets.

@@ -279,6 +279,7 @@ func withPort(address string, port int) (string, error) {
 func (a *app) mdsdCommand() *cobra.Command {
 	var dir, address, metrics string
 	var announced bool
+	var console consoleFlag
 	cmd := &cobra.Command{
 		Use: "mdsd -r DIR [-a HOST[:PORT]]", Short: "Run a metadata server",
 		Long: `Run the metadata server made in a folder with make-mds, until SIGTERM.
@@ -288,7 +289,7 @@ One whose machine has another address now is started with that (-a), which it ke
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			dir, err := a.ownFolder(dir, "mds")
-			if err != nil {
+			if err = cmp.Or(err, console.check()); err != nil {
 				return err
 			}
 			d := daemonCommand{app: a, cluster: clusterName(dir), name: dir, lock: filepath.Join(dir, lockName), services: 1, metrics: metrics}
@@ -314,6 +315,7 @@ One whose machine has another address now is started with that (-a), which it ke
 				if at, err := meta.AddressOf(dir); err == nil && address == "" {
 					r.moved = readdressed(ctx, at, nextOfMDS(dir))
 				}
+				a.serveConsole(webConsole{at: console, server: server, cluster: clusterName(dir), flags: []string{"-c", clusterName(dir)}}, h.logger, r)
 				if announced {
 					r.close = announceMDS(dir, h.logger, r.close)
 				}
@@ -324,6 +326,7 @@ One whose machine has another address now is started with that (-a), which it ke
 	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
 	cmd.Flags().StringVarP(&address, "address", "a", "", "new `HOST[:PORT]`, remembered (default: the one that it has)")
 	cmd.Flags().BoolVar(&announced, "zeroconf", false, "announce the cluster's name and this address on the network that the server listens on")
+	console.add(cmd)
 	metricsFlag(cmd, &metrics)
 	a.daemonFlags(cmd)
 	return cmd

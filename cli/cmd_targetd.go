@@ -82,10 +82,11 @@ In a cluster with front networks (net.front), an address may be the name of one,
 				if err := checkCluster(ctx, meta); err != nil {
 					return nil, errors.Join(err, meta.Close())
 				}
-				h.attend(meta)
 				r, err := a.startTargets(ctx, h, meta, state, roomWait, cache, target.Config{NBD: nbd.addresses, NBDTLS: tls, ISCSI: iscsi, Registered: registered, InsecureNetwork: a.insecure,
 					NBDExports: &target.NBDExports{Host: registered.Host, HostName: registered.HostName, HostID: registered.HostID, Only: nbd.only}})
 				if err == nil {
+					h.self.Daemon.FrontEnds, h.self.Daemon.OnlyExports = r.urls, nbd.only
+					h.attend(meta)
 					r.moved = readdressedFront(ctx, here.texts, asked, slices.Concat(nbd.addresses, iscsi))
 				}
 				return r, err

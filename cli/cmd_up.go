@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -9,8 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/cli/console/view"
 	"pstorage/cli/daemon"
 	"pstorage/cli/embedded"
+	"pstorage/meta/discovery"
 	"pstorage/target/iscsi"
 )
 
@@ -22,6 +25,7 @@ type upFlags struct {
 	mds, iscsi, metrics       string
 	nbd                       nbdFlags
 	lun                       []string
+	console                   consoleFlag
 	roomWait                  time.Duration
 }
 
@@ -34,7 +38,8 @@ func (a *app) upCommand() *cobra.Command {
 		Use: "up", Short: "Run a whole cluster in this process, in one folder",
 		Long: `Run a metadata server, chunk servers and the front ends in one process, with everything in one folder. A new
 folder gets a volume demo of 10 GiB. Every address may have port 0 (a free one is taken). It prints one line for each
-way to each volume, then "ready"; SIGTERM or ctrl-C ends it, and the next start has everything again.`,
+way to each volume, then "ready", then a link that signs you in to the web console. SIGTERM or ctrl-C ends it,
+and the next start has everything again.`,
 		Example: `  pstorage up
   pstorage up --data ./data --cs 3 --replicas 3:2 --volume db=100G --volume logs=1T
   pstorage up --data ./data --nbd unix:/tmp/nbd.sock --iscsi 127.0.0.1:0 --mds 127.0.0.1:0`,
@@ -52,6 +57,7 @@ way to each volume, then "ready"; SIGTERM or ctrl-C ends it, and the next start 
 	f.StringVar(&flags.iscsi, "iscsi", "127.0.0.1:3260", "`ADDR` for iSCSI, HOST:PORT; several apart by commas; empty: none")
 	f.StringSliceVar(&flags.lun, "lun", nil, "`KIND` of disk over iSCSI: "+kindsOfLUN+"; several apart by commas (default: blocks of 512 bytes)")
 	f.StringVar(&flags.mds, "mds", "127.0.0.1:2510", "`ADDR` of the metadata server: this port and the next; commands use them")
+	flags.console.add(cmd)
 	roomFlag(cmd, &flags.roomWait)
 	metricsFlag(cmd, &flags.metrics)
 	a.daemonFlags(cmd)
@@ -60,7 +66,7 @@ way to each volume, then "ready"; SIGTERM or ctrl-C ends it, and the next start 
 
 func (a *app) up(cmd *cobra.Command, flags upFlags) error {
 	config, err := a.upConfig(flags)
-	if err != nil {
+	if err = cmp.Or(err, flags.console.check()); err != nil {
 		return err
 	}
 	if err := makeFolder(config.Dir); err != nil {
@@ -78,8 +84,21 @@ func (a *app) up(cmd *cobra.Command, flags upFlags) error {
 		if err != nil {
 			return nil, err
 		}
-		return &running{urls: ways, close: cluster.Close}, nil
+		r := &running{urls: ways, close: cluster.Close}
+		a.serveConsole(upConsole(flags.console, config, cluster), h.logger, r)
+		return r, nil
 	})
+}
+
+// upConsole describes the console of a cluster in this process.
+func upConsole(at consoleFlag, config embedded.Config, cluster *embedded.Cluster) webConsole {
+	nbd, iscsi := cluster.FrontEnds()
+	w := webConsole{at: at, server: cluster.MetadataServer(), cluster: embedded.ClusterName, link: true,
+		frontEnds: []view.FrontEnd{{Host: config.Host, URLs: frontEnds(nbd, iscsi, config.NBDTLS), OnlyExports: config.OnlyExports}}}
+	if mds := discovery.ServerAddress(w.server.ClientAddr()); mds != localMDS {
+		w.flags = []string{"-b", mds}
+	}
+	return w
 }
 
 // upConfig checks all flags before anything is created.

@@ -17,16 +17,25 @@ func (a *app) confirm(question, flags string) error {
 		fmt.Fprintln(a.err, question)
 		return coded(exitRefused, fmt.Errorf("not confirmed, and there is no terminal to ask on: give %s if you mean it", flags))
 	}
+	yes, err := a.answer(question)
+	if err == nil && !yes {
+		return coded(exitRefused, errors.New("not confirmed; nothing was done"))
+	}
+	return err
+}
+
+// answer asks the user a question.
+func (a *app) answer(question string) (yes bool, err error) {
+	if a.ask != nil {
+		return a.ask(question), nil
+	}
 	fmt.Fprintf(a.err, "%s [y/N] ", question)
 	answer, err := bufio.NewReader(a.in).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
-		return err
+		return false, err
 	}
-	switch strings.ToLower(strings.TrimSpace(answer)) {
-	case "y", "yes":
-		return nil
-	}
-	return coded(exitRefused, errors.New("not confirmed; nothing was done"))
+	answer = strings.ToLower(strings.TrimSpace(answer))
+	return answer == "y" || answer == "yes", nil
 }
 
 // maxPassword limits the size of a password file, in case a wrong path names a large one.
@@ -61,6 +70,9 @@ func (a *app) password(ask bool, file string, isNew bool) (string, error) {
 }
 
 func (a *app) prompt(text string) ([]byte, error) {
+	if a.askPassword != nil {
+		return a.askPassword(), nil
+	}
 	fmt.Fprint(a.err, text)
 	defer fmt.Fprintln(a.err)
 	return a.readPassword()

@@ -37,9 +37,9 @@ func (a *app) commands() []*cobra.Command {
 	return []*cobra.Command{
 		a.upCommand(),
 		a.makeMDSCommand(), a.mdsdCommand(), a.configureMDSCommand(), a.removeMDSCommand(), a.makeCSCommand(), a.csdCommand(), a.configureCSCommand(), a.removeCSCommand(), a.targetdCommand(),
-		a.createCommand(), a.makeFolderCommand(), a.listCommand(), a.removeCommand(), a.resizeCommand(), a.setAttrCommand(), a.getAttrCommand(), a.quotaCommand(),
+		a.createCommand(), a.makeFolderCommand(), a.listCommand(), a.removeCommand(), a.resizeCommand(), a.renameCommand(), a.setAttrCommand(), a.getAttrCommand(), a.quotaCommand(),
 		a.setConfigCommand(), a.getConfigCommand(), a.snapshotCommand(), a.exportCommand(), a.importCommand(), a.checkExportCommand(), a.convertCommand(), a.ploopCommand(), a.cloneCommand(), a.flattenCommand(), a.iscsiCommand(), a.nbdCommand(), a.mountCommand(), a.shamanCommand(),
-		a.statCommand(), a.topCommand(), a.getEventCommand(), a.historyCommand(), a.discoverCommand(), a.listServicesCommand(), a.hostIDCommand(),
+		a.statCommand(), a.topCommand(), a.consoleCommand(), a.getEventCommand(), a.historyCommand(), a.discoverCommand(), a.listServicesCommand(), a.hostIDCommand(),
 		a.authNodeCommand(), a.listNodesCommand(), a.revokeNodeCommand(), a.makeTokenCommand(), a.requireAuthCommand(), a.encryptDataCommand(), a.rotateCACommand(),
 		a.makeReportCommand(), a.csCheckCommand(), a.csRecoverCommand(), a.csDumpCommand(), a.mdsDumpCommand(), a.mdsRecoverCommand(),
 		a.flushCheckCommand(), a.prepareDriveCommand(), a.hotplugdCommand(), a.adviseCommand(),

@@ -34,10 +34,11 @@ type serviceEnv struct {
 
 // running is a service that was started.
 type running struct {
-	urls   []string // one line for each address
-	close  func() error
-	failed <-chan struct{} // closed when the service cannot continue; close returns the reason. nil: it never is
-	moved  <-chan struct{} // closed when it has to be started again (readdressed). nil: it never is
+	urls    []string // one line for each address
+	console string   // address of the web console; empty: there is none
+	close   func() error
+	failed  <-chan struct{} // closed when the service cannot continue; close returns the reason. nil: it never is
+	moved   <-chan struct{} // closed when it has to be started again (readdressed). nil: it never is
 }
 
 // daemonCommand is the common part of the commands that run until a signal ends them.
@@ -114,7 +115,7 @@ func interrupted(ctx context.Context, err error) error {
 }
 
 func (d daemonCommand) untilSignal(ctx context.Context, h serviceEnv, service *running) error {
-	d.app.printURLs(service.urls)
+	d.app.printReady(service.urls, service.console)
 	h.notify(daemon.Ready)
 	var reason error
 	select {
@@ -130,12 +131,20 @@ func (d daemonCommand) untilSignal(ctx context.Context, h serviceEnv, service *r
 }
 
 // printURLs prints the addresses of the service, and then that it is ready.
-func (a *app) printURLs(ways []string) {
+func (a *app) printURLs(ways []string) { a.printReady(ways, "") }
+
+// printReady is printURLs for a service that may have a web console. Its address comes last, since
+// scripts take all lines before "ready" for ways to volumes.
+func (a *app) printReady(ways []string, console string) {
+	view, lines := map[string]any{"ready": true, "ways": ways}, append(ways[:len(ways):len(ways)], "ready")
+	if console != "" {
+		view["console"], lines = console, append(lines, console)
+	}
 	if a.json {
-		_ = print.JSON(a.out, map[string]any{"ready": true, "ways": ways})
+		_ = print.JSON(a.out, view)
 		return
 	}
-	fmt.Fprintln(a.out, strings.Join(append(ways[:len(ways):len(ways)], "ready"), "\n"))
+	fmt.Fprintln(a.out, strings.Join(lines, "\n"))
 }
 
 // closeWithin gives up if closing hangs. The process is about to end, and no acknowledged write

@@ -56,6 +56,9 @@ func (c *Console) Account(name string) (role string, hash []byte) {
 	return role, hash
 }
 
+// HasLeader tells whether the server knows of one that leads.
+func (c *Console) HasLeader() bool { return c.server.Leading() || c.server.leaderAddress() != "" }
+
 // Authority returns the certificate (DER) of the authority that signs; nil: there is none yet.
 func (c *Console) Authority() []byte { return c.server.protection.now.Load().Certificate }
 

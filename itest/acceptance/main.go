@@ -53,6 +53,8 @@ type runner struct {
 
 	mount mountFlags
 
+	pictures string // folder for those of the web console
+
 	debian string // releases of Debian whose kernels the guests have, separated by commas
 }
 
@@ -70,6 +72,9 @@ var trials = []trial{
 	{"faults", (*runner).faults},
 	{"failover", (*runner).failover},
 	{"alarms", (*runner).alarms},
+	{"console-newcomer", (*runner).consoleNewcomer},
+	{"console-states", (*runner).consoleStates},
+	{"console-scale", (*runner).consoleScale},
 	{"power", (*runner).power},
 	{"resync", (*runner).resync},
 	{"recovery", (*runner).recovery},
@@ -146,6 +151,7 @@ func run() int {
 	flag.DurationVar(&j.abuseTime, "abuse", 10*time.Minute, "how long the trial abuse lasts")
 	flag.StringVar(&j.raced, "raced", "", "the program built with the race detector, for logins and abuse (default: build it, which needs a C compiler)")
 	flag.StringVar(&j.debian, "debian", "bullseye,bookworm,trixie", "`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
+	flag.StringVar(&j.pictures, "pictures", "", "`DIR` for pictures of the web console (default: none are taken)")
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	j.mount.add()
 	flag.Parse()

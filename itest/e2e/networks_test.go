@@ -98,6 +98,10 @@ func TestEachDaemonStaysOnItsNetwork(t *testing.T) {
 					t.Errorf("host %d listens nowhere", i)
 				}
 				for _, at := range found {
+					in := in
+					if at.Port() == 2580 { // the web console
+						in = w.frontNet
+					}
 					if !in.Contains(at.Addr()) {
 						t.Errorf("host %d listens at %v, outside %v", i, at, in)
 					}

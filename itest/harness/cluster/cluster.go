@@ -25,6 +25,7 @@ type Options struct {
 	Replicas string   // of all volumes; empty: 3:2, or what the number of servers allows
 	Journal  int      // MB of each chunk server's write journal; 0: none
 	Metrics  bool     // every daemon serves its metrics page
+	Consoles bool     // every metadata server serves a web console, on a free port
 	Env      []string // of all daemons
 	Targets  []string // more flags of the front ends
 	Closed   bool     // everybody has to prove who they are, on encrypted connections
@@ -160,7 +161,11 @@ func (c *Cluster) csDir(i int) string {
 
 // StartMDS starts metadata server i.
 func (c *Cluster) StartMDS(ctx context.Context, i int) (err error) {
-	c.MDS[i], err = c.Daemon(ctx, mdsName(i), "mdsd", "-r", c.MDSDir(i))
+	args := []string{"-r", c.MDSDir(i)}
+	if c.options.Consoles {
+		args = append(args, "--console", loopback+":0")
+	}
+	c.MDS[i], err = c.Daemon(ctx, mdsName(i), "mdsd", args...)
 	return err
 }
 

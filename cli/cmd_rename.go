@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"path"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/client"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+func (a *app) renameCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "rename NAME NEW", Short: "Give a volume another name, or move it to another folder",
+		Long: `Give a volume that nobody uses another name. Its snapshots, clones and NBD exports follow; clients that know it by its name have to be told.
+In another folder it inherits that folder's attributes.`,
+		Example: "  pstorage -c pcs1 rename demo db\n  pstorage -c pcs1 rename db archive/db",
+		Args:    exactly("NAME", "NEW"), ValidArgsFunction: first(a.completeNames(true, false)),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			from, err := volumePath(args[0])
+			if err != nil {
+				return err
+			}
+			to, err := newPath(args[1])
+			if err != nil {
+				return err
+			}
+			return a.withClient(cmd, func(ctx context.Context, meta *client.Client) error { return a.rename(ctx, meta, from, to) })
+		},
+	}
+}
+
+func (a *app) rename(ctx context.Context, meta *client.Client, from, to string) error {
+	file, err := meta.Lookup(ctx, &metapb.LookupRequest{Path: from})
+	switch {
+	case err != nil:
+		return a.explain(from[1:], err)
+	case file.GetDirectory():
+		return usagef("%s is a folder: rename is for volumes", from[1:])
+	case file.GetHolder() != "":
+		return coded(exitRefused, fmt.Errorf("%s is in use on %s: disconnect its clients, and try again some seconds later", from[1:], file.GetHolderHost()))
+	}
+	request := &metapb.RenameRequest{Id: file.GetId(), Name: path.Base(from), NewName: path.Base(to), How: metapb.RenameRequest_KEEP}
+	if request.Folder, err = folderNumber(ctx, meta, path.Dir(from)); err != nil {
+		return a.explain(from[1:], err)
+	}
+	if request.NewFolder, err = folderNumber(ctx, meta, path.Dir(to)); err != nil {
+		return a.explainCreate(to, err)
+	}
+	if _, err = meta.Rename(ctx, request); status.Code(err) == codes.AlreadyExists {
+		return a.explain(to[1:], err)
+	}
+	if err == nil {
+		a.say("%s is called %s now", from[1:], to[1:])
+	}
+	return a.explain(from[1:], err)
+}
+
+// folderNumber returns the number by which mounts know a folder.
+func folderNumber(ctx context.Context, meta metapb.FilesClient, folder string) (uint64, error) {
+	if folder == "/" {
+		return fsm.Root, nil
+	}
+	parent, err := folderNumber(ctx, meta, path.Dir(folder))
+	if err != nil {
+		return 0, err
+	}
+	inode, err := meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: parent, Name: path.Base(folder)})
+	return inode.GetId(), err
+}

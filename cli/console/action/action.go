@@ -1,0 +1,196 @@
+// Package action has what the web console can do. Each action is a form that fills in a command
+// line, and a job is one run of such a command.
+//
+// # DESIGN
+//
+// The console has no checks and no questions of its own: it runs the commands of package cli in its
+// process, and shows the line that it runs. So it cannot differ from them.
+//
+// Invariants:
+//   - What a user types is one argument, and never a flag (Action.Args).
+//   - No field becomes the name of a file on the server.
+//   - Passwords are not arguments: the command asks for them.
+//
+// Goroutines: one for each job. Jobs.mu guards the list and Job.mu one job; nothing blocks under
+// them, and neither is taken under the other.
+package action
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Kind says how a field is entered.
+type Kind string
+
+// Kinds of fields.
+const (
+	Text   Kind = ""
+	Number Kind = "number"
+	Check  Kind = "checkbox"
+	Choice Kind = "choice"
+	Secret Kind = "password"
+	Given  Kind = "hidden" // by the page that has led to the form
+)
+
+// Field is an entry of a form.
+type Field struct {
+	Name, Label, Hint string
+	Kind              Kind
+	// Flag says how the value is passed: "-s" after that flag, "daily=" as an argument that begins
+	// so, "" as an argument.
+	Flag             string
+	Example, Default string
+	Choices          []string
+	Optional         bool
+	More             bool // few need it: it is folded away
+}
+
+// Action is something that an administrator can do.
+type Action struct {
+	ID string
+	// Title and Next, the page to go to afterwards, have {NAME} for the value of a field.
+	Title, Next   string
+	About, Button string
+	Words         []string // the beginning of the command line
+	Fields        []Field
+	Otherwise     string // the last argument if no optional field is filled in
+	Destroys      bool
+	Report        bool   // its output is what the user wants
+	Download      string // the name of the file that its output is sent as
+	// Script returns commands that have to be run on another machine. Such an action has no Words.
+	Script func(Site, url.Values) string
+}
+
+// Site is how commands reach the cluster.
+type Site struct {
+	Flags   []string // that every command needs on the console's machine
+	Cluster string
+	MDS     string // address of a metadata server
+	Closed  bool   // machines have to join
+}
+
+// Find returns the action with an ID, nil if there is none.
+func Find(id string) *Action {
+	if i := slices.IndexFunc(catalog, func(a *Action) bool { return a.ID == id }); i >= 0 {
+		return catalog[i]
+	}
+	return nil
+}
+
+// All returns all actions.
+func All() []*Action { return slices.Clone(catalog) }
+
+// value returns what was entered. Names that a page has given may have spaces around them.
+func (f Field) value(values url.Values) string {
+	if f.Kind == Given || f.Kind == Secret {
+		return values.Get(f.Name)
+	}
+	return strings.TrimSpace(values.Get(f.Name))
+}
+
+// Check fails if a field is empty that must not be. Many commands take a missing name for this
+// host, or for everything.
+func (a *Action) Check(values url.Values) error {
+	for _, f := range a.Fields {
+		if !f.Optional && f.value(values) == "" {
+			return fmt.Errorf("%s is missing", cmp.Or(f.Label, f.Name))
+		}
+	}
+	return nil
+}
+
+// Args returns the arguments of the command. A value that is missing appears as its field's name
+// in capitals.
+func (a *Action) Args(values url.Values) []string {
+	var flags, plain []string
+	chosen := false
+	for _, f := range a.Fields {
+		value := f.value(values)
+		if f.Kind == Secret || value == "" && f.Optional {
+			continue
+		}
+		value, chosen = cmp.Or(value, strings.ToUpper(f.Name)), chosen || f.Optional
+		switch {
+		case f.Kind == Check:
+			flags = append(flags, f.Flag)
+		case strings.HasPrefix(f.Flag, "-") && strings.HasPrefix(value, "-"):
+			flags = append(flags, f.Flag+"="+value)
+		case strings.HasPrefix(f.Flag, "-"):
+			flags = append(flags, f.Flag, value)
+		default:
+			plain = append(plain, f.Flag+value)
+		}
+	}
+	if !chosen && a.Otherwise != "" {
+		plain = append(plain, a.Otherwise)
+	}
+	if slices.ContainsFunc(plain, func(arg string) bool { return strings.HasPrefix(arg, "-") }) {
+		return slices.Concat(a.Words, flags, []string{"--"}, plain)
+	}
+	return slices.Concat(a.Words, plain, flags)
+}
+
+// Secrets returns the passwords, in the order in which the command asks for them.
+func (a *Action) Secrets(values url.Values) (secrets []string) {
+	for _, f := range a.Fields {
+		if f.Kind == Secret {
+			secrets = append(secrets, f.value(values))
+		}
+	}
+	return secrets
+}
+
+// Line returns what has to be typed in a shell to do the same.
+func (a *Action) Line(site Site, values url.Values) string {
+	if a.Script != nil {
+		return a.Script(site, values)
+	}
+	line := Shell(slices.Concat([]string{"pstorage"}, site.Flags, a.Args(values))...)
+	if a.Download != "" {
+		line += " > " + Shell(a.FileName(values))
+	}
+	return line
+}
+
+var placeholder = regexp.MustCompile(`\{\w+\}`)
+
+func fill(pattern string, values url.Values, escape func(string) string) string {
+	return placeholder.ReplaceAllStringFunc(pattern, func(name string) string { return escape(values.Get(name[1 : len(name)-1])) })
+}
+
+// Heading returns the title with the values in it.
+func (a *Action) Heading(values url.Values) string { return fill(a.Title, values, strings.TrimSpace) }
+
+// NextPage returns the page that shows the result.
+func (a *Action) NextPage(values url.Values) string {
+	entered := url.Values{"volume": values["volume"]}
+	for _, f := range a.Fields {
+		entered.Set(f.Name, f.value(values))
+	}
+	return fill(a.Next, entered, url.QueryEscape)
+}
+
+var unusual = regexp.MustCompile(`[^\w.-]+`)
+
+// FileName returns the name of the download.
+func (a *Action) FileName(values url.Values) string {
+	return fill(a.Download, values, func(text string) string { return unusual.ReplaceAllString(text, "-") })
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// Shell returns a line that a POSIX shell splits into exactly these words.
+func Shell(words ...string) string {
+	quoted := slices.Clone(words)
+	for i, word := range words {
+		if !plainWord.MatchString(word) {
+			quoted[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(quoted, " ")
+}

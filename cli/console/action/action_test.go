@@ -1,0 +1,113 @@
+package action
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestFormsBecomeTheLinesThatPeopleType(t *testing.T) {
+	site := Site{Flags: []string{"-c", "pcs1"}, Cluster: "pcs1", MDS: "10.0.0.1", Closed: true}
+	for form, want := range map[string]string{
+		"create?":                              "pstorage -c pcs1 create NAME -s SIZE",
+		"create?name=+db+&size=1T&tier=2":      "pstorage -c pcs1 create db -s 1T --tier 2",
+		"create?name=--help&size=-1":           "pstorage -c pcs1 create -s=-1 -- --help",
+		"snapshot?volume=a+b&protected=on":     "pstorage -c pcs1 snapshot create 'a b' --protected",
+		"schedule?volume=db&daily=7":           "pstorage -c pcs1 snapshot schedule db daily=7",
+		"schedule?volume=db":                   "pstorage -c pcs1 snapshot schedule db none",
+		"export?snapshot=logs/web@a&output=/x": "pstorage -c pcs1 export logs/web@a > logs-web-a.export",
+		"set-password?account=a&password=s":    "pstorage -c pcs1 console account-set a",
+		"add-cs?folder=/d/cs&tier=1": "pstorage -c pcs1 -b 10.0.0.1 auth-node\npstorage -c pcs1 -b 10.0.0.1 make-cs -r /d/cs -t 1\n" +
+			"systemctl enable --now pstorage-csd",
+	} {
+		id, query, _ := strings.Cut(form, "?")
+		values, _ := url.ParseQuery(query)
+		if got := Find(id).Line(site, values); got != want {
+			t.Errorf("%s:\n%s\nwant\n%s", form, got, want)
+		}
+	}
+}
+
+func TestAMissingNameIsNotTakenForThisHost(t *testing.T) {
+	if err := Find("drain").Check(url.Values{"host": {""}}); err == nil {
+		t.Error("it passes")
+	}
+}
+
+func TestAShellGetsEachWordAsItIs(t *testing.T) {
+	words := []string{"plain", "", "a b", "it's", `"$HOME"`, "`id`", "a;b|c&d", "two\nlines", "*", "~", "#", `\`, "ü"}
+	out, err := exec.Command("sh", "-c", `printf '%s\0' `+Shell(words...)).Output()
+	if got := strings.Split(strings.TrimSuffix(string(out), "\x00"), "\x00"); err != nil || !slices.Equal(got, words) {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+// askTwice succeeds if both of its questions are answered with yes.
+func askTwice(_ context.Context, c Command) int {
+	if c.Ask("first?") && c.Ask("second?") {
+		fmt.Fprintln(c.Out, "done")
+		return 0
+	}
+	return 5
+}
+
+func TestAnAnswerIsForTheQuestionThatWasRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := NewJobs(t.Context(), askTwice)
+		job, _ := jobs.Start(Order{User: "anna"})
+		first := job.Await(time.Minute)
+		job.Answer(first.Asked, true)
+		second := job.Await(time.Minute)
+		job.Answer(first.Asked, true) // a double click
+		if s := job.Await(time.Minute); s.Question != "second?" || jobs.Running("anna") != 1 || jobs.Find("bob", s.ID) != nil {
+			t.Fatalf("%+v", s)
+		}
+		job.Answer(second.Asked, true)
+		if s := job.Await(time.Minute); !s.Succeeded() || s.Output != "done" {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+func TestNoAnswerMeansNo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := NewJobs(t.Context(), askTwice)
+		var all []*Job
+		for range mostRunning {
+			job, _ := jobs.Start(Order{})
+			all = append(all, job)
+		}
+		if _, err := jobs.Start(Order{}); !errors.Is(err, ErrBusy) {
+			t.Error(err)
+		}
+		all[0].Stop()
+		jobs.Wait()
+		for _, job := range all {
+			if s := job.State(); s.Exit != 5 || s.Question != "" {
+				t.Errorf("%+v", s)
+			}
+		}
+	})
+}
+
+func TestJobsAndTheirOutputAreBounded(t *testing.T) {
+	jobs := NewJobs(t.Context(), func(_ context.Context, c Command) int {
+		fmt.Fprint(c.Err, strings.Repeat("x", mostOutput), "\nthe end\n")
+		return 0
+	})
+	for range mostKept + 5 {
+		job, _ := jobs.Start(Order{})
+		<-job.Done()
+	}
+	kept := jobs.Of("")
+	if s := kept[0].State(); len(kept) != mostKept || len(s.Output) > mostOutput || s.LastLine() != "the end" {
+		t.Error(len(kept), len(s.Output))
+	}
+}

@@ -1,0 +1,196 @@
+// Package console is the web console that each metadata server serves.
+//
+// # DESIGN
+//
+// Pages are rendered here, by html/template, from the views of package print that the commands show
+// (package view). They work without a script; the one script (assets/console.js) asks for the same
+// page again every two seconds, and merges it into the document. Whatever changes the cluster is a
+// real command, run in this process (package action). Package signin decides who is let in.
+//
+// Invariants:
+//   - Only POST changes anything, and only if it comes from one of the console's own pages.
+//   - Without a session, a browser gets the assets, the sign-in page and the authority's
+//     certificate.
+//   - No page waits long for the cluster. Lists come from a picture that one goroutine keeps fresh
+//     while somebody is signed in (watch.go), so their cost does not grow with the number of users.
+//   - A page has a bounded number of rows, however large the cluster is.
+//
+// Goroutines: those of net/http, the watcher, and one for each job.
+package console
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"pstorage/cli/console/action"
+	"pstorage/cli/console/signin"
+	"pstorage/cli/console/view"
+	"pstorage/meta/client"
+	"pstorage/meta/networks"
+)
+
+// Limits of a listener.
+const (
+	mostConnections = 128
+	mostHeader      = 32 << 10
+	mostForm        = 32 << 10
+	readTime        = 10 * time.Second
+	writeTime       = time.Minute // for a page, or for each piece of a download
+	idleTime        = time.Minute
+	// closeTime is how long jobs may take to end with the console.
+	closeTime = time.Second
+)
+
+// Server is what the console needs of its metadata server (meta.Console).
+type Server interface {
+	Account(name string) (role string, hash []byte)
+	Authority() []byte
+	Certificate(hosts []string) (*tls.Certificate, error)
+	Connect(user string, options ...client.Option) (*client.Client, error)
+	HasLeader() bool
+}
+
+// Config configures a console.
+type Config struct {
+	Addresses []string // HOST:PORT, at least one
+	Server    Server
+	Site      action.Site
+	Run       action.Runner
+	// Diagnose says, as commands do, why the metadata servers do not answer; empty: they do.
+	Diagnose func(context.Context) string
+	// FrontEnds are those in this process, which the cluster does not list.
+	FrontEnds []view.FrontEnd
+	Version   string
+	Logger    *slog.Logger
+}
+
+// Console is a running console.
+type Console struct {
+	config    Config
+	listeners []net.Listener
+	http      *http.Server
+	cluster   *client.Client
+	gate      *signin.Gate
+	jobs      *action.Jobs
+	watcher   *watcher
+	stop      context.CancelFunc
+	running   sync.WaitGroup
+}
+
+// Start serves a console until Close.
+func Start(config Config) (_ *Console, err error) {
+	c := &Console{config: config, gate: signin.New(config.Server.Account)}
+	if c.listeners, err = listen(config.Addresses); err != nil {
+		return nil, err
+	}
+	if c.cluster, err = config.Server.Connect(""); err != nil {
+		return nil, errors.Join(err, closeAll(c.listeners))
+	}
+	var alive context.Context
+	alive, c.stop = context.WithCancel(context.Background())
+	c.watcher = newWatcher(c.cluster, config)
+	c.jobs = action.NewJobs(alive, c.run)
+	hosts := c.hosts()
+	c.http = &http.Server{Handler: c.handler(), MaxHeaderBytes: mostHeader, ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime,
+		BaseContext: func(net.Listener) context.Context { return alive },
+		ErrorLog:    slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug), // mostly browsers that do not trust the authority
+		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12,
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return config.Server.Certificate(hosts) }}}
+	c.running.Go(func() { c.watcher.run(alive, c.gate.Occupied) })
+	for _, l := range c.listeners {
+		c.running.Go(func() {
+			if err := c.http.ServeTLS(netutil.LimitListener(l, mostConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
+				config.Logger.Warn("the console is not served any more", "address", l.Addr(), "error", err)
+			}
+		})
+	}
+	return c, nil
+}
+
+func listen(addresses []string) (all []net.Listener, err error) {
+	for _, address := range addresses {
+		l, err := net.Listen("tcp", address)
+		if err != nil {
+			return nil, errors.Join(err, closeAll(all))
+		}
+		all = append(all, l)
+	}
+	return all, nil
+}
+
+func closeAll(listeners []net.Listener) (err error) {
+	for _, l := range listeners {
+		err = errors.Join(err, l.Close())
+	}
+	return err
+}
+
+// run runs a command. Pages show its result as soon as it has ended.
+func (c *Console) run(ctx context.Context, command action.Command) int {
+	exit := c.config.Run(ctx, command)
+	if exit == 0 {
+		c.watcher.refresh(ctx, true)
+	}
+	return exit
+}
+
+var hostName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$`)
+
+// hosts returns the names and addresses under which browsers may reach the console.
+func (c *Console) hosts() []string {
+	machine, _ := os.Hostname() // without one, the addresses do
+	hosts := []string{"localhost", "127.0.0.1", "::1", strings.ToLower(machine)}
+	for _, address := range c.config.Addresses {
+		host, _, _ := net.SplitHostPort(address) // it was listened at
+		hosts = append(hosts, strings.ToLower(host))
+	}
+	hosts = slices.DeleteFunc(hosts, func(host string) bool { return !hostName.MatchString(host) && net.ParseIP(host) == nil })
+	if slices.ContainsFunc(c.listeners, func(l net.Listener) bool { return l.Addr().(*net.TCPAddr).IP.IsUnspecified() }) {
+		here, _ := networks.Here()
+		for _, a := range here.Reachable() {
+			hosts = append(hosts, a.IP.String())
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}
+
+// URL returns the console's first address.
+func (c *Console) URL() string {
+	host, _, _ := net.SplitHostPort(c.config.Addresses[0])
+	at := c.listeners[0].Addr().(*net.TCPAddr)
+	if at.IP.IsUnspecified() {
+		host, _ = os.Hostname()
+	}
+	_, port, _ := net.SplitHostPort(at.String())
+	return "https://" + net.JoinHostPort(host, port) + "/"
+}
+
+// Link returns an address that signs one browser in as an administrator.
+func (c *Console) Link() string { return c.URL() + "link/" + c.gate.Link() }
+
+// Close ends all connections, sessions and jobs. What the cluster does for a job goes on.
+func (c *Console) Close() error {
+	c.stop()
+	err := c.http.Close()
+	c.running.Wait()
+	ended := make(chan struct{})
+	go func() { c.jobs.Wait(); close(ended) }()
+	select {
+	case <-ended:
+	case <-time.After(closeTime):
+	}
+	return errors.Join(err, c.cluster.Close())
+}

@@ -1,0 +1,258 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"pstorage/cli/console/action"
+	"pstorage/cli/console/view"
+)
+
+// quickTime is how long a request waits for its job. Longer work gets a page with its progress.
+const quickTime = 1500 * time.Millisecond
+
+type formData struct {
+	*action.Action
+	Fields, More []entry
+	Volume       string // whose page has led here
+	Line, Back   string
+	Problem      string
+	Hosts        []string // that can take a resource
+}
+
+// entry is a field with its value.
+type entry struct {
+	action.Field
+	Value string
+}
+
+// site returns how commands reach the cluster now.
+func (p *page) site() action.Site {
+	site := p.Site
+	if s := p.Picture.Status; s != nil && s.Protection != nil {
+		site.Closed = s.Protection.AuthRequired
+	}
+	return site
+}
+
+// action returns the one that the request names. If there is none, it answers and returns nil.
+func (p *page) action() *action.Action {
+	a := action.Find(p.request.PathValue("id"))
+	if a == nil {
+		p.missing("There is no such action.")
+	}
+	return a
+}
+
+func (c *Console) form(p *page) {
+	a := p.action()
+	if a == nil {
+		return
+	}
+	for _, f := range a.Fields {
+		if !p.Query.Has(f.Name) {
+			p.Query.Set(f.Name, f.Default)
+		}
+	}
+	showForm(p, http.StatusOK, a, p.Query, "")
+}
+
+func showForm(p *page, code int, a *action.Action, values url.Values, problem string) {
+	data := formData{Action: a, Volume: values.Get("volume"), Line: a.Line(p.site(), values), Problem: problem, Back: "/"}
+	for _, f := range a.Fields {
+		switch e := (entry{f, values.Get(f.Name)}); {
+		case f.Kind == action.Secret:
+			data.Fields = append(data.Fields, entry{Field: f})
+		case f.More && e.Value == "":
+			data.More = append(data.More, e)
+		default:
+			data.Fields = append(data.Fields, e)
+		}
+	}
+	for _, node := range first(p.Picture.HA.Nodes, mostWays*mostWays) {
+		data.Hosts = append(data.Hosts, node.Name)
+	}
+	p.Section = sectionOf(a.Next)
+	switch {
+	case data.Volume != "":
+		data.Back = "/volume?name=" + url.QueryEscape(data.Volume)
+	case p.Section != "":
+		data.Back = "/" + p.Section
+	}
+	p.render(code, "form", a.Heading(values), data)
+}
+
+// sectionOf returns the part of the navigation that a page belongs to.
+func sectionOf(address string) string {
+	name, _, _ := strings.Cut(address[1:], "?")
+	return strings.TrimSuffix(name, "s") + "s"
+}
+
+// line answers with the command line for what has been typed so far.
+func (c *Console) line(p *page) {
+	if a := p.action(); a != nil {
+		p.writer.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		_, _ = io.WriteString(p.writer, a.Line(p.site(), p.Query)) // the browser may be gone
+	}
+}
+
+func (c *Console) do(p *page) {
+	a := p.action()
+	if a == nil {
+		return
+	}
+	err := p.request.ParseForm()
+	values := p.request.PostForm
+	if err = cmp.Or(err, a.Check(values)); err != nil {
+		showForm(p, http.StatusUnprocessableEntity, a, values, view.Capital(err.Error())+".")
+		return
+	}
+	order := action.Order{User: p.User.Name, Title: a.Heading(values), Line: a.Line(p.site(), values), Next: a.NextPage(values), Report: a.Report,
+		Args: a.Args(values), Secrets: a.Secrets(values)}
+	switch {
+	case a.Script != nil:
+		showForm(p, http.StatusOK, a, values, "")
+	case a.Download != "":
+		c.download(p, a, order)
+	default:
+		c.begin(p, a, order)
+	}
+}
+
+// start begins a job. If it cannot, it answers and returns nil.
+func (c *Console) start(p *page, a *action.Action, order action.Order) *action.Job {
+	job, err := c.jobs.Start(order)
+	if err != nil {
+		showForm(p, http.StatusTooManyRequests, a, p.request.PostForm, view.Capital(err.Error())+".")
+		return nil
+	}
+	p.log.Info("the console runs a command", "user", order.User, "command", order.Line)
+	return job
+}
+
+func (c *Console) begin(p *page, a *action.Action, order action.Order) {
+	job := c.start(p, a, order)
+	if job == nil {
+		return
+	}
+	if state := job.Await(quickTime); state.Running() || state.Succeeded() {
+		p.follow(state)
+	} else {
+		showForm(p, http.StatusUnprocessableEntity, a, p.request.PostForm, complaint(state))
+	}
+}
+
+// follow leads to the result of a job, or else to its page.
+func (p *page) follow(s action.State) {
+	if !s.Succeeded() || s.Report {
+		p.redirect("/tasks/" + s.ID)
+		return
+	}
+	separator := "?"
+	if strings.Contains(s.Next, "?") {
+		separator = "&"
+	}
+	p.redirect(s.Next + separator + "done=" + s.ID)
+}
+
+// complaint returns what a command has said, without what only helps on a terminal.
+func complaint(s action.State) string {
+	lines := slices.DeleteFunc(strings.Split(s.Output, "\n"), func(line string) bool { return strings.HasPrefix(line, "See '") })
+	for i, line := range lines {
+		if command, rest, found := strings.Cut(line, ": "); found && strings.HasPrefix(command, "pstorage") {
+			lines[i] = rest
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// download answers with a command's output, as a file.
+func (c *Console) download(p *page, a *action.Action, order action.Order) {
+	file := &attachment{to: p.writer, name: a.FileName(p.request.PostForm)}
+	order.Download = file
+	job := c.start(p, a, order)
+	if job == nil {
+		return
+	}
+	defer context.AfterFunc(p.request.Context(), job.Stop)()
+	<-job.Done()
+	switch state := job.State(); {
+	case state.Succeeded():
+	case file.begun:
+		panic(http.ErrAbortHandler) // so that the browser does not take a part for the whole
+	default:
+		showForm(p, http.StatusUnprocessableEntity, a, p.request.PostForm, complaint(state))
+	}
+}
+
+// attachment is an answer that becomes a file with its first byte.
+type attachment struct {
+	to    http.ResponseWriter
+	name  string
+	begun bool
+}
+
+func (a *attachment) Write(p []byte) (int, error) {
+	control := http.NewResponseController(a.to)
+	if !a.begun {
+		a.begun = true
+		a.to.Header().Set("Content-Type", "application/octet-stream")
+		a.to.Header().Set("Content-Disposition", `attachment; filename="`+a.name+`"`)
+	}
+	if err := control.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+		return 0, err
+	}
+	n, err := a.to.Write(p)
+	return n, cmp.Or(err, control.SetWriteDeadline(time.Time{})) // the command may wait long for its next piece
+}
+
+func (c *Console) tasks(p *page) {
+	var all []action.State
+	for _, job := range c.jobs.Of(p.User.Name) {
+		all = append(all, job.State())
+	}
+	p.show("tasks", "tasks", "Tasks", paged(p, all, pageRows, "page"))
+}
+
+// job returns the one that the request names. If there is none, it answers and returns nil.
+func (c *Console) job(p *page) *action.Job {
+	job := c.jobs.Find(p.User.Name, p.request.PathValue("id"))
+	if job == nil {
+		p.missing("There is no such task. Tasks are forgotten when the metadata server is restarted.")
+	}
+	return job
+}
+
+type taskData struct {
+	action.State
+	Complaint string
+}
+
+func (c *Console) task(p *page) {
+	if job := c.job(p); job != nil {
+		state := job.State()
+		p.show("tasks", "task", state.Title, taskData{state, complaint(state)})
+	}
+}
+
+// answer passes the user's yes, no or stop to a job.
+func (c *Console) answer(p *page) {
+	job := c.job(p)
+	if job == nil {
+		return
+	}
+	asked, _ := strconv.Atoi(p.request.PostFormValue("asked"))
+	if answer := p.request.PostFormValue("answer"); answer == "stop" {
+		job.Stop()
+	} else {
+		job.Answer(asked, answer == "yes")
+	}
+	p.follow(job.Await(quickTime))
+}

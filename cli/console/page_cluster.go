@@ -1,0 +1,242 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"pstorage/cli/console/view"
+	"pstorage/cli/print"
+	"pstorage/meta/metapb"
+	"pstorage/target/iscsi"
+)
+
+// How many rows the pages have.
+const (
+	pageRows       = 50
+	overviewEvents = 6
+	mostConditions = 20
+	// pageHosts and pageDisks bound the picture of hosts: so many hosts, and tiles of each.
+	pageHosts, pageDisks = 24, 16
+	// searchedEvents is how many of the newest events the page of events looks at.
+	searchedEvents = 2000
+)
+
+type fraction struct{ Up, All int }
+
+type overviewData struct {
+	Headline                      view.Headline
+	Conditions                    []print.Condition
+	ChunkServers, MetadataServers fraction
+	Space                         print.Space // for data, with each byte counted once
+	SpaceTone                     string
+	Forecast                      string
+	Load                          *print.IO // nil: there is none
+	InUse                         int
+	Charts                        []view.Chart
+	Events                        []print.Event
+}
+
+func (c *Console) overview(p *page) {
+	if p.unknown("overview") {
+		return
+	}
+	s, history := p.Picture.Status, p.Picture.History
+	data := overviewData{Headline: view.NewHeadline(s, p.Clock), Conditions: first(s.Conditions, mostConditions), Forecast: view.Forecast(history, p.Clock),
+		Charts: view.Charts(history, p.Clock), Events: first(newestFirst(s.Events), overviewEvents)}
+	data.ChunkServers.Up, data.ChunkServers.All = s.ChunkServers()
+	data.MetadataServers.Up, data.MetadataServers.All = s.MetadataServers()
+	if a := s.Allocatable; a != nil {
+		data.Space = print.Space{Total: a.Total, Free: a.Free}
+	}
+	if i := slices.IndexFunc(s.Conditions, func(c print.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
+		data.SpaceTone = view.Tone(s.Conditions[i].Severity)
+	}
+	if s.IO != nil && s.IO.Reads+s.IO.Writes > 0 {
+		data.Load = s.IO
+	}
+	for _, client := range s.InUse {
+		data.InUse += len(client.Volumes)
+	}
+	p.show("overview", "overview", "Overview", data)
+}
+
+func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }
+
+func newestFirst(events []print.Event) []print.Event {
+	events = slices.Clone(events)
+	slices.Reverse(events)
+	return events
+}
+
+// listing is a part of a list.
+type listing[T any] struct {
+	Rows    []T
+	Pager   view.Pager
+	Problem string // why there are none
+}
+
+func paged[T any](p *page, all []T, size int, parameter string) (l listing[T]) {
+	l.Rows, l.Pager = view.Paginate(all, size, p.Query, parameter)
+	return l
+}
+
+// ask calls the cluster for one page, unless it is known not to answer. It returns why there is no
+// answer; empty: there is one.
+func (p *page) ask(call func(context.Context) error) (problem string) {
+	if p.Picture.Trouble != "" {
+		return "The metadata servers do not answer."
+	}
+	ctx, cancel := context.WithTimeout(p.request.Context(), pageTime)
+	defer cancel()
+	switch err := call(ctx); {
+	case err == nil:
+		return ""
+	case ctx.Err() != nil:
+		return "The metadata servers have not answered in time."
+	default:
+		return view.Capital(messageOf(err)) + "."
+	}
+}
+
+func (c *Console) events(p *page) {
+	least := metapb.Event_Severity(metapb.Event_Severity_value[strings.ToUpper(p.Query.Get("severity"))])
+	var reply *metapb.ListEventsReply
+	problem := p.ask(func(ctx context.Context) (err error) {
+		reply, err = c.cluster.ListEvents(ctx, &metapb.ListEventsRequest{Least: least, Limit: searchedEvents})
+		return err
+	})
+	all := print.NewEvents(reply.GetEvents())
+	if problem != "" && p.Picture.Status != nil {
+		all = p.Picture.Status.Events
+	}
+	found := view.Select(newestFirst(all), p.search(), func(e print.Event) []string { return []string{e.Message, e.Event} })
+	data := paged(p, found, pageRows, "page")
+	data.Problem = problem
+	p.show("events", "events", "Events", data)
+}
+
+type hostsData struct {
+	listing[*view.Host]
+	Racks []view.Rack
+	Tiles int
+}
+
+func (p *picture) hosts() []*view.Host { return view.Hosts(p.Status, p.HA, p.Targets) }
+
+func (c *Console) hostList(p *page) {
+	if p.unknown("hosts") {
+		return
+	}
+	found := view.Select(p.Picture.hosts(), p.search(), (*view.Host).Texts)
+	data := hostsData{listing: paged(p, found, pageHosts, "page"), Tiles: pageDisks}
+	data.Racks = view.Racks(data.Rows)
+	p.show("hosts", "hosts", "Hosts", data)
+}
+
+type hostData struct {
+	Host      *view.Host
+	Servers   listing[print.CS]
+	Disks     listing[print.Disk]
+	Targets   listing[targetRow]
+	Resources listing[print.HAResource]
+}
+
+func (c *Console) host(p *page) {
+	if p.unknown("hosts") {
+		return
+	}
+	hosts, name := p.Picture.hosts(), p.Query.Get("name")
+	name = cmp.Or(view.HostNames(p.Picture.Status.CS)[name], name)
+	i := slices.IndexFunc(hosts, func(h *view.Host) bool { return h.Name == name })
+	if i < 0 {
+		p.missing("There is no host " + name + ".")
+		return
+	}
+	h := hosts[i]
+	p.show("hosts", "host", h.Name, hostData{h, paged(p, h.Servers, pageRows, "servers"), paged(p, h.Disks, pageRows, "disks"),
+		paged(p, p.Picture.targetRows(h.Targets), pageRows, "page"), paged(p, h.Resources, pageRows, "resources")})
+}
+
+// targetRow is a target with what high availability says of it.
+type targetRow struct {
+	print.Target
+	Resource *print.HAResource // nil: it does not move
+}
+
+func (p *picture) targetRows(targets []print.Target) (rows []targetRow) {
+	resources := map[string]*print.HAResource{}
+	for i, r := range p.HA.Resources {
+		resources[r.Name] = &p.HA.Resources[i]
+	}
+	for _, t := range targets {
+		rows = append(rows, targetRow{t, resources["iscsi:"+t.IQN]})
+	}
+	return rows
+}
+
+func (t targetRow) texts() []string {
+	texts := []string{t.IQN, t.State, t.Host, t.HostName, t.Comment}
+	for _, portal := range t.Portals {
+		texts = append(texts, portal.Address)
+	}
+	for _, s := range t.Sessions {
+		texts = append(texts, s.Initiator, s.Address)
+	}
+	return texts
+}
+
+type targetsData struct {
+	Targets   listing[targetRow]
+	Exports   listing[print.NBDExport]
+	Resources listing[print.HAResource] // that are no targets
+	FrontEnds listing[view.FrontEnd]
+}
+
+func (c *Console) targets(p *page) {
+	now, search := p.Picture, p.search()
+	resources := view.Select(now.HA.Resources, search, func(r print.HAResource) []string { return []string{r.Name, r.Node, r.Status} })
+	p.show("targets", "targets", "Targets", targetsData{
+		paged(p, view.Select(now.targetRows(now.Targets), search, targetRow.texts), pageRows, "page"),
+		paged(p, view.Select(now.Exports, search, func(e print.NBDExport) []string { return []string{e.Name, e.Volume, e.Address} }), pageRows, "exports"),
+		paged(p, slices.DeleteFunc(resources, func(r print.HAResource) bool { return strings.HasPrefix(r.Name, "iscsi:") }), pageRows, "resources"),
+		paged(p, view.Select(now.FrontEnds, search, func(f view.FrontEnd) []string { return append([]string{f.Host}, f.URLs...) }), pageRows, "hosts"),
+	})
+}
+
+type targetData struct {
+	Target     targetRow
+	LUNs       listing[print.LUN]
+	Initiators listing[view.Initiator]
+	NextLUN    uint32
+}
+
+func (c *Console) target(p *page) {
+	if p.unknown("targets") {
+		return
+	}
+	name := p.Query.Get("name")
+	i := slices.IndexFunc(p.Picture.Targets, func(t print.Target) bool { return t.IQN == name || t.IQN == iscsi.DefaultPrefix+strings.ToLower(name) })
+	if i < 0 {
+		p.missing("There is no target " + name + ".")
+		return
+	}
+	t := p.Picture.targetRows(p.Picture.Targets[i : i+1])[0]
+	data := targetData{t, paged(p, t.LUNs, pageRows, "luns"), paged(p, view.Initiators(t.Target), pageRows, "page"), 1}
+	for _, lun := range t.LUNs {
+		data.NextLUN = max(data.NextLUN, lun.Number+1)
+	}
+	p.show("targets", "target", t.IQN, data)
+}
+
+func (c *Console) accounts(p *page) {
+	var data listing[*metapb.ConsoleAccount]
+	problem := p.ask(func(ctx context.Context) error {
+		reply, err := metapb.NewConsoleClient(c.cluster).ListConsoleAccounts(ctx, &metapb.ListConsoleAccountsRequest{})
+		data = paged(p, reply.GetAccounts(), pageRows, "page")
+		return err
+	})
+	data.Problem = problem
+	p.show("accounts", "accounts", "Accounts", data)
+}

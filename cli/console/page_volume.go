@@ -1,0 +1,155 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/cli/console/view"
+	"pstorage/cli/print"
+	"pstorage/meta/metapb"
+)
+
+const (
+	// countedChunks is how many chunks of a volume tell where its copies are.
+	countedChunks = 8192
+	mostWays      = 32
+)
+
+// column is a heading by which the list of volumes can be sorted.
+type column struct {
+	ID, Title, Class string
+	Link             string
+	Order            string // as aria-sort has it; empty: the list is sorted by another column
+}
+
+type volumesData struct {
+	listing[*view.Volume]
+	Columns []column
+}
+
+func (c *Console) volumes(p *page) {
+	order := cmp.Or(p.Query.Get("sort"), "name")
+	data := volumesData{paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), []column{
+		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Written", Class: "wide"},
+		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "user", Title: "Used by", Class: "wide"}, {ID: "speed", Title: "Speed", Class: "figure wide"}}}
+	for i := range data.Columns {
+		col := &data.Columns[i]
+		col.Link = p.With("sort", col.ID)
+		if order == col.ID {
+			col.Link = p.With("sort", "-"+col.ID)
+		}
+		if id, reverse := strings.CutPrefix(order, "-"); id == col.ID {
+			col.Order = "descending"
+			if text := id == "name" || id == "user"; text != reverse {
+				col.Order = "ascending"
+			}
+		}
+	}
+	p.show("volumes", "volumes", "Volumes", data)
+}
+
+type volumeData struct {
+	*view.Volume
+	Tab     string
+	Target  *print.Target // of which it is a LUN
+	LUN     uint32
+	Problem string // why the tab lacks something
+
+	Holdings listing[*view.Holding]
+	Counted  uint64 // chunks that Holdings is about
+	Events   []print.Event
+	Tree     listing[view.Node]
+	Connect  connectData
+}
+
+func (c *Console) volume(p *page) {
+	if p.unknown("volumes") {
+		return
+	}
+	name := strings.Trim(p.Query.Get("name"), "/")
+	data := &volumeData{Volume: c.findVolume(p, name), Tab: p.Query.Get("tab")}
+	if data.Volume == nil {
+		p.missing("There is no volume " + name + ".")
+		return
+	}
+	data.Target, data.LUN = p.Picture.TargetOf(name)
+	switch data.Tab {
+	case "snapshots":
+		c.addSnapshots(p, data)
+	case "connect":
+		data.Connect = newConnectData(p, data.Volume)
+	default:
+		data.Tab = "details"
+		c.addDetails(p, data)
+	}
+	p.show("volumes", "volume", name, data)
+}
+
+// findVolume returns a volume as it is now, or else as it was last seen; nil: there is none.
+func (c *Console) findVolume(p *page, name string) *view.Volume {
+	all := p.Picture.Volumes
+	p.ask(func(ctx context.Context) error {
+		f, err := c.cluster.Lookup(ctx, &metapb.LookupRequest{Path: "/" + name})
+		if err == nil {
+			all = view.NewVolumes([]*metapb.FileInfo{f}, p.Picture.Status)
+		} else if status.Code(err) == codes.NotFound {
+			all = nil
+		}
+		return err
+	})
+	if i := slices.IndexFunc(all, func(v *view.Volume) bool { return v.Name == name }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+func (c *Console) addDetails(p *page, data *volumeData) {
+	data.Problem = p.ask(func(ctx context.Context) error {
+		reply, err := c.cluster.GetChunks(ctx, &metapb.GetChunksRequest{File: data.ID, Limit: countedChunks})
+		data.Holdings, data.Counted = paged(p, view.Holdings(reply.GetChunks(), p.Picture.Status.CS), pageRows/5, "page"), uint64(len(reply.GetChunks()))
+		return err
+	})
+	data.Events = first(slices.DeleteFunc(newestFirst(p.Picture.Status.Events), func(e print.Event) bool {
+		return e.Kind != "volume" || !slices.Contains(e.Objects, data.Name)
+	}), overviewEvents)
+}
+
+func (c *Console) addSnapshots(p *page, data *volumeData) {
+	data.Problem = p.ask(func(ctx context.Context) error {
+		reply, err := c.cluster.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: "/" + data.Name})
+		data.Tree = paged(p, view.Tree(print.NewSnapshots(reply.GetSnapshots())), pageRows, "page")
+		return err
+	})
+}
+
+type connectData struct {
+	Clients []view.Client
+	Client  view.Client
+	Ways    []view.Way // that the client can use
+	Chosen  int
+	Steps   []view.Instruction
+}
+
+func newConnectData(p *page, v *view.Volume) connectData {
+	i := slices.IndexFunc(view.Clients, func(c view.Client) bool { return c.ID == p.Query.Get("client") })
+	data := connectData{Clients: view.Clients, Client: view.Clients[max(i, 0)]}
+	nbd, iscsi := p.Picture.Ways(v, p.Picture.Volumes)
+	if data.Client.NBD {
+		data.Ways = nbd
+	}
+	if data.Client.ISCSI && len(data.Ways) == 0 {
+		data.Ways = iscsi
+	}
+	if data.Ways = first(data.Ways, mostWays); len(data.Ways) > 0 {
+		asked, _ := strconv.Atoi(p.Query.Get("way"))
+		data.Chosen = min(max(asked, 0), len(data.Ways)-1)
+		data.Steps = data.Client.Steps(data.Ways[data.Chosen])
+	}
+	return data
+}

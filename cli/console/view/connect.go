@@ -1,0 +1,189 @@
+package view
+
+import (
+	"net"
+	"regexp"
+	"strings"
+
+	"pstorage/cli/console/action"
+)
+
+// Client is a kind of system that attaches volumes.
+type Client struct {
+	ID, Name   string
+	NBD, ISCSI bool // what it speaks
+	Steps      func(Way) []Instruction
+}
+
+// Instruction is a step of attaching a volume.
+type Instruction struct{ Say, Commands string }
+
+// Clients lists the systems that there are instructions for.
+var Clients = []Client{
+	{"qemu", "QEMU", true, true, qemu},
+	{"nbd", "Linux, NBD", true, false, linuxNBD},
+	{"iscsi", "Linux, iSCSI", false, true, linuxISCSI},
+	{"proxmox", "Proxmox", false, true, proxmox},
+	{"esxi", "VMware ESXi", false, true, esxi},
+	{"windows", "Windows", false, true, windows},
+}
+
+// Words that the reader has to replace. The cluster never gives a CHAP password away.
+const password, targetPassword = "PASSWORD", "TARGET_PASSWORD"
+
+// script collects lines for a POSIX shell.
+type script []string
+
+func (s *script) add(fixed string, words ...string) {
+	*s = append(*s, strings.TrimSpace(fixed+" "+action.Shell(words...)))
+}
+
+func (s script) String() string { return strings.Join(s, "\n") }
+
+// qemuOption escapes a value in one of QEMU's lists of options.
+func qemuOption(value string) string { return strings.ReplaceAll(value, ",", ",,") }
+
+func qemu(w Way) []Instruction {
+	var address, more string
+	switch {
+	case w.NBD != nil && strings.HasPrefix(w.NBD.Scheme, "nbds"):
+		return []Instruction{qemuTLS(w)}
+	case w.NBD != nil:
+		address = w.NBD.String()
+	default:
+		address = "iscsi://" + w.Addresses[0] + "/" + w.Name + "/" + w.lun()
+	}
+	if w.Account != "" {
+		more = " -object secret,id=chap,data=" + password + " -iscsi " + action.Shell("user="+qemuOption(w.Account)+",password-secret=chap")
+	}
+	steps := []Instruction{{"Start a guest with the volume as its disk. To install a system on it, add -cdrom and your installer's image.",
+		"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -drive " + action.Shell("file="+qemuOption(address)+",format=raw,if=virtio,discard=unmap") + more}}
+	if w.Account == "" {
+		steps = append(steps, Instruction{"Or fill it from an image first. This overwrites what the volume holds.", "qemu-img convert -n -O raw disk.qcow2 " + action.Shell(address)})
+	}
+	return steps
+}
+
+func qemuTLS(w Way) Instruction {
+	server := "server.type=unix,server.path=" + qemuOption(w.NBD.Query().Get("socket"))
+	if w.NBD.Host != "" {
+		server = "server.type=inet,server.host=" + qemuOption(w.NBD.Hostname()) + ",server.port=" + w.NBD.Port()
+	}
+	return Instruction{"Start a guest with the volume as its disk. The client's certificates are in /etc/pki/qemu.",
+		"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -object tls-creds-x509,id=tls,endpoint=client,dir=/etc/pki/qemu -drive " +
+			action.Shell("driver=nbd,"+server+",export="+qemuOption(w.Name)+",tls-creds=tls,if=virtio,discard=unmap")}
+}
+
+func linuxNBD(w Way) []Instruction {
+	if strings.HasPrefix(w.NBD.Scheme, "nbds") {
+		return []Instruction{{"This front end serves NBD over TLS only. As root, with the client's certificates in this folder:",
+			"modprobe nbd\nnbd-client " + action.Shell(w.NBD.Hostname(), w.NBD.Port(), "/dev/nbd0", "-N", w.Name) +
+				" -persist -cacertfile ca-cert.pem -certfile client-cert.pem -keyfile client-key.pem"}}
+	}
+	server, plain := w.NBD.Host, []string{w.NBD.Hostname(), w.NBD.Port()}
+	if socket := w.NBD.Query().Get("socket"); socket != "" {
+		server, plain = "unix:"+socket, []string{"-unix", socket}
+	}
+	name := []string{w.Name}
+	if strings.HasPrefix(w.Name, "-") {
+		name = []string{"--", w.Name}
+	}
+	return []Instruction{
+		{"As root, make it a disk of the host. It prints the disk's name, and connects again by itself.", "pstorage nbd map --server " + action.Shell(append([]string{server}, name...)...)},
+		{"Or, on a host without pstorage:", "modprobe nbd\nnbd-client " + action.Shell(append(plain, "/dev/nbd0", "-N", w.Name)...) + " -persist -timeout 30"},
+	}
+}
+
+// chapSettings returns those of open-iscsi, as pairs.
+func chapSettings(w Way) (settings [][2]string) {
+	if w.Account != "" {
+		settings = [][2]string{{"authmethod", "CHAP"}, {"username", w.Account}, {"password", password}}
+	}
+	if w.Mutual != "" {
+		settings = append(settings, [2]string{"username_in", w.Mutual}, [2]string{"password_in", targetPassword})
+	}
+	return settings
+}
+
+func linuxISCSI(w Way) []Instruction {
+	var s script
+	node := "iscsiadm -m node -T " + action.Shell(w.Name)
+	for _, portal := range w.Addresses {
+		s.add(node+" -o new -p", portal)
+	}
+	for _, setting := range chapSettings(w) {
+		s.add(node+" -o update -n node.session.auth."+setting[0]+" -v", setting[1])
+	}
+	s.add(node + " -o update -n node.startup -v automatic")
+	s.add(node + " --login")
+	steps := []Instruction{{"As root, with open-iscsi installed, log in now and at every boot:", s.String()},
+		{"The disk is:", "ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())}}
+	if len(w.Addresses) > 1 {
+		steps = append(steps, Instruction{"There are several paths: use the one disk that multipathd makes of them.", "multipath -ll"})
+	}
+	return steps
+}
+
+var noStorageID = regexp.MustCompile(`[^a-z0-9]+`)
+
+func proxmox(w Way) (steps []Instruction) {
+	if w.Account != "" {
+		var s script
+		for _, setting := range chapSettings(w) {
+			for _, phase := range []string{"discovery.sendtargets", "node.session"} {
+				s.add("echo " + action.Shell(phase+".auth."+setting[0]+" = "+setting[1]) + " >>/etc/iscsi/iscsid.conf")
+			}
+		}
+		steps = append(steps, Instruction{"On every node, give the initiator its account:", s.String()})
+	}
+	id := strings.TrimRight("pstorage-"+noStorageID.ReplaceAllString(w.Name[strings.LastIndexByte(w.Name, ':')+1:], "-"), "-")
+	return append(steps,
+		Instruction{"On one node, add the target to the datacenter:", action.Shell("pvesm", "add", "iscsi", id, "--portal", w.Addresses[0], "--target", w.Name, "--content", "none")},
+		Instruction{"Put a shared LVM on the LUN, for the guests' disks. This overwrites what the volume holds.",
+			"pvesm add lvm " + id + "-lvm --vgname " + id + " --shared 1 --base \"$(pvesm list " + id + " | grep -o '^" + id + `:0\.0\.` + w.lun() + `\.[^ ]*')"`})
+}
+
+func esxi(w Way) []Instruction {
+	var s script
+	s.add("esxcli iscsi software set --enabled=true")
+	s.add("esxcli storage nmp satp rule add -s VMW_SATP_ALUA -V PSTORAGE -M THIN-DISK -P VMW_PSP_RR -c tpgs_on")
+	s.add(`hba=$(esxcli iscsi adapter list | awk '/iscsi_vmk/ {print $1}')`)
+	for _, portal := range w.Addresses {
+		s.add("esxcli iscsi adapter discovery sendtarget add -A $hba -a", portal)
+		const chap = "esxcli iscsi adapter discovery sendtarget auth chap set -A $hba --level required -a"
+		if w.Account != "" {
+			s.add(chap, portal, "--direction", "uni", "--authname", w.Account, "--secret", password)
+		}
+		if w.Mutual != "" {
+			s.add(chap, portal, "--direction", "mutual", "--authname", w.Mutual, "--secret", targetPassword)
+		}
+	}
+	s.add("esxcli iscsi adapter discovery rediscover -A $hba")
+	s.add("esxcli storage core adapter rescan --adapter $hba")
+	return []Instruction{{"In the host's shell. Afterwards, make a datastore on the new PSTORAGE disk.", s.String()}}
+}
+
+// powerShellQuotes are all that end a string in PowerShell. Doubled, they stand for themselves.
+var powerShellQuotes = regexp.MustCompile(`['‘’‚‛]`)
+
+func powerShell(word string) string {
+	return "'" + powerShellQuotes.ReplaceAllString(word, "$0$0") + "'"
+}
+
+func windows(w Way) (steps []Instruction) {
+	lines, chap, paths := []string{"Set-Service MSiSCSI -StartupType Automatic; Start-Service MSiSCSI"}, "", ""
+	if w.Account != "" {
+		chap = " -AuthenticationType ONEWAYCHAP -ChapUsername " + powerShell(w.Account) + " -ChapSecret " + powerShell(password)
+	}
+	if len(w.Addresses) > 1 {
+		paths = " -IsMultipathEnabled $true"
+		steps = append(steps, Instruction{"There are several paths. Once for each host, enable multipath I/O, with a restart after the first line:",
+			"Install-WindowsFeature Multipath-IO\nEnable-MSDSMAutomaticClaim -BusType iSCSI"})
+	}
+	for _, portal := range w.Addresses {
+		host, port, _ := net.SplitHostPort(portal)
+		at := " -TargetPortalAddress " + powerShell(host) + " -TargetPortalPortNumber " + powerShell(port)
+		lines = append(lines, "New-IscsiTargetPortal"+at+chap, "Connect-IscsiTarget -NodeAddress "+powerShell(w.Name)+at+" -IsPersistent $true"+paths+chap)
+	}
+	return append(steps, Instruction{"In an administrator's PowerShell. Afterwards, bring the disk online in Disk Management.", strings.Join(lines, "\n")})
+}

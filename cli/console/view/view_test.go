@@ -1,0 +1,116 @@
+package view
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"pstorage/cli/print"
+)
+
+var clock = Clock{time.Date(2026, 5, 4, 14, 5, 0, 0, time.FixedZone("", 2*3600))}
+
+func expect(t *testing.T, got, want string) {
+	t.Helper()
+	if got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}
+
+func TestUnitsAndTimesAreAsPeopleWriteThem(t *testing.T) {
+	expect(t, strings.Join([]string{Bytes(0), Bytes(3 << 39), Count(1, "copy"), Count(1234567, "copy"), Latency(0.00031), Latency(1.5), Span(time.Second), Span(12 * time.Minute),
+		Span(100 * time.Hour), clock.When(clock.Now.UTC()), clock.When(clock.Now.Add(-15 * time.Hour)), clock.When(clock.Now.AddDate(-1, 0, 0))}, "|"),
+		"0 B|1.5 TB|1 copy|1,234,567 copies|0.31 ms|1,500 ms|1 second|12 minutes|4 days|14:05|yesterday, 23:05|4 May 2025, 14:05")
+}
+
+func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
+	servers := []print.CS{{ID: 1025, Host: "b1", Status: "active"}, {ID: 1027, Host: "b3", Status: "active"}}
+	away := print.Condition{Condition: "chunk-server-down", Severity: "degraded", Kind: "chunk server", Objects: []string{"1027"}, Count: 1, Since: clock.Now.Add(-3 * time.Minute).Unix()}
+	for want, s := range map[string]print.Status{
+		"good: Everything is safe. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Chunks: print.Chunks{Total: 1}},
+		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; copying its data to others begins in 2 minutes.": {
+			Health: "degraded", Chunks: print.Chunks{Degraded: 1}, Conditions: []print.Condition{away}},
+		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; its data are being copied to others, which takes about 12 minutes more.": {
+			Health: "degraded", Chunks: print.Chunks{Degraded: 1}, Conditions: []print.Condition{away}, Recovery: print.Recovery{Rebuilding: 1, ETA: 720}},
+		"bad: Some data cannot be read now. Chunk server 1027 on host b3 has been away since 14:02.": {
+			Health: "failure", Chunks: print.Chunks{Degraded: 1, Offline: 1}, Conditions: []print.Condition{{Condition: "chunks-offline"}, away}},
+		"bad: The cluster is full. Room is scarce.": {Health: "blocked", Conditions: []print.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, away}},
+		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Lost: 2, Chunks: print.Chunks{Total: 1}},
+	} {
+		s.CS = servers
+		h := NewHeadline(&s, clock)
+		expect(t, h.Tone+": "+h.Verdict+" "+h.Reason, want)
+	}
+}
+
+func TestBranchesThatTheVolumeHasLeftAreIndented(t *testing.T) {
+	var all []print.Snapshot
+	for _, pair := range []string{"a<", "b<a", "c<b", "d<c", "e<b", "f<c"} {
+		name, parent, _ := strings.Cut(pair, "<")
+		all = append(all, print.Snapshot{UUID: name, Parent: parent, Current: name == "e"})
+	}
+	got := ""
+	for _, n := range Tree(all) {
+		got += fmt.Sprintf("%s%d%s ", n.UUID, n.Depth, map[bool]string{true: "/"}[n.Forks])
+	}
+	expect(t, got, "0 e0 f1 d2/ c1/ b0 a0 ")
+}
+
+func TestAChartHasAGapWhereNoServerHasLed(t *testing.T) {
+	h := &print.History{Step: 60}
+	for _, minute := range []time.Duration{0, 1, 3, 4} {
+		h.Samples = append(h.Samples, print.Sample{Start: clock.Now.Add(minute * time.Minute), IO: print.IO{ReadBytes: uint64(minute) << 20}})
+	}
+	chart := Charts(h, clock)[0]
+	expect(t, chart.Top+" "+chart.Series[0].Line, "4 MB/s M0 100.0 250 75.0 h0M750 25.0 1000 0.0 h0")
+}
+
+func TestVolumesAreFoundSortedAndPaged(t *testing.T) {
+	var all []*Volume
+	for i := range 9 {
+		all = append(all, &Volume{Volume: print.Volume{Name: fmt.Sprint("DB", i), Size: uint64(i % 4), Degraded: uint64(i % 2)}})
+	}
+	rows, pager := Paginate(SelectVolumes(all, NewSearch("db DEGRADED"), "size"), 3, url.Values{"page": {"99"}, "q": {"x"}}, "page")
+	expect(t, fmt.Sprint(rows[0].Name, pager), "DB5{4 4 4 ?page=1&q=x }")
+}
+
+func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
+	s := Serving{
+		FrontEnds: []FrontEnd{{Host: "h1", URLs: []string{"nbd://127.0.0.1:10809/"}}, {Host: "h2", URLs: []string{"nbd://0.0.0.0:10809/", "iscsi://192.0.2.2:3260"}},
+			{Host: "h3", URLs: []string{"nbd://192.0.2.3:10809/"}, OnlyExports: true}},
+		Exports: []print.NBDExport{{Name: "other", Volume: "a/b", Hosts: []string{"h3"}}, {Name: "moves", Volume: "a/b", Address: "192.0.2.9"}},
+		Targets: []print.Target{{IQN: "iqn.t", Portals: []print.Portal{{Address: "192.0.2.7"}, {Address: "2001:db8::7"}}, LUNs: []print.LUN{{Volume: "lun"}}}},
+	}
+	for volume, want := range map[string]string{
+		"DB_1": "h2:10809 DB_1; 127.0.0.1:10809 DB_1; 192.0.2.2:3260 iqn.2014-04.com.pstorage:db-1; ",
+		"a/b":  "192.0.2.9:10809 moves; 192.0.2.3:10809 other; ",
+		"lun":  "192.0.2.7:3260, [2001:db8::7]:3260 iqn.t; ",
+	} {
+		nbd, iscsi := s.Ways(&Volume{Volume: print.Volume{Name: volume}}, nil)
+		got := ""
+		for _, way := range append(nbd, iscsi...) {
+			got += way.Label() + "; "
+		}
+		expect(t, got, want)
+	}
+}
+
+func TestNamesStayTextInTheCommandsThatAttachAVolume(t *testing.T) {
+	nbd := nbdWay("h", url.URL{Scheme: "nbd", Host: "h:1"}, print.NBDExport{Name: "-a,b $(c)"})
+	iscsi := Way{Addresses: []string{"h:1"}, Name: "iqn.t:x", LUN: 2, Account: "o'n,e"}
+	for want, steps := range map[string][]Instruction{
+		`-drive 'file=nbd://h:1/-a,,b%20$%28c%29,format=raw`: qemu(nbd),
+		`map --server h:1 -- '-a,b $(c)'`:                    linuxNBD(nbd),
+		`-iscsi 'user=o'\''n,,e,password-secret=chap'`:       qemu(iscsi),
+		`node.session.auth.username -v 'o'\''n,e'`:           linuxISCSI(iscsi),
+		`echo 'node.session.auth.username = o'\''n,e' >>`:    proxmox(iscsi),
+		`--authname 'o'\''n,e'`:                              esxi(iscsi),
+		`-ChapUsername 'o''n,e'`:                             windows(iscsi),
+	} {
+		if !strings.Contains(steps[0].Commands, want) {
+			t.Errorf("no %s in\n%s", want, steps[0].Commands)
+		}
+	}
+}

@@ -1,0 +1,136 @@
+package view
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/cli/print"
+	"pstorage/meta/metapb"
+)
+
+// Volume is a volume with what it does now.
+type Volume struct {
+	print.Volume
+	IO print.IO
+}
+
+// Taken returns the bytes of the chunks that were written, each counted once.
+func (v Volume) Taken() uint64 { return min(v.Chunks*v.ChunkSize, v.Size) }
+
+// Traffic returns the bytes per second that are read and written.
+func (v Volume) Traffic() uint64 { return v.IO.ReadBytes + v.IO.WriteBytes }
+
+// Copies returns how many copies are wanted.
+func (v Volume) Copies() string { norm, _, _ := strings.Cut(v.Replicas, ":"); return norm }
+
+// LeastCopies returns how many copies writes need.
+func (v Volume) LeastCopies() string { _, least, _ := strings.Cut(v.Replicas, ":"); return least }
+
+// Growth says how fast the volume has filled since it was made.
+func (v Volume) Growth(c Clock) string {
+	age := c.Now.Sub(time.Unix(v.Created, 0))
+	switch {
+	case v.Chunks == 0:
+		return "It has no data of its own yet."
+	case age < 24*time.Hour:
+		return "It has grown to that within " + Span(age) + "."
+	}
+	perDay := float64(v.Taken()) / age.Hours() * 24
+	text := "It has grown by " + Bytes(uint64(perDay)) + " a day on average."
+	if days := float64(v.Size-v.Taken()) / perDay; days >= 1 && days < 3650 {
+		text += " At that pace it reaches its size in " + Span(time.Duration(days*24)*time.Hour) + "."
+	}
+	return text
+}
+
+// Timetable says which snapshots are taken by the schedule; empty: none.
+func (v Volume) Timetable() string {
+	if v.Schedule == nil {
+		return ""
+	}
+	var parts []string
+	for i, n := range []uint32{v.Schedule.Hourly, v.Schedule.Daily, v.Schedule.Weekly} {
+		if n > 0 {
+			parts = append(parts, Number(n)+" "+[]string{"hourly", "daily", "weekly"}[i])
+		}
+	}
+	return strings.Join(parts, ", ")
+}
+
+// NewVolumes returns the volumes among files, by name.
+func NewVolumes(files []*metapb.FileInfo, s *print.Status) (all []*Volume) {
+	busy := map[string]print.IO{}
+	for _, client := range s.InUse {
+		for _, v := range client.Volumes {
+			if v.IO != nil {
+				busy[v.Name] = *v.IO
+			}
+		}
+	}
+	for _, f := range files {
+		if v := print.NewVolume(f); !v.Directory && v.Link == "" {
+			all = append(all, &Volume{v, busy[v.Name]})
+		}
+	}
+	slices.SortFunc(all, func(a, b *Volume) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+var gravity = map[string]int{"importing": 1, "degraded": 2, "blocked": 3, "offline": 4}
+
+// volumeOrders have first what one looks for: the largest, the busiest, the worst.
+var volumeOrders = map[string]func(a, b *Volume) int{
+	"state":     func(a, b *Volume) int { return gravity[b.State()] - gravity[a.State()] },
+	"size":      func(a, b *Volume) int { return cmp.Compare(b.Size, a.Size) },
+	"taken":     func(a, b *Volume) int { return cmp.Compare(b.Taken(), a.Taken()) },
+	"snapshots": func(a, b *Volume) int { return cmp.Compare(b.Snapshots, a.Snapshots) },
+	"speed":     func(a, b *Volume) int { return cmp.Compare(b.Traffic(), a.Traffic()) },
+	"user":      func(a, b *Volume) int { return strings.Compare(cmp.Or(a.User(), last), cmp.Or(b.User(), last)) },
+}
+
+// SelectVolumes returns those of the volumes, which are sorted by name, that match a search. order
+// is a column's name, with a minus before it for the reverse.
+func SelectVolumes(all []*Volume, search Search, order string) []*Volume {
+	found := Select(all, search, func(v *Volume) []string { return []string{v.Name, v.User(), v.State(), v.CloneOf} })
+	column, reverse := strings.CutPrefix(order, "-")
+	if compare := volumeOrders[column]; compare != nil {
+		slices.SortFunc(found, func(a, b *Volume) int { return cmp.Or(compare(a, b), strings.Compare(a.Name, b.Name)) })
+	}
+	if reverse {
+		slices.Reverse(found)
+	}
+	return found
+}
+
+// Holding is how many chunks of a volume a chunk server has.
+type Holding struct {
+	Server          print.CS
+	Host            string
+	InSync, Syncing uint64
+}
+
+// Holdings counts the replicas of chunks by server, those with the most first.
+func Holdings(chunks []*metapb.Chunk, servers []print.CS) []*Holding {
+	by, names := map[uint32]*Holding{}, HostNames(servers)
+	for _, s := range servers {
+		by[s.ID] = &Holding{Server: s, Host: names[s.Host]}
+	}
+	for _, c := range chunks {
+		for i, id := range slices.Concat(c.GetInsync(), c.GetSyncing()) {
+			switch h := by[id]; {
+			case h == nil: // it is newer than the list of servers
+			case i < len(c.GetInsync()):
+				h.InSync++
+			default:
+				h.Syncing++
+			}
+		}
+	}
+	maps.DeleteFunc(by, func(_ uint32, h *Holding) bool { return h.InSync+h.Syncing == 0 })
+	return slices.SortedFunc(maps.Values(by), func(a, b *Holding) int {
+		return cmp.Or(cmp.Compare(b.InSync, a.InSync), cmp.Compare(a.Server.ID, b.Server.ID))
+	})
+}

@@ -1,0 +1,168 @@
+package view
+
+import (
+	"cmp"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"pstorage/cli/print"
+	"pstorage/target/iscsi"
+)
+
+// Default ports, for addresses without one.
+const nbdPort, iscsiPort = "10809", "3260"
+
+// FrontEnd is a process that serves volumes at addresses of its host.
+type FrontEnd struct {
+	Host        string
+	URLs        []string // as it prints them: nbd://HOST:PORT/, iscsi://HOST:PORT
+	OnlyExports bool
+}
+
+// Way is where a volume is served, by one protocol.
+type Way struct {
+	Host      string   // that serves it; empty: the address moves between hosts
+	NBD       *url.URL // nil: it is iSCSI
+	Addresses []string // HOST:PORT, one for each path
+	Name      string   // of the export or the target
+	LUN       uint32
+	Account   string   // for CHAP
+	Mutual    string   // that the target proves itself with
+	Allowed   []string // clients or initiators; none: all
+	Stopped   bool
+}
+
+// Label names the way among others.
+func (w Way) Label() string {
+	return strings.TrimSpace(cmp.Or(strings.Join(w.Addresses, ", "), "unix socket") + " " + w.Name)
+}
+
+// Local tells whether only programs on the serving host can use the way.
+func (w Way) Local() bool {
+	if len(w.Addresses) == 0 {
+		return true
+	}
+	host, _, _ := net.SplitHostPort(w.Addresses[0])
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// Serving is everything by which volumes are served.
+type Serving struct {
+	FrontEnds []FrontEnd
+	Targets   []print.Target
+	Exports   []print.NBDExport
+}
+
+// TargetOf returns the registered target that has a volume as a LUN; nil: none does.
+func (s Serving) TargetOf(volume string) (*print.Target, uint32) {
+	for i, t := range s.Targets {
+		for _, lun := range t.LUNs {
+			if lun.Volume == volume {
+				return &s.Targets[i], lun.Number
+			}
+		}
+	}
+	return nil, 0
+}
+
+// Ways returns where a volume is served. Those that others can reach come first, and then those of
+// the host that has it open, since one front end at a time serves a volume.
+func (s Serving) Ways(v *Volume, all []*Volume) (overNBD, overISCSI []Way) {
+	if t, lun := s.TargetOf(v.Name); t != nil {
+		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun, Account: t.Account, Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running"}
+		for _, p := range t.Portals {
+			way.Addresses = append(way.Addresses, withPort(p.Address, iscsiPort))
+		}
+		return nil, []Way{way}
+	}
+	exports := slices.DeleteFunc(slices.Clone(s.Exports), func(e print.NBDExport) bool { return e.Volume != v.Name || e.Snapshot != "" })
+	for _, e := range exports {
+		if e.Address != "" {
+			overNBD = append(overNBD, nbdWay("", url.URL{Scheme: "nbd", Host: withPort(e.Address, nbdPort)}, e))
+		}
+	}
+	target := targetName(v.Name, all)
+	for _, f := range s.FrontEnds {
+		nbd, portals := f.addresses()
+		for _, at := range nbd {
+			overNBD = append(overNBD, f.exported(at, v.Name, exports)...)
+		}
+		if len(portals) > 0 && target != "" {
+			overISCSI = append(overISCSI, Way{Host: f.Host, Addresses: portals, Name: target, LUN: 1})
+		}
+	}
+	rank := func(w Way) int {
+		return slices.Index([]bool{w.Host == "", !w.Local() && w.Host == v.HolderHost, !w.Local(), w.Host == v.HolderHost, true}, true)
+	}
+	for _, ways := range [][]Way{overNBD, overISCSI} {
+		slices.SortStableFunc(ways, func(a, b Way) int { return rank(a) - rank(b) })
+	}
+	return overNBD, overISCSI
+}
+
+// targetName returns the target of a volume where each has one; empty: it has none.
+func targetName(volume string, all []*Volume) string {
+	if strings.Contains(volume, "/") {
+		return ""
+	}
+	names := []string{volume}
+	for _, v := range all { // another one may have the same spelling in iSCSI
+		if v.Name != volume && !strings.Contains(v.Name, "/") {
+			names = append(names, v.Name)
+		}
+	}
+	return iscsi.TargetNames(names)[volume]
+}
+
+// addresses returns where the front end listens. Its host's name stands for all of its addresses.
+func (f FrontEnd) addresses() (nbd []url.URL, portals []string) {
+	for _, text := range f.URLs {
+		at, err := url.Parse(text)
+		if err != nil {
+			continue
+		}
+		if net.ParseIP(at.Hostname()).IsUnspecified() {
+			at.Host = net.JoinHostPort(f.Host, at.Port())
+		}
+		if at.Scheme == "iscsi" {
+			portals = append(portals, at.Host)
+		} else {
+			nbd = append(nbd, *at)
+		}
+	}
+	return nbd, portals
+}
+
+// exported returns the ways to a volume at one of the front end's addresses for NBD.
+func (f FrontEnd) exported(at url.URL, volume string, exports []print.NBDExport) (ways []Way) {
+	if len(exports) == 0 && !f.OnlyExports {
+		return []Way{nbdWay(f.Host, at, print.NBDExport{Name: volume})}
+	}
+	for _, e := range exports {
+		if e.Address == "" && (len(e.Hosts) == 0 || slices.Contains(e.Hosts, f.Host)) {
+			ways = append(ways, nbdWay(f.Host, at, e))
+		}
+	}
+	return ways
+}
+
+func nbdWay(host string, at url.URL, e print.NBDExport) Way {
+	at.Path = "/" + e.Name
+	way := Way{Host: host, NBD: &at, Name: e.Name, Allowed: e.Clients}
+	if at.Host != "" {
+		way.Addresses = []string{at.Host}
+	}
+	return way
+}
+
+func withPort(address, port string) string {
+	if _, _, err := net.SplitHostPort(address); err == nil {
+		return address
+	}
+	return net.JoinHostPort(strings.Trim(address, "[]"), port)
+}
+
+func (w Way) lun() string { return strconv.FormatUint(uint64(w.LUN), 10) }

@@ -1,0 +1,141 @@
+// Package view prepares what the web console shows: sentences, charts, trees and the commands that
+// attach a volume.
+//
+// # DESIGN
+//
+// Everything here is a pure function of the views of package print, which stat and the other
+// commands are made of. So the console judges nothing by itself.
+package view
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"pstorage/cli/size"
+)
+
+// Bytes formats an amount: "1.6 TB".
+func Bytes(n uint64) string {
+	text := size.Format(n)
+	unit := strings.IndexFunc(text, unicode.IsLetter)
+	return text[:unit] + " " + text[unit:]
+}
+
+// Speed formats bytes per second.
+func Speed(n uint64) string { return Bytes(n) + "/s" }
+
+// Number formats a whole number with commas between the thousands.
+func Number[N int | uint32 | uint64](n N) string {
+	text := strconv.FormatUint(uint64(n), 10)
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}
+
+// Count formats a number with its noun: "1 copy", "3 copies".
+func Count[N int | uint32 | uint64](n N, noun string) string {
+	switch stem, y := strings.CutSuffix(noun, "py"); {
+	case n == 1:
+	case y:
+		noun = stem + "pies"
+	default:
+		noun += "s"
+	}
+	return Number(n) + " " + noun
+}
+
+// Latency formats seconds as milliseconds.
+func Latency(seconds float64) string {
+	switch ms := seconds * 1000; {
+	case ms == 0:
+		return "0 ms"
+	case ms < 0.995:
+		return fmt.Sprintf("%.2f ms", ms)
+	case ms < 9.95:
+		return fmt.Sprintf("%.1f ms", ms)
+	default:
+		return Number(uint64(ms+0.5)) + " ms"
+	}
+}
+
+// Rate formats requests per second.
+func Rate(n float64) string { return Number(uint64(n+0.5)) + "/s" }
+
+// Span formats a time in its largest unit: "12 minutes".
+func Span(d time.Duration) string {
+	const day = 24 * time.Hour
+	in := func(unit time.Duration, noun string) string { return Count(int((max(d, 0)+unit/2)/unit), noun) }
+	switch {
+	case d < time.Minute:
+		return in(time.Second, "second")
+	case d < 90*time.Minute:
+		return in(time.Minute, "minute")
+	case d < 2*day:
+		return in(time.Hour, "hour")
+	case d < 90*day:
+		return in(day, "day")
+	case d < 730*day:
+		return in(30*day, "month")
+	}
+	return in(365*day, "year")
+}
+
+// Capital begins a text with a capital letter.
+func Capital(text string) string {
+	first, n := utf8.DecodeRuneInString(text)
+	if n == 0 {
+		return ""
+	}
+	return string(unicode.ToUpper(first)) + text[n:]
+}
+
+// Percent returns a share between 0 and 100.
+func Percent(part, whole uint64) float64 {
+	if whole == 0 {
+		return 0
+	}
+	return min(100, float64(part)*100/float64(whole))
+}
+
+// Tone returns the class of the style sheet for a state, a severity or a status.
+func Tone(state string) string {
+	switch state {
+	case "healthy", "active", "avail", "running", "ok":
+		return "good"
+	case "blocked", "failure", "offline", "failing", "error", "broken", "service failed", "unavail", "silent", "unreachable":
+		return "bad"
+	case "info", "stopped", "unregistered", "dropped", "drained", "unknown", "":
+		return "plain"
+	}
+	return "warn"
+}
+
+// Clock formats times for a reader. Now is in the reader's zone.
+type Clock struct{ Now time.Time }
+
+// When formats a time with as much of its date as the reader needs: "14:02", "3 May, 14:02".
+func (c Clock) When(t time.Time) string {
+	t = t.In(c.Now.Location())
+	switch day := t.Format(time.DateOnly); {
+	case day == c.Now.Format(time.DateOnly):
+		return t.Format("15:04")
+	case day == c.Now.AddDate(0, 0, -1).Format(time.DateOnly):
+		return t.Format("yesterday, 15:04")
+	case t.Year() == c.Now.Year():
+		return t.Format("2 Jan, 15:04")
+	}
+	return t.Format("2 Jan 2006, 15:04")
+}
+
+// Unix is When for seconds since 1970.
+func (c Clock) Unix(seconds int64) string { return c.When(time.Unix(seconds, 0)) }
+
+// Exact formats a time to the second, with its zone.
+func (c Clock) Exact(t time.Time) string {
+	return t.In(c.Now.Location()).Format("2006-01-02 15:04:05 MST")
+}

@@ -1,0 +1,178 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"pstorage/cli/console/view"
+	"pstorage/cli/print"
+	"pstorage/meta/client"
+	"pstorage/meta/hapb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+const (
+	// The picture is renewed every lookedEvery while pages are asked for, and every idleEvery while
+	// somebody is only signed in. One that is older than staleAfter is worth waiting for.
+	lookedEvery = 2 * time.Second
+	idleEvery   = 20 * time.Second
+	staleAfter  = 2 * idleEvery
+	// pauseShare: what takes long to fetch is fetched so much more rarely.
+	pauseShare = 10
+	// callTime is how long the leader may take to answer. It outlasts an election.
+	callTime = 4 * time.Second
+	// pageTime is how long a page waits for the cluster.
+	pageTime = 2 * time.Second
+
+	pictureEvents  = 200
+	historySamples = 96
+)
+
+// picture is what is known of the cluster. It never changes once it is published.
+type picture struct {
+	Taken   time.Time     // of Status
+	Status  *print.Status // nil: the cluster has never answered
+	Trouble string        // why it does not answer now; the rest is as it was before
+	History *print.History
+	HA      print.HA
+	view.Serving
+	Volumes  []*view.Volume
+	Unlisted string // why Volumes is not up to date
+
+	tried time.Time
+}
+
+// watcher keeps the picture fresh.
+type watcher struct {
+	cluster *client.Client
+	config  Config
+	now     atomic.Pointer[picture]
+	looked  chan struct{} // gets one when a page is asked for
+	news    atomic.Pointer[chan struct{}]
+
+	fetching sync.Mutex // held during a refresh
+	listDue  time.Time
+}
+
+func newWatcher(cluster *client.Client, config Config) *watcher {
+	w := &watcher{cluster: cluster, config: config, looked: make(chan struct{}, 1)}
+	w.now.Store(&picture{})
+	w.news.Store(new(make(chan struct{})))
+	return w
+}
+
+// look returns the picture. It waits for a new one only if nobody was signed in lately.
+func (w *watcher) look(ctx context.Context) *picture {
+	news := *w.news.Load()
+	select {
+	case w.looked <- struct{}{}:
+	default:
+	}
+	if time.Since(w.now.Load().tried) > staleAfter {
+		select {
+		case <-news:
+		case <-ctx.Done():
+		case <-time.After(pageTime):
+		}
+	}
+	return w.now.Load()
+}
+
+func (w *watcher) run(ctx context.Context, wanted func() bool) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.looked:
+		case <-time.After(idleEvery):
+		}
+		if !wanted() {
+			continue
+		}
+		w.refresh(ctx, false)
+		select {
+		case <-ctx.Done():
+		case <-time.After(lookedEvery):
+		}
+	}
+}
+
+// refresh publishes a new picture. changed says that the list of volumes must be fetched in any
+// case.
+func (w *watcher) refresh(ctx context.Context, changed bool) {
+	w.fetching.Lock()
+	defer w.fetching.Unlock()
+	next := *w.now.Load()
+	if err := w.fetchStatus(ctx, &next); err != nil {
+		next.Trouble = w.config.Diagnose(ctx)
+	} else {
+		w.fetchServing(ctx, &next)
+		if changed || !time.Now().Before(w.listDue) {
+			w.fetchVolumes(ctx, &next)
+		}
+	}
+	next.tried = time.Now()
+	w.now.Store(&next)
+	close(*w.news.Swap(new(make(chan struct{}))))
+}
+
+func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	reply, err := w.cluster.Status(ctx, &metapb.StatusRequest{Clients: true, Events: pictureEvents})
+	if err != nil {
+		return err
+	}
+	p.Taken, p.Status, p.Trouble = time.Now(), new(print.NewStatus(reply)), ""
+	if history, err := w.cluster.GetHistory(ctx, &metapb.GetHistoryRequest{MostSamples: historySamples}); err == nil {
+		p.History = print.NewHistory(history)
+	}
+	return nil
+}
+
+// fetchServing keeps the parts as they are that it gets no answer about: the leader may be of an
+// earlier version, or have changed just now.
+func (w *watcher) fetchServing(ctx context.Context, p *picture) {
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	if reply, err := w.cluster.ListTargets(ctx, &targetpb.ListTargetsRequest{Sessions: true}); err == nil {
+		p.Targets = print.NewTargets(reply.GetTargets(), (*targetpb.Target).GetHost)
+	}
+	if reply, err := w.cluster.ListExports(ctx, &metapb.ListExportsRequest{}); err == nil {
+		p.Exports = print.NewNBDExports(reply.GetExports())
+	}
+	if reply, err := hapb.NewHAClient(w.cluster).Status(ctx, &hapb.StatusRequest{}); err == nil {
+		p.HA = print.NewHA(reply, p.Status.Cluster, "")
+	}
+	if reply, err := metapb.NewDaemonsClient(w.cluster).ListDaemons(ctx, &metapb.ListDaemonsRequest{}); err == nil {
+		p.FrontEnds = slices.Clone(w.config.FrontEnds)
+		for _, d := range reply.GetDaemons() {
+			if len(d.GetFrontEnds()) > 0 && d.GetSilentUnix() == 0 {
+				p.FrontEnds = append(p.FrontEnds, view.FrontEnd{Host: d.GetHost(), URLs: d.GetFrontEnds(), OnlyExports: d.GetOnlyExports()})
+			}
+		}
+	}
+}
+
+func (w *watcher) fetchVolumes(ctx context.Context, p *picture) {
+	ctx, cancel := context.WithTimeout(ctx, callTime)
+	defer cancel()
+	began := time.Now()
+	reply, err := w.cluster.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true})
+	w.listDue = time.Now().Add(pauseShare * time.Since(began))
+	if p.Unlisted = messageOf(err); err == nil {
+		p.Volumes = view.NewVolumes(reply.GetFiles(), p.Status)
+	}
+}
+
+// messageOf returns what the metadata servers have said; empty if there is no error.
+func messageOf(err error) string {
+	return strings.TrimSuffix(status.Convert(err).Message(), ": invalid")
+}

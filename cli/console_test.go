@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"pstorage/cli/console/action"
+	"pstorage/meta/networks"
+)
+
+// Whatever is typed into a form of the console, the command gets it as a value.
+func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
+	for _, act := range action.All() {
+		for _, typed := range []string{"1", "--help", "-y"} {
+			values := url.Values{}
+			for _, f := range act.Fields {
+				if values.Set(f.Name, typed); f.Flag == "-l" {
+					values.Set(f.Name, "1")
+				}
+			}
+			if act.Script != nil {
+				continue
+			}
+			cmd, rest, err := (&app{}).root().Find(act.Args(values))
+			if err == nil {
+				err = cmd.ParseFlags(rest)
+			}
+			if err == nil {
+				err = cmd.ValidateArgs(cmd.Flags().Args())
+			}
+			if err != nil || cmd.HasSubCommands() || cmd.Flags().Changed("yes") {
+				t.Errorf("%s: %q: %v", act.ID, act.Args(values), err)
+			}
+		}
+	}
+}
+
+func TestTheConsoleIsNeverOnTheBackNetworkUnasked(t *testing.T) {
+	const mds = "10.30.0.1:2511"
+	for _, c := range []struct {
+		flag     consoleFlag
+		networks networks.Texts
+		want     string
+	}{
+		{consoleFlag{consoleAuto}, networks.Texts{}, "10.30.0.1:2580"},
+		{consoleFlag{consoleAuto}, networks.Texts{Back: "10.30.0.0/24"}, "127.0.0.1:2580"},
+		{consoleFlag{"::1", "127.0.0.1:443"}, networks.Texts{Front: "192.0.2.0/24"}, "[::1]:2580 127.0.0.1:443"},
+		{consoleFlag{"10.30.0.1"}, networks.Texts{Back: "10.30.0.0/24", Front: "192.0.2.0/24"}, ""},
+	} {
+		got, err := c.flag.addresses(c.networks, mds)
+		if !slices.Equal(got, strings.Fields(c.want)) || (err != nil) != (c.want == "") {
+			t.Errorf("%v in %+v: %q, %v", c.flag, c.networks, got, err)
+		}
+	}
+	if (consoleFlag{"127.0.0.1:http"}).check() == nil {
+		t.Error("a port may be a word")
+	}
+}

@@ -1,0 +1,280 @@
+package console
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"pstorage/cli/console/action"
+	"pstorage/itest/harness/browser"
+	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
+	"pstorage/itest/harness/iscsi"
+	"pstorage/itest/harness/nbd"
+	"pstorage/itest/harness/ports"
+	"pstorage/meta/discovery"
+)
+
+var pages = []string{"/", "/volumes", "/volume?name=demo", "/volume?name=demo&tab=snapshots", "/volume?name=demo&tab=connect", "/targets", "/hosts", "/events"}
+
+func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
+	t.Parallel()
+	s, _ := startUp(t)
+	stranger, viewer, admin := s.stranger(), s.signedIn("viewer"), s.stranger()
+	admin.get(s.url) // as a program that shows a preview does
+	has(t, admin.post(s.url).Text(), "Signed in by link")
+	has(t, stranger.post(s.url).Text(), "This link was used already")
+	for _, address := range pages {
+		if page := stranger.get(address); page.URL.Path != "/signin" {
+			t.Errorf("a stranger gets %s", address)
+		}
+		page := viewer.get(address)
+		if page.Status != http.StatusOK || strings.Contains(page.Body, `href="/do/`) {
+			t.Errorf("%s for a viewer: %d\n%s", address, page.Status, page.Body)
+		}
+		has(t, page.Header.Get("Content-Security-Policy"), "default-src 'none'", "frame-ancestors 'none'")
+	}
+	create := []string{"name", "unwanted", "size", "1G"}
+	for _, a := range action.All() {
+		if got := []int{viewer.post("/do/"+a.ID, create...).Status, admin.get("/do/" + a.ID + "?name=unwanted&size=1G").Status}; got[0] != http.StatusForbidden || got[1] != http.StatusOK {
+			t.Errorf("%s by a viewer, and its form: %v", a.ID, got)
+		}
+	}
+	stranger.post("/do/create", create...)
+	for name, value := range map[string]string{"Sec-Fetch-Site": "same-site", "Origin": "https://example.com"} {
+		admin.Header.Set(name, value)
+		if page := admin.post("/do/create", create...); page.Status != http.StatusForbidden {
+			t.Errorf("%s: %d", name, page.Status)
+		}
+		admin.Header.Del(name)
+	}
+	if listed := s.command("ls"); strings.Contains(listed, "unwanted") {
+		t.Error(listed)
+	}
+	if page := stranger.post("/signin", "name", "viewer", "password", password, "next", "//127.0.0.1:1/"); page.URL.Path != "/" {
+		t.Error("led to", page.URL)
+	}
+	s.command("console", "account-delete", "viewer")
+	has(t, viewer.get("/").Text(), "Your session has ended")
+	has(t, viewer.post("/signin", "name", "viewer", "password", password).Text(), "The name or the password is wrong")
+	has(t, admin.post("/signout").Text(), "Sign in to local")
+}
+
+// transfer writes a block to a volume, or reads one.
+func transfer(t *testing.T, uri string, write bool, block []byte) {
+	t.Helper()
+	c, err := nbd.Connect(uri)
+	must(t, err)
+	defer c.Close()
+	if write {
+		must(t, errors.Join(c.Write(block, 0), c.Flush()))
+	} else {
+		must(t, c.Read(block, 0))
+	}
+}
+
+func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
+	t.Parallel()
+	s, c := startCluster(t, cluster.Options{Closed: true})
+	v := s.signedIn("admin")
+	has(t, v.do("yes", "create", "name", "db", "size", "much").Text(), `"much"`, "create db -s much")
+	v.done("create", "name", "db", "size", "1G")
+	has(t, v.do("yes", "create", "name", "db", "size", "1G").Text(), "db: it is there already")
+	v.sees("/volume?name=db&tab=connect", c.NBD("db"))
+	old, got := bytes.Repeat([]byte{1}, 4096), make([]byte, 4096)
+	transfer(t, c.NBD("db"), true, old)
+	v.done("snapshot", "volume", "db", "name", "one")
+	transfer(t, c.NBD("db"), true, bytes.Repeat([]byte{2}, 4096))
+	has(t, v.do("no", "switch", "volume", "db", "snapshot", "db@one").Text(), "nothing was done")
+	if transfer(t, c.NBD("db"), false, got); got[0] != 2 {
+		t.Fatal("it was restored without a yes")
+	}
+	v.done("switch", "volume", "db", "snapshot", "db@one")
+	v.done("clone", "snapshot", "db@one", "name", "copy")
+	v.done("mkdir", "name", "old")
+	v.done("rename", "volume", "copy", "name", "old/copy")
+	has(t, v.do("yes", "rename", "volume", "old/copy", "name", "db").Text(), "db: it is there already")
+	v.done("flatten", "volume", "old/copy")
+	v.done("resize", "volume", "db", "size", "2G")
+	v.done("schedule", "volume", "db", "weekly", "4")
+	v.done("place", "volume", "db", "replicas", "2:1")
+	has(t, s.command("get-attr", "db"), "size=2GB", "weekly=4", "replicas=2:1")
+	has(t, v.done("growth", "volume", "db").Text(), "4KB")
+	export := v.post("/do/export", "snapshot", "db@one")
+	has(t, export.Header.Get("Content-Disposition"), "db-one.export")
+	_, err := c.RunWith(s.ctx, export.Body, "import", "imported")
+	must(t, err)
+	for _, volume := range []string{"db", "old/copy", "imported"} {
+		if transfer(t, c.NBD(volume), false, got); !bytes.Equal(got, old) {
+			t.Errorf("%s has %d", volume, got[0])
+		}
+	}
+	v.sees("/volume?name=imported", "64 MB written", "1025", "1 chunk")
+	v.done("remove", "volume", "imported")
+	s.prints("volume imported: was removed; asked from metadata server 1, at the console by admin", "get-event")
+	v.sees("/events", "volume imported: was removed; asked from metadata server 1, at the console by admin")
+	v.sees("/do/add-cs", "auth-node", "make-cs")
+}
+
+func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
+	t.Parallel()
+	s, _ := startUp(t)
+	v := s.signedIn("admin")
+	const markup = `-<x-y="'>&amp;`
+	v.done("create", "name", markup, "size", "1G")
+	v.done("snapshot", "volume", markup, "description", markup)
+	port, err := ports.Free()
+	must(t, err)
+	portal := "127.0.0.1:" + strconv.Itoa(port)
+	v.done("create-target", "name", "t", "address", portal)
+	v.done("add-lun", "target", "t", "lun", "1", "size", "1G")
+	v.done("start-target", "target", "t")
+	session, err := iscsi.Login(s.ctx, portal, iscsi.Options{Initiator: "iqn.2026-01.example:" + markup, Target: "iqn.2014-04.com.pstorage:t"})
+	must(t, err)
+	defer session.Close()
+	name := url.QueryEscape(markup)
+	for _, address := range []string{"/volumes?q=" + name, "/volume?name=" + name, "/volume?tab=snapshots&name=" + name, "/volume?tab=connect&client=nbd&name=" + name,
+		"/volume?name=no" + name, "/do/resize?volume=" + name, "/events", "/tasks", "/target?name=t"} {
+		if page := v.sees(address, markup); strings.Contains(page.Body, "<x-y=") {
+			t.Errorf("%s:\n%s", address, page.Body)
+		}
+	}
+}
+
+// joinHost starts a front end on a further host, which takes part in high availability.
+func joinHost(s *site, c *cluster.Cluster, name string) {
+	root := filepath.Join(c.Dir, name)
+	must(s.t, os.MkdirAll(filepath.Join(root, "etc/pstorage"), 0o700))
+	must(s.t, os.WriteFile(filepath.Join(root, "etc/pstorage/host_id"), []byte(name), 0o600))
+	mds := discovery.ServerAddress(strings.TrimPrefix(c.MDS[0].URL("mds "), "mds "))
+	named := []string{"unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, "env", "PSTORAGE_ROOT=" + root}
+	p, err := cluster.Start(s.ctx, name, root+".log", nil, append(named, binary, "-c", cluster.Name, "-b", mds, "targetd", "--nbd", "127.0.0.1:0", "--iscsi", "")...)
+	must(s.t, err)
+	s.t.Cleanup(p.Kill)
+	_, err = c.RunAt(s.ctx, cluster.Place{IP: "127.0.0.1", Enter: named}, "-b", mds, "shaman", "join")
+	must(s.t, err)
+}
+
+func TestHostsAreDrainedAndServersReleased(t *testing.T) {
+	t.Parallel()
+	if os.Getuid() != 0 {
+		t.Skip("hosts with names of their own need root")
+	}
+	s, c := startCluster(t, cluster.Options{Servers: 3, Replicas: "2"})
+	joinHost(s, c, "h1")
+	joinHost(s, c, "h2")
+	s.command("create", "held", "-s", "1G")
+	s.command("create", "v", "-s", "1G")
+	transfer(t, c.NBD("v"), true, bytes.Repeat([]byte{1}, 4096))
+	s.command("shaman", "add", "keeper", "--volume", "held")
+	v := s.signedIn("admin")
+	v.sees("/targets", "keeper active")
+	has(t, v.done("drain", "host", "h1").Text(), "h1")
+	v.sees("/host?name=h1", "h1 drained", "Undrain")
+	v.sees("/host?name=h2", "keeper active")
+	v.done("undrain", "host", "h1")
+	v.done("move", "resource", "keeper", "node", "h1")
+	v.sees("/targets", "keeper active h1")
+	v.done("release", "server", "1027")
+	v.sees("/", "Everything is safe.", "All 2 chunk servers are up")
+}
+
+func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
+	t.Parallel()
+	s, c := startCluster(t, cluster.Options{MDS: 3})
+	s.command("create", "demo", "-s", "1G")
+	transfer(t, c.NBD("demo"), true, bytes.Repeat([]byte{1}, 4096))
+	v := s.signedIn("admin")
+	_, err := c.CS[2].Stop()
+	must(t, err)
+	eventually.Succeeds(t, patience, func() error {
+		state, err := c.State(s.ctx)
+		must(t, err)
+		shown := strings.ToLower(v.get("/").Text())
+		for _, condition := range state.Conditions {
+			if !strings.Contains(shown, strings.ToLower(condition.Text())) {
+				return fmt.Errorf("no %q in\n%s", condition.Text(), shown)
+			}
+		}
+		if state.Health != "degraded" || !strings.Contains(shown, "chunk server 1027 on host") {
+			return fmt.Errorf("%s:\n%s", state.Health, shown)
+		}
+		return nil
+	})
+	late := s.stranger()
+	c.MDS[1].Kill()
+	c.MDS[2].Kill()
+	v.sees("/", "2 of 3 metadata servers do not answer", "What to do")
+	for _, address := range pages[1:] {
+		v.sees(address, "The metadata servers have no leader")
+	}
+	has(t, late.post(strings.TrimSpace(s.command("console", "link"))).Text(), "no majority")
+	late.post("/signout")
+	has(t, late.post("/signin", "name", "admin", "password", password).Text(), "no majority")
+	must(t, c.StartMDS(s.ctx, 1))
+	v.sees("/", "Metadata server 3")
+}
+
+func TestAConsoleThatCannotListenStopsNothing(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer taken.Close()
+	up, err := cluster.StartUp(t.Context(), binary, filepath.Join(t.TempDir(), "data"), "--console", taken.Addr().String())
+	must(t, err)
+	defer up.Kill()
+	transfer(t, up.NBD("demo"), true, make([]byte, 4096))
+	out, _ := up.Run(t.Context(), "", "console", "link")
+	log, _ := os.ReadFile(up.Log())
+	has(t, out+string(log), "no metadata server serves a console", "there is no web console", "address already in use")
+}
+
+func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {
+	t.Parallel()
+	s, _ := startUp(t)
+	b, err := browser.Start(s.ctx, t.TempDir(), true)
+	if errors.Is(err, browser.ErrMissing) {
+		t.Skip(err)
+	}
+	must(t, err)
+	defer b.Close()
+	b.Open(s.url)
+	b.See("Everything is safe.")
+	b.Click("Create a volume")
+	b.See("The same in a terminal")
+	b.Press("db" + browser.Tab + "5G")
+	b.SeeIn("#line", "create db -s 5G")
+	b.Press(browser.Enter)
+	b.See("created db, 5GB")
+	b.Click("Volumes")
+	b.SeeIn("h1", "Volumes")
+	b.Fill("Search", "d")
+	s.command("create", "dessert", "-s", "1G")
+	b.SeeIn("#list", "dessert")
+	b.Press("es") // the update has left the focus, and what was typed
+	b.SeeIn("tbody tr", "dessert")
+	b.Click("dessert")
+	b.Click("Connect")
+	b.Click("Copy")
+	b.See("Copied")
+	has(t, b.Clipboard(), "qemu-system-x86_64", "/dessert,format=raw")
+	b.Screen(390, 844, true)
+	for _, address := range pages {
+		b.Open(s.url[:strings.Index(s.url, "/link/")] + address)
+		if width, _ := b.Size(); width > 390 || len(b.Unnamed()) > 0 {
+			t.Errorf("%s is %d pixels wide; without a name: %q", address, width, b.Unnamed())
+		}
+	}
+	if complaints := b.Complaints(); len(complaints) > 0 {
+		t.Error(complaints)
+	}
+	must(t, b.Err())
+}

@@ -1,0 +1,2 @@
+// Package console tests the web console of real processes, over HTTPS and in Chromium.
+package console
