@@ -20,7 +20,7 @@ LDFLAGS = -s -w -X main.version=$(VERSION)
 INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
-.PHONY: help build run test race fuzz sim sim-bugs model bench judge lint proto install uninstall packages clean
+.PHONY: help build run test race fuzz sim sim-bugs model bench judge interop lint proto install uninstall packages clean
 
 help:
 	@sed -n '/^##/s/^## //p' Makefile
@@ -64,6 +64,10 @@ bench: build
 ## judge      the long acceptance runs: real clients, faults, power cuts, conformance, guest (JUDGE= for flags)
 judge: build
 	$(GO) run ./itest/acceptance $(value JUDGE)
+
+## interop    gotgt and go-nbd as clients and peers, in a module of their own (INTEROP= for flags: -bench . measures)
+interop:
+	cd itest/interop && $(GO) test -count=1 $(value INTEROP) .
 
 ## lint       gofmt, go vet, directions of imports, sizes, staticcheck where it can be had
 lint:
