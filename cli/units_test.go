@@ -1,0 +1,49 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"pstorage/cli/packaging"
+	"pstorage/cli/systemd"
+)
+
+const settingsName = "etc/pstorage/daemons.env"
+
+func TestMakeMDSConfiguresItsService(t *testing.T) {
+	for name, c := range map[string]struct {
+		files            map[string]string
+		cluster, options string
+	}{
+		"no file":            {nil, "mine", "--insecure-network"},
+		"as installed":       {map[string]string{settingsName: packaging.Settings()}, "mine", "--insecure-network"},
+		"with options":       {map[string]string{settingsName: "CLUSTER=mine\nMDSD_ARGS=--zeroconf"}, "mine", "--insecure-network --zeroconf"},
+		"of another cluster": {map[string]string{settingsName: "CLUSTER=other\n"}, "other", ""},
+		"pcs1 is in use":     {map[string]string{settingsName: "CLUSTER=pcs1\n", "etc/pstorage/clusters/pcs1/bs.list": ""}, "pcs1", ""},
+	} {
+		s := newSession(t)
+		for file, text := range c.files {
+			s.put(file, text)
+		}
+		s.must("-c", "mine", "make-mds", "-I", "-a", "192.0.2.1", "-r", filepath.Join(s.root, "mds"), "--insecure-network")
+		if got := systemd.Settings(s.text(settingsName)); got.Get("CLUSTER") != c.cluster || got.Get("MDSD_ARGS") != c.options {
+			t.Errorf("%s:\n%s", name, got)
+		}
+	}
+}
+
+func TestOneUnitStartsTheChunkServersOfAllClusters(t *testing.T) {
+	s := newSession(t)
+	s.put(settingsName, "CLUSTER=b\n")
+	s.put("etc/pstorage/clusters/a/services.list", "cs 1025 /reused\ncs 1026 /a\n")
+	s.put("etc/pstorage/clusters/b/services.list", "mds 1 /mds\ncs 1025 /reused\ncs 1026 /removed\ncs 1027 /again\ncs 1028 /again\n")
+	s.put("var/lib/pstorage/b/removed.list", "cs 1026 /removed\ncs 1027 /again\n")
+	s.must("generator", s.root)
+	if got := s.text("pstorage-csd.service.d/00-pstorage.conf"); !strings.HasSuffix(got, "start pstorage-csd@reused.service pstorage-csd@again.service pstorage-csd@a.service\n") {
+		t.Errorf("the unit gets\n%s", got)
+	}
+	if s.text("pstorage-a.env") != "CLUSTER=a\n" || s.text("pstorage-csd@a.service.d/00-pstorage.conf") == "" || s.text("pstorage-csd@reused.service.d/00-pstorage.conf") != "" {
+		t.Error("the servers are not started for their own clusters")
+	}
+}
