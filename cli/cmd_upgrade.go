@@ -223,7 +223,12 @@ Exit codes:
 var upgradeStages = []struct {
 	kind  upgrade.Kind
 	units string
-}{{upgrade.MetadataServer, systemd.MetadataServer}, {upgrade.ChunkServer, systemd.EachChunkServer}, {upgrade.FrontEnd, systemd.FrontEnds}}
+}{
+	{upgrade.MetadataServer, systemd.MetadataServer},
+	{upgrade.ChunkServer, systemd.EachChunkServer},
+	{upgrade.ChunkServer, systemd.Hotplug},
+	{upgrade.FrontEnd, systemd.FrontEnds},
+}
 
 func (a *app) restartServices(ctx context.Context, r restartServices) error {
 	if r.wait > 0 {
@@ -258,7 +263,7 @@ func (r restartServices) spares(d systemd.Daemon, kind upgrade.Kind, cluster str
 	switch {
 	case r.dryRun:
 		return "this is a dry run"
-	case d.Cluster != cluster:
+	case d.Cluster != cluster && d.Unit != systemd.Hotplug: // that one serves no data, and is given no -c
 		return fmt.Sprintf("it was started with -c %q; run restart-services for that cluster", d.Cluster)
 	case kind == upgrade.FrontEnd && !r.frontEnds:
 		return fmt.Sprintf("when its clients can connect again, run: pstorage -c %s restart-services --front-ends", cluster)

@@ -18,6 +18,7 @@ const (
 	MetadataServer = "pstorage-mdsd.service"
 	ChunkServers   = "pstorage-csd.service" // starts and stops all instances of ChunkServer
 	FrontEnds      = "pstorage-targetd.service"
+	Hotplug        = "pstorage-hotplugd.service"
 	// EachChunkServer is a pattern for the units that ChunkServer returns.
 	EachChunkServer = "pstorage-csd@*.service"
 )
