@@ -75,7 +75,7 @@ func (s *Site) useGuide(ctx context.Context) error {
 	return s.onAll(ctx, `grep -Eq '^[0-9a-f]{16}$' /etc/pstorage/host_id
 		pstorage-make-cs -c pcs1 -r '/pstorage/pcs1-cs 2' | grep 'systemctl enable --now pstorage-csd$'
 		running() { [ $(p list-services -C | grep -c running) = $1 ]; }
-		service pstorage-csd start; running 2
+		service pstorage-csd start; until running 2; do sleep 1; done
 		service pstorage-csd stop; running 0
 		systemctl start pstorage-csd@pstorage-disk1-cs; running 1
 		service pstorage-csd restart; running 2

@@ -30,7 +30,9 @@ const debianPackages = "systemd,systemd-sysv,dbus,procps,man-db,bash-completion,
 // it gets a mount namespace of its own.
 func makeRoot(ctx context.Context, dir string) error {
 	return run(ctx, "unshare", "--mount", "--propagation", "private", "mmdebstrap", "--quiet", "--variant=minbase", "--include="+debianPackages,
-		`--customize-hook=rm -f "$1/etc/machine-id" "$1/var/lib/dbus/machine-id" "$1/etc/hostname"`,
+		// Each copy gets an identity of its own. Without the empty file, its first boot would
+		// enable all units.
+		`--customize-hook=rm -f "$1/etc/machine-id" "$1/var/lib/dbus/machine-id" "$1/etc/hostname"; touch "$1/etc/machine-id"`,
 		"bookworm", dir, "deb http://deb.debian.org/debian bookworm main")
 }
 
@@ -126,9 +128,9 @@ func (m *machine) run(ctx context.Context, lines string) (string, error) {
 	defer cancel()
 	const helpers = `p() { pstorage -c pcs1 "$@"; }
 exits() { local want=$1 got=0; shift; "$@" || got=$?; [ $got = $want ] || { echo "$*: exit code $got, not $want"; return 1; }; }
-trap 'echo "failed: $BASH_COMMAND"' ERR
+trap 'echo "line $LINENO has failed: $BASH_COMMAND" >&2' ERR
 `
-	command := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.init), "--all", "bash", "-ec", helpers+lines)
+	command := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.init), "--all", "bash", "-Eec", helpers+lines)
 	command.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", "DEBIAN_FRONTEND=noninteractive"}
 	command.WaitDelay = time.Second
 	out, err := command.CombinedOutput()
