@@ -165,7 +165,7 @@ func (p *proposal) addMount(cluster, mount string) {
 	p.Fstab = fmt.Sprintf("pstorage://%s %s fuse.pstorage %s 0 0", cluster, drive.FstabField(mount), options)
 }
 
-// journalsPerSSD is how many rotating disks, of up to 250 MB a second, a fast NVMe SSD keeps up
+// journalsPerSSD is how many rotating disks an SSD of 1,000 MB a second keeps up
 // with. It is also enough to lose at once.
 const journalsPerSSD = 6
 

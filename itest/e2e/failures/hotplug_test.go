@@ -302,6 +302,7 @@ func TestAnInterruptedDiskServesOnceTheClusterIsBack(t *testing.T) {
 	h := newPlugHost(t, c, "one", "0.0.1")
 	disk := loopdisk.New(t)
 	disk.Shell(`printf 'label: gpt\nname=pstorage-hotplug-unfinished\n' | sfdisk -q "$FILE"; head -c 1M /dev/urandom | dd of="$FILE" conv=notrunc bs=1M seek=2`)
+	disk.Shell("echo HOTPLUG_FILESYSTEM=xfs >>" + h.root + "/etc/pstorage/hotplug.config")
 	c.MDS[0].Kill()
 	disk.Plug(h.bay)
 	h.start()
@@ -310,6 +311,29 @@ func TestAnInterruptedDiskServesOnceTheClusterIsBack(t *testing.T) {
 	h.start()
 	check(t, c.StartMDS(ctx, 0))
 	awaitServer(t, c, "one")
+
+	// A copy of the disk would be the same server a second time.
+	twin := loopdisk.New(t)
+	disk.Shell(fmt.Sprintf(`fsfreeze -f %s; cp --sparse=always "$FILE" %s; fsfreeze -u %[1]s`, disk.Mounts()[0], twin.File))
+	h.awaitEvent(twin.Plug(h.bay), "it is a copy")
+}
+
+func TestADiskThatWasSetUpByHandIsServedWhereItIsMounted(t *testing.T) {
+	t.Parallel()
+	c, _ := plugCluster(t)
+	h, dir := newPlugHost(t, c, "one", "0.0.1"), t.TempDir()
+	disk := loopdisk.New(t).Plug(h.bay)
+	disk.Shell(`mkfs.ext4 -q -L pstorage-hotplug "$DISK"; mount "$DISK" ` + dir)
+	h.expect("-c "+cluster.Name+" make-cs -t 1 -r "+dir+"/cs", 0)
+	h.start()
+	if server := awaitServer(t, c, "one"); server.Folder != dir+"/cs" {
+		t.Errorf("it is served in %s", server.Folder)
+	}
+	disk.Pull()
+	h.awaitEvent(disk, "is released")
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 || len(disk.Mounts()) > 0 {
+		t.Errorf("%v, %v, mounted at %q", left, err, disk.Mounts())
+	}
 }
 
 func TestPreparingAsksAsMuchAsThereIsToLose(t *testing.T) {
