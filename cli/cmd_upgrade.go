@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"pstorage/cli/print"
 	"pstorage/cli/systemd"
 	"pstorage/cli/upgrade"
+	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -73,8 +73,13 @@ func (a *app) withCluster(f func(upgrade.Cluster) error) error {
 	}
 	defer closer.Close()
 	c := upgrade.Cluster{Meta: meta, Answers: a.answers, CallTime: a.timeout}
-	if connection, ok := meta.(grpc.ClientConnInterface); ok {
+	if connection, ok := meta.(*client.Client); ok {
 		c.Daemons = metapb.NewDaemonsClient(connection)
+		// Without this machine's certificate, a closed cluster would report an intruder.
+		c.Answers = func(ctx context.Context, address string) bool {
+			_, err := client.Ask(ctx, address, client.WithNode(a.layout()))
+			return err == nil
+		}
 	}
 	return f(c)
 }

@@ -65,7 +65,9 @@ func (s *Site) upgrade(ctx context.Context, servers func(context.Context) error)
 		err = inTurn(restarts)
 	}
 	if err == nil {
-		err = s.on(ctx, 1, `p upgrade-check --wait 1m | grep 'All daemons have version `+next+`'; p ls | exits 1 grep upgrade`)
+		err = s.on(ctx, 1, `p upgrade-check --wait 1m | grep 'All daemons have version `+next+`'
+			p ls | exits 1 grep upgrade
+			p get-event | exits 1 grep 'was refused'`)
 	}
 	return fmt.Sprintf("%d daemons restarted one at a time; longest wait %v for servers, %v for front ends", len(restarts), forServers, forFrontEnds), err
 }
