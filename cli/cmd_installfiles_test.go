@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -68,13 +69,13 @@ func TestEachTopicHasItsText(t *testing.T) {
 }
 
 func TestOnlyANewHostGetsARandomHostID(t *testing.T) {
-	for had, digits := range map[string]int{"etc/motd": 16, "etc/pstorage/clusters/a/bs.list": 0, "var/lib/pstorage/host.id": 0} {
+	for had, want := range map[string]string{"etc/motd": `^\S+-[0-9a-f]{8}\n$`, "etc/pstorage/clusters/a/bs.list": "^$", "var/lib/pstorage/host.id": "^$"} {
 		s := newSession(t)
 		s.put(had, "")
 		s.must("install-files", "--destdir", s.root, "--configure", "--host-id")
 		id := s.text("etc/pstorage/host_id")
 		s.must("install-files", "--destdir", s.root, "--configure", "--host-id")
-		if len(strings.TrimSpace(id)) != digits || s.text("etc/pstorage/host_id") != id {
+		if !regexp.MustCompile(want).MatchString(id) || s.text("etc/pstorage/host_id") != id {
 			t.Errorf("with %s: %q, then %q", had, id, s.text("etc/pstorage/host_id"))
 		}
 	}

@@ -1,16 +1,18 @@
 package packaging
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 )
 
-// hostIDSize is the number of random bytes in host_id: 16 hexadecimal digits, as in the guide.
-const hostIDSize = 8
+// hostIDSize is the number of random bytes in host_id.
+const hostIDSize = 4
 
 // Configure gives the host below a root the configuration files that it lacks. They belong to the
 // administrator from then on: no package owns them, so none replaces or deletes them.
@@ -24,9 +26,7 @@ func Configure(root string, identify bool) error {
 	}
 	var errs []error
 	if identify && absent(filepath.Join(etc, "clusters")) && absent(filepath.Join(root, "/var/lib/pstorage")) {
-		id := make([]byte, hostIDSize)
-		_, _ = rand.Read(id) // never fails
-		errs = append(errs, create(filepath.Join(etc, "host_id"), hex.EncodeToString(id)+"\n"))
+		errs = append(errs, create(filepath.Join(etc, "host_id"), newHostID()+"\n"))
 	}
 	entries, _ := embedded.ReadDir("etc")
 	for _, e := range entries {
@@ -34,6 +34,17 @@ func Configure(root string, identify bool) error {
 	}
 	return errors.Join(errs...)
 }
+
+// newHostID returns the host's short name and random digits. Lists and events show it, so people
+// have to know the host by it. The digits tell hosts of the same name apart.
+func newHostID() string {
+	digits := make([]byte, hostIDSize)
+	_, _ = rand.Read(digits) // never fails
+	name, _ := os.Hostname() // without a name, the digits do
+	return cmp.Or(shortName.FindString(name), "host") + "-" + hex.EncodeToString(digits)
+}
+
+var shortName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,31}`)
 
 func absent(name string) bool {
 	_, err := os.Lstat(name)

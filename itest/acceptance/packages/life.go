@@ -72,7 +72,7 @@ func (s *Site) followManual(ctx context.Context) error {
 }
 
 func (s *Site) useGuide(ctx context.Context) error {
-	return s.onAll(ctx, `grep -Eq '^[0-9a-f]{16}$' /etc/pstorage/host_id
+	return s.onAll(ctx, `grep -Eq '^host[123]-[0-9a-f]{8}$' /etc/pstorage/host_id
 		pstorage-make-cs -c pcs1 -r '/pstorage/pcs1-cs 2' | grep 'systemctl enable --now pstorage-csd$'
 		running() { [ $(p list-services -C | grep -c running) = $1 ]; }
 		service pstorage-csd start; until running 2; do sleep 1; done
