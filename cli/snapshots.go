@@ -134,7 +134,7 @@ func holdVolumes(ctx context.Context, a *app, meta metapb.MetaClient, paths []st
 	}
 	for _, path := range paths {
 		opening, cancel := context.WithTimeout(ctx, holdOpenTime)
-		_, err := client.Open(opening, path, blockstore.OpenOptions{})
+		_, err := client.Open(opening, path, blockstore.OpenOptions{ReadOnly: true})
 		cancel()
 		if err != nil {
 			return client, err
