@@ -44,6 +44,9 @@ func (a *app) startMount(ctx context.Context, h serviceEnv, f *mountCommandFlags
 	c.add(names.Close)
 	server, err := fuse.Mount(dir, names, fuse.Options{Source: f.source, Flags: f.flags, Logger: h.logger,
 		Snapshots: target.MountSnapshots(volumes, s.meta), Texts: a.mountTexts(s.cached), Registry: h.registry})
+	if busy(err) {
+		return nil, a.explain(dir, err)
+	}
 	if err != nil {
 		return nil, err
 	}
