@@ -187,6 +187,8 @@ func printRemovals(w io.Writer, reply *metapb.RemoveServersReply, r removeCS) (e
 			_, err = fmt.Fprintf(w, "chunk server %d stays\n", s.GetId())
 		case r.force && s.GetState() != metapb.Server_ACTIVE:
 			_, err = fmt.Fprintf(w, "chunk server %d is dropped\n", s.GetId())
+		case s.GetReplicas() == 0:
+			_, err = fmt.Fprintf(w, "chunk server %d is releasing: 0 chunks to be moved, so it is dropped at once\n", s.GetId())
 		default:
 			_, err = fmt.Fprintf(w, "chunk server %d is releasing: %d chunks to be moved\n", s.GetId(), s.GetReplicas())
 		}
