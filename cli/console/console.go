@@ -22,11 +22,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -138,9 +140,15 @@ func closeAll(listeners []net.Listener) (err error) {
 }
 
 // run runs a command. Pages show its result as soon as it has ended.
-func (c *Console) run(ctx context.Context, command action.Command) int {
-	exit := c.config.Run(ctx, command)
-	if exit == 0 {
+func (c *Console) run(ctx context.Context, command action.Command) (exit int) {
+	defer func() {
+		if r := recover(); r != nil { // a command must not take the metadata server with it
+			c.config.Logger.Error("a command of the console has failed an assertion", "args", command.Args, "panic", r, "stack", string(debug.Stack()))
+			fmt.Fprintln(command.Err, "The command has failed. The metadata server's log says why.")
+			exit = 1
+		}
+	}()
+	if exit = c.config.Run(ctx, command); exit == 0 {
 		c.watcher.refresh(ctx, true)
 	}
 	return exit

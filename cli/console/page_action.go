@@ -13,6 +13,7 @@ import (
 
 	"pstorage/cli/console/action"
 	"pstorage/cli/console/view"
+	"pstorage/cli/print"
 )
 
 // quickTime is how long a request waits for its job. Longer work gets a page with its progress.
@@ -114,8 +115,8 @@ func (c *Console) do(p *page) {
 		showForm(p, http.StatusUnprocessableEntity, a, values, view.Capital(err.Error())+".")
 		return
 	}
-	order := action.Order{User: p.User.Name, Title: a.Heading(values), Line: a.Line(p.site(), values), Next: a.NextPage(values), Report: a.Report,
-		Args: a.Args(values), Secrets: a.Secrets(values)}
+	order := action.Order{Args: a.Args(values), Secrets: a.Secrets(values), Description: action.Description{User: p.User.Name, Title: a.Heading(values),
+		Line: a.Line(p.site(), values), Next: a.NextPage(values), Action: a.ID, Subject: values.Get(a.Fields[0].Name), Report: a.Report}}
 	switch {
 	case a.Script != nil:
 		showForm(p, http.StatusOK, a, values, "")
@@ -155,11 +156,7 @@ func (p *page) follow(s action.State) {
 		p.redirect("/tasks/" + s.ID)
 		return
 	}
-	separator := "?"
-	if strings.Contains(s.Next, "?") {
-		separator = "&"
-	}
-	p.redirect(s.Next + separator + "done=" + s.ID)
+	p.redirect(s.Result())
 }
 
 // complaint returns what a command has said, without what only helps on a terminal.
@@ -228,6 +225,20 @@ func (c *Console) job(p *page) *action.Job {
 		p.missing("There is no such task. Tasks are forgotten when the metadata server is restarted.")
 	}
 	return job
+}
+
+// Progress says how far a running job has come. Of commands that wait in silence, the picture tells.
+func (p *page) Progress(s action.State) string {
+	node := slices.IndexFunc(p.Picture.HA.Nodes, func(n print.HANode) bool { return n.Name == s.Subject })
+	switch volume := p.Picture.volume(s.Subject); {
+	case s.Sent > 0:
+		return view.Bytes(s.Sent) + " sent"
+	case s.Action == "drain" && node >= 0:
+		return view.Count(p.Picture.HA.Nodes[node].Resources, "resource") + " left on the host"
+	case s.Action == "flatten" && volume != nil:
+		return "The volume has " + view.Bytes(volume.Taken()) + " of its own by now"
+	}
+	return cmp.Or(s.LastLine(), "Working…")
 }
 
 type taskData struct {

@@ -7,9 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"pstorage/cli/console/view"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
@@ -91,20 +88,25 @@ func (c *Console) volume(p *page) {
 	p.show("volumes", "volume", name, data)
 }
 
-// findVolume returns a volume as it is now, or else as it was last seen; nil: there is none.
-func (c *Console) findVolume(p *page, name string) *view.Volume {
-	all := p.Picture.Volumes
+// findVolume returns a volume; nil: there is none. It asks the leader only for one that the picture
+// lacks, since a lookup may have to wait until the health of all volumes is known.
+func (c *Console) findVolume(p *page, name string) (found *view.Volume) {
+	if found = p.Picture.volume(name); found != nil {
+		return found
+	}
 	p.ask(func(ctx context.Context) error {
 		f, err := c.cluster.Lookup(ctx, &metapb.LookupRequest{Path: "/" + name})
-		if err == nil {
-			all = view.NewVolumes([]*metapb.FileInfo{f}, p.Picture.Status)
-		} else if status.Code(err) == codes.NotFound {
-			all = nil
+		if volumes := view.NewVolumes([]*metapb.FileInfo{f}, p.Picture.Status); err == nil && len(volumes) > 0 {
+			found = volumes[0]
 		}
 		return err
 	})
-	if i := slices.IndexFunc(all, func(v *view.Volume) bool { return v.Name == name }); i >= 0 {
-		return all[i]
+	return found
+}
+
+func (p *picture) volume(name string) *view.Volume {
+	if i, found := slices.BinarySearchFunc(p.Volumes, name, func(v *view.Volume, name string) int { return strings.Compare(v.Name, name) }); found {
+		return p.Volumes[i]
 	}
 	return nil
 }
@@ -139,7 +141,7 @@ type connectData struct {
 func newConnectData(p *page, v *view.Volume) connectData {
 	i := slices.IndexFunc(view.Clients, func(c view.Client) bool { return c.ID == p.Query.Get("client") })
 	data := connectData{Clients: view.Clients, Client: view.Clients[max(i, 0)]}
-	nbd, iscsi := p.Picture.Ways(v, p.Picture.Volumes)
+	nbd, iscsi := p.Picture.Ways(v)
 	if data.Client.NBD {
 		data.Ways = nbd
 	}

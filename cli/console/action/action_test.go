@@ -61,7 +61,7 @@ func askTwice(_ context.Context, c Command) int {
 func TestAnAnswerIsForTheQuestionThatWasRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		jobs := NewJobs(t.Context(), askTwice)
-		job, _ := jobs.Start(Order{User: "anna"})
+		job, _ := jobs.Start(Order{Description: Description{User: "anna"}})
 		first := job.Await(time.Minute)
 		job.Answer(first.Asked, true)
 		second := job.Await(time.Minute)

@@ -36,26 +36,31 @@ type Command struct {
 // Runner runs a command, and returns its exit code.
 type Runner func(context.Context, Command) int
 
+// Description is what pages say about a job.
+type Description struct {
+	User, Title, Line, Next string
+	Action, Subject         string // its ID, and the value of its first field
+	Report                  bool   // as in Action
+}
+
 // Order says what a job is to do.
 type Order struct {
-	User, Title, Line, Next string
-	Report                  bool // as in Action
-	Args, Secrets           []string
-	Download                io.Writer // gets standard output; nil: it is kept with the messages
+	Description
+	Args, Secrets []string
+	Download      io.Writer // gets standard output; nil: it is kept with the messages
 }
 
 // State is how far a job has come.
 type State struct {
-	ID                      string
-	User, Title, Line, Next string
-	Report                  bool
-	Began, Ended            time.Time
-	Output                  string
-	Sent                    uint64 // bytes of the download
-	Question                string // that waits for an answer
-	Asked                   int    // the number of that question
-	Stopped                 bool   // by its user
-	Exit                    int
+	Description
+	ID           string
+	Began, Ended time.Time
+	Output       string
+	Sent         uint64 // bytes of the download
+	Question     string // that waits for an answer
+	Asked        int    // the number of that question
+	Stopped      bool   // by its user
+	Exit         int
 }
 
 // Running tells whether the command has not ended yet.
@@ -63,6 +68,17 @@ func (s State) Running() bool { return s.Ended.IsZero() }
 
 // Succeeded tells whether the command has done what it was asked.
 func (s State) Succeeded() bool { return !s.Running() && s.Exit == 0 }
+
+// Result returns the address of the page to go on with. After a success, that page says so.
+func (s State) Result() string {
+	switch {
+	case !s.Succeeded() || s.Report:
+		return s.Next
+	case strings.Contains(s.Next, "?"):
+		return s.Next + "&done=" + s.ID
+	}
+	return s.Next + "?done=" + s.ID
+}
 
 // LastLine returns what the command has said last.
 func (s State) LastLine() string { return s.Output[strings.LastIndexByte(s.Output, '\n')+1:] }
@@ -104,7 +120,7 @@ func (l *Jobs) Start(o Order) (*Job, error) {
 	}
 	ctx, stop := context.WithCancel(l.alive)
 	j := &Job{stop: stop, answers: make(chan bool, 1), asking: make(chan struct{}, 1), done: make(chan struct{}),
-		state: State{ID: rand.Text(), User: o.User, Title: o.Title, Line: o.Line, Next: o.Next, Report: o.Report, Began: time.Now()}}
+		state: State{ID: rand.Text(), Description: o.Description, Began: time.Now()}}
 	c := Command{Args: o.Args, User: o.User, Secrets: o.Secrets, Out: messages{j}, Err: messages{j}, Ask: func(q string) bool { return j.ask(ctx, q) }}
 	if o.Download != nil {
 		c.Out = download{j, o.Download}

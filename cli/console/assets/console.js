@@ -60,6 +60,7 @@ async function update(byUser) {
     if (number !== updates) return;
     if (answer.status === 401 || answer.redirected) return location.reload();
     const page = new DOMParser().parseFromString(text, 'text/html');
+    if ($('[data-continue]', page) && !$('[data-continue]')) return location.replace($('[data-continue]', page).getAttribute('href'));
     merge($('#shell'), $('#shell', page));
     document.title = page.title;
     $('#offline').hidden = true;

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/cli/print"
+	"pstorage/meta/metapb"
 )
 
 var clock = Clock{time.Date(2026, 5, 4, 14, 5, 0, 0, time.FixedZone("", 2*3600))}
@@ -88,7 +89,7 @@ func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 		"a/b":  "192.0.2.9:10809 moves; 192.0.2.3:10809 other; ",
 		"lun":  "192.0.2.7:3260, [2001:db8::7]:3260 iqn.t; ",
 	} {
-		nbd, iscsi := s.Ways(&Volume{Volume: print.Volume{Name: volume}}, nil)
+		nbd, iscsi := s.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/" + volume}}, &print.Status{})[0])
 		got := ""
 		for _, way := range append(nbd, iscsi...) {
 			got += way.Label() + "; "

@@ -9,12 +9,14 @@ import (
 
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
+	"pstorage/target/iscsi"
 )
 
 // Volume is a volume with what it does now.
 type Volume struct {
 	print.Volume
-	IO print.IO
+	IO     print.IO
+	target string // its name where each volume is an iSCSI target; empty: it is none
 }
 
 // Taken returns the bytes of the chunks that were written, each counted once.
@@ -70,10 +72,19 @@ func NewVolumes(files []*metapb.FileInfo, s *print.Status) (all []*Volume) {
 			}
 		}
 	}
+	var outside []string // of folders
 	for _, f := range files {
-		if v := print.NewVolume(f); !v.Directory && v.Link == "" {
-			all = append(all, &Volume{v, busy[v.Name]})
+		v := print.NewVolume(f)
+		if v.Directory || v.Link != "" {
+			continue
 		}
+		if all = append(all, &Volume{Volume: v, IO: busy[v.Name]}); !strings.Contains(v.Name, "/") {
+			outside = append(outside, v.Name)
+		}
+	}
+	targets := iscsi.TargetNames(outside)
+	for _, v := range all {
+		v.target = targets[v.Name]
 	}
 	slices.SortFunc(all, func(a, b *Volume) int { return strings.Compare(a.Name, b.Name) })
 	return all

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"pstorage/cli/print"
-	"pstorage/target/iscsi"
 )
 
 // Default ports, for addresses without one.
@@ -70,7 +69,7 @@ func (s Serving) TargetOf(volume string) (*print.Target, uint32) {
 
 // Ways returns where a volume is served. Those that others can reach come first, and then those of
 // the host that has it open, since one front end at a time serves a volume.
-func (s Serving) Ways(v *Volume, all []*Volume) (overNBD, overISCSI []Way) {
+func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 	if t, lun := s.TargetOf(v.Name); t != nil {
 		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun, Account: t.Account, Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running"}
 		for _, p := range t.Portals {
@@ -84,14 +83,13 @@ func (s Serving) Ways(v *Volume, all []*Volume) (overNBD, overISCSI []Way) {
 			overNBD = append(overNBD, nbdWay("", url.URL{Scheme: "nbd", Host: withPort(e.Address, nbdPort)}, e))
 		}
 	}
-	target := targetName(v.Name, all)
 	for _, f := range s.FrontEnds {
 		nbd, portals := f.addresses()
 		for _, at := range nbd {
 			overNBD = append(overNBD, f.exported(at, v.Name, exports)...)
 		}
-		if len(portals) > 0 && target != "" {
-			overISCSI = append(overISCSI, Way{Host: f.Host, Addresses: portals, Name: target, LUN: 1})
+		if len(portals) > 0 && v.target != "" {
+			overISCSI = append(overISCSI, Way{Host: f.Host, Addresses: portals, Name: v.target, LUN: 1})
 		}
 	}
 	rank := func(w Way) int {
@@ -101,20 +99,6 @@ func (s Serving) Ways(v *Volume, all []*Volume) (overNBD, overISCSI []Way) {
 		slices.SortStableFunc(ways, func(a, b Way) int { return rank(a) - rank(b) })
 	}
 	return overNBD, overISCSI
-}
-
-// targetName returns the target of a volume where each has one; empty: it has none.
-func targetName(volume string, all []*Volume) string {
-	if strings.Contains(volume, "/") {
-		return ""
-	}
-	names := []string{volume}
-	for _, v := range all { // another one may have the same spelling in iSCSI
-		if v.Name != volume && !strings.Contains(v.Name, "/") {
-			names = append(names, v.Name)
-		}
-	}
-	return iscsi.TargetNames(names)[volume]
 }
 
 // addresses returns where the front end listens. Its host's name stands for all of its addresses.

@@ -74,7 +74,6 @@ func (t Trial) useVolume(ctx context.Context, w *window, demo string) error {
 	w.See("qemu-img convert")
 	w.look("connect")
 	w.Click("Copy")
-	w.See("Copied")
 	guest := strings.Replace(w.Clipboard(), "-accel kvm ", "", 1) + " -display none -no-reboot" // the trial needs no KVM
 	fill := w.Text(".command ~ .command code")
 	uri := strings.TrimSuffix(demo, "demo") + "guest"

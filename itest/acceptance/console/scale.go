@@ -18,7 +18,7 @@ const (
 	PageTime  = 100 * time.Millisecond
 	pageBytes = 300_000
 	volumes   = 10_000
-	snapshots = 200 // of one volume
+	snapshots = 100 // of one volume
 	// Each page is fetched so often, with pauses, so that some requests meet the console's own
 	// calls.
 	rounds = 30

@@ -68,7 +68,7 @@ func (t tour) agrees() {
 				return err
 			}
 			shown := strings.ToLower(t.w.Text("main"))
-			same := strings.TrimSpace(t.w.Text(".health")) == state.State()
+			same := strings.TrimSpace(t.w.Text(".health .state")) == state.State()
 			for _, c := range state.Conditions {
 				same = same && strings.Contains(shown, strings.ToLower(c.Text())) && strings.Contains(shown, strings.ToLower(c.Advice))
 			}

@@ -184,7 +184,7 @@ func TestHostsAreDrainedAndServersReleased(t *testing.T) {
 	v.done("move", "resource", "keeper", "node", "h1")
 	v.sees("/targets", "keeper active h1")
 	v.done("release", "server", "1027")
-	v.sees("/", "Everything is safe.", "All 2 chunk servers are up")
+	v.sees("/", "Everything is safe.", "2 of 2 up")
 }
 
 func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
@@ -253,7 +253,7 @@ func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {
 	b.Press("db" + browser.Tab + "5G")
 	b.SeeIn("#line", "create db -s 5G")
 	b.Press(browser.Enter)
-	b.See("created db, 5GB")
+	b.SeeIn("#notices", "created db, 5GB")
 	b.Click("Volumes")
 	b.SeeIn("h1", "Volumes")
 	b.Fill("Search", "d")
@@ -264,7 +264,6 @@ func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {
 	b.Click("dessert")
 	b.Click("Connect")
 	b.Click("Copy")
-	b.See("Copied")
 	has(t, b.Clipboard(), "qemu-system-x86_64", "/dessert,format=raw")
 	b.Screen(390, 844, true)
 	for _, address := range pages {

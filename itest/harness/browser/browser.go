@@ -226,10 +226,16 @@ func (b *Browser) Press(keys string) {
 	b.do("/actions", object{"actions": []object{{"type": "key", "id": "keyboard", "actions": actions}}}, nil)
 }
 
-// Clipboard returns what was copied last.
+// Clipboard waits until something was copied, and returns it.
 func (b *Browser) Clipboard() (text string) {
 	b.do("/permissions", object{"descriptor": object{"name": "clipboard-read"}, "state": "granted"}, nil)
-	b.Run("return navigator.clipboard.readText()", &text)
+	b.until("read the clipboard", func() error {
+		err := b.call("/execute/sync", object{"script": "return navigator.clipboard.readText()", "args": []any{}}, &text)
+		if err == nil && text == "" {
+			return errors.New("it is empty")
+		}
+		return err
+	})
 	return text
 }
 
