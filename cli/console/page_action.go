@@ -227,7 +227,7 @@ func (c *Console) job(p *page) *action.Job {
 	return job
 }
 
-// Progress says how far a running job has come. Of commands that wait in silence, the picture tells.
+// Progress says how far a running job has come. For commands that say nothing, the picture tells.
 func (p *page) Progress(s action.State) string {
 	node := slices.IndexFunc(p.Picture.HA.Nodes, func(n print.HANode) bool { return n.Name == s.Subject })
 	switch volume := p.Picture.volume(s.Subject); {

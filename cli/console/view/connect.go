@@ -117,7 +117,7 @@ func linuxISCSI(w Way) []Instruction {
 	s.add(node + " -o update -n node.startup -v automatic")
 	s.add(node + " --login")
 	steps := []Instruction{{"As root, with open-iscsi installed, log in now and at every boot:", s.String()},
-		{"The disk is:", "ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())}}
+		{"The disk is:", "udevadm settle; ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())}}
 	if len(w.Addresses) > 1 {
 		steps = append(steps, Instruction{"There are several paths: use the one disk that multipathd makes of them.", "multipath -ll"})
 	}
