@@ -140,7 +140,7 @@ func (s *Site) installRelease(ctx context.Context) error {
 			join = "-I"
 		}
 		err = errors.Join(run(ctx, "make", "-C", source, "install", "DESTDIR="+s.machines[i].root), s.on(ctx, i, `mkdir -p /etc/pstorage
-			printf '%s\n' CLUSTER=pcs1 MDSD_ARGS=--insecure-network CSD_ARGS=--insecure-network TARGETD_ARGS= >/etc/pstorage/daemons.env
+			printf '%s\n' CLUSTER=pcs1 {MDSD,CSD,TARGETD}_ARGS=--insecure-network >/etc/pstorage/daemons.env
 			echo secret >/root/password
 			p make-mds `+join+" -a "+recipe.Address(i)+` -r /pstorage/disk1/mds --password-file /root/password --insecure-network
 			systemctl daemon-reload
