@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -82,7 +83,7 @@ func (a *app) authNode(ctx context.Context, n authNode) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	got, err := join.Ask(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
+	got, err := askToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
 		return attempt(ctx, c, join.Machine{Cluster: a.cluster, Name: host.name, Roles: roles})
 	})
 	if err != nil {
@@ -99,6 +100,25 @@ func (a *app) authNode(ctx context.Context, n authNode) error {
 	}
 	fmt.Fprintf(a.err, "until you revoke it, the cluster also accepts what this machine was before: pstorage -c %s revoke-node %v\n", a.cluster, former.Node)
 	return nil
+}
+
+// electionTime is how long auth-node waits for metadata servers that run, but have no leader.
+const electionTime = 3 * time.Second
+
+// askToJoin is join.Ask, repeated during an election. A script gets here a moment after it has
+// started the cluster's first metadata server.
+func askToJoin(ctx context.Context, servers []string, attempt func(context.Context, net.Conn) (*trust.Credentials, error)) (*trust.Credentials, error) {
+	for end := time.Now().Add(electionTime); ; {
+		got, err := join.Ask(ctx, servers, attempt)
+		if !errors.Is(err, join.ErrNotNow) || time.Now().After(end) {
+			return got, err
+		}
+		select {
+		case <-time.After(electionTime / 10):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
 }
 
 // member returns this machine's identity in the cluster, or nil if it has none that the cluster
