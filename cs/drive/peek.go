@@ -1,6 +1,7 @@
 package drive
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -41,7 +42,7 @@ func readOnlyView(path string, v Volume) (*os.File, error) {
 		return nil, err
 	}
 	defer disk.Close()
-	control, err := os.Open("/dev/loop-control")
+	control, err := openLoopControl()
 	if err != nil {
 		return nil, err
 	}
@@ -66,6 +67,17 @@ func readOnlyView(path string, v Volume) (*os.File, error) {
 		}
 	}
 	return nil, errors.New("none stays free")
+}
+
+// openLoopControl loads the kernel's module first, on a host that has no file to do that on demand.
+func openLoopControl() (*os.File, error) {
+	const path = "/dev/loop-control"
+	if _, err := os.Stat(path); err != nil {
+		if _, err := run(context.Background(), "", "modprobe", "loop"); err != nil {
+			return nil, fmt.Errorf("there is no %s: %w", path, err)
+		}
+	}
+	return os.Open(path)
 }
 
 func mountDetached(device, filesystem string, options []string) (mount int, err error) {
