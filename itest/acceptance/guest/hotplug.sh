@@ -45,8 +45,9 @@ plug() { echo 1 > /sys/bus/pci/rescan && soon serves; }
 released() { on '[ -z "$(ls /pstorage/hotplug)$(systemctl list-units --no-legend --state=active,activating "pstorage-csd@*")" ]'; }
 pull() { echo 1 > "$slot/remove" && soon released; }
 
+# Udev opens a device that has appeared or changed, and the kernel connects none that is open.
 with_volume() { # COMMAND
-    modprobe nbd && nbd-client -N v 127.0.0.1 /dev/nbd0 && eval "$1" && nbd-client -d /dev/nbd0
+    modprobe nbd && udevadm settle && nbd-client -N v 127.0.0.1 /dev/nbd0 && eval "$1" && nbd-client -d /dev/nbd0
 }
 fill() {
     head -c 8M /dev/urandom > data && on 'pstorage -c pcs1 create v -s 8M; systemctl start pstorage-targetd' &&
