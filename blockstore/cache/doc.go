@@ -27,7 +27,8 @@
 //   - No request waits for the SSD longer than stallLimit. Reads go to a buffer of the cache, and
 //     are copied to the caller's only if they come in time and verify.
 //
-// Goroutines: one for each read and each write of the SSD, at most maxReads and maxWrites.
+// Goroutines: one for each read and each write of the SSD, at most maxReads and maxWrites; and
+// one that takes the results of reads from the kernel (aio.go).
 //
 // Locks: Cache.mu guards the index. It is never held during I/O or a call of a Reader, so callers
 // may hold locks of their own.

@@ -78,7 +78,7 @@ func openPath(path string, o Options) (*Cache, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := open(f, o, f.autoSize)
+	c, err := open(withAIO(f), o, f.autoSize)
 	if errors.Is(err, ErrTooSmall) && before == nil {
 		err = errors.Join(err, os.Remove(path))
 	}
