@@ -2,6 +2,8 @@ package blockstore
 
 import (
 	"context"
+	"runtime"
+	"sync"
 
 	"pstorage/blockstore/cache"
 	"pstorage/meta/metapb"
@@ -46,21 +48,69 @@ func (v *Volume) consultCache(ch *chunkState, f *fragment) (hit bool) {
 	return hit
 }
 
-// CacheRead implements cache.Reader. The data count only if the lease is still valid after they
-// were read: no chunk server has checked the epoch, and another client may have written since (R1).
+// cacheReads are the reads that the cache has ended, and that the volume has not finished yet. The
+// goroutine that finds nobody at work finishes all that come meanwhile, so that their replies
+// leave together.
+type cacheReads struct {
+	mu    sync.Mutex
+	ended []cacheRead
+	busy  bool
+}
+
+type cacheRead struct {
+	f  *fragment
+	ok bool
+}
+
+// add reports whether the caller has to finish the reads.
+func (c *cacheReads) add(r cacheRead) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = append(c.ended, r)
+	first := !c.busy
+	c.busy = true
+	return first
+}
+
+// take returns the reads that have ended. If there are none, the caller's work is done.
+func (c *cacheReads) take() (ended []cacheRead) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ended, c.ended, c.busy = c.ended, nil, len(c.ended) > 0
+	return ended
+}
+
+// CacheRead implements cache.Reader.
 func (f *fragment) CacheRead(ok bool) {
-	v, ch := f.q.v, f.ch
-	b := v.newBatch()
+	v := f.q.v
+	if !v.cacheReads.add(cacheRead{f, ok}) {
+		return
+	}
+	if v.inflight.Load() > 1 {
+		runtime.Gosched() // other reads may be about to end
+	}
+	for ended := v.cacheReads.take(); len(ended) > 0; ended = v.cacheReads.take() {
+		b := v.newBatch()
+		for _, r := range ended {
+			v.finishCacheRead(b, r)
+		}
+		v.finishBatch(b)
+	}
+}
+
+// finishCacheRead takes the data only if the lease is still valid after they were read: no chunk
+// server has checked the epoch, and another client may have written since (R1).
+func (v *Volume) finishCacheRead(b *batch, r cacheRead) {
+	ch := r.f.ch
 	ch.mu.Lock()
+	defer ch.mu.Unlock()
 	var ready fragmentList
-	if ok && v.leaseValid() {
-		v.finishFragment(b, ch, f, &ready)
+	if r.ok && v.leaseValid() {
+		v.finishFragment(b, ch, r.f, &ready)
 	} else {
-		ready.push(f)
+		ready.push(r.f)
 	}
 	v.issueAll(b, ch, &ready)
-	ch.mu.Unlock()
-	v.finishBatch(b)
 }
 
 // fillCache passes what a fragment has read to the cache, if that wants it. The range is still

@@ -29,7 +29,8 @@ type Volume struct {
 	opt         OpenOptions
 	lease       lease
 	parent      atomic.Pointer[parent] // of a clone; nil: the file is no clone, or was flattened
-	cached      *cache.Volume          // nil: there is no read cache
+	cacheReads  cacheReads
+	cached      *cache.Volume // nil: there is no read cache
 
 	size      atomic.Int64
 	opened    struct{ size, capacity int64 } // on record when it was opened, if the user sets the length
