@@ -37,8 +37,8 @@ func syncedDisk(t *testing.T, h *mounts.Host, name string) *os.File {
 }
 
 // A host stands still for longer than its leases last. One of its disks is written over NBD
-// meanwhile, and is free again when the host goes on. No process may be started in between: it would
-// close its copies of the open files, and wait for the mount.
+// meanwhile, and is free again when the host goes on. No process may be started in between: it
+// would close its copies of the open files, and wait for the mount.
 func TestAHostThatWasAwayGoesOnOnlyWithDisksThatNobodyHasWritten(t *testing.T) {
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := addMountHost(t, c)
