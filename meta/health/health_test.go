@@ -66,3 +66,10 @@ func TestTheGravestComesFirstAndWhatSaysTheSameIsPutTogether(t *testing.T) {
 		t.Errorf("%v, %v", got[2], l.Of(Volume))
 	}
 }
+
+func TestAnObjectIsNamedOnce(t *testing.T) {
+	db := Condition{Code: "chunks-degraded", Kind: Volume, Object: "db"}
+	if got := (List{db, db}).Together(); len(got) != 1 || got[0].Count != 1 || len(got[0].Objects) != 1 {
+		t.Errorf("%v", got)
+	}
+}

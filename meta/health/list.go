@@ -40,15 +40,20 @@ func (l List) Together() (out []*metapb.Condition) {
 		severity                 Severity
 	}
 	groups := map[sentence]*metapb.Condition{}
+	named := map[sentence]map[string]bool{} // a volume's retired states have its name too
 	for _, c := range l {
 		s := sentence{c.Code, c.Kind, c.What, c.Advice, c.Severity}
 		g := groups[s]
 		if g == nil {
 			g = &metapb.Condition{Code: c.Code, Severity: c.Severity, Kind: c.Kind, What: c.What, Advice: c.Advice, SinceUnix: c.Since.Unix()}
-			groups[s] = g
+			groups[s], named[s] = g, map[string]bool{}
 			out = append(out, g)
 		}
 		g.SinceUnix = min(g.SinceUnix, c.Since.Unix())
+		if c.Object != "" && named[s][c.Object] {
+			continue
+		}
+		named[s][c.Object] = true
 		g.Count++
 		if c.Object != "" && len(g.Objects) < mostObjects {
 			g.Objects = append(g.Objects, c.Object)
