@@ -97,7 +97,7 @@ func (r savedAddress) current(towards string, mine []string) (string, error) {
 // newCSAddress returns the address of a new chunk server: the given one, or this host's own in the
 // back network, or the one from which it reaches the metadata servers.
 func (a *app) newCSAddress(ctx context.Context, given string, mds []string) (savedAddress, error) {
-	here, err := a.networks(ctx)
+	here, err := a.networksWithin(ctx, a.timeout)
 	if err != nil || given != "" {
 		return savedAddress{address: given}, errors.Join(err, here.checkBack(given))
 	}

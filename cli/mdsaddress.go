@@ -27,7 +27,7 @@ func (a *app) placeMDS(ctx context.Context, m *makeMDS) error {
 	}
 	here, err := parseNetworks(m.networks)
 	if !m.first {
-		here, err = a.networks(ctx)
+		here, err = a.networksWithin(ctx, a.timeout)
 	}
 	if err != nil {
 		return err

@@ -57,12 +57,17 @@ func parseNetworks(t networks.Texts) (n hostNetworks, err error) {
 // networks returns the cluster's networks as they are now, or else as this host has heard of them
 // last.
 func (a *app) networks(ctx context.Context) (hostNetworks, error) {
+	return a.networksWithin(ctx, networksTime)
+}
+
+// networksWithin is networks with a time for the answer. A command that makes a server waits longer
+// than a daemon: it needs the cluster anyway, and the address that it chooses stays.
+func (a *app) networksWithin(ctx context.Context, wait time.Duration) (hostNetworks, error) {
 	kept, unknown := networks.Load(a.layout().Networks())
-	wait := networksTime
 	if unknown != nil && a.cluster != "" { // it would use any network
-		wait = max(a.timeout, networksTime)
+		wait = a.timeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, max(wait, networksTime))
 	defer cancel()
 	now, err := a.askNetworks(ctx, a)
 	if err != nil {
