@@ -79,8 +79,6 @@ func volumeEvent(req any) (none events.Event) {
 		if !in.Directory {
 			return event("volume-created", "was created", named(in.Path)...)
 		}
-	case *metapb.CloneRequest:
-		return event("volume-created", "was cloned from "+named(in.Path)[0]+"@"+in.Snapshot, named(in.NewPath)...)
 	case *metapb.RemoveRequest:
 		return event("volume-removed", either(in.Force, "was removed by force", "was removed"), named(in.Path)...)
 	case *metapb.ResizeRequest:
@@ -97,6 +95,12 @@ func (s *Server) snapshotEvent(req any) (none events.Event) {
 	switch in := req.(type) {
 	case *metapb.SnapshotRequest:
 		return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)
+	case *metapb.CloneRequest:
+		label, path := in.Snapshot, in.Path
+		if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok {
+			label, path = s.snapshotNamed(id)
+		}
+		return event("volume-created", "was cloned from "+named(path)[0]+"@"+label, named(in.NewPath)...)
 	case *metapb.DeleteSnapshotRequest:
 		label, path := s.snapshotNamed(in.Id)
 		return event("snapshot-deleted", "snapshot "+label+" was deleted", named(path)...)
