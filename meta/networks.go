@@ -106,17 +106,22 @@ func (t *term) setNetworks(ctx context.Context) error {
 	if _, err := t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetConfig{SetConfig: &fsmpb.SetConfig{Set: set}}}); err != nil {
 		return err
 	}
-	return t.keepNetworks()
+	return t.storeNetworks()
 }
 
-// keepNetworks makes the folder's file follow the state. It does not go back to an older state, as
-// the state machine has while it is rebuilt from the log, nor gives up what this server was given
-// before somebody leads.
+// keepNetworks is storeNetworks, but does not give up what this server was given before somebody
+// leads. A server that was just elected has not committed that yet.
 func (s *Server) keepNetworks() error {
-	have, next := s.networks.Load(), networksKept{}
-	if have.Given && s.node.raft.State() != raft.Leader && s.leaderAddress() == "" {
+	if s.networks.Load().Given && !s.Leading() && (s.node.raft.State() == raft.Leader || s.leaderAddress() == "") {
 		return nil
 	}
+	return s.storeNetworks()
+}
+
+// storeNetworks makes the folder's file follow the state. It does not go back to an older state, as
+// the state machine has while it is rebuilt from the log.
+func (s *Server) storeNetworks() error {
+	have, next := s.networks.Load(), networksKept{}
 	if err := s.View(func(v *fsm.View) error { next.Texts, next.Applied = textsOf(v), v.Applied(); return nil }); err != nil {
 		return err
 	}
