@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"github.com/spf13/cobra"
 
 	"pstorage/ploop/descriptor"
@@ -144,19 +145,14 @@ func tool(ctx context.Context, code, fine int, line ...string) error {
 
 // mountedAt returns where the file systems of a disk are mounted.
 func mountedAt(device string) (dirs []string, err error) {
-	text, err := os.ReadFile("/proc/self/mountinfo")
-	for line := range strings.Lines(string(text)) {
-		where, what, _ := strings.Cut(line, " - ")
-		place, source := strings.Fields(where), strings.Fields(what)
-		if len(place) > 4 && len(source) > 1 && (source[1] == device || strings.HasPrefix(source[1], device+"p")) {
-			dirs = append(dirs, unescape.Replace(place[4]))
+	all, err := mountinfo.GetMounts(nil)
+	for _, m := range all {
+		if m.Source == device || strings.HasPrefix(m.Source, device+"p") {
+			dirs = append(dirs, m.Mountpoint)
 		}
 	}
 	return dirs, err
 }
-
-// unescape undoes what the kernel does to names in its list of mounts.
-var unescape = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
 func (c *command) umountCommand() *cobra.Command {
 	var device, dir string
