@@ -411,6 +411,7 @@ func (s *Server) begin(ctx context.Context) error {
 	}
 	alive, end := context.WithCancel(ctx)
 	t.members = newMembership(alive, t)
+	t.members.certify() // a script may ask a new cluster for a token with its first request
 	go t.members.run()
 	l := leader.New(t, s.log)
 	served := targets.New(l, s.log)
