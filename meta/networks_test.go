@@ -96,3 +96,16 @@ func TestTheFileWithTheNetworksIsAsBefore(t *testing.T) {
 		t.Errorf("%s, %v", text, err)
 	}
 }
+
+// Between its election and its first commit a server has a state without the networks that it was
+// given. It must not take that state for the cluster's.
+func TestAServerThatWasJustElectedKeepsTheNetworksItWasGiven(t *testing.T) {
+	c := found(t, 1)
+	s := leads(t, c.up()...)
+	s.depose() // Raft still has it as the leader
+	given := networksKept{Texts: networks.Texts{Back: "127.0.0.0/8"}, Given: true}
+	s.networks.Store(&given)
+	if err := s.keepNetworks(); err != nil || *s.networks.Load() != given {
+		t.Errorf("%+v, %v", s.networks.Load(), err)
+	}
+}
