@@ -100,12 +100,20 @@ func (c *Client) Close() error {
 	var bye [requestSize]byte
 	putRequest(bye[:], CmdDisconnect, 0, 0, 0, 0)
 	if err := c.conn.SetWriteDeadline(time.Now().Add(closeTime)); err != nil { // this also ends the sending of a request
-		return errors.Join(err, c.conn.Close())
+		return errors.Join(err, c.hangUp())
 	}
 	c.mu.Lock()
 	_, err := c.conn.Write(bye[:])
 	c.mu.Unlock()
-	return errors.Join(err, c.conn.Close())
+	return errors.Join(err, c.hangUp())
+}
+
+// hangUp closes the connection. If the server has ended it first, receive has done that already.
+func (c *Client) hangUp() error {
+	if err := c.conn.Close(); !errors.Is(err, net.ErrClosed) {
+		return err
+	}
+	return nil
 }
 
 // closeTime is how long Close waits for a server that does not read.
