@@ -185,9 +185,8 @@ func (a *app) readdressBootstrap(moved []meta.Relocation) error {
 func readdressLine(line string, moved []meta.Relocation) string {
 	entries, comment, commented := strings.Cut(line, "#")
 	entries = listEntry.ReplaceAllStringFunc(entries, func(entry string) string {
-		at, err := discovery.ClientAddress(entry)
 		for _, m := range moved {
-			if from, bad := discovery.ClientAddress(m.From); err == nil && bad == nil && at == from {
+			if sameServer(entry, m.From) {
 				return m.To
 			}
 		}

@@ -47,3 +47,13 @@ func TestTheListOfMetadataServersFollowsThem(t *testing.T) {
 		t.Errorf("%s, %v", after, err)
 	}
 }
+
+func TestAServerIsListedOnceWithOrWithoutItsPort(t *testing.T) {
+	const list = "etc/pstorage/clusters/mine/bs.list"
+	s := newSession(t)
+	s.put(list, "192.0.2.1\n")
+	s.must("-c", "mine", "make-mds", "-I", "-a", "192.0.2.1:2510", "-r", filepath.Join(s.root, "mds"), "--insecure-network")
+	if got := s.text(list); got != "192.0.2.1\n" {
+		t.Errorf("bs.list has %q", got)
+	}
+}

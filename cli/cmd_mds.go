@@ -238,7 +238,7 @@ func (a *app) listBootstrap(addresses []string) error {
 	}
 	known := discovery.Entries(string(text))
 	for _, address := range addresses {
-		if slices.Contains(known, address) {
+		if slices.ContainsFunc(known, func(entry string) bool { return sameServer(entry, address) }) {
 			continue
 		}
 		known = append(known, address)
@@ -247,6 +247,14 @@ func (a *app) listBootstrap(addresses []string) error {
 		}
 	}
 	return nil
+}
+
+// sameServer reports whether two addresses of metadata servers are equal, also if one of them
+// leaves out the default port.
+func sameServer(a, b string) bool {
+	first, firstErr := discovery.ClientAddress(a)
+	second, secondErr := discovery.ClientAddress(b)
+	return a == b || firstErr == nil && secondErr == nil && first == second
 }
 
 // newServer does the checks that make-mds and make-cs share, and returns the absolute path of the

@@ -105,7 +105,7 @@ type Client struct {
 	toldSilence sync.Once
 
 	mu     sync.Mutex
-	list   []string // addresses to try, in order
+	list   []string // addresses to try, in order; each once, or missed would go round in a circle
 	conns  map[string]*grpc.ClientConn
 	now    string // the server to ask first
 	term   uint64 // the latest term that the client has heard of
@@ -152,7 +152,7 @@ func New(addrs []string, options ...Option) (*Client, error) {
 	}
 	c := &Client{
 		given: append([]string(nil), addrs...),
-		list:  append([]string(nil), addrs...),
+		list:  distinct(addrs),
 		now:   addrs[0],
 		conns: map[string]*grpc.ClientConn{},
 		dial:  defaultOptions(),
@@ -173,6 +173,16 @@ func New(addrs []string, options ...Option) (*Client, error) {
 		}
 	}
 	return c, nil
+}
+
+// distinct returns the addresses in their order, each once.
+func distinct(addresses []string) (list []string) {
+	for _, a := range addresses {
+		if !slices.Contains(list, a) {
+			list = append(list, a)
+		}
+	}
+	return list
 }
 
 func defaultOptions() []grpc.DialOption {

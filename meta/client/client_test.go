@@ -194,6 +194,14 @@ func TestWithoutAHintAllServersAreTried(t *testing.T) {
 	}
 }
 
+func TestAServerThatIsNamedTwiceDoesNotHideTheOthers(t *testing.T) {
+	down, leader := serve(t, always(lost())), serve(t, always(nil))
+	c, ctx := newClient(t, down.address, down.address, leader.address)
+	if r, err := c.Status(ctx, &metapb.StatusRequest{}); err != nil || r.Cluster != leader.address {
+		t.Fatalf("%v, %v", r, err)
+	}
+}
+
 func TestNotNowIsAskedAgainUntilTimeIsUp(t *testing.T) {
 	busy := serve(t, func(call int) error {
 		if call < 4 {
