@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -176,5 +177,10 @@ func TestAChunkServerListensWhereItReachesTheMetadataServersFrom(t *testing.T) {
 	}
 	if at, err := secure.addressTowards(mds); exitCode(err) != exitUsage || !strings.Contains(err.Error(), "--insecure-network") {
 		t.Errorf("towards %s without --insecure-network: %q, %v", own, at, err)
+	}
+	const refusal = "this machine has not joined"
+	secure.closed = func() (bool, error) { return false, errors.New(refusal) }
+	if at, err := secure.addressTowards(mds); err == nil || err.Error() != refusal {
+		t.Errorf("towards a cluster that refuses the machine: %q, %v", at, err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"pstorage/cli/daemon"
 	"pstorage/cs/wire"
 )
 
@@ -195,8 +196,11 @@ func (a *app) addressTowards(mds []string) (string, error) {
 		return "", nil
 	}
 	address := net.JoinHostPort(from, "0")
-	if err := a.checkAddresses(address); err != nil {
+	switch err := a.checkAddresses(address); {
+	case errors.Is(err, daemon.ErrNotLoopback):
 		return "", fmt.Errorf("others reach the chunk server at %w (or -a %s, if only this machine uses it)", err, anyAddress)
+	case err != nil:
+		return "", err
 	}
 	return address, nil
 }
