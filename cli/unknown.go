@@ -19,6 +19,7 @@ var synonyms = [][]string{
 	{"map", "attach", "connect"},
 	{"unmap", "detach", "disconnect"},
 	{"switch", "rollback", "revert", "restore"},
+	{"config", "get-config", "set-config"},
 }
 
 // unknownCommand handles a name that is no sub-command of cmd.

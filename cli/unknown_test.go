@@ -14,6 +14,7 @@ func TestOfWhatIsNotThereTheCommandIsNamed(t *testing.T) {
 		"statt":                 "did you mean stat?",
 		"craete x --size 1G":    "did you mean create?",
 		"health":                "did you mean stat?",
+		"config":                "did you mean get-config, set-config?",
 		"iscsi lun-ad -t x -l1": "did you mean lun-add?",
 		"snapshot remove x":     "did you mean delete?",
 		"nothinglike -x":        `there is no command "nothinglike"` + "\n",
