@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/moby/sys/mountinfo"
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
@@ -31,24 +32,24 @@ func (c *clusterDisks) Disks(path string) (*namespace.Disks, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	all, err := readMounts()
+	all, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return nil, "", err
 	}
 	m := mountAt(all, path)
-	if m.kind != fuse.TypeName {
+	if m.FSType != fuse.TypeName {
 		return nil, "", nil
 	}
 	if c.source == "" {
-		if c.app.use(strings.TrimPrefix(m.source, sourcePrefix)) {
+		if c.app.use(strings.TrimPrefix(m.Source, sourcePrefix)) {
 			err = c.open()
 		}
-		c.source = m.source
+		c.source = m.Source
 	}
-	if err == nil && (c.disks == nil || c.source != m.source) {
+	if err == nil && (c.disks == nil || c.source != m.Source) {
 		err = usagef("%s: a command works with one cluster, and that is another one", path)
 	}
-	return c.disks, filepath.Join(m.root, strings.TrimPrefix(path, m.dir)), err
+	return c.disks, filepath.Join(m.Root, strings.TrimPrefix(path, m.Mountpoint)), err
 }
 
 func (c *clusterDisks) open() error {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
@@ -127,11 +128,11 @@ func (a *app) mount(cmd *cobra.Command, f *mountCommandFlags, args []string) err
 // clearDir makes sure that a folder can be mounted on. It takes away a mount of this program whose
 // process has ended.
 func clearDir(ctx context.Context, dir string) error {
-	all, err := readMounts()
+	all, err := mountinfo.GetMounts(nil)
 	if err != nil {
 		return err
 	}
-	if m := mountAt(all, dir); m.dir != dir || m.kind != fuse.TypeName {
+	if m := mountAt(all, dir); m.Mountpoint != dir || m.FSType != fuse.TypeName {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 			return usagef("%s: no such folder to mount on", dir)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -75,14 +76,17 @@ func TestMountRefusesWhatCannotBeMounted(t *testing.T) {
 	}
 }
 
-const mountinfo = `22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/root rw
+const mountTable = `22 1 254:0 / / rw,relatime shared:1 - ext4 /dev/root rw
 69 22 0:41 / /pstorage/pcs1 rw,nosuid,nodev,relatime - fuse.pstorage pstorage://pcs1 rw,user_id=0
 70 22 0:41 /private/101 /srv/a\040disk rw,relatime master:3 - fuse.pstorage pstorage://pcs1 rw,user_id=0
 71 69 0:42 / /pstorage/pcs1/tmp rw - tmpfs none rw
 `
 
-func TestMountsAreReadAsTheKernelWritesThem(t *testing.T) {
-	all := parseMounts(mountinfo)
+func TestAPathLiesInItsNearestMount(t *testing.T) {
+	all, err := mountinfo.GetMountsFromReader(strings.NewReader(mountTable), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for path, want := range map[string]string{
 		"/pstorage/pcs1":       "/pstorage/pcs1 /",
 		"/pstorage/pcs1/a":     "/pstorage/pcs1 /",
@@ -90,11 +94,8 @@ func TestMountsAreReadAsTheKernelWritesThem(t *testing.T) {
 		"/pstorage/pcs12":      "/ /",
 		"/srv/a disk/b":        "/srv/a disk /private/101",
 	} {
-		if m := mountAt(all, path); m.dir+" "+m.root != want {
+		if m := mountAt(all, path); m.Mountpoint+" "+m.Root != want {
 			t.Errorf("%s: %+v, want %s", path, m, want)
 		}
-	}
-	if got := unescape(`a\134040\9`); got != `a\040\9` {
-		t.Errorf("unescaped: %s", got)
 	}
 }
