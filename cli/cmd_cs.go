@@ -161,6 +161,7 @@ func (a *app) makeCS(cmd *cobra.Command, o cs.CreateOptions, place csPlace) (err
 func (a *app) csdCommand() *cobra.Command {
 	var dir, address, metrics string
 	var given csPlace
+	var removed removedExit
 	cmd := &cobra.Command{
 		Use: "csd -r DIR", Short: "Run a chunk server",
 		Long: `Run the chunk server made in a folder with make-cs, until SIGTERM.
@@ -206,13 +207,14 @@ The address given with -a is remembered. Where this machine has other addresses 
 			if errors.Is(err, cs.ErrRemoved) {
 				err = errors.Join(err, a.retire(cmd.Context(), cluster, dir))
 			}
-			return err
+			return removed.mark(err)
 		},
 	}
 	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
 	cmd.Flags().StringVarP(&address, "address", "a", "", "`HOST:PORT` instead of the one before, remembered")
 	cmd.Flags().StringVar(&given.host, "host", "", "`NAME` of the machine for failure domains, remembered; auto: what the machine is called")
 	cmd.Flags().StringVar(&given.location, "location", "", "`ROOM.ROW.RACK`, remembered; auto: what /etc/pstorage/location says")
+	removed.add(cmd)
 	metricsFlag(cmd, &metrics)
 	a.daemonFlags(cmd)
 	return cmd

@@ -288,6 +288,7 @@ func (a *app) mdsdCommand() *cobra.Command {
 	var dir, address, metrics string
 	var announced bool
 	var console consoleFlag
+	var removed removedExit
 	cmd := &cobra.Command{
 		Use: "mdsd -r DIR [-a HOST[:PORT]]", Short: "Run a metadata server",
 		Long: `Run the metadata server made in a folder with make-mds, until SIGTERM.
@@ -301,7 +302,7 @@ One whose machine has another address now is started with that (-a), which it ke
 				return err
 			}
 			d := daemonCommand{app: a, cluster: clusterName(dir), name: dir, lock: filepath.Join(dir, lockName), services: 1, metrics: metrics}
-			return d.run(cmd, func(ctx context.Context, h serviceEnv) (*running, error) {
+			err = d.run(cmd, func(ctx context.Context, h serviceEnv) (*running, error) {
 				if err := a.settleMDS(ctx, dir, address, h.logger); err != nil {
 					return nil, err
 				}
@@ -329,12 +330,14 @@ One whose machine has another address now is started with that (-a), which it ke
 				}
 				return r, nil
 			})
+			return removed.mark(err)
 		},
 	}
 	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
 	cmd.Flags().StringVarP(&address, "address", "a", "", "new `HOST[:PORT]`, remembered (default: the one that it has)")
 	cmd.Flags().BoolVar(&announced, "zeroconf", false, "announce the cluster's name and this address on the network that the server listens on")
 	console.add(cmd)
+	removed.add(cmd)
 	metricsFlag(cmd, &metrics)
 	a.daemonFlags(cmd)
 	return cmd

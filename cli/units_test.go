@@ -47,3 +47,14 @@ func TestOneUnitStartsTheChunkServersOfAllClusters(t *testing.T) {
 		t.Error("the servers are not started for their own clusters")
 	}
 }
+
+func TestUnitsDoNotRestartAServerThatWasRemoved(t *testing.T) {
+	s := newSession(t)
+	s.must("install-files", "--destdir", s.root, "--prefix", "/usr")
+	for _, unit := range []string{"pstorage-csd@.service", systemd.MetadataServer} {
+		text := s.text("usr/lib/systemd/system/" + unit)
+		if !strings.Contains(text, " --removed-exit-code 100 ") || !strings.Contains(text, "\nRestartPreventExitStatus=100\n") {
+			t.Errorf("%s:\n%s", unit, text)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -90,11 +91,22 @@ func TestReleasedServerIsEmptiedUnderLoad(t *testing.T) {
 	if err := c.StartCS(ctx, 0); err == nil {
 		awaitEnd(t, c.CS[0])
 	}
+	endsAsRemoved(t, c, "csd", "-r", c.CSDir(0))
 	if _, err := c.Run(ctx, "rm-cs", "1025"); err == nil || !strings.Contains(err.Error(), "removed from the cluster") {
 		t.Errorf("removed twice: %v", err)
 	}
 	if _, err := c.Run(ctx, "rm-cs", "1026", "1027"); err == nil || !strings.Contains(err.Error(), "wants 3 replicas") {
 		t.Errorf("two of four were released: %v", err)
+	}
+}
+
+// endsAsRemoved starts a removed server as its unit does, which goes by the exit code.
+func endsAsRemoved(t *testing.T, c *cluster.Cluster, daemon ...string) {
+	t.Helper()
+	out, err := c.Run(newContext(t), append(daemon, "--removed-exit-code", "100")...)
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) || exit.ExitCode() != 100 || !strings.Contains(out, "was removed from the cluster") {
+		t.Errorf("%s of a removed server ended with: %v", daemon[0], err)
 	}
 }
 

@@ -139,6 +139,7 @@ func TestMetadataServersAreReplacedUnderLoad(t *testing.T) {
 	if err := c.StartMDS(ctx, 0); err == nil || !strings.Contains(err.Error(), "was removed from the cluster") {
 		t.Errorf("metadata server 1, which was removed, starts with: %v", err)
 	}
+	endsAsRemoved(t, c, "mdsd", "-r", c.MDSDir(0))
 	l.end()
 }
 
