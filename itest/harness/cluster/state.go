@@ -70,6 +70,7 @@ func (u *Up) WaitWhole(ctx context.Context, limit time.Duration) error {
 }
 
 func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Context) (print.Status, error)) error {
+	began := time.Now() // the caller's time may be over before the limit
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	lacks := errors.New("the cluster does not answer")
@@ -85,7 +86,7 @@ func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Contex
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("not whole after %v: %w", limit, lacks)
+			return fmt.Errorf("not whole after %v: %w", time.Since(began).Round(time.Second), lacks)
 		case <-time.After(pollEvery):
 		}
 	}
