@@ -34,6 +34,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -68,6 +69,9 @@ func run() (err error) {
 	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection", "what to measure; also: ceph, mount")
 	flag.Parse()
 	if c.only, err = regexp.Compile(*only); err != nil {
+		return err
+	}
+	if c.binary, err = filepath.Abs(c.binary); err != nil { // nsenter changes the working folder
 		return err
 	}
 	if c.dir, err = os.MkdirTemp("", "pstorage-bench-"); err != nil {
