@@ -40,7 +40,9 @@ prepare() {
 }
 
 serves() { on 'pstorage -c pcs1 list-services -C | grep "1025 *active *running"'; }
-plug() { echo 1 > /sys/bus/pci/rescan && soon serves; }
+# Asking the cluster every second would take the emulated processor from the work that is timed.
+started() { grep -qas 'cs[d].-r' /proc/[0-9]*/cmdline; }
+plug() { echo 1 > /sys/bus/pci/rescan && soon started && soon serves; }
 
 released() { on '[ -z "$(ls /pstorage/hotplug)$(systemctl list-units --no-legend --state=active,activating "pstorage-csd@*")" ]'; }
 pull() { echo 1 > "$slot/remove" && soon released; }
