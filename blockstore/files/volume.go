@@ -32,6 +32,8 @@ type volume struct {
 	unsynced atomic.Bool   // something was written since the last flush
 	changed  atomic.Bool   // the user has changed the file under this lease
 	record   record
+
+	transfers gatherer // of reads and writes
 }
 
 // record is what the metadata servers have of the length.
@@ -396,12 +398,15 @@ func (v *volume) run(ctx context.Context, op block.Op, offset, length int64, p [
 	for _, r := range batch {
 		r.Done = w
 	}
-	v.Submit(batch)
-	var err error
 	var end <-chan struct{}
 	if p == nil {
 		end = ctx.Done()
+		v.Submit(batch)
+	} else {
+		v.transfers.begin(batch, v.Submit)
+		defer v.transfers.end()
 	}
+	var err error
 	for range batch {
 		select {
 		case <-w:
