@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"strconv"
@@ -43,6 +44,7 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+	awaitTransmission(t, client)
 	leader.order(t, hapb.Order_HAND_OVER, "nbd:moves", part, hapb.Serving_STOPPED)
 	c.mu.Lock()
 	closed := c.devices[0].isClosed()
@@ -60,5 +62,19 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 		if _, _, err := nbd.Dial(t.Context(), at, "moves", nbd.Session{}); err == nil {
 			t.Errorf("the export is still served at %s", at)
 		}
+	}
+}
+
+// awaitTransmission has a flush answered. The server counts a connection as one of its export only
+// a moment after the client has heard the end of the negotiation.
+func awaitTransmission(t *testing.T, client net.Conn) {
+	t.Helper()
+	flush := [28]byte{0x25, 0x60, 0x95, 0x13, 7: 3} // the magic number, and NBD_CMD_FLUSH
+	if _, err := client.Write(flush[:]); err != nil {
+		t.Fatal(err)
+	}
+	var reply [16]byte
+	if _, err := io.ReadFull(client, reply[:]); err != nil {
+		t.Fatal(err)
 	}
 }
