@@ -21,7 +21,7 @@ import (
 const (
 	// Level is that of the newest commands, and fields of commands, that this version knows. It rises
 	// with the first of them in each released version.
-	Level = 11
+	Level = 12
 	// FirstLevel is the lowest level of a cluster or a member: that of the first release.
 	FirstLevel = 7
 	// hostLevel: hosts that serve targets have identities (SetHost).
