@@ -32,6 +32,7 @@ type term struct {
 	verify  verifier
 	barrier verifier
 	members *membership
+	clock   requestClock
 }
 
 // View reads the state machine.
@@ -63,8 +64,13 @@ func (t *term) Committed() *metapb.Position {
 	return toMessage(p)
 }
 
-// Propose commits a command in this term.
+// Propose commits a command in this term. If the command completes the call that ctx belongs to, the
+// state remembers its result.
 func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
+	call := completedBy(ctx, c)
+	if call != nil {
+		c.Request = &fsmpb.Request{Key: call.key[:], Time: int64(t.clock.now())}
+	}
 	if err := t.node.machine.CheckLevel(c); err != nil {
 		return nil, err
 	}
@@ -89,6 +95,9 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 			t.breakDown(err)
 		}
 		return nil, err
+	}
+	if call != nil {
+		call.committed.Store(true)
 	}
 	return future.Response(), nil
 }

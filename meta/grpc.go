@@ -47,7 +47,7 @@ func (s *Server) serve() {
 		grpc.ReadBufferSize(connectionBuf),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.record),
+		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.record),
 		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream),
 	)
 	metapb.RegisterMetaServer(s.grpc, &router{server: s})

@@ -154,6 +154,7 @@ type Server struct {
 	load     *load
 	routes   *routes
 	key      *clusterKey
+	calls    activeCalls
 
 	networks   atomic.Pointer[networksKept]
 	protection *protection
@@ -404,6 +405,9 @@ func (s *Server) mustStop() bool {
 func (s *Server) begin(ctx context.Context) error {
 	t := &term{Server: s, number: s.node.raft.CurrentTerm(), verify: verifier{asking: &s.asking}, barrier: verifier{asking: &s.asking}}
 	if err := s.node.raft.Barrier(barrierTimeout).Error(); err != nil {
+		return err
+	}
+	if err := t.View(t.clock.resume); err != nil {
 		return err
 	}
 	if err := s.introduce(ctx, t); err != nil {

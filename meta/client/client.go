@@ -17,16 +17,10 @@
 // (watch_leader.go). After each round the call pauses, a little longer each time. Calls without a
 // deadline are repeated until they succeed or are cancelled.
 //
-// A repeated call may have been executed the first time. That does no harm, except for Create,
-// Clone, CloseFile, Remove, RemoveMds, DeleteSnapshot, DeleteExport and CreateServer, and for the
-// calls that create or delete targets, LUNs and accounts. The client handles these
-// (retry_changes.go, targets.go):
-//
-//   - A repeated call that deletes something succeeds if it finds nothing, and so does a CloseFile
-//     whose lease has ended.
-//   - A repeated Create or Clone succeeds if it finds the file just as it would have made it.
-//   - A repeated CreateServer may waste a number, and a repeated CreateAccount may report that the
-//     account exists already.
+// A repeated call may have been executed the first time. So every call that changes the metadata
+// carries a request ID, and the cluster answers a repeat with the first result (package requestid).
+// If the cluster cannot tell whether an unanswered attempt took effect, the call fails with UNKNOWN.
+// A call whose context ends may have taken effect, too.
 //
 // The client gets the list of servers from the leader: with the first call, after each change of
 // leader, and at intervals.
@@ -161,12 +155,12 @@ func New(addrs []string, options ...Option) (*Client, error) {
 		o(c)
 	}
 	c.alive, c.end = context.WithCancel(context.Background())
-	c.MetaClient = &repeatable{MetaClient: metapb.NewMetaClient(c)}
-	c.FilesClient = &carefulFiles{metapb.NewFilesClient(c)}
+	c.MetaClient = &pinnedRemove{metapb.NewMetaClient(c)}
+	c.FilesClient = metapb.NewFilesClient(c)
 	c.ChunkServersClient = metapb.NewChunkServersClient(c)
 	c.EventsClient = metapb.NewEventsClient(c)
 	c.HistoryClient = metapb.NewHistoryClient(c)
-	c.TargetsClient = &carefulTargets{targetpb.NewTargetsClient(c), c.MetaClient}
+	c.TargetsClient = targetpb.NewTargetsClient(c)
 	for _, a := range addrs {
 		if _, err := c.conn(a); err != nil {
 			return nil, errors.Join(err, c.Close())

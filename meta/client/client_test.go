@@ -112,27 +112,6 @@ func (f *fake) Remove(_ context.Context, in *metapb.RemoveRequest) (*metapb.Remo
 	return &metapb.RemoveReply{}, err
 }
 
-// CloseFile removes the file from files, once.
-func (f *fake) CloseFile(ctx context.Context, in *metapb.CloseFileRequest) (*metapb.CloseFileReply, error) {
-	_, err := f.Remove(ctx, &metapb.RemoveRequest{Path: in.Client.Host})
-	if status.Code(err) == codes.NotFound {
-		err = status.Error(codes.FailedPrecondition, "not your lease")
-	}
-	return &metapb.CloseFileReply{}, err
-}
-
-// DeleteSnapshot removes the snapshot from files.
-func (f *fake) DeleteSnapshot(ctx context.Context, in *metapb.DeleteSnapshotRequest) (*metapb.DeleteSnapshotReply, error) {
-	_, err := f.Remove(ctx, &metapb.RemoveRequest{Path: string(in.Id)})
-	return &metapb.DeleteSnapshotReply{}, err
-}
-
-// DeleteExport removes the export from files.
-func (f *fake) DeleteExport(ctx context.Context, in *metapb.DeleteExportRequest) (*metapb.DeleteExportReply, error) {
-	_, err := f.Remove(ctx, &metapb.RemoveRequest{Path: in.Name})
-	return &metapb.DeleteExportReply{}, err
-}
-
 func (f *fake) Attach(grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]) error {
 	return f.called()
 }
@@ -236,57 +215,33 @@ func TestOtherErrorsAreReturnedAtOnce(t *testing.T) {
 	}
 }
 
-// The answer to the first attempt was lost; the second finds that the call was executed.
-func TestWhatWasDoneByALostAttemptHasWorked(t *testing.T) {
-	once := func(call int) error {
+// The scripted server knows no request IDs, like that of an earlier release.
+func TestARefusalAfterALostReplyIsAnUnknownOutcome(t *testing.T) {
+	f := serve(t, func(call int) error {
 		if call == 1 {
 			return lost()
 		}
 		return nil
-	}
-	f := serve(t, once)
+	})
 	c, ctx := newClient(t, f.address)
-	if r, err := c.Create(ctx, &metapb.CreateRequest{Path: "/f", Size: 5}); err != nil || r.Size != 5 {
-		t.Errorf("create: %v, %v", r, err)
+	for _, want := range []codes.Code{codes.Unknown, codes.AlreadyExists} {
+		if _, err := c.Create(ctx, &metapb.CreateRequest{Path: "/f", Size: 5}); status.Code(err) != want {
+			t.Errorf("%v, want %v", err, want)
+		}
 	}
-	if _, err := c.Create(ctx, &metapb.CreateRequest{Path: "/f", Size: 5}); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("create again: %v", err)
+}
+
+func TestAnAttemptThatReachedNoLeaderLeavesNoDoubt(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
 	}
-	f.mu.Lock()
-	f.calls = 0
-	f.mu.Unlock()
-	if _, err := c.Remove(ctx, &metapb.RemoveRequest{Path: "/f"}); err != nil {
-		t.Errorf("remove: %v", err)
-	}
-	if _, err := c.Remove(ctx, &metapb.RemoveRequest{Path: "/f"}); status.Code(err) != codes.NotFound {
-		t.Errorf("remove again: %v", err)
-	}
-	f.mu.Lock()
-	f.calls, f.files["lease"] = 0, &metapb.FileInfo{}
-	f.mu.Unlock()
-	if _, err := c.CloseFile(ctx, &metapb.CloseFileRequest{Client: &metapb.Client{Host: "lease"}}); err != nil {
-		t.Errorf("close: %v", err)
-	}
-	if _, err := c.CloseFile(ctx, &metapb.CloseFileRequest{Client: &metapb.Client{Host: "lease"}}); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("close again: %v", err)
-	}
-	f.mu.Lock()
-	f.calls, f.files["snapshot"] = 0, &metapb.FileInfo{}
-	f.mu.Unlock()
-	if _, err := c.DeleteSnapshot(ctx, &metapb.DeleteSnapshotRequest{Id: []byte("snapshot")}); err != nil {
-		t.Errorf("delete a snapshot: %v", err)
-	}
-	if _, err := c.DeleteSnapshot(ctx, &metapb.DeleteSnapshotRequest{Id: []byte("snapshot")}); status.Code(err) != codes.NotFound {
-		t.Errorf("delete it again: %v", err)
-	}
-	f.mu.Lock()
-	f.calls, f.files["export"] = 0, &metapb.FileInfo{}
-	f.mu.Unlock()
-	if _, err := c.DeleteExport(ctx, &metapb.DeleteExportRequest{Name: "export"}); err != nil {
-		t.Errorf("delete an export: %v", err)
-	}
-	if _, err := c.DeleteExport(ctx, &metapb.DeleteExportRequest{Name: "export"}); status.Code(err) != codes.NotFound {
-		t.Errorf("delete it again: %v", err)
+	l.Close()
+	follower, leader := serve(t, always(notLeading(""))), serve(t, always(nil))
+	leader.files["/f"] = &metapb.FileInfo{Path: "/f"}
+	c, ctx := newClient(t, l.Addr().String(), follower.address, leader.address)
+	if _, err := c.Create(ctx, &metapb.CreateRequest{Path: "/f"}); status.Code(err) != codes.AlreadyExists {
+		t.Errorf("%v, want AlreadyExists", err)
 	}
 }
 
@@ -302,26 +257,11 @@ func TestARemoveByALostAttemptTakesNoOtherVolumeAway(t *testing.T) {
 		f.files["/f"] = &metapb.FileInfo{Path: "/f", Identity: 8}
 		return nil
 	}
-	if _, err := c.Remove(ctx, &metapb.RemoveRequest{Path: "/f"}); err != nil {
-		t.Error(err)
+	if _, err := c.Remove(ctx, &metapb.RemoveRequest{Path: "/f"}); status.Code(err) != codes.Unknown {
+		t.Errorf("%v, want Unknown", err)
 	}
 	if f.files["/f"].GetIdentity() != 8 {
 		t.Error("the new volume is gone")
-	}
-}
-
-func TestAnotherFileThanWasAskedForIsNoSuccess(t *testing.T) {
-	f := serve(t, nil)
-	c, ctx := newClient(t, f.address)
-	f.say = func(call int) error {
-		f.files["/f"] = &metapb.FileInfo{Path: "/f", Size: 6, Epoch: 3}
-		if call == 1 {
-			return lost()
-		}
-		return nil
-	}
-	if _, err := c.Create(ctx, &metapb.CreateRequest{Path: "/f", Size: 6}); status.Code(err) != codes.AlreadyExists {
-		t.Errorf("%v, want AlreadyExists", err)
 	}
 }
 

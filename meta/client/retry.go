@@ -11,10 +11,14 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/requestid"
 )
 
 // Invoke makes a unary call, and repeats it until a leader has answered or the context has ended.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	if requestid.Covers(method) {
+		return c.change(ctx, method, args, reply, opts)
+	}
 	return c.repeat(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		return conn.Invoke(ctx, method, args, reply, opts...)
 	})
@@ -45,9 +49,6 @@ func (c *Client) repeat(ctx context.Context, call func(context.Context, *grpc.Cl
 				c.missed(address, "") // the server may never answer, so the next call begins elsewhere
 			}
 			return err
-		}
-		if attempts := attemptsOf(ctx); attempts != nil {
-			attempts.failed(err)
 		}
 		hint, follower := notLeader(err)
 		if leader != "" {

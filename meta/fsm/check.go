@@ -127,6 +127,7 @@ func (v *View) Dump() map[string]map[string]string {
 		{certifiedBucket, v.certified}, {tokensBucket, v.tokens}, {contentsBucket, v.contents},
 		{servingBucket, v.serving}, {resourcesBucket, v.resources},
 		{eventsBucket, v.events}, {standingBucket, v.standing}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
+		{requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
 	} {
 		m := map[string]string{}
 		_ = b.bucket.ForEach(func(k, v []byte) error {

@@ -21,6 +21,10 @@
 //	                  console/NAME fsmpb.ConsoleAccount: who may sign in to the web console
 //	                  epoch        the least of any grant from now on, if a majority was given up:
 //	                               u64
+//	                  requests     u64 bytes remembered, u64 time of the newest request, u64 time of
+//	                               the newest forgotten one (requests.go)
+//	"requests"      key (16 bytes) -> fsmpb.RequestResult: the results of recent calls
+//	"request-order" log index u64 -> key (16 bytes), time u64: the same calls, oldest first
 //	"config"        parameter -> value
 //	"servers"       server u32 -> fsmpb.Server
 //	"members"       Raft id -> fsmpb.Member: the metadata servers and where clients reach them

@@ -24,6 +24,8 @@ const (
 	Level = 12
 	// FirstLevel is the lowest level of a cluster or a member: that of the first release.
 	FirstLevel = 7
+	// requestLevel: the state remembers the results of calls (Command.request, Reply).
+	requestLevel = 12
 	// hostLevel: hosts that serve targets have identities (SetHost).
 	hostLevel = 8
 	// generationLevel: chunk servers' folders have generations, by which copies are found, and places
@@ -72,7 +74,7 @@ const (
 
 // newer has the commands of a level above the first, by their number in the Command message. A new
 // field of an old command is a case of its own in LevelOf.
-var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLevel,
+var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLevel, 240: requestLevel,
 	110: trustLevel, 111: trustLevel, 112: trustLevel, 113: trustLevel, 114: trustLevel, 115: trustLevel,
 	116: machineLevel, 117: rotationLevel,
 	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
@@ -82,6 +84,13 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
+	if c.GetRequest() != nil {
+		return max(requestLevel, commandLevel(c))
+	}
+	return commandLevel(c)
+}
+
+func commandLevel(c *fsmpb.Command) uint64 {
 	if u := c.GetUpdateServer(); u != nil && (u.Location != nil || u.Generation != nil) {
 		return generationLevel
 	}

@@ -55,13 +55,15 @@ var (
 	standingBucket     = []byte("standing")
 	deliveredBucket    = []byte("delivered")
 	samplesBucket      = []byte("samples")
+	requestsBucket     = []byte("requests")
+	requestOrderBucket = []byte("request-order")
 
 	allBuckets = slices.Concat([][]byte{clusterBucket, configBucket, serversBucket, membersBucket, nodesBucket, namesBucket,
 		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
 		snapshotsBucket, layersBucket, childrenBucket, retiredBucket, exportsBucket}, laterBuckets)
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
-		eventsBucket, standingBucket, deliveredBucket, samplesBucket}
+		eventsBucket, standingBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")
@@ -246,9 +248,18 @@ func (tx *txn) apply(l *raft.Log) (any, error) {
 	if c.Term != 0 && c.Term != l.Term {
 		return nil, fmt.Errorf("judged in term %d, proposed in %d: %w", c.Term, l.Term, ErrTerm)
 	}
+	if c.Request != nil {
+		return tx.applyOnce(&c, l.Index)
+	}
+	return tx.execute(&c)
+}
+
+func (tx *txn) execute(c *fsmpb.Command) (any, error) {
 	switch c := c.Command.(type) {
 	case *fsmpb.Command_Init:
 		return nil, tx.init(c.Init)
+	case *fsmpb.Command_Reply:
+		return c.Reply, nil
 	case *fsmpb.Command_Create:
 		return tx.create(c.Create)
 	case *fsmpb.Command_Remove:
@@ -322,7 +333,7 @@ func (tx *txn) apply(l *raft.Log) (any, error) {
 	case *fsmpb.Command_SetQuota:
 		return tx.setQuota(c.SetQuota)
 	}
-	return tx.applyTargets(&c)
+	return tx.applyTargets(c)
 }
 
 // applyTargets executes the commands for iSCSI targets and NBD exports.

@@ -21,6 +21,7 @@ type txn struct {
 	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bolt.Bucket
 	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bolt.Bucket
 	certified, tokens, contents, serving, resources, events, standing, delivered, samples     *bolt.Bucket
+	requests, requestOrder                                                                    *bolt.Bucket
 
 	policies map[uint64]Policy  // of files, as far as read
 	changed  map[uint64]Counts  // not yet stored, since a batch often changes the same file several times
@@ -39,6 +40,7 @@ func open(tx *bolt.Tx) *txn {
 		certified: tx.Bucket(certifiedBucket), tokens: tx.Bucket(tokensBucket), contents: tx.Bucket(contentsBucket),
 		serving: tx.Bucket(servingBucket), resources: tx.Bucket(resourcesBucket),
 		events: tx.Bucket(eventsBucket), standing: tx.Bucket(standingBucket), delivered: tx.Bucket(deliveredBucket), samples: tx.Bucket(samplesBucket),
+		requests: tx.Bucket(requestsBucket), requestOrder: tx.Bucket(requestOrderBucket),
 		policies: map[uint64]Policy{}, changed: map[uint64]Counts{}, blocks: map[blockID]*Block{},
 	}
 }

@@ -110,9 +110,7 @@ func (l *Leader) CreateServer(ctx context.Context, in *metapb.CreateServerReques
 	if err != nil {
 		return nil, Status(err)
 	}
-	out := &metapb.CreateServerReply{Id: s.Id, Protection: l.Protection()}
-	err = l.View(func(v *fsm.View) error { out.Cluster, out.ClusterId = v.Cluster(); return nil })
-	return out, Status(err)
+	return l.serverCreated(s)
 }
 
 // ailing counts chunks that are worse off than the number of their in-sync replicas says, because

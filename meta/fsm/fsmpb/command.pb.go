@@ -29,6 +29,8 @@ type Command struct {
 	// The term of the leader that has proposed the command, if it depends on the leader's memory (which servers are up, which leases are live).
 	// An entry from another term is refused; 0: it does not depend on that.
 	Term uint64 `protobuf:"varint,100,opt,name=term,proto3" json:"term,omitempty"`
+	// The call that this command completes. The state remembers the result, and applies no second command for the call.
+	Request *Request `protobuf:"bytes,101,opt,name=request,proto3" json:"request,omitempty"`
 	// Types that are valid to be assigned to Command:
 	//
 	//	*Command_Init
@@ -47,6 +49,7 @@ type Command struct {
 	//	*Command_Swept
 	//	*Command_SetMember
 	//	*Command_Forget
+	//	*Command_Reply
 	//	*Command_JoinMember
 	//	*Command_RemoveMember
 	//	*Command_Recovered
@@ -145,6 +148,13 @@ func (x *Command) GetTerm() uint64 {
 		return x.Term
 	}
 	return 0
+}
+
+func (x *Command) GetRequest() *Request {
+	if x != nil {
+		return x.Request
+	}
+	return nil
 }
 
 func (x *Command) GetCommand() isCommand_Command {
@@ -293,6 +303,15 @@ func (x *Command) GetForget() *Forget {
 	if x != nil {
 		if x, ok := x.Command.(*Command_Forget); ok {
 			return x.Forget
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReply() *Reply {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Reply); ok {
+			return x.Reply
 		}
 	}
 	return nil
@@ -888,6 +907,10 @@ type Command_Forget struct {
 	Forget *Forget `protobuf:"bytes,16,opt,name=forget,proto3,oneof"`
 }
 
+type Command_Reply struct {
+	Reply *Reply `protobuf:"bytes,240,opt,name=reply,proto3,oneof"`
+}
+
 type Command_JoinMember struct {
 	JoinMember *JoinMember `protobuf:"bytes,40,opt,name=join_member,json=joinMember,proto3,oneof"`
 }
@@ -1152,6 +1175,8 @@ func (*Command_SetMember) isCommand_Command() {}
 
 func (*Command_Forget) isCommand_Command() {}
 
+func (*Command_Reply) isCommand_Command() {}
+
 func (*Command_JoinMember) isCommand_Command() {}
 
 func (*Command_RemoveMember) isCommand_Command() {}
@@ -1268,6 +1293,360 @@ func (*Command_DeleteConsoleAccount) isCommand_Command() {}
 
 func (*Command_SetLicense) isCommand_Command() {}
 
+// Request identifies one call of a client. time is the leader's request clock, in nanoseconds.
+type Request struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Time          int64                  `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Request) Reset() {
+	*x = Request{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Request) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Request) ProtoMessage() {}
+
+func (x *Request) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Request.ProtoReflect.Descriptor instead.
+func (*Request) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Request) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Request) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+// Reply changes nothing. It records the encoded reply to a call that takes several commands.
+type Reply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Message       []byte                 `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reply) Reset() {
+	*x = Reply{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reply) ProtoMessage() {}
+
+func (x *Reply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reply.ProtoReflect.Descriptor instead.
+func (*Reply) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Reply) GetMessage() []byte {
+	if x != nil {
+		return x.Message
+	}
+	return nil
+}
+
+// RequestResult is the remembered result of a call. It is empty if the reply needs none.
+type RequestResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Result:
+	//
+	//	*RequestResult_File
+	//	*RequestResult_Server
+	//	*RequestResult_Snapshot
+	//	*RequestResult_Export
+	//	*RequestResult_Reservations
+	//	*RequestResult_Reply
+	Result        isRequestResult_Result `protobuf_oneof:"result"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestResult) Reset() {
+	*x = RequestResult{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestResult) ProtoMessage() {}
+
+func (x *RequestResult) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestResult.ProtoReflect.Descriptor instead.
+func (*RequestResult) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *RequestResult) GetResult() isRequestResult_Result {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *RequestResult) GetFile() *FileResult {
+	if x != nil {
+		if x, ok := x.Result.(*RequestResult_File); ok {
+			return x.File
+		}
+	}
+	return nil
+}
+
+func (x *RequestResult) GetServer() *Server {
+	if x != nil {
+		if x, ok := x.Result.(*RequestResult_Server); ok {
+			return x.Server
+		}
+	}
+	return nil
+}
+
+func (x *RequestResult) GetSnapshot() *Snapshot {
+	if x != nil {
+		if x, ok := x.Result.(*RequestResult_Snapshot); ok {
+			return x.Snapshot
+		}
+	}
+	return nil
+}
+
+func (x *RequestResult) GetExport() *Export {
+	if x != nil {
+		if x, ok := x.Result.(*RequestResult_Export); ok {
+			return x.Export
+		}
+	}
+	return nil
+}
+
+func (x *RequestResult) GetReservations() *Reservations {
+	if x != nil {
+		if x, ok := x.Result.(*RequestResult_Reservations); ok {
+			return x.Reservations
+		}
+	}
+	return nil
+}
+
+func (x *RequestResult) GetReply() *Reply {
+	if x != nil {
+		if x, ok := x.Result.(*RequestResult_Reply); ok {
+			return x.Reply
+		}
+	}
+	return nil
+}
+
+type isRequestResult_Result interface {
+	isRequestResult_Result()
+}
+
+type RequestResult_File struct {
+	File *FileResult `protobuf:"bytes,1,opt,name=file,proto3,oneof"`
+}
+
+type RequestResult_Server struct {
+	Server *Server `protobuf:"bytes,2,opt,name=server,proto3,oneof"`
+}
+
+type RequestResult_Snapshot struct {
+	Snapshot *Snapshot `protobuf:"bytes,3,opt,name=snapshot,proto3,oneof"`
+}
+
+type RequestResult_Export struct {
+	Export *Export `protobuf:"bytes,4,opt,name=export,proto3,oneof"`
+}
+
+type RequestResult_Reservations struct {
+	Reservations *Reservations `protobuf:"bytes,5,opt,name=reservations,proto3,oneof"`
+}
+
+type RequestResult_Reply struct {
+	Reply *Reply `protobuf:"bytes,6,opt,name=reply,proto3,oneof"`
+}
+
+func (*RequestResult_File) isRequestResult_Result() {}
+
+func (*RequestResult_Server) isRequestResult_Result() {}
+
+func (*RequestResult_Snapshot) isRequestResult_Result() {}
+
+func (*RequestResult_Export) isRequestResult_Result() {}
+
+func (*RequestResult_Reservations) isRequestResult_Result() {}
+
+func (*RequestResult_Reply) isRequestResult_Result() {}
+
+// FileResult is a file as a command left it. policy has the effective attributes; counts is encoded as in the "counts" bucket.
+type FileResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Node          *Node                  `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	Policy        *Attributes            `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
+	Counts        []byte                 `protobuf:"bytes,5,opt,name=counts,proto3" json:"counts,omitempty"`
+	Parent        *Snapshot              `protobuf:"bytes,6,opt,name=parent,proto3" json:"parent,omitempty"`
+	ParentPath    string                 `protobuf:"bytes,7,opt,name=parent_path,json=parentPath,proto3" json:"parent_path,omitempty"`
+	Snapshots     uint32                 `protobuf:"varint,8,opt,name=snapshots,proto3" json:"snapshots,omitempty"`
+	Quotas        []*FileResult_Quota    `protobuf:"bytes,9,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileResult) Reset() {
+	*x = FileResult{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileResult) ProtoMessage() {}
+
+func (x *FileResult) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileResult.ProtoReflect.Descriptor instead.
+func (*FileResult) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FileResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *FileResult) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *FileResult) GetNode() *Node {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *FileResult) GetPolicy() *Attributes {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+func (x *FileResult) GetCounts() []byte {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+func (x *FileResult) GetParent() *Snapshot {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
+func (x *FileResult) GetParentPath() string {
+	if x != nil {
+		return x.ParentPath
+	}
+	return ""
+}
+
+func (x *FileResult) GetSnapshots() uint32 {
+	if x != nil {
+		return x.Snapshots
+	}
+	return 0
+}
+
+func (x *FileResult) GetQuotas() []*FileResult_Quota {
+	if x != nil {
+		return x.Quotas
+	}
+	return nil
+}
+
 // Init is the first command of a cluster.
 type Init struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1283,7 +1662,7 @@ type Init struct {
 
 func (x *Init) Reset() {
 	*x = Init{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[1]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1674,7 @@ func (x *Init) String() string {
 func (*Init) ProtoMessage() {}
 
 func (x *Init) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[1]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1687,7 @@ func (x *Init) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Init.ProtoReflect.Descriptor instead.
 func (*Init) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{1}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Init) GetCluster() string {
@@ -1366,7 +1745,7 @@ type Attributes struct {
 
 func (x *Attributes) Reset() {
 	*x = Attributes{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[2]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1757,7 @@ func (x *Attributes) String() string {
 func (*Attributes) ProtoMessage() {}
 
 func (x *Attributes) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[2]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1770,7 @@ func (x *Attributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attributes.ProtoReflect.Descriptor instead.
 func (*Attributes) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{2}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Attributes) GetNorm() uint32 {
@@ -1443,7 +1822,7 @@ type CreateNode struct {
 
 func (x *CreateNode) Reset() {
 	*x = CreateNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[3]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1834,7 @@ func (x *CreateNode) String() string {
 func (*CreateNode) ProtoMessage() {}
 
 func (x *CreateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[3]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1847,7 @@ func (x *CreateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNode.ProtoReflect.Descriptor instead.
 func (*CreateNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{3}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateNode) GetPath() string {
@@ -1524,7 +1903,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[4]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1915,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[4]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1928,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{4}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RemoveNode) GetPath() string {
@@ -1583,7 +1962,7 @@ type SetAttributes struct {
 
 func (x *SetAttributes) Reset() {
 	*x = SetAttributes{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[5]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1974,7 @@ func (x *SetAttributes) String() string {
 func (*SetAttributes) ProtoMessage() {}
 
 func (x *SetAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[5]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1987,7 @@ func (x *SetAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributes.ProtoReflect.Descriptor instead.
 func (*SetAttributes) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{5}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetAttributes) GetPath() string {
@@ -1635,7 +2014,7 @@ type Resize struct {
 
 func (x *Resize) Reset() {
 	*x = Resize{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[6]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +2026,7 @@ func (x *Resize) String() string {
 func (*Resize) ProtoMessage() {}
 
 func (x *Resize) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[6]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +2039,7 @@ func (x *Resize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resize.ProtoReflect.Descriptor instead.
 func (*Resize) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{6}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Resize) GetPath() string {
@@ -1690,7 +2069,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +2081,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +2094,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{7}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Holder) GetId() []byte {
@@ -1763,7 +2142,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +2154,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +2167,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{8}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Grant) GetFile() uint64 {
@@ -1852,7 +2231,7 @@ type Reconciled struct {
 
 func (x *Reconciled) Reset() {
 	*x = Reconciled{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +2243,7 @@ func (x *Reconciled) String() string {
 func (*Reconciled) ProtoMessage() {}
 
 func (x *Reconciled) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +2256,7 @@ func (x *Reconciled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reconciled.ProtoReflect.Descriptor instead.
 func (*Reconciled) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{9}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Reconciled) GetFile() uint64 {
@@ -1921,7 +2300,7 @@ type CloseFile struct {
 
 func (x *CloseFile) Reset() {
 	*x = CloseFile{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1933,7 +2312,7 @@ func (x *CloseFile) String() string {
 func (*CloseFile) ProtoMessage() {}
 
 func (x *CloseFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1946,7 +2325,7 @@ func (x *CloseFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFile.ProtoReflect.Descriptor instead.
 func (*CloseFile) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{10}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CloseFile) GetFile() uint64 {
@@ -1996,7 +2375,7 @@ type Allocate struct {
 
 func (x *Allocate) Reset() {
 	*x = Allocate{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2008,7 +2387,7 @@ func (x *Allocate) String() string {
 func (*Allocate) ProtoMessage() {}
 
 func (x *Allocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2021,7 +2400,7 @@ func (x *Allocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocate.ProtoReflect.Descriptor instead.
 func (*Allocate) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Allocate) GetFile() uint64 {
@@ -2062,7 +2441,7 @@ type NewChunk struct {
 
 func (x *NewChunk) Reset() {
 	*x = NewChunk{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2453,7 @@ func (x *NewChunk) String() string {
 func (*NewChunk) ProtoMessage() {}
 
 func (x *NewChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2466,7 @@ func (x *NewChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewChunk.ProtoReflect.Descriptor instead.
 func (*NewChunk) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NewChunk) GetIndex() uint32 {
@@ -2114,7 +2493,7 @@ type Alter struct {
 
 func (x *Alter) Reset() {
 	*x = Alter{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2126,7 +2505,7 @@ func (x *Alter) String() string {
 func (*Alter) ProtoMessage() {}
 
 func (x *Alter) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2139,7 +2518,7 @@ func (x *Alter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alter.ProtoReflect.Descriptor instead.
 func (*Alter) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{13}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Alter) GetFiles() []*FileChanges {
@@ -2166,7 +2545,7 @@ type FileChanges struct {
 
 func (x *FileChanges) Reset() {
 	*x = FileChanges{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2557,7 @@ func (x *FileChanges) String() string {
 func (*FileChanges) ProtoMessage() {}
 
 func (x *FileChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2570,7 @@ func (x *FileChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileChanges.ProtoReflect.Descriptor instead.
 func (*FileChanges) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FileChanges) GetFile() uint64 {
@@ -2267,7 +2646,7 @@ type FoundFile struct {
 
 func (x *FoundFile) Reset() {
 	*x = FoundFile{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2658,7 @@ func (x *FoundFile) String() string {
 func (*FoundFile) ProtoMessage() {}
 
 func (x *FoundFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2671,7 @@ func (x *FoundFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundFile.ProtoReflect.Descriptor instead.
 func (*FoundFile) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FoundFile) GetChunkSize() uint64 {
@@ -2319,7 +2698,7 @@ type Heard struct {
 
 func (x *Heard) Reset() {
 	*x = Heard{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2331,7 +2710,7 @@ func (x *Heard) String() string {
 func (*Heard) ProtoMessage() {}
 
 func (x *Heard) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2344,7 +2723,7 @@ func (x *Heard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heard.ProtoReflect.Descriptor instead.
 func (*Heard) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{16}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Heard) GetEpoch() uint64 {
@@ -2380,7 +2759,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2771,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2784,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{17}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Change) GetIndex() uint32 {
@@ -2498,7 +2877,7 @@ type CreateServer struct {
 
 func (x *CreateServer) Reset() {
 	*x = CreateServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2889,7 @@ func (x *CreateServer) String() string {
 func (*CreateServer) ProtoMessage() {}
 
 func (x *CreateServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2902,7 @@ func (x *CreateServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServer.ProtoReflect.Descriptor instead.
 func (*CreateServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{18}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreateServer) GetAddress() string {
@@ -2575,7 +2954,7 @@ type UpdateServer struct {
 
 func (x *UpdateServer) Reset() {
 	*x = UpdateServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2966,7 @@ func (x *UpdateServer) String() string {
 func (*UpdateServer) ProtoMessage() {}
 
 func (x *UpdateServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2979,7 @@ func (x *UpdateServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateServer.ProtoReflect.Descriptor instead.
 func (*UpdateServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{19}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UpdateServer) GetId() uint32 {
@@ -2655,7 +3034,7 @@ type ServersChanged struct {
 
 func (x *ServersChanged) Reset() {
 	*x = ServersChanged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +3046,7 @@ func (x *ServersChanged) String() string {
 func (*ServersChanged) ProtoMessage() {}
 
 func (x *ServersChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +3059,7 @@ func (x *ServersChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServersChanged.ProtoReflect.Descriptor instead.
 func (*ServersChanged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{20}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ServersChanged) GetServers() []*ServerChanged {
@@ -2702,7 +3081,7 @@ type ServerChanged struct {
 
 func (x *ServerChanged) Reset() {
 	*x = ServerChanged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +3093,7 @@ func (x *ServerChanged) String() string {
 func (*ServerChanged) ProtoMessage() {}
 
 func (x *ServerChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +3106,7 @@ func (x *ServerChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerChanged.ProtoReflect.Descriptor instead.
 func (*ServerChanged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{21}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ServerChanged) GetId() uint32 {
@@ -2767,7 +3146,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2779,7 +3158,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2792,7 +3171,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{22}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SetConfig) GetSet() map[string]string {
@@ -2813,7 +3192,7 @@ type Swept struct {
 
 func (x *Swept) Reset() {
 	*x = Swept{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +3204,7 @@ func (x *Swept) String() string {
 func (*Swept) ProtoMessage() {}
 
 func (x *Swept) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +3217,7 @@ func (x *Swept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swept.ProtoReflect.Descriptor instead.
 func (*Swept) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{23}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Swept) GetServer() uint32 {
@@ -2865,7 +3244,7 @@ type SweptBlock struct {
 
 func (x *SweptBlock) Reset() {
 	*x = SweptBlock{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +3256,7 @@ func (x *SweptBlock) String() string {
 func (*SweptBlock) ProtoMessage() {}
 
 func (x *SweptBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3269,7 @@ func (x *SweptBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweptBlock.ProtoReflect.Descriptor instead.
 func (*SweptBlock) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SweptBlock) GetFile() uint64 {
@@ -2918,7 +3297,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3309,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3322,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Forget) GetServer() uint32 {
@@ -2970,7 +3349,7 @@ type ForgetChunk struct {
 
 func (x *ForgetChunk) Reset() {
 	*x = ForgetChunk{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2982,7 +3361,7 @@ func (x *ForgetChunk) String() string {
 func (*ForgetChunk) ProtoMessage() {}
 
 func (x *ForgetChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2995,7 +3374,7 @@ func (x *ForgetChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetChunk.ProtoReflect.Descriptor instead.
 func (*ForgetChunk) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{26}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ForgetChunk) GetFile() uint64 {
@@ -3027,7 +3406,7 @@ type JoinMember struct {
 
 func (x *JoinMember) Reset() {
 	*x = JoinMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3418,7 @@ func (x *JoinMember) String() string {
 func (*JoinMember) ProtoMessage() {}
 
 func (x *JoinMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3431,7 @@ func (x *JoinMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMember.ProtoReflect.Descriptor instead.
 func (*JoinMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{27}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JoinMember) GetAddress() string {
@@ -3106,7 +3485,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3497,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3510,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{28}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RemoveMember) GetId() uint64 {
@@ -3154,7 +3533,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3545,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3558,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{29}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Recovered) GetId() uint64 {
@@ -3213,7 +3592,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3225,7 +3604,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3238,7 +3617,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{30}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RaiseLevel) GetLevel() uint64 {
@@ -3258,7 +3637,7 @@ type TakeSnapshots struct {
 
 func (x *TakeSnapshots) Reset() {
 	*x = TakeSnapshots{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3649,7 @@ func (x *TakeSnapshots) String() string {
 func (*TakeSnapshots) ProtoMessage() {}
 
 func (x *TakeSnapshots) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3662,7 @@ func (x *TakeSnapshots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshots.ProtoReflect.Descriptor instead.
 func (*TakeSnapshots) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{31}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TakeSnapshots) GetFiles() []*TakeSnapshot {
@@ -3309,7 +3688,7 @@ type TakeSnapshot struct {
 
 func (x *TakeSnapshot) Reset() {
 	*x = TakeSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3700,7 @@ func (x *TakeSnapshot) String() string {
 func (*TakeSnapshot) ProtoMessage() {}
 
 func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3713,7 @@ func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshot.ProtoReflect.Descriptor instead.
 func (*TakeSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{32}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TakeSnapshot) GetFile() uint64 {
@@ -3400,7 +3779,7 @@ type SnapshotFlushed struct {
 
 func (x *SnapshotFlushed) Reset() {
 	*x = SnapshotFlushed{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3791,7 @@ func (x *SnapshotFlushed) String() string {
 func (*SnapshotFlushed) ProtoMessage() {}
 
 func (x *SnapshotFlushed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3804,7 @@ func (x *SnapshotFlushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushed.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushed) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{33}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SnapshotFlushed) GetFile() uint64 {
@@ -3466,7 +3845,7 @@ type GiveUpSnapshots struct {
 
 func (x *GiveUpSnapshots) Reset() {
 	*x = GiveUpSnapshots{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3478,7 +3857,7 @@ func (x *GiveUpSnapshots) String() string {
 func (*GiveUpSnapshots) ProtoMessage() {}
 
 func (x *GiveUpSnapshots) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3491,7 +3870,7 @@ func (x *GiveUpSnapshots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpSnapshots.ProtoReflect.Descriptor instead.
 func (*GiveUpSnapshots) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{34}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GiveUpSnapshots) GetIds() [][]byte {
@@ -3511,7 +3890,7 @@ type DeleteSnapshot struct {
 
 func (x *DeleteSnapshot) Reset() {
 	*x = DeleteSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3523,7 +3902,7 @@ func (x *DeleteSnapshot) String() string {
 func (*DeleteSnapshot) ProtoMessage() {}
 
 func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3536,7 +3915,7 @@ func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshot.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{35}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DeleteSnapshot) GetId() []byte {
@@ -3557,7 +3936,7 @@ type Merged struct {
 
 func (x *Merged) Reset() {
 	*x = Merged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3948,7 @@ func (x *Merged) String() string {
 func (*Merged) ProtoMessage() {}
 
 func (x *Merged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3961,7 @@ func (x *Merged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merged.ProtoReflect.Descriptor instead.
 func (*Merged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{36}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Merged) GetFile() uint64 {
@@ -3610,7 +3989,7 @@ type ProtectSnapshot struct {
 
 func (x *ProtectSnapshot) Reset() {
 	*x = ProtectSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +4001,7 @@ func (x *ProtectSnapshot) String() string {
 func (*ProtectSnapshot) ProtoMessage() {}
 
 func (x *ProtectSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +4014,7 @@ func (x *ProtectSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshot.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{37}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ProtectSnapshot) GetId() []byte {
@@ -3665,7 +4044,7 @@ type CloneNode struct {
 
 func (x *CloneNode) Reset() {
 	*x = CloneNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +4056,7 @@ func (x *CloneNode) String() string {
 func (*CloneNode) ProtoMessage() {}
 
 func (x *CloneNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +4069,7 @@ func (x *CloneNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloneNode.ProtoReflect.Descriptor instead.
 func (*CloneNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{38}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CloneNode) GetSnapshot() []byte {
@@ -3734,7 +4113,7 @@ type SwitchSnapshot struct {
 
 func (x *SwitchSnapshot) Reset() {
 	*x = SwitchSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +4125,7 @@ func (x *SwitchSnapshot) String() string {
 func (*SwitchSnapshot) ProtoMessage() {}
 
 func (x *SwitchSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +4138,7 @@ func (x *SwitchSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSnapshot.ProtoReflect.Descriptor instead.
 func (*SwitchSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{39}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SwitchSnapshot) GetId() []byte {
@@ -3794,7 +4173,7 @@ type Flatten struct {
 
 func (x *Flatten) Reset() {
 	*x = Flatten{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3806,7 +4185,7 @@ func (x *Flatten) String() string {
 func (*Flatten) ProtoMessage() {}
 
 func (x *Flatten) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3819,7 +4198,7 @@ func (x *Flatten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flatten.ProtoReflect.Descriptor instead.
 func (*Flatten) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{40}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Flatten) GetFile() uint64 {
@@ -3848,7 +4227,7 @@ type Flattened struct {
 
 func (x *Flattened) Reset() {
 	*x = Flattened{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +4239,7 @@ func (x *Flattened) String() string {
 func (*Flattened) ProtoMessage() {}
 
 func (x *Flattened) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4252,7 @@ func (x *Flattened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flattened.ProtoReflect.Descriptor instead.
 func (*Flattened) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{41}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Flattened) GetFile() uint64 {
@@ -3907,7 +4286,7 @@ type Emptied struct {
 
 func (x *Emptied) Reset() {
 	*x = Emptied{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4298,7 @@ func (x *Emptied) String() string {
 func (*Emptied) ProtoMessage() {}
 
 func (x *Emptied) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4311,7 @@ func (x *Emptied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Emptied.ProtoReflect.Descriptor instead.
 func (*Emptied) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{42}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Emptied) GetFile() uint64 {
@@ -3955,7 +4334,7 @@ type SetIncoming struct {
 
 func (x *SetIncoming) Reset() {
 	*x = SetIncoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3967,7 +4346,7 @@ func (x *SetIncoming) String() string {
 func (*SetIncoming) ProtoMessage() {}
 
 func (x *SetIncoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3980,7 +4359,7 @@ func (x *SetIncoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIncoming.ProtoReflect.Descriptor instead.
 func (*SetIncoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{43}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetIncoming) GetFile() uint64 {
@@ -4022,7 +4401,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4034,7 +4413,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4047,7 +4426,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{44}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SetSchedule) GetPath() string {
@@ -4075,7 +4454,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4087,7 +4466,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4100,7 +4479,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{45}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Schedule) GetHourly() uint32 {
@@ -4135,7 +4514,7 @@ type SetQuota struct {
 
 func (x *SetQuota) Reset() {
 	*x = SetQuota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4147,7 +4526,7 @@ func (x *SetQuota) String() string {
 func (*SetQuota) ProtoMessage() {}
 
 func (x *SetQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4160,7 +4539,7 @@ func (x *SetQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuota.ProtoReflect.Descriptor instead.
 func (*SetQuota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{46}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetQuota) GetPath() string {
@@ -4188,7 +4567,7 @@ type ReleaseServer struct {
 
 func (x *ReleaseServer) Reset() {
 	*x = ReleaseServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4579,7 @@ func (x *ReleaseServer) String() string {
 func (*ReleaseServer) ProtoMessage() {}
 
 func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4592,7 @@ func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseServer.ProtoReflect.Descriptor instead.
 func (*ReleaseServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{47}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ReleaseServer) GetId() uint32 {
@@ -4241,7 +4620,7 @@ type DropServer struct {
 
 func (x *DropServer) Reset() {
 	*x = DropServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4632,7 @@ func (x *DropServer) String() string {
 func (*DropServer) ProtoMessage() {}
 
 func (x *DropServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4645,7 @@ func (x *DropServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropServer.ProtoReflect.Descriptor instead.
 func (*DropServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{48}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DropServer) GetId() uint32 {
@@ -4293,7 +4672,7 @@ type CreateTarget struct {
 
 func (x *CreateTarget) Reset() {
 	*x = CreateTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4305,7 +4684,7 @@ func (x *CreateTarget) String() string {
 func (*CreateTarget) ProtoMessage() {}
 
 func (x *CreateTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4318,7 +4697,7 @@ func (x *CreateTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTarget.ProtoReflect.Descriptor instead.
 func (*CreateTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{49}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CreateTarget) GetTarget() *Target {
@@ -4338,7 +4717,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4350,7 +4729,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4363,7 +4742,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{50}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetTarget) GetRevision() uint64 {
@@ -4391,7 +4770,7 @@ type DeleteTarget struct {
 
 func (x *DeleteTarget) Reset() {
 	*x = DeleteTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4403,7 +4782,7 @@ func (x *DeleteTarget) String() string {
 func (*DeleteTarget) ProtoMessage() {}
 
 func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4416,7 +4795,7 @@ func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTarget.ProtoReflect.Descriptor instead.
 func (*DeleteTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{51}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DeleteTarget) GetName() string {
@@ -4458,7 +4837,7 @@ type AddLun struct {
 
 func (x *AddLun) Reset() {
 	*x = AddLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4849,7 @@ func (x *AddLun) String() string {
 func (*AddLun) ProtoMessage() {}
 
 func (x *AddLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4862,7 @@ func (x *AddLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLun.ProtoReflect.Descriptor instead.
 func (*AddLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddLun) GetName() string {
@@ -4568,7 +4947,7 @@ type RemoveLun struct {
 
 func (x *RemoveLun) Reset() {
 	*x = RemoveLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4959,7 @@ func (x *RemoveLun) String() string {
 func (*RemoveLun) ProtoMessage() {}
 
 func (x *RemoveLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4972,7 @@ func (x *RemoveLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLun.ProtoReflect.Descriptor instead.
 func (*RemoveLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RemoveLun) GetName() string {
@@ -4636,7 +5015,7 @@ type GrowLun struct {
 
 func (x *GrowLun) Reset() {
 	*x = GrowLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +5027,7 @@ func (x *GrowLun) String() string {
 func (*GrowLun) ProtoMessage() {}
 
 func (x *GrowLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +5040,7 @@ func (x *GrowLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowLun.ProtoReflect.Descriptor instead.
 func (*GrowLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *GrowLun) GetName() string {
@@ -4702,7 +5081,7 @@ type VolumeEpoch struct {
 
 func (x *VolumeEpoch) Reset() {
 	*x = VolumeEpoch{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4714,7 +5093,7 @@ func (x *VolumeEpoch) String() string {
 func (*VolumeEpoch) ProtoMessage() {}
 
 func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4727,7 +5106,7 @@ func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEpoch.ProtoReflect.Descriptor instead.
 func (*VolumeEpoch) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *VolumeEpoch) GetFile() uint64 {
@@ -4756,7 +5135,7 @@ type SetAccount struct {
 
 func (x *SetAccount) Reset() {
 	*x = SetAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4768,7 +5147,7 @@ func (x *SetAccount) String() string {
 func (*SetAccount) ProtoMessage() {}
 
 func (x *SetAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4781,7 +5160,7 @@ func (x *SetAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccount.ProtoReflect.Descriptor instead.
 func (*SetAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetAccount) GetUser() string {
@@ -4821,7 +5200,7 @@ type DeleteAccount struct {
 
 func (x *DeleteAccount) Reset() {
 	*x = DeleteAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4833,7 +5212,7 @@ func (x *DeleteAccount) String() string {
 func (*DeleteAccount) ProtoMessage() {}
 
 func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4846,7 +5225,7 @@ func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccount.ProtoReflect.Descriptor instead.
 func (*DeleteAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DeleteAccount) GetUser() string {
@@ -4872,7 +5251,7 @@ type SaveReservations struct {
 
 func (x *SaveReservations) Reset() {
 	*x = SaveReservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5263,7 @@ func (x *SaveReservations) String() string {
 func (*SaveReservations) ProtoMessage() {}
 
 func (x *SaveReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5276,7 @@ func (x *SaveReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveReservations.ProtoReflect.Descriptor instead.
 func (*SaveReservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SaveReservations) GetFile() uint64 {
@@ -4958,7 +5337,7 @@ type OutsiderList struct {
 
 func (x *OutsiderList) Reset() {
 	*x = OutsiderList{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4970,7 +5349,7 @@ func (x *OutsiderList) String() string {
 func (*OutsiderList) ProtoMessage() {}
 
 func (x *OutsiderList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4983,7 +5362,7 @@ func (x *OutsiderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutsiderList.ProtoReflect.Descriptor instead.
 func (*OutsiderList) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *OutsiderList) GetPorts() []string {
@@ -5003,7 +5382,7 @@ type KnownInitiators struct {
 
 func (x *KnownInitiators) Reset() {
 	*x = KnownInitiators{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5015,7 +5394,7 @@ func (x *KnownInitiators) String() string {
 func (*KnownInitiators) ProtoMessage() {}
 
 func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5028,7 +5407,7 @@ func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownInitiators.ProtoReflect.Descriptor instead.
 func (*KnownInitiators) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *KnownInitiators) GetPorts() []string {
@@ -5055,7 +5434,7 @@ type SetKey struct {
 
 func (x *SetKey) Reset() {
 	*x = SetKey{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5067,7 +5446,7 @@ func (x *SetKey) String() string {
 func (*SetKey) ProtoMessage() {}
 
 func (x *SetKey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5080,7 +5459,7 @@ func (x *SetKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKey.ProtoReflect.Descriptor instead.
 func (*SetKey) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SetKey) GetMark() []byte {
@@ -5100,7 +5479,7 @@ type SetHost struct {
 
 func (x *SetHost) Reset() {
 	*x = SetHost{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5112,7 +5491,7 @@ func (x *SetHost) String() string {
 func (*SetHost) ProtoMessage() {}
 
 func (x *SetHost) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5125,7 +5504,7 @@ func (x *SetHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHost.ProtoReflect.Descriptor instead.
 func (*SetHost) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SetHost) GetHost() *Host {
@@ -5145,7 +5524,7 @@ type SetExport struct {
 
 func (x *SetExport) Reset() {
 	*x = SetExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5157,7 +5536,7 @@ func (x *SetExport) String() string {
 func (*SetExport) ProtoMessage() {}
 
 func (x *SetExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5170,7 +5549,7 @@ func (x *SetExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExport.ProtoReflect.Descriptor instead.
 func (*SetExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetExport) GetExport() *Export {
@@ -5189,7 +5568,7 @@ type DeleteExport struct {
 
 func (x *DeleteExport) Reset() {
 	*x = DeleteExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5580,7 @@ func (x *DeleteExport) String() string {
 func (*DeleteExport) ProtoMessage() {}
 
 func (x *DeleteExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5593,7 @@ func (x *DeleteExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExport.ProtoReflect.Descriptor instead.
 func (*DeleteExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DeleteExport) GetName() string {
@@ -5235,7 +5614,7 @@ type SetAuthority struct {
 
 func (x *SetAuthority) Reset() {
 	*x = SetAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5247,7 +5626,7 @@ func (x *SetAuthority) String() string {
 func (*SetAuthority) ProtoMessage() {}
 
 func (x *SetAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5260,7 +5639,7 @@ func (x *SetAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthority.ProtoReflect.Descriptor instead.
 func (*SetAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetAuthority) GetAuthority() *Authority {
@@ -5288,7 +5667,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5300,7 +5679,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5692,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetProtection) GetMode() uint32 {
@@ -5344,7 +5723,7 @@ type AdmitNode struct {
 
 func (x *AdmitNode) Reset() {
 	*x = AdmitNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5356,7 +5735,7 @@ func (x *AdmitNode) String() string {
 func (*AdmitNode) ProtoMessage() {}
 
 func (x *AdmitNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5369,7 +5748,7 @@ func (x *AdmitNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitNode.ProtoReflect.Descriptor instead.
 func (*AdmitNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AdmitNode) GetNode() *CertifiedNode {
@@ -5417,7 +5796,7 @@ type RevokeNode struct {
 
 func (x *RevokeNode) Reset() {
 	*x = RevokeNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5429,7 +5808,7 @@ func (x *RevokeNode) String() string {
 func (*RevokeNode) ProtoMessage() {}
 
 func (x *RevokeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5442,7 +5821,7 @@ func (x *RevokeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNode.ProtoReflect.Descriptor instead.
 func (*RevokeNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RevokeNode) GetId() []byte {
@@ -5471,7 +5850,7 @@ type BindServer struct {
 
 func (x *BindServer) Reset() {
 	*x = BindServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +5862,7 @@ func (x *BindServer) String() string {
 func (*BindServer) ProtoMessage() {}
 
 func (x *BindServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +5875,7 @@ func (x *BindServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindServer.ProtoReflect.Descriptor instead.
 func (*BindServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *BindServer) GetId() uint32 {
@@ -5530,7 +5909,7 @@ type AddToken struct {
 
 func (x *AddToken) Reset() {
 	*x = AddToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5542,7 +5921,7 @@ func (x *AddToken) String() string {
 func (*AddToken) ProtoMessage() {}
 
 func (x *AddToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5555,7 +5934,7 @@ func (x *AddToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToken.ProtoReflect.Descriptor instead.
 func (*AddToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *AddToken) GetToken() *JoinToken {
@@ -5584,7 +5963,7 @@ type RotateAuthority struct {
 
 func (x *RotateAuthority) Reset() {
 	*x = RotateAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5596,7 +5975,7 @@ func (x *RotateAuthority) String() string {
 func (*RotateAuthority) ProtoMessage() {}
 
 func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5609,7 +5988,7 @@ func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthority.ProtoReflect.Descriptor instead.
 func (*RotateAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RotateAuthority) GetGeneration() uint64 {
@@ -5637,7 +6016,7 @@ type BindMember struct {
 
 func (x *BindMember) Reset() {
 	*x = BindMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5649,7 +6028,7 @@ func (x *BindMember) String() string {
 func (*BindMember) ProtoMessage() {}
 
 func (x *BindMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5662,7 +6041,7 @@ func (x *BindMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindMember.ProtoReflect.Descriptor instead.
 func (*BindMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *BindMember) GetId() uint64 {
@@ -5694,7 +6073,7 @@ type MakeInode struct {
 
 func (x *MakeInode) Reset() {
 	*x = MakeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5706,7 +6085,7 @@ func (x *MakeInode) String() string {
 func (*MakeInode) ProtoMessage() {}
 
 func (x *MakeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5719,7 +6098,7 @@ func (x *MakeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeInode.ProtoReflect.Descriptor instead.
 func (*MakeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *MakeInode) GetFolder() uint64 {
@@ -5782,7 +6161,7 @@ type ChangeInode struct {
 
 func (x *ChangeInode) Reset() {
 	*x = ChangeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +6173,7 @@ func (x *ChangeInode) String() string {
 func (*ChangeInode) ProtoMessage() {}
 
 func (x *ChangeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +6186,7 @@ func (x *ChangeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeInode.ProtoReflect.Descriptor instead.
 func (*ChangeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeInode) GetId() uint64 {
@@ -5896,7 +6275,7 @@ type RemoveName struct {
 
 func (x *RemoveName) Reset() {
 	*x = RemoveName{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5908,7 +6287,7 @@ func (x *RemoveName) String() string {
 func (*RemoveName) ProtoMessage() {}
 
 func (x *RemoveName) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5921,7 +6300,7 @@ func (x *RemoveName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveName.ProtoReflect.Descriptor instead.
 func (*RemoveName) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RemoveName) GetFolder() uint64 {
@@ -5989,7 +6368,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6380,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6393,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Rename) GetFolder() uint64 {
@@ -6087,7 +6466,7 @@ type WriteContent struct {
 
 func (x *WriteContent) Reset() {
 	*x = WriteContent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6099,7 +6478,7 @@ func (x *WriteContent) String() string {
 func (*WriteContent) ProtoMessage() {}
 
 func (x *WriteContent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6112,7 +6491,7 @@ func (x *WriteContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteContent.ProtoReflect.Descriptor instead.
 func (*WriteContent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *WriteContent) GetId() uint64 {
@@ -6166,7 +6545,7 @@ type SetLength struct {
 
 func (x *SetLength) Reset() {
 	*x = SetLength{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6178,7 +6557,7 @@ func (x *SetLength) String() string {
 func (*SetLength) ProtoMessage() {}
 
 func (x *SetLength) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6191,7 +6570,7 @@ func (x *SetLength) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLength.ProtoReflect.Descriptor instead.
 func (*SetLength) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetLength) GetFile() uint64 {
@@ -6256,7 +6635,7 @@ type SetServingNode struct {
 
 func (x *SetServingNode) Reset() {
 	*x = SetServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6268,7 +6647,7 @@ func (x *SetServingNode) String() string {
 func (*SetServingNode) ProtoMessage() {}
 
 func (x *SetServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6281,7 +6660,7 @@ func (x *SetServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServingNode.ProtoReflect.Descriptor instead.
 func (*SetServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetServingNode) GetId() string {
@@ -6321,7 +6700,7 @@ type RemoveServingNode struct {
 
 func (x *RemoveServingNode) Reset() {
 	*x = RemoveServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6333,7 +6712,7 @@ func (x *RemoveServingNode) String() string {
 func (*RemoveServingNode) ProtoMessage() {}
 
 func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6346,7 +6725,7 @@ func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServingNode.ProtoReflect.Descriptor instead.
 func (*RemoveServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RemoveServingNode) GetId() string {
@@ -6367,7 +6746,7 @@ type SetResource struct {
 
 func (x *SetResource) Reset() {
 	*x = SetResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6379,7 +6758,7 @@ func (x *SetResource) String() string {
 func (*SetResource) ProtoMessage() {}
 
 func (x *SetResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6392,7 +6771,7 @@ func (x *SetResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResource.ProtoReflect.Descriptor instead.
 func (*SetResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetResource) GetName() string {
@@ -6425,7 +6804,7 @@ type DeleteResource struct {
 
 func (x *DeleteResource) Reset() {
 	*x = DeleteResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6437,7 +6816,7 @@ func (x *DeleteResource) String() string {
 func (*DeleteResource) ProtoMessage() {}
 
 func (x *DeleteResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6450,7 +6829,7 @@ func (x *DeleteResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResource.ProtoReflect.Descriptor instead.
 func (*DeleteResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeleteResource) GetName() string {
@@ -6474,7 +6853,7 @@ type PlaceResource struct {
 
 func (x *PlaceResource) Reset() {
 	*x = PlaceResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6486,7 +6865,7 @@ func (x *PlaceResource) String() string {
 func (*PlaceResource) ProtoMessage() {}
 
 func (x *PlaceResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6499,7 +6878,7 @@ func (x *PlaceResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResource.ProtoReflect.Descriptor instead.
 func (*PlaceResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PlaceResource) GetName() string {
@@ -6542,7 +6921,7 @@ type SetLicense struct {
 
 func (x *SetLicense) Reset() {
 	*x = SetLicense{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6554,7 +6933,7 @@ func (x *SetLicense) String() string {
 func (*SetLicense) ProtoMessage() {}
 
 func (x *SetLicense) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6567,7 +6946,7 @@ func (x *SetLicense) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLicense.ProtoReflect.Descriptor instead.
 func (*SetLicense) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetLicense) GetText() string {
@@ -6602,7 +6981,7 @@ type SetConsoleAccount struct {
 
 func (x *SetConsoleAccount) Reset() {
 	*x = SetConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6614,7 +6993,7 @@ func (x *SetConsoleAccount) String() string {
 func (*SetConsoleAccount) ProtoMessage() {}
 
 func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6627,7 +7006,7 @@ func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
 func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
@@ -6653,7 +7032,7 @@ type DeleteConsoleAccount struct {
 
 func (x *DeleteConsoleAccount) Reset() {
 	*x = DeleteConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6665,7 +7044,7 @@ func (x *DeleteConsoleAccount) String() string {
 func (*DeleteConsoleAccount) ProtoMessage() {}
 
 func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6678,7 +7057,7 @@ func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
 func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteConsoleAccount) GetName() string {
@@ -6700,7 +7079,7 @@ type ConsoleAccount struct {
 
 func (x *ConsoleAccount) Reset() {
 	*x = ConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6712,7 +7091,7 @@ func (x *ConsoleAccount) String() string {
 func (*ConsoleAccount) ProtoMessage() {}
 
 func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6725,7 +7104,7 @@ func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
 func (*ConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ConsoleAccount) GetName() string {
@@ -6767,7 +7146,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6779,7 +7158,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6792,7 +7171,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -6822,7 +7201,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6834,7 +7213,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6847,7 +7226,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -6889,7 +7268,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6901,7 +7280,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6914,7 +7293,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Delivered) GetTo() string {
@@ -6944,7 +7323,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7335,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7348,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SetMember) GetId() string {
@@ -7050,7 +7429,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7062,7 +7441,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7075,7 +7454,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -7332,7 +7711,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7344,7 +7723,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7357,7 +7736,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -7420,7 +7799,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7432,7 +7811,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7445,7 +7824,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -7481,7 +7860,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7493,7 +7872,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7506,7 +7885,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Server) GetId() uint32 {
@@ -7602,7 +7981,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7614,7 +7993,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7627,7 +8006,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -7694,7 +8073,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7706,7 +8085,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7719,7 +8098,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Member) GetId() string {
@@ -7790,7 +8169,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7802,7 +8181,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7815,7 +8194,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Target) GetName() string {
@@ -7905,7 +8284,7 @@ type Portal struct {
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7917,7 +8296,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7930,7 +8309,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Portal) GetAddress() string {
@@ -7958,7 +8337,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7970,7 +8349,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7983,7 +8362,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -8019,7 +8398,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8031,7 +8410,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8044,7 +8423,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -8087,7 +8466,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8099,7 +8478,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8112,7 +8491,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Account) GetUser() string {
@@ -8155,7 +8534,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8167,7 +8546,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8180,7 +8559,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -8224,7 +8603,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8236,7 +8615,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8249,7 +8628,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -8292,7 +8671,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8304,7 +8683,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8317,7 +8696,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Host) GetId() string {
@@ -8364,7 +8743,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8376,7 +8755,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8389,7 +8768,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Export) GetName() string {
@@ -8471,7 +8850,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8483,7 +8862,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8496,7 +8875,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -8615,7 +8994,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +9006,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +9019,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -8674,7 +9053,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8686,7 +9065,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8699,7 +9078,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -8774,7 +9153,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8786,7 +9165,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8799,7 +9178,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -8863,7 +9242,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8875,7 +9254,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8888,7 +9267,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -8932,7 +9311,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8944,7 +9323,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8957,7 +9336,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ServingNode) GetId() string {
@@ -9000,7 +9379,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9012,7 +9391,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9025,7 +9404,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -9069,7 +9448,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9081,7 +9460,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9094,7 +9473,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -9140,7 +9519,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9152,7 +9531,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9165,7 +9544,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Resource) GetName() string {
@@ -9223,7 +9602,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9235,7 +9614,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9248,7 +9627,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -9299,7 +9678,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9311,7 +9690,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9324,7 +9703,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -9376,7 +9755,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9388,7 +9767,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9401,7 +9780,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -9466,7 +9845,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9478,7 +9857,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9491,7 +9870,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -9586,7 +9965,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9598,7 +9977,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9611,7 +9990,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -9656,13 +10035,74 @@ func (x *StandingCondition) GetEvent() uint64 {
 	return 0
 }
 
+type FileResult_Quota struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Limit         uint64                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	Used          uint64                 `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileResult_Quota) Reset() {
+	*x = FileResult_Quota{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileResult_Quota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileResult_Quota) ProtoMessage() {}
+
+func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileResult_Quota.ProtoReflect.Descriptor instead.
+func (*FileResult_Quota) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{4, 0}
+}
+
+func (x *FileResult_Quota) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *FileResult_Quota) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *FileResult_Quota) GetUsed() uint64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
 var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xe9(\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xd8)\n" +
 	"\aCommand\x12\x12\n" +
-	"\x04term\x18d \x01(\x04R\x04term\x120\n" +
+	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
+	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x120\n" +
 	"\x04init\x18\x01 \x01(\v2\x1a.pstorage.meta.fsm.v1.InitH\x00R\x04init\x12:\n" +
 	"\x06create\x18\x02 \x01(\v2 .pstorage.meta.fsm.v1.CreateNodeH\x00R\x06create\x12:\n" +
 	"\x06remove\x18\x03 \x01(\v2 .pstorage.meta.fsm.v1.RemoveNodeH\x00R\x06remove\x12L\n" +
@@ -9682,7 +10122,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05swept\x18\x0e \x01(\v2\x1b.pstorage.meta.fsm.v1.SweptH\x00R\x05swept\x12@\n" +
 	"\n" +
 	"set_member\x18\x0f \x01(\v2\x1f.pstorage.meta.fsm.v1.SetMemberH\x00R\tsetMember\x126\n" +
-	"\x06forget\x18\x10 \x01(\v2\x1c.pstorage.meta.fsm.v1.ForgetH\x00R\x06forget\x12C\n" +
+	"\x06forget\x18\x10 \x01(\v2\x1c.pstorage.meta.fsm.v1.ForgetH\x00R\x06forget\x124\n" +
+	"\x05reply\x18\xf0\x01 \x01(\v2\x1b.pstorage.meta.fsm.v1.ReplyH\x00R\x05reply\x12C\n" +
 	"\vjoin_member\x18( \x01(\v2 .pstorage.meta.fsm.v1.JoinMemberH\x00R\n" +
 	"joinMember\x12I\n" +
 	"\rremove_member\x18) \x01(\v2\".pstorage.meta.fsm.v1.RemoveMemberH\x00R\fremoveMember\x12?\n" +
@@ -9756,7 +10197,36 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x16delete_console_account\x18\xbf\x01 \x01(\v2*.pstorage.meta.fsm.v1.DeleteConsoleAccountH\x00R\x14deleteConsoleAccount\x12D\n" +
 	"\vset_license\x18\xc8\x01 \x01(\v2 .pstorage.meta.fsm.v1.SetLicenseH\x00R\n" +
 	"setLicenseB\t\n" +
-	"\acommand\"\xc8\x01\n" +
+	"\acommand\"/\n" +
+	"\aRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\x03R\x04time\"!\n" +
+	"\x05Reply\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\fR\amessage\"\xfe\x02\n" +
+	"\rRequestResult\x126\n" +
+	"\x04file\x18\x01 \x01(\v2 .pstorage.meta.fsm.v1.FileResultH\x00R\x04file\x126\n" +
+	"\x06server\x18\x02 \x01(\v2\x1c.pstorage.meta.fsm.v1.ServerH\x00R\x06server\x12<\n" +
+	"\bsnapshot\x18\x03 \x01(\v2\x1e.pstorage.meta.fsm.v1.SnapshotH\x00R\bsnapshot\x126\n" +
+	"\x06export\x18\x04 \x01(\v2\x1c.pstorage.meta.fsm.v1.ExportH\x00R\x06export\x12H\n" +
+	"\freservations\x18\x05 \x01(\v2\".pstorage.meta.fsm.v1.ReservationsH\x00R\freservations\x123\n" +
+	"\x05reply\x18\x06 \x01(\v2\x1b.pstorage.meta.fsm.v1.ReplyH\x00R\x05replyB\b\n" +
+	"\x06result\"\xb0\x03\n" +
+	"\n" +
+	"FileResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12.\n" +
+	"\x04node\x18\x03 \x01(\v2\x1a.pstorage.meta.fsm.v1.NodeR\x04node\x128\n" +
+	"\x06policy\x18\x04 \x01(\v2 .pstorage.meta.fsm.v1.AttributesR\x06policy\x12\x16\n" +
+	"\x06counts\x18\x05 \x01(\fR\x06counts\x126\n" +
+	"\x06parent\x18\x06 \x01(\v2\x1e.pstorage.meta.fsm.v1.SnapshotR\x06parent\x12\x1f\n" +
+	"\vparent_path\x18\a \x01(\tR\n" +
+	"parentPath\x12\x1c\n" +
+	"\tsnapshots\x18\b \x01(\rR\tsnapshots\x12>\n" +
+	"\x06quotas\x18\t \x03(\v2&.pstorage.meta.fsm.v1.FileResult.QuotaR\x06quotas\x1aE\n" +
+	"\x05Quota\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x12\n" +
+	"\x04used\x18\x03 \x01(\x04R\x04used\"\xc8\x01\n" +
 	"\x04Init\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x1d\n" +
 	"\n" +
@@ -10481,274 +10951,291 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_command_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 128)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*Command)(nil),              // 0: pstorage.meta.fsm.v1.Command
-	(*Init)(nil),                 // 1: pstorage.meta.fsm.v1.Init
-	(*Attributes)(nil),           // 2: pstorage.meta.fsm.v1.Attributes
-	(*CreateNode)(nil),           // 3: pstorage.meta.fsm.v1.CreateNode
-	(*RemoveNode)(nil),           // 4: pstorage.meta.fsm.v1.RemoveNode
-	(*SetAttributes)(nil),        // 5: pstorage.meta.fsm.v1.SetAttributes
-	(*Resize)(nil),               // 6: pstorage.meta.fsm.v1.Resize
-	(*Holder)(nil),               // 7: pstorage.meta.fsm.v1.Holder
-	(*Grant)(nil),                // 8: pstorage.meta.fsm.v1.Grant
-	(*Reconciled)(nil),           // 9: pstorage.meta.fsm.v1.Reconciled
-	(*CloseFile)(nil),            // 10: pstorage.meta.fsm.v1.CloseFile
-	(*Allocate)(nil),             // 11: pstorage.meta.fsm.v1.Allocate
-	(*NewChunk)(nil),             // 12: pstorage.meta.fsm.v1.NewChunk
-	(*Alter)(nil),                // 13: pstorage.meta.fsm.v1.Alter
-	(*FileChanges)(nil),          // 14: pstorage.meta.fsm.v1.FileChanges
-	(*FoundFile)(nil),            // 15: pstorage.meta.fsm.v1.FoundFile
-	(*Heard)(nil),                // 16: pstorage.meta.fsm.v1.Heard
-	(*Change)(nil),               // 17: pstorage.meta.fsm.v1.Change
-	(*CreateServer)(nil),         // 18: pstorage.meta.fsm.v1.CreateServer
-	(*UpdateServer)(nil),         // 19: pstorage.meta.fsm.v1.UpdateServer
-	(*ServersChanged)(nil),       // 20: pstorage.meta.fsm.v1.ServersChanged
-	(*ServerChanged)(nil),        // 21: pstorage.meta.fsm.v1.ServerChanged
-	(*SetConfig)(nil),            // 22: pstorage.meta.fsm.v1.SetConfig
-	(*Swept)(nil),                // 23: pstorage.meta.fsm.v1.Swept
-	(*SweptBlock)(nil),           // 24: pstorage.meta.fsm.v1.SweptBlock
-	(*Forget)(nil),               // 25: pstorage.meta.fsm.v1.Forget
-	(*ForgetChunk)(nil),          // 26: pstorage.meta.fsm.v1.ForgetChunk
-	(*JoinMember)(nil),           // 27: pstorage.meta.fsm.v1.JoinMember
-	(*RemoveMember)(nil),         // 28: pstorage.meta.fsm.v1.RemoveMember
-	(*Recovered)(nil),            // 29: pstorage.meta.fsm.v1.Recovered
-	(*RaiseLevel)(nil),           // 30: pstorage.meta.fsm.v1.RaiseLevel
-	(*TakeSnapshots)(nil),        // 31: pstorage.meta.fsm.v1.TakeSnapshots
-	(*TakeSnapshot)(nil),         // 32: pstorage.meta.fsm.v1.TakeSnapshot
-	(*SnapshotFlushed)(nil),      // 33: pstorage.meta.fsm.v1.SnapshotFlushed
-	(*GiveUpSnapshots)(nil),      // 34: pstorage.meta.fsm.v1.GiveUpSnapshots
-	(*DeleteSnapshot)(nil),       // 35: pstorage.meta.fsm.v1.DeleteSnapshot
-	(*Merged)(nil),               // 36: pstorage.meta.fsm.v1.Merged
-	(*ProtectSnapshot)(nil),      // 37: pstorage.meta.fsm.v1.ProtectSnapshot
-	(*CloneNode)(nil),            // 38: pstorage.meta.fsm.v1.CloneNode
-	(*SwitchSnapshot)(nil),       // 39: pstorage.meta.fsm.v1.SwitchSnapshot
-	(*Flatten)(nil),              // 40: pstorage.meta.fsm.v1.Flatten
-	(*Flattened)(nil),            // 41: pstorage.meta.fsm.v1.Flattened
-	(*Emptied)(nil),              // 42: pstorage.meta.fsm.v1.Emptied
-	(*SetIncoming)(nil),          // 43: pstorage.meta.fsm.v1.SetIncoming
-	(*SetSchedule)(nil),          // 44: pstorage.meta.fsm.v1.SetSchedule
-	(*Schedule)(nil),             // 45: pstorage.meta.fsm.v1.Schedule
-	(*SetQuota)(nil),             // 46: pstorage.meta.fsm.v1.SetQuota
-	(*ReleaseServer)(nil),        // 47: pstorage.meta.fsm.v1.ReleaseServer
-	(*DropServer)(nil),           // 48: pstorage.meta.fsm.v1.DropServer
-	(*CreateTarget)(nil),         // 49: pstorage.meta.fsm.v1.CreateTarget
-	(*SetTarget)(nil),            // 50: pstorage.meta.fsm.v1.SetTarget
-	(*DeleteTarget)(nil),         // 51: pstorage.meta.fsm.v1.DeleteTarget
-	(*AddLun)(nil),               // 52: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),            // 53: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),              // 54: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),          // 55: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),           // 56: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),        // 57: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),     // 58: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),         // 59: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),      // 60: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),               // 61: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),              // 62: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),            // 63: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),         // 64: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),         // 65: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),        // 66: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),            // 67: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),           // 68: pstorage.meta.fsm.v1.RevokeNode
-	(*BindServer)(nil),           // 69: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),             // 70: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),      // 71: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),           // 72: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),            // 73: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),          // 74: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),           // 75: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),               // 76: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),         // 77: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),            // 78: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),       // 79: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),    // 80: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),          // 81: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),       // 82: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),        // 83: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),           // 84: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),    // 85: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil), // 86: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),       // 87: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),         // 88: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),         // 89: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),            // 90: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),            // 91: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                 // 92: pstorage.meta.fsm.v1.Node
-	(*Posix)(nil),                // 93: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                // 94: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),               // 95: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),           // 96: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),               // 97: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),               // 98: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),               // 99: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),            // 100: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                  // 101: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),              // 102: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),         // 103: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),             // 104: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                 // 105: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),               // 106: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),             // 107: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),            // 108: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),           // 109: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),        // 110: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),            // 111: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),          // 112: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),         // 113: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),           // 114: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),             // 115: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),     // 116: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                 // 117: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),        // 118: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                // 119: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),    // 120: pstorage.meta.fsm.v1.StandingCondition
-	nil,                          // 121: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                          // 122: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	(*Request)(nil),              // 1: pstorage.meta.fsm.v1.Request
+	(*Reply)(nil),                // 2: pstorage.meta.fsm.v1.Reply
+	(*RequestResult)(nil),        // 3: pstorage.meta.fsm.v1.RequestResult
+	(*FileResult)(nil),           // 4: pstorage.meta.fsm.v1.FileResult
+	(*Init)(nil),                 // 5: pstorage.meta.fsm.v1.Init
+	(*Attributes)(nil),           // 6: pstorage.meta.fsm.v1.Attributes
+	(*CreateNode)(nil),           // 7: pstorage.meta.fsm.v1.CreateNode
+	(*RemoveNode)(nil),           // 8: pstorage.meta.fsm.v1.RemoveNode
+	(*SetAttributes)(nil),        // 9: pstorage.meta.fsm.v1.SetAttributes
+	(*Resize)(nil),               // 10: pstorage.meta.fsm.v1.Resize
+	(*Holder)(nil),               // 11: pstorage.meta.fsm.v1.Holder
+	(*Grant)(nil),                // 12: pstorage.meta.fsm.v1.Grant
+	(*Reconciled)(nil),           // 13: pstorage.meta.fsm.v1.Reconciled
+	(*CloseFile)(nil),            // 14: pstorage.meta.fsm.v1.CloseFile
+	(*Allocate)(nil),             // 15: pstorage.meta.fsm.v1.Allocate
+	(*NewChunk)(nil),             // 16: pstorage.meta.fsm.v1.NewChunk
+	(*Alter)(nil),                // 17: pstorage.meta.fsm.v1.Alter
+	(*FileChanges)(nil),          // 18: pstorage.meta.fsm.v1.FileChanges
+	(*FoundFile)(nil),            // 19: pstorage.meta.fsm.v1.FoundFile
+	(*Heard)(nil),                // 20: pstorage.meta.fsm.v1.Heard
+	(*Change)(nil),               // 21: pstorage.meta.fsm.v1.Change
+	(*CreateServer)(nil),         // 22: pstorage.meta.fsm.v1.CreateServer
+	(*UpdateServer)(nil),         // 23: pstorage.meta.fsm.v1.UpdateServer
+	(*ServersChanged)(nil),       // 24: pstorage.meta.fsm.v1.ServersChanged
+	(*ServerChanged)(nil),        // 25: pstorage.meta.fsm.v1.ServerChanged
+	(*SetConfig)(nil),            // 26: pstorage.meta.fsm.v1.SetConfig
+	(*Swept)(nil),                // 27: pstorage.meta.fsm.v1.Swept
+	(*SweptBlock)(nil),           // 28: pstorage.meta.fsm.v1.SweptBlock
+	(*Forget)(nil),               // 29: pstorage.meta.fsm.v1.Forget
+	(*ForgetChunk)(nil),          // 30: pstorage.meta.fsm.v1.ForgetChunk
+	(*JoinMember)(nil),           // 31: pstorage.meta.fsm.v1.JoinMember
+	(*RemoveMember)(nil),         // 32: pstorage.meta.fsm.v1.RemoveMember
+	(*Recovered)(nil),            // 33: pstorage.meta.fsm.v1.Recovered
+	(*RaiseLevel)(nil),           // 34: pstorage.meta.fsm.v1.RaiseLevel
+	(*TakeSnapshots)(nil),        // 35: pstorage.meta.fsm.v1.TakeSnapshots
+	(*TakeSnapshot)(nil),         // 36: pstorage.meta.fsm.v1.TakeSnapshot
+	(*SnapshotFlushed)(nil),      // 37: pstorage.meta.fsm.v1.SnapshotFlushed
+	(*GiveUpSnapshots)(nil),      // 38: pstorage.meta.fsm.v1.GiveUpSnapshots
+	(*DeleteSnapshot)(nil),       // 39: pstorage.meta.fsm.v1.DeleteSnapshot
+	(*Merged)(nil),               // 40: pstorage.meta.fsm.v1.Merged
+	(*ProtectSnapshot)(nil),      // 41: pstorage.meta.fsm.v1.ProtectSnapshot
+	(*CloneNode)(nil),            // 42: pstorage.meta.fsm.v1.CloneNode
+	(*SwitchSnapshot)(nil),       // 43: pstorage.meta.fsm.v1.SwitchSnapshot
+	(*Flatten)(nil),              // 44: pstorage.meta.fsm.v1.Flatten
+	(*Flattened)(nil),            // 45: pstorage.meta.fsm.v1.Flattened
+	(*Emptied)(nil),              // 46: pstorage.meta.fsm.v1.Emptied
+	(*SetIncoming)(nil),          // 47: pstorage.meta.fsm.v1.SetIncoming
+	(*SetSchedule)(nil),          // 48: pstorage.meta.fsm.v1.SetSchedule
+	(*Schedule)(nil),             // 49: pstorage.meta.fsm.v1.Schedule
+	(*SetQuota)(nil),             // 50: pstorage.meta.fsm.v1.SetQuota
+	(*ReleaseServer)(nil),        // 51: pstorage.meta.fsm.v1.ReleaseServer
+	(*DropServer)(nil),           // 52: pstorage.meta.fsm.v1.DropServer
+	(*CreateTarget)(nil),         // 53: pstorage.meta.fsm.v1.CreateTarget
+	(*SetTarget)(nil),            // 54: pstorage.meta.fsm.v1.SetTarget
+	(*DeleteTarget)(nil),         // 55: pstorage.meta.fsm.v1.DeleteTarget
+	(*AddLun)(nil),               // 56: pstorage.meta.fsm.v1.AddLun
+	(*RemoveLun)(nil),            // 57: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),              // 58: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),          // 59: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),           // 60: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),        // 61: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),     // 62: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),         // 63: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),      // 64: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),               // 65: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),              // 66: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),            // 67: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),         // 68: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),         // 69: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),        // 70: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),            // 71: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),           // 72: pstorage.meta.fsm.v1.RevokeNode
+	(*BindServer)(nil),           // 73: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),             // 74: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),      // 75: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),           // 76: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),            // 77: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),          // 78: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),           // 79: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),               // 80: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),         // 81: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),            // 82: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),       // 83: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),    // 84: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),          // 85: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),       // 86: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),        // 87: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),           // 88: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),    // 89: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil), // 90: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),       // 91: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),         // 92: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),         // 93: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),            // 94: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),            // 95: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                 // 96: pstorage.meta.fsm.v1.Node
+	(*Posix)(nil),                // 97: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                // 98: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),               // 99: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),           // 100: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),               // 101: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),               // 102: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),               // 103: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),            // 104: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                  // 105: pstorage.meta.fsm.v1.Lun
+	(*Account)(nil),              // 106: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),         // 107: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),             // 108: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                 // 109: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),               // 110: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),             // 111: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),            // 112: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),           // 113: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),        // 114: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),            // 115: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),          // 116: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),         // 117: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),           // 118: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),             // 119: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),     // 120: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                 // 121: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),        // 122: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                // 123: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),    // 124: pstorage.meta.fsm.v1.StandingCondition
+	(*FileResult_Quota)(nil),     // 125: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                          // 126: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                          // 127: pstorage.meta.fsm.v1.Posix.AttributesEntry
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
-	1,   // 0: pstorage.meta.fsm.v1.Command.init:type_name -> pstorage.meta.fsm.v1.Init
-	3,   // 1: pstorage.meta.fsm.v1.Command.create:type_name -> pstorage.meta.fsm.v1.CreateNode
-	4,   // 2: pstorage.meta.fsm.v1.Command.remove:type_name -> pstorage.meta.fsm.v1.RemoveNode
-	5,   // 3: pstorage.meta.fsm.v1.Command.set_attributes:type_name -> pstorage.meta.fsm.v1.SetAttributes
-	6,   // 4: pstorage.meta.fsm.v1.Command.resize:type_name -> pstorage.meta.fsm.v1.Resize
-	8,   // 5: pstorage.meta.fsm.v1.Command.grant:type_name -> pstorage.meta.fsm.v1.Grant
-	9,   // 6: pstorage.meta.fsm.v1.Command.reconciled:type_name -> pstorage.meta.fsm.v1.Reconciled
-	10,  // 7: pstorage.meta.fsm.v1.Command.close:type_name -> pstorage.meta.fsm.v1.CloseFile
-	11,  // 8: pstorage.meta.fsm.v1.Command.allocate:type_name -> pstorage.meta.fsm.v1.Allocate
-	13,  // 9: pstorage.meta.fsm.v1.Command.alter:type_name -> pstorage.meta.fsm.v1.Alter
-	18,  // 10: pstorage.meta.fsm.v1.Command.create_server:type_name -> pstorage.meta.fsm.v1.CreateServer
-	19,  // 11: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
-	22,  // 12: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
-	23,  // 13: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	91,  // 14: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
-	25,  // 15: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
-	27,  // 16: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
-	28,  // 17: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
-	29,  // 18: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
-	30,  // 19: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
-	31,  // 20: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
-	35,  // 21: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
-	36,  // 22: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
-	37,  // 23: pstorage.meta.fsm.v1.Command.protect_snapshot:type_name -> pstorage.meta.fsm.v1.ProtectSnapshot
-	38,  // 24: pstorage.meta.fsm.v1.Command.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	39,  // 25: pstorage.meta.fsm.v1.Command.switch_snapshot:type_name -> pstorage.meta.fsm.v1.SwitchSnapshot
-	40,  // 26: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
-	41,  // 27: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
-	42,  // 28: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
-	43,  // 29: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
-	33,  // 30: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
-	34,  // 31: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
-	63,  // 32: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
-	64,  // 33: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
-	44,  // 34: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
-	46,  // 35: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
-	47,  // 36: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
-	48,  // 37: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
-	20,  // 38: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
-	49,  // 39: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
-	50,  // 40: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
-	51,  // 41: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
-	52,  // 42: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
-	53,  // 43: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
-	54,  // 44: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
-	56,  // 45: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
-	57,  // 46: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
-	58,  // 47: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
-	61,  // 48: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
-	62,  // 49: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
-	65,  // 50: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
-	66,  // 51: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
-	67,  // 52: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
-	68,  // 53: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
-	70,  // 54: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
-	69,  // 55: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
-	72,  // 56: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
-	71,  // 57: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
-	73,  // 58: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
-	74,  // 59: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
-	75,  // 60: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
-	76,  // 61: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
-	77,  // 62: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
-	78,  // 63: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
-	79,  // 64: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
-	80,  // 65: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
-	81,  // 66: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
-	82,  // 67: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
-	83,  // 68: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	89,  // 69: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	88,  // 70: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	85,  // 71: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
-	86,  // 72: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
-	84,  // 73: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
-	2,   // 74: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	104, // 75: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	2,   // 76: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	7,   // 77: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	12,  // 78: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	14,  // 79: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	17,  // 80: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	15,  // 81: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	16,  // 82: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	96,  // 83: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	21,  // 84: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	121, // 85: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	24,  // 86: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	26,  // 87: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	32,  // 88: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	107, // 89: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	2,   // 90: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	104, // 91: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	45,  // 92: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	98,  // 93: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	98,  // 94: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	55,  // 95: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	2,   // 96: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	55,  // 97: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	59,  // 98: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	60,  // 99: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	105, // 100: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	106, // 101: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	108, // 102: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	110, // 103: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	111, // 104: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	108, // 105: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	93,  // 106: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	75,  // 107: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	113, // 108: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	114, // 109: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	116, // 110: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	118, // 111: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	87,  // 112: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	119, // 113: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	120, // 114: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	120, // 115: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	90,  // 116: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	2,   // 117: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	7,   // 118: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	104, // 119: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	45,  // 120: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	94,  // 121: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	93,  // 122: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	122, // 123: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	96,  // 124: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	99,  // 125: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	101, // 126: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	100, // 127: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	108, // 128: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	108, // 129: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	108, // 130: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	113, // 131: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	114, // 132: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	116, // 133: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	118, // 134: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	117, // 135: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	136, // [136:136] is the sub-list for method output_type
-	136, // [136:136] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	1,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
+	5,   // 1: pstorage.meta.fsm.v1.Command.init:type_name -> pstorage.meta.fsm.v1.Init
+	7,   // 2: pstorage.meta.fsm.v1.Command.create:type_name -> pstorage.meta.fsm.v1.CreateNode
+	8,   // 3: pstorage.meta.fsm.v1.Command.remove:type_name -> pstorage.meta.fsm.v1.RemoveNode
+	9,   // 4: pstorage.meta.fsm.v1.Command.set_attributes:type_name -> pstorage.meta.fsm.v1.SetAttributes
+	10,  // 5: pstorage.meta.fsm.v1.Command.resize:type_name -> pstorage.meta.fsm.v1.Resize
+	12,  // 6: pstorage.meta.fsm.v1.Command.grant:type_name -> pstorage.meta.fsm.v1.Grant
+	13,  // 7: pstorage.meta.fsm.v1.Command.reconciled:type_name -> pstorage.meta.fsm.v1.Reconciled
+	14,  // 8: pstorage.meta.fsm.v1.Command.close:type_name -> pstorage.meta.fsm.v1.CloseFile
+	15,  // 9: pstorage.meta.fsm.v1.Command.allocate:type_name -> pstorage.meta.fsm.v1.Allocate
+	17,  // 10: pstorage.meta.fsm.v1.Command.alter:type_name -> pstorage.meta.fsm.v1.Alter
+	22,  // 11: pstorage.meta.fsm.v1.Command.create_server:type_name -> pstorage.meta.fsm.v1.CreateServer
+	23,  // 12: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
+	26,  // 13: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
+	27,  // 14: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
+	95,  // 15: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	29,  // 16: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
+	2,   // 17: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	31,  // 18: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
+	32,  // 19: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
+	33,  // 20: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
+	34,  // 21: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
+	35,  // 22: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
+	39,  // 23: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
+	40,  // 24: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
+	41,  // 25: pstorage.meta.fsm.v1.Command.protect_snapshot:type_name -> pstorage.meta.fsm.v1.ProtectSnapshot
+	42,  // 26: pstorage.meta.fsm.v1.Command.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	43,  // 27: pstorage.meta.fsm.v1.Command.switch_snapshot:type_name -> pstorage.meta.fsm.v1.SwitchSnapshot
+	44,  // 28: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
+	45,  // 29: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
+	46,  // 30: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
+	47,  // 31: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
+	37,  // 32: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
+	38,  // 33: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
+	67,  // 34: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
+	68,  // 35: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
+	48,  // 36: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
+	50,  // 37: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
+	51,  // 38: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
+	52,  // 39: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
+	24,  // 40: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
+	53,  // 41: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
+	54,  // 42: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
+	55,  // 43: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
+	56,  // 44: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
+	57,  // 45: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
+	58,  // 46: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
+	60,  // 47: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
+	61,  // 48: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
+	62,  // 49: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
+	65,  // 50: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
+	66,  // 51: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
+	69,  // 52: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
+	70,  // 53: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
+	71,  // 54: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
+	72,  // 55: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
+	74,  // 56: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
+	73,  // 57: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
+	76,  // 58: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
+	75,  // 59: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
+	77,  // 60: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
+	78,  // 61: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
+	79,  // 62: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
+	80,  // 63: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
+	81,  // 64: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
+	82,  // 65: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
+	83,  // 66: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
+	84,  // 67: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
+	85,  // 68: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
+	86,  // 69: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
+	87,  // 70: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
+	93,  // 71: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	92,  // 72: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	89,  // 73: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	90,  // 74: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	88,  // 75: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
+	4,   // 76: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	99,  // 77: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	111, // 78: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	110, // 79: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	107, // 80: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	2,   // 81: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	96,  // 82: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	6,   // 83: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	111, // 84: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	125, // 85: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	6,   // 86: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	108, // 87: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	6,   // 88: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	11,  // 89: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	16,  // 90: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	18,  // 91: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	21,  // 92: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	19,  // 93: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	20,  // 94: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	100, // 95: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	25,  // 96: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	126, // 97: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	28,  // 98: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	30,  // 99: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	36,  // 100: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	111, // 101: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	6,   // 102: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	108, // 103: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	49,  // 104: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	102, // 105: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	102, // 106: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	59,  // 107: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	6,   // 108: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	59,  // 109: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	63,  // 110: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	64,  // 111: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	109, // 112: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	110, // 113: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	112, // 114: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	114, // 115: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	115, // 116: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	112, // 117: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	97,  // 118: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	79,  // 119: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	117, // 120: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	118, // 121: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	120, // 122: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	122, // 123: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	91,  // 124: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	123, // 125: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	124, // 126: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	124, // 127: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	94,  // 128: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	6,   // 129: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	11,  // 130: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	108, // 131: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	49,  // 132: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	98,  // 133: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	97,  // 134: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	127, // 135: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	100, // 136: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	103, // 137: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	105, // 138: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	104, // 139: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	112, // 140: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	112, // 141: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	112, // 142: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	117, // 143: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	118, // 144: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	120, // 145: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	122, // 146: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	121, // 147: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	148, // [148:148] is the sub-list for method output_type
+	148, // [148:148] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -10773,6 +11260,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_Swept)(nil),
 		(*Command_SetMember)(nil),
 		(*Command_Forget)(nil),
+		(*Command_Reply)(nil),
 		(*Command_JoinMember)(nil),
 		(*Command_RemoveMember)(nil),
 		(*Command_Recovered)(nil),
@@ -10832,18 +11320,26 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_DeleteConsoleAccount)(nil),
 		(*Command_SetLicense)(nil),
 	}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[19].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[32].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[66].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[74].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[79].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[3].OneofWrappers = []any{
+		(*RequestResult_File)(nil),
+		(*RequestResult_Server)(nil),
+		(*RequestResult_Snapshot)(nil),
+		(*RequestResult_Export)(nil),
+		(*RequestResult_Reservations)(nil),
+		(*RequestResult_Reply)(nil),
+	}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[23].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[36].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[70].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[78].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[83].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   123,
+			NumMessages:   128,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,184 @@
+package fsm
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// # Requests
+//
+// A command that completes a client's call names the request. The state remembers its result, so
+// that any leader can answer a repeat of the call (package requestid).
+//
+// Times are those of the request clock. Each leader resumes it from the newest request and advances
+// it by its own monotonic clock. It therefore never runs faster than real time, whatever the
+// servers' dates are, and it stands still while the cluster is down.
+const (
+	// RequestKeySize is the size of the key that identifies a request. Part of the format.
+	RequestKeySize = 16
+	// RequestRetention is how long a result is remembered. It is shorter if the results take more
+	// than maxRequestBytes, which is enough for about 200,000 calls. Both are part of the format.
+	RequestRetention = 10 * time.Minute
+	maxRequestBytes  = 64 << 20
+	// requestOverhead is what a request counts for besides its result: keys and page entries.
+	requestOverhead = 96
+	// maxExpiries bounds the expired results that one command removes, and so its latency.
+	maxExpiries = 64
+)
+
+var requestsKey = []byte("requests")
+
+// RequestLog summarizes the remembered requests.
+type RequestLog struct {
+	Bytes     uint64
+	Newest    time.Duration // time of the newest request
+	Forgotten time.Duration // time of the newest request that was removed; 0 if there is none
+}
+
+// KnowsRequests tells whether all members remember the results of calls.
+func (v *View) KnowsRequests() bool { return v.level() >= requestLevel }
+
+// RequestLog returns the summary of the remembered requests.
+func (v *View) RequestLog() RequestLog { return v.requestLog() }
+
+// RequestResult returns the result of the command that completed a request, as Apply returned it.
+// The result is nil if it has a type that no reply is made from.
+func (v *View) RequestResult(key []byte) (result any, found bool) {
+	r := &fsmpb.RequestResult{}
+	if !v.getMessage(v.requests, key, r) {
+		return nil, false
+	}
+	return v.decodeResult(r), true
+}
+
+// applyOnce executes a command unless its request is remembered, and remembers the result.
+func (tx *txn) applyOnce(c *fsmpb.Command, index uint64) (any, error) {
+	key, now := c.Request.Key, time.Duration(c.Request.Time)
+	if len(key) != RequestKeySize || now <= 0 {
+		return nil, fmt.Errorf("request %.32x at %v: %w", key, now, ErrInvalid)
+	}
+	if tx.requests.Get(key) != nil {
+		return nil, fmt.Errorf("request %x was already executed: %w", key, ErrConflict)
+	}
+	result, err := tx.execute(c)
+	if err != nil {
+		return nil, err
+	}
+	log := tx.requestLog()
+	log.Newest = max(log.Newest, now) // concurrent proposals can reach the log out of order
+	tx.putMessage(tx.requests, key, encodeResult(result))
+	tx.put(tx.requestOrder, nodeKey(index), binary.BigEndian.AppendUint64(slices.Clone(key), uint64(log.Newest)))
+	log.Bytes += tx.requestBytes(key)
+	tx.expireRequests(&log)
+	tx.put(tx.cluster, requestsKey, slices.Concat(nodeKey(log.Bytes), nodeKey(uint64(log.Newest)), nodeKey(uint64(log.Forgotten))))
+	return result, nil
+}
+
+func (tx *txn) requestBytes(key []byte) uint64 {
+	return requestOverhead + uint64(len(tx.requests.Get(key)))
+}
+
+// expireRequests removes the oldest results while they are expired or take too much space.
+func (tx *txn) expireRequests(log *RequestLog) {
+	for n := 0; tx.err == nil && (n < maxExpiries || log.Bytes > maxRequestBytes); n++ {
+		index, entry := tx.requestOrder.Cursor().First()
+		if len(entry) != RequestKeySize+8 {
+			tx.fail(fmt.Errorf("request of entry %x: %w", index, ErrCorrupt))
+			return
+		}
+		key, at := entry[:RequestKeySize], time.Duration(number(entry[RequestKeySize:]))
+		if log.Newest-at < RequestRetention && log.Bytes <= maxRequestBytes {
+			return
+		}
+		log.Bytes, log.Forgotten = log.Bytes-tx.requestBytes(key), at
+		tx.delete(tx.requests, key)
+		tx.delete(tx.requestOrder, index)
+	}
+}
+
+func (tx *txn) requestLog() RequestLog {
+	v := tx.cluster.Get(requestsKey)
+	if len(v) != 3*8 {
+		return RequestLog{}
+	}
+	return RequestLog{Bytes: number(v[:8]), Newest: time.Duration(number(v[8:16])), Forgotten: time.Duration(number(v[16:]))}
+}
+
+// encodeResult keeps the results that replies are made from. Other replies are empty, or describe
+// the present state, so sealed secrets and password hashes are never stored twice.
+func encodeResult(result any) *fsmpb.RequestResult {
+	out := &fsmpb.RequestResult{}
+	switch r := result.(type) {
+	case *File:
+		out.Result = &fsmpb.RequestResult_File{File: encodeFile(r)}
+	case *fsmpb.Server:
+		out.Result = &fsmpb.RequestResult_Server{Server: r}
+	case *fsmpb.Snapshot:
+		out.Result = &fsmpb.RequestResult_Snapshot{Snapshot: r}
+	case *fsmpb.Export:
+		out.Result = &fsmpb.RequestResult_Export{Export: r}
+	case *fsmpb.Reservations:
+		out.Result = &fsmpb.RequestResult_Reservations{Reservations: r}
+	case *fsmpb.Reply:
+		out.Result = &fsmpb.RequestResult_Reply{Reply: r}
+	}
+	return out
+}
+
+func (tx *txn) decodeResult(r *fsmpb.RequestResult) any {
+	switch r := r.Result.(type) {
+	case *fsmpb.RequestResult_File:
+		return tx.decodeFile(r.File)
+	case *fsmpb.RequestResult_Server:
+		return r.Server
+	case *fsmpb.RequestResult_Snapshot:
+		return r.Snapshot
+	case *fsmpb.RequestResult_Export:
+		return r.Export
+	case *fsmpb.RequestResult_Reservations:
+		return r.Reservations
+	case *fsmpb.RequestResult_Reply:
+		return r.Reply
+	}
+	return nil
+}
+
+func encodeFile(f *File) *fsmpb.FileResult {
+	if f == nil {
+		return nil
+	}
+	p := f.Policy
+	out := &fsmpb.FileResult{Id: f.ID, Path: f.Path, Node: f.Node, Counts: encodeCounts(f.Counts), Snapshots: uint32(f.Snapshots),
+		Policy: &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier}}
+	if f.Parent != nil {
+		out.Parent, out.ParentPath = f.Parent.Snapshot, f.Parent.Path
+	}
+	for _, q := range f.Quotas {
+		out.Quotas = append(out.Quotas, &fsmpb.FileResult_Quota{Path: q.Path, Limit: q.Limit, Used: q.Used})
+	}
+	return out
+}
+
+func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
+	if r.GetNode() == nil {
+		return nil
+	}
+	counts, err := decodeCounts(r.Counts)
+	if err != nil {
+		tx.fail(fmt.Errorf("remembered file %d: %w", r.Id, err))
+	}
+	p := r.Policy
+	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots),
+		Policy: Policy{Norm: p.GetNorm(), Min: p.GetMin(), Domain: p.GetFailureDomain(), ChunkSize: p.GetChunkSize(), Tier: p.GetTier()}}
+	if r.Parent != nil {
+		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}
+	}
+	for _, q := range r.Quotas {
+		f.Quotas = append(f.Quotas, Quota{Path: q.Path, Limit: q.Limit, Used: q.Used})
+	}
+	return f
+}

@@ -1,0 +1,171 @@
+package meta
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
+	"pstorage/meta/requestid"
+	"pstorage/meta/trust/transport"
+)
+
+// requestTransit is the time allowed for a repeat to travel from the client to the lookup. The age
+// that the client reports does not include it.
+const requestTransit = 5 * time.Second
+
+// errForgotten: the first attempt of a call is older than the oldest remembered result.
+var errForgotten = status.Error(codes.Unknown,
+	"the outcome is unknown: a reply was lost, and the request was repeated too late; check whether the change took effect")
+
+// requestKey identifies a request in the state. It covers the caller and the arguments, so an ID
+// that is guessed or reused never yields the result of another call.
+type requestKey [fsm.RequestKeySize]byte
+
+func requestKeyOf(ctx context.Context, id, method string, req proto.Message) (requestKey, error) {
+	peer, _ := transport.PeerOf(ctx)
+	data, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(slices.Concat(peer.Node[:], []byte(id+method+"\x00")), req)
+	sum := sha256.Sum256(data)
+	return requestKey(sum[:fsm.RequestKeySize]), err
+}
+
+// call is a request under execution. It travels in the handler's context to term.Propose.
+type call struct {
+	key       requestKey
+	command   string // the field of fsmpb.Command that completes it
+	committed atomic.Bool
+}
+
+type callKey struct{}
+
+// completedBy returns the context's call if the command completes it, else nil.
+func completedBy(ctx context.Context, c *fsmpb.Command) *call {
+	call, ok := ctx.Value(callKey{}).(*call)
+	if !ok || call.committed.Load() {
+		return nil
+	}
+	m := c.ProtoReflect()
+	if field := m.WhichOneof(m.Descriptor().Oneofs().Get(0)); field == nil || string(field.Name()) != call.command {
+		return nil
+	}
+	return call
+}
+
+// requestClock is the clock by which results expire (fsm.RequestRetention).
+type requestClock struct {
+	base  time.Duration
+	began time.Time
+}
+
+// resume starts the clock at the beginning of a term.
+func (c *requestClock) resume(v *fsm.View) error {
+	c.base, c.began = v.RequestLog().Newest+1, time.Now()
+	return nil
+}
+
+func (c *requestClock) now() time.Duration { return c.base + time.Since(c.began) }
+
+// activeCalls runs the attempts of one call one after the other. A repeat must not judge the state
+// while the first attempt is about to change it.
+type activeCalls struct{ done sync.Map } // requestKey -> chan struct{}
+
+func (a *activeCalls) enter(ctx context.Context, key requestKey) (leave func(), err error) {
+	mine := make(chan struct{})
+	for {
+		other, busy := a.done.LoadOrStore(key, mine)
+		if !busy {
+			return func() { a.done.Delete(key); close(mine) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// deduplicate executes a call that has a request ID at most once, and answers a repeat with the first
+// result.
+func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	attempt, identified := requestid.Incoming(ctx)
+	if !identified || !requestid.Covers(info.FullMethod) {
+		return handler(ctx, req)
+	}
+	key, err := requestKeyOf(ctx, attempt.ID, info.FullMethod, req.(proto.Message))
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	leave, err := s.calls.enter(ctx, key)
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	defer leave()
+	l := s.leader.Load()
+	if l == nil {
+		return nil, s.notLeader()
+	}
+	past, err := l.members.t.lookUpRequest(ctx, key, attempt)
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	if !past.recorded {
+		return handler(ctx, req)
+	}
+	if attempt.Repeat {
+		requestid.MarkChecked(ctx)
+	}
+	switch {
+	case past.found:
+		return l.replay(ctx, info.FullMethod, req, past.result)
+	case past.forgotten:
+		return nil, errForgotten
+	}
+	ctx = context.WithValue(ctx, callKey{}, &call{key: key, command: requestid.Command(info.FullMethod)})
+	reply, err := handler(ctx, req)
+	if err == nil && requestid.Converges(info.FullMethod) {
+		l.members.t.rememberReply(ctx, reply.(proto.Message))
+	}
+	return reply, err
+}
+
+// pastRequest is what the state knows of earlier attempts of a call.
+type pastRequest struct {
+	recorded  bool // the cluster's level allows recording requests
+	found     bool
+	result    any
+	forgotten bool // an earlier attempt may have been removed from the record
+}
+
+func (t *term) lookUpRequest(ctx context.Context, key requestKey, attempt requestid.Attempt) (past pastRequest, err error) {
+	if attempt.Repeat { // a deposed leader may lack the result, and would refuse the call for the wrong reason
+		if err := t.Barrier(ctx); err != nil {
+			return past, err
+		}
+	}
+	err = t.View(func(v *fsm.View) error {
+		past.recorded = v.KnowsRequests()
+		past.result, past.found = v.RequestResult(key[:])
+		forgotten := v.RequestLog().Forgotten
+		past.forgotten = attempt.Repeat && forgotten != 0 && attempt.Age+requestTransit >= t.clock.now()-forgotten
+		return nil
+	})
+	return past, err
+}
+
+// rememberReply records the reply to a call of several commands. If that fails, a repeat finds the
+// requested state and has nothing left to do.
+func (t *term) rememberReply(ctx context.Context, reply proto.Message) {
+	if data, err := proto.Marshal(reply); err == nil {
+		_, _ = t.Propose(context.WithoutCancel(ctx), &fsmpb.Command{Command: &fsmpb.Command_Reply{Reply: &fsmpb.Reply{Message: data}}})
+	}
+}
