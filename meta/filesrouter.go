@@ -40,3 +40,11 @@ func (r *filesRouter) Rename(ctx context.Context, in *metapb.RenameRequest) (*me
 func (r *filesRouter) WriteContent(ctx context.Context, in *metapb.WriteContentRequest) (*metapb.Inode, error) {
 	return route(ctx, r.server, in, (*leader.Leader).WriteContent)
 }
+
+func (r *filesRouter) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest) (*metapb.OpenInodeReply, error) {
+	return route(ctx, r.server, in, (*leader.Leader).OpenInode)
+}
+
+func (r *filesRouter) RenewOpens(ctx context.Context, in *metapb.RenewOpensRequest) (*metapb.RenewOpensReply, error) {
+	return route(ctx, r.server, in, (*leader.Leader).RenewOpens)
+}

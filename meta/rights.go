@@ -50,6 +50,8 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_CloseFile_FullMethodName:             mayUse,
 	metapb.Meta_SetLength_FullMethodName:             mayUse,
 	metapb.Meta_ReadContent_FullMethodName:           mayUse,
+	metapb.Files_OpenInode_FullMethodName:            mayUse,
+	metapb.Files_RenewOpens_FullMethodName:           mayUse,
 	metapb.Files_MakeInode_FullMethodName:            mayUse,
 	metapb.Files_ChangeInode_FullMethodName:          mayUse,
 	metapb.Files_RemoveName_FullMethodName:           mayUse,

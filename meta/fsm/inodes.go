@@ -267,3 +267,6 @@ func (tx *txn) closeRemoved(id uint64, n *fsmpb.Node) {
 		tx.forgetVolume(id, n)
 	}
 }
+
+// LastNode returns the highest number that a file or directory has had.
+func (v *View) LastNode() uint64 { return number(v.cluster.Get(lastNodeKey)) }

@@ -14,6 +14,10 @@ const (
 	renameExchange
 )
 
+// keepSnapshotsLevel: Rename refuses to replace a file that has snapshots. Below it, only the leader
+// checks that, before it proposes.
+const keepSnapshotsLevel = 12
+
 // renaming is a Rename that is being checked.
 type renaming struct {
 	*fsmpb.Rename
@@ -94,8 +98,24 @@ func (tx *txn) checkRename(r *renaming) error {
 		if err := tx.removable(r.old, r.oldNode, r.Replaced); err != nil {
 			return err
 		}
+		if err := tx.replaceable(r.old); err != nil && tx.level() >= keepSnapshotsLevel {
+			return err
+		}
 	}
 	return tx.checkMovedSizes(r)
+}
+
+// CheckReplaceable fails if a rename over a file would delete snapshots with it.
+func (v *View) CheckReplaceable(id uint64) error { return v.replaceable(id) }
+
+func (tx *txn) replaceable(id uint64) error {
+	for _, s := range tx.volumeSnapshots(id) {
+		if !s.Deleting {
+			return fmt.Errorf("%s: %w: replacing it would delete its snapshots: delete them first, or overwrite the file in place",
+				tx.pathOf(id), ErrInUse)
+		}
+	}
+	return nil
 }
 
 // movable checks what does not depend on the other file. The volumes of iSCSI targets are found by

@@ -32,7 +32,9 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 	if isSuccessor(in.Client.GetId()) {
 		return nil, Status(invalid("client %x: recovery's own name", in.Client.Id))
 	}
-	return l.open(ctx, in, func(f *fsm.File) error { return errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths)) })
+	return l.open(ctx, in, func(f *fsm.File) error {
+		return errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.opens.checkWriter(f, in.Client, errHeld))
+	})
 }
 
 // hasLength refuses a file whose length needs care (R15) to a client that does not take it. Such a

@@ -50,6 +50,24 @@ func posixStatus(err error) error {
 	return out
 }
 
+// entryStatus is posixStatus for a request that names entries of directories. It reports whether
+// one of the directories is missing, so that a mount can resolve the path again.
+func (l *Leader) entryStatus(err error, directories ...uint64) error {
+	if !errors.Is(err, fsm.ErrNotFound) {
+		return posixStatus(err)
+	}
+	detail := &metapb.PosixError{Name: "ENOENT"}
+	for _, id := range directories {
+		if _, err := l.fileOf(id); id != 0 && errors.Is(err, fsm.ErrNotFound) {
+			detail.DirectoryGone = true
+		}
+	}
+	if s, dErr := status.Convert(Status(err)).WithDetails(detail); dErr == nil {
+		return s.Err()
+	}
+	return Status(err)
+}
+
 // inode describes a file, a directory or a symbolic link to mounts.
 func inode(f *fsm.File) *metapb.Inode {
 	n, p := f.Node, fsm.PosixOf(f.Node)
@@ -83,7 +101,7 @@ func (l *Leader) FindInode(ctx context.Context, in *metapb.FindInodeRequest) (*m
 		return err
 	})
 	if err != nil {
-		return nil, posixStatus(err)
+		return nil, l.entryStatus(err, in.Folder)
 	}
 	return inode(f), nil
 }
@@ -120,7 +138,7 @@ func (l *Leader) MakeInode(ctx context.Context, in *metapb.MakeInodeRequest) (*m
 func (l *Leader) proposeInode(ctx context.Context, c *fsmpb.Command) (*metapb.Inode, error) {
 	f, err := propose[*fsm.File](ctx, l, c)
 	if err != nil {
-		return nil, posixStatus(err)
+		return nil, l.entryStatus(err, c.GetMakeInode().GetFolder())
 	}
 	return inode(f), nil
 }
@@ -157,9 +175,26 @@ func (l *Leader) entryOf(folder uint64, name string) (f *fsm.File, err error) {
 	return f, err
 }
 
-// unnaming decides that a name may be taken from a file: no client holds it, or only the caller
-// does. end must be called afterwards, as that of Removing.
+// unnaming decides that a name may be taken from a file: no client but the caller uses it. end must
+// be called afterwards, as that of Removing.
 func (l *Leader) unnaming(ctx context.Context, f *fsm.File, caller *metapb.Client) (c *fsmpb.RemoveName, end func(gone bool), err error) {
+	if err := l.opens.checkKnown(f); err != nil {
+		return nil, nil, err
+	}
+	unblock, err := l.opens.beginRemoval(ctx, f, caller)
+	if err != nil {
+		return nil, nil, err
+	}
+	c, endLease, err := l.unnamingLease(ctx, f, caller)
+	if err != nil {
+		unblock()
+		return nil, nil, err
+	}
+	return c, func(gone bool) { endLease(gone); unblock() }, nil
+}
+
+// unnamingLease is the part of unnaming that concerns the lease.
+func (l *Leader) unnamingLease(ctx context.Context, f *fsm.File, caller *metapb.Client) (c *fsmpb.RemoveName, end func(gone bool), err error) {
 	command := func() *fsmpb.RemoveName {
 		return &fsmpb.RemoveName{Folder: f.Node.Parent, Name: f.Node.Name, Id: f.ID, Epoch: f.Node.Epoch, Now: time.Now().UnixNano()}
 	}
@@ -191,6 +226,9 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 	c := &fsmpb.Rename{Folder: in.Folder, Name: in.Name, Id: in.Id, NewFolder: in.NewFolder, NewName: in.NewName, How: uint32(in.How), Now: time.Now().UnixNano()}
 	old, err := l.entryOf(in.NewFolder, in.NewName)
 	if err == nil && in.How == metapb.RenameRequest_REPLACE && (f == nil || f.ID != old.ID) {
+		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil {
+			return nil, posixStatus(err)
+		}
 		replaced, end, err := l.unnaming(ctx, old, in.Client)
 		if err != nil {
 			return nil, posixStatus(err)
@@ -199,5 +237,5 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		defer func() { end(false) }()
 	}
 	_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Rename{Rename: c}})
-	return &metapb.RenameReply{}, posixStatus(err)
+	return &metapb.RenameReply{}, l.entryStatus(err, in.Folder, in.NewFolder)
 }

@@ -113,6 +113,7 @@ type Leader struct {
 	merge            *merge.Engine
 	schedule         *schedule.Engine
 	leases           *leases
+	opens            *openFiles
 	waiting          waiting
 	reports          clientReports
 	disks            disks.Registry
@@ -138,6 +139,7 @@ type Leader struct {
 // New starts a leader; Close ends it.
 func New(c Consensus, log *slog.Logger) *Leader {
 	l := &Leader{consensus: c, log: log, verified: make(chan struct{}), leases: newLeases(), random: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+	l.opens = newOpenFiles(lastNode(c))
 	l.leases.forgetful = l.LeftOut().Has(rules.R1leader)
 	l.leases.nodes.forgetful = l.LeftOut().Has(rules.R16begin)
 	l.BindClients()

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"context"
+	"fmt"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -41,6 +42,13 @@ func (l *Leader) ReadContent(ctx context.Context, in *metapb.ReadContentRequest)
 // WriteContent replaces the content of a small file, which no client may hold.
 func (l *Leader) WriteContent(ctx context.Context, in *metapb.WriteContentRequest) (*metapb.Inode, error) {
 	f, err := l.fileOf(in.Id)
+	switch {
+	case err != nil:
+	case f.Node.Small == 0: // whoever holds it
+		err = fmt.Errorf("%s is a volume: %w", f.Path, fsm.ErrStale)
+	case in.Client != nil: // older mounts do not register their open files
+		err = l.opens.checkWriter(f, in.Client, fsm.ErrStale)
+	}
 	if err != nil {
 		return nil, posixStatus(err)
 	}

@@ -70,6 +70,13 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 	if err != nil {
 		return nil, Status(err)
 	}
+	if !in.Force {
+		unblock, err := l.opens.beginRemoval(ctx, f, nil)
+		if err != nil {
+			return nil, Status(err)
+		}
+		defer unblock()
+	}
 	end, err := l.Removing(f, func(*fsmpb.Holder) bool { return in.Force })
 	if err != nil {
 		return nil, Status(err)

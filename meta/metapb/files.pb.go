@@ -176,9 +176,59 @@ func (RenameRequest_How) EnumDescriptor() ([]byte, []int) {
 	return file_meta_metapb_files_proto_rawDescGZIP(), []int{9, 0}
 }
 
+type OpenState_Mode int32
+
+const (
+	OpenState_CLOSED OpenState_Mode = 0
+	OpenState_READ   OpenState_Mode = 1
+	OpenState_WRITE  OpenState_Mode = 2
+)
+
+// Enum value maps for OpenState_Mode.
+var (
+	OpenState_Mode_name = map[int32]string{
+		0: "CLOSED",
+		1: "READ",
+		2: "WRITE",
+	}
+	OpenState_Mode_value = map[string]int32{
+		"CLOSED": 0,
+		"READ":   1,
+		"WRITE":  2,
+	}
+)
+
+func (x OpenState_Mode) Enum() *OpenState_Mode {
+	p := new(OpenState_Mode)
+	*p = x
+	return p
+}
+
+func (x OpenState_Mode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (OpenState_Mode) Descriptor() protoreflect.EnumDescriptor {
+	return file_meta_metapb_files_proto_enumTypes[3].Descriptor()
+}
+
+func (OpenState_Mode) Type() protoreflect.EnumType {
+	return &file_meta_metapb_files_proto_enumTypes[3]
+}
+
+func (x OpenState_Mode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use OpenState_Mode.Descriptor instead.
+func (OpenState_Mode) EnumDescriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{12, 0}
+}
+
 type PosixError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                         // "ENOENT"
+	DirectoryGone bool                   `protobuf:"varint,2,opt,name=directory_gone,json=directoryGone,proto3" json:"directory_gone,omitempty"` // with ENOENT: a directory that the request names by number no longer exists
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -218,6 +268,13 @@ func (x *PosixError) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *PosixError) GetDirectoryGone() bool {
+	if x != nil {
+		return x.DirectoryGone
+	}
+	return false
 }
 
 type Inode struct {
@@ -1023,13 +1080,14 @@ func (*RenameReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_files_proto_rawDescGZIP(), []int{10}
 }
 
-// WriteContent replaces the content as a whole. ESTALE: it has another revision by now, or the file is a volume.
+// WriteContent replaces the content as a whole. ESTALE: it has another revision by now, the file is a volume, or another client has it open for writing.
 type WriteContentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Content       []byte                 `protobuf:"bytes,3,opt,name=content,proto3" json:"content,omitempty"`
 	Modified      int64                  `protobuf:"varint,4,opt,name=modified,proto3" json:"modified,omitempty"`
+	Client        *Client                `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1092,14 +1150,284 @@ func (x *WriteContentRequest) GetModified() int64 {
 	return 0
 }
 
+func (x *WriteContentRequest) GetClient() *Client {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+// OpenState is how a client uses a file. The client numbers its states, so that a late message cannot undo a later one.
+type OpenState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Mode          OpenState_Mode         `protobuf:"varint,2,opt,name=mode,proto3,enum=pstorage.meta.v1.OpenState_Mode" json:"mode,omitempty"`
+	Sequence      uint64                 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenState) Reset() {
+	*x = OpenState{}
+	mi := &file_meta_metapb_files_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenState) ProtoMessage() {}
+
+func (x *OpenState) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenState.ProtoReflect.Descriptor instead.
+func (*OpenState) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *OpenState) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *OpenState) GetMode() OpenState_Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return OpenState_CLOSED
+}
+
+func (x *OpenState) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+// OpenInode registers an open file for the duration of a lease. EBUSY: WRITE was requested, and another client has that.
+type OpenInodeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	State         *OpenState             `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	Content       bool                   `protobuf:"varint,3,opt,name=content,proto3" json:"content,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenInodeRequest) Reset() {
+	*x = OpenInodeRequest{}
+	mi := &file_meta_metapb_files_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenInodeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenInodeRequest) ProtoMessage() {}
+
+func (x *OpenInodeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenInodeRequest.ProtoReflect.Descriptor instead.
+func (*OpenInodeRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *OpenInodeRequest) GetClient() *Client {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+func (x *OpenInodeRequest) GetState() *OpenState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *OpenInodeRequest) GetContent() bool {
+	if x != nil {
+		return x.Content
+	}
+	return false
+}
+
+type OpenInodeReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Inode         *Inode                 `protobuf:"bytes,1,opt,name=inode,proto3" json:"inode,omitempty"`
+	Content       []byte                 `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenInodeReply) Reset() {
+	*x = OpenInodeReply{}
+	mi := &file_meta_metapb_files_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenInodeReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenInodeReply) ProtoMessage() {}
+
+func (x *OpenInodeReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenInodeReply.ProtoReflect.Descriptor instead.
+func (*OpenInodeReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *OpenInodeReply) GetInode() *Inode {
+	if x != nil {
+		return x.Inode
+	}
+	return nil
+}
+
+func (x *OpenInodeReply) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+type RenewOpensRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	States        []*OpenState           `protobuf:"bytes,2,rep,name=states,proto3" json:"states,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewOpensRequest) Reset() {
+	*x = RenewOpensRequest{}
+	mi := &file_meta_metapb_files_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewOpensRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewOpensRequest) ProtoMessage() {}
+
+func (x *RenewOpensRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewOpensRequest.ProtoReflect.Descriptor instead.
+func (*RenewOpensRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RenewOpensRequest) GetClient() *Client {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+func (x *RenewOpensRequest) GetStates() []*OpenState {
+	if x != nil {
+		return x.States
+	}
+	return nil
+}
+
+type RenewOpensReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenewOpensReply) Reset() {
+	*x = RenewOpensReply{}
+	mi := &file_meta_metapb_files_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenewOpensReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenewOpensReply) ProtoMessage() {}
+
+func (x *RenewOpensReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenewOpensReply.ProtoReflect.Descriptor instead.
+func (*RenewOpensReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{16}
+}
+
 var File_meta_metapb_files_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_files_proto_rawDesc = "" +
 	"\n" +
-	"\x17meta/metapb/files.proto\x12\x10pstorage.meta.v1\x1a\x16meta/metapb/meta.proto\" \n" +
+	"\x17meta/metapb/files.proto\x12\x10pstorage.meta.v1\x1a\x16meta/metapb/meta.proto\"G\n" +
 	"\n" +
 	"PosixError\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xc0\x04\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
+	"\x0edirectory_gone\x18\x02 \x01(\bR\rdirectoryGone\"\xc0\x04\n" +
 	"\x05Inode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.pstorage.meta.v1.InodeKindR\x04kind\x12\x16\n" +
@@ -1180,12 +1508,33 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\aREPLACE\x10\x00\x12\b\n" +
 	"\x04KEEP\x10\x01\x12\f\n" +
 	"\bEXCHANGE\x10\x02\"\r\n" +
-	"\vRenameReply\"w\n" +
+	"\vRenameReply\"\xa9\x01\n" +
 	"\x13WriteContentRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
 	"\acontent\x18\x03 \x01(\fR\acontent\x12\x1a\n" +
-	"\bmodified\x18\x04 \x01(\x03R\bmodified*1\n" +
+	"\bmodified\x18\x04 \x01(\x03R\bmodified\x120\n" +
+	"\x06client\x18\x05 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\"\x96\x01\n" +
+	"\tOpenState\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
+	"\x04mode\x18\x02 \x01(\x0e2 .pstorage.meta.v1.OpenState.ModeR\x04mode\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\"'\n" +
+	"\x04Mode\x12\n" +
+	"\n" +
+	"\x06CLOSED\x10\x00\x12\b\n" +
+	"\x04READ\x10\x01\x12\t\n" +
+	"\x05WRITE\x10\x02\"\x91\x01\n" +
+	"\x10OpenInodeRequest\x120\n" +
+	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x121\n" +
+	"\x05state\x18\x02 \x01(\v2\x1b.pstorage.meta.v1.OpenStateR\x05state\x12\x18\n" +
+	"\acontent\x18\x03 \x01(\bR\acontent\"Y\n" +
+	"\x0eOpenInodeReply\x12-\n" +
+	"\x05inode\x18\x01 \x01(\v2\x17.pstorage.meta.v1.InodeR\x05inode\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\fR\acontent\"z\n" +
+	"\x11RenewOpensRequest\x120\n" +
+	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x123\n" +
+	"\x06states\x18\x02 \x03(\v2\x1b.pstorage.meta.v1.OpenStateR\x06states\"\x11\n" +
+	"\x0fRenewOpensReply*1\n" +
 	"\tInodeKind\x12\v\n" +
 	"\aREGULAR\x10\x00\x12\n" +
 	"\n" +
@@ -1198,7 +1547,7 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x06CREATE\x10\x02\x12\v\n" +
 	"\aREPLACE\x10\x03\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x042\xaf\x04\n" +
+	"\x06REMOVE\x10\x042\xd8\x05\n" +
 	"\x05Files\x12H\n" +
 	"\tFindInode\x12\".pstorage.meta.v1.FindInodeRequest\x1a\x17.pstorage.meta.v1.Inode\x12T\n" +
 	"\n" +
@@ -1208,7 +1557,10 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\n" +
 	"RemoveName\x12#.pstorage.meta.v1.RemoveNameRequest\x1a!.pstorage.meta.v1.RemoveNameReply\x12H\n" +
 	"\x06Rename\x12\x1f.pstorage.meta.v1.RenameRequest\x1a\x1d.pstorage.meta.v1.RenameReply\x12N\n" +
-	"\fWriteContent\x12%.pstorage.meta.v1.WriteContentRequest\x1a\x17.pstorage.meta.v1.InodeB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"\fWriteContent\x12%.pstorage.meta.v1.WriteContentRequest\x1a\x17.pstorage.meta.v1.Inode\x12Q\n" +
+	"\tOpenInode\x12\".pstorage.meta.v1.OpenInodeRequest\x1a .pstorage.meta.v1.OpenInodeReply\x12T\n" +
+	"\n" +
+	"RenewOpens\x12#.pstorage.meta.v1.RenewOpensRequest\x1a!.pstorage.meta.v1.RenewOpensReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_files_proto_rawDescOnce sync.Once
@@ -1222,55 +1574,72 @@ func file_meta_metapb_files_proto_rawDescGZIP() []byte {
 	return file_meta_metapb_files_proto_rawDescData
 }
 
-var file_meta_metapb_files_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_meta_metapb_files_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_meta_metapb_files_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_meta_metapb_files_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_meta_metapb_files_proto_goTypes = []any{
 	(InodeKind)(0),              // 0: pstorage.meta.v1.InodeKind
 	(AttributeChange)(0),        // 1: pstorage.meta.v1.AttributeChange
 	(RenameRequest_How)(0),      // 2: pstorage.meta.v1.RenameRequest.How
-	(*PosixError)(nil),          // 3: pstorage.meta.v1.PosixError
-	(*Inode)(nil),               // 4: pstorage.meta.v1.Inode
-	(*FindInodeRequest)(nil),    // 5: pstorage.meta.v1.FindInodeRequest
-	(*ListInodesRequest)(nil),   // 6: pstorage.meta.v1.ListInodesRequest
-	(*ListInodesReply)(nil),     // 7: pstorage.meta.v1.ListInodesReply
-	(*MakeInodeRequest)(nil),    // 8: pstorage.meta.v1.MakeInodeRequest
-	(*ChangeInodeRequest)(nil),  // 9: pstorage.meta.v1.ChangeInodeRequest
-	(*RemoveNameRequest)(nil),   // 10: pstorage.meta.v1.RemoveNameRequest
-	(*RemoveNameReply)(nil),     // 11: pstorage.meta.v1.RemoveNameReply
-	(*RenameRequest)(nil),       // 12: pstorage.meta.v1.RenameRequest
-	(*RenameReply)(nil),         // 13: pstorage.meta.v1.RenameReply
-	(*WriteContentRequest)(nil), // 14: pstorage.meta.v1.WriteContentRequest
-	nil,                         // 15: pstorage.meta.v1.Inode.AttributesEntry
-	(*Client)(nil),              // 16: pstorage.meta.v1.Client
+	(OpenState_Mode)(0),         // 3: pstorage.meta.v1.OpenState.Mode
+	(*PosixError)(nil),          // 4: pstorage.meta.v1.PosixError
+	(*Inode)(nil),               // 5: pstorage.meta.v1.Inode
+	(*FindInodeRequest)(nil),    // 6: pstorage.meta.v1.FindInodeRequest
+	(*ListInodesRequest)(nil),   // 7: pstorage.meta.v1.ListInodesRequest
+	(*ListInodesReply)(nil),     // 8: pstorage.meta.v1.ListInodesReply
+	(*MakeInodeRequest)(nil),    // 9: pstorage.meta.v1.MakeInodeRequest
+	(*ChangeInodeRequest)(nil),  // 10: pstorage.meta.v1.ChangeInodeRequest
+	(*RemoveNameRequest)(nil),   // 11: pstorage.meta.v1.RemoveNameRequest
+	(*RemoveNameReply)(nil),     // 12: pstorage.meta.v1.RemoveNameReply
+	(*RenameRequest)(nil),       // 13: pstorage.meta.v1.RenameRequest
+	(*RenameReply)(nil),         // 14: pstorage.meta.v1.RenameReply
+	(*WriteContentRequest)(nil), // 15: pstorage.meta.v1.WriteContentRequest
+	(*OpenState)(nil),           // 16: pstorage.meta.v1.OpenState
+	(*OpenInodeRequest)(nil),    // 17: pstorage.meta.v1.OpenInodeRequest
+	(*OpenInodeReply)(nil),      // 18: pstorage.meta.v1.OpenInodeReply
+	(*RenewOpensRequest)(nil),   // 19: pstorage.meta.v1.RenewOpensRequest
+	(*RenewOpensReply)(nil),     // 20: pstorage.meta.v1.RenewOpensReply
+	nil,                         // 21: pstorage.meta.v1.Inode.AttributesEntry
+	(*Client)(nil),              // 22: pstorage.meta.v1.Client
 }
 var file_meta_metapb_files_proto_depIdxs = []int32{
 	0,  // 0: pstorage.meta.v1.Inode.kind:type_name -> pstorage.meta.v1.InodeKind
-	15, // 1: pstorage.meta.v1.Inode.attributes:type_name -> pstorage.meta.v1.Inode.AttributesEntry
-	4,  // 2: pstorage.meta.v1.ListInodesReply.inodes:type_name -> pstorage.meta.v1.Inode
+	21, // 1: pstorage.meta.v1.Inode.attributes:type_name -> pstorage.meta.v1.Inode.AttributesEntry
+	5,  // 2: pstorage.meta.v1.ListInodesReply.inodes:type_name -> pstorage.meta.v1.Inode
 	0,  // 3: pstorage.meta.v1.MakeInodeRequest.kind:type_name -> pstorage.meta.v1.InodeKind
 	1,  // 4: pstorage.meta.v1.ChangeInodeRequest.how:type_name -> pstorage.meta.v1.AttributeChange
-	16, // 5: pstorage.meta.v1.RemoveNameRequest.client:type_name -> pstorage.meta.v1.Client
+	22, // 5: pstorage.meta.v1.RemoveNameRequest.client:type_name -> pstorage.meta.v1.Client
 	2,  // 6: pstorage.meta.v1.RenameRequest.how:type_name -> pstorage.meta.v1.RenameRequest.How
-	16, // 7: pstorage.meta.v1.RenameRequest.client:type_name -> pstorage.meta.v1.Client
-	5,  // 8: pstorage.meta.v1.Files.FindInode:input_type -> pstorage.meta.v1.FindInodeRequest
-	6,  // 9: pstorage.meta.v1.Files.ListInodes:input_type -> pstorage.meta.v1.ListInodesRequest
-	8,  // 10: pstorage.meta.v1.Files.MakeInode:input_type -> pstorage.meta.v1.MakeInodeRequest
-	9,  // 11: pstorage.meta.v1.Files.ChangeInode:input_type -> pstorage.meta.v1.ChangeInodeRequest
-	10, // 12: pstorage.meta.v1.Files.RemoveName:input_type -> pstorage.meta.v1.RemoveNameRequest
-	12, // 13: pstorage.meta.v1.Files.Rename:input_type -> pstorage.meta.v1.RenameRequest
-	14, // 14: pstorage.meta.v1.Files.WriteContent:input_type -> pstorage.meta.v1.WriteContentRequest
-	4,  // 15: pstorage.meta.v1.Files.FindInode:output_type -> pstorage.meta.v1.Inode
-	7,  // 16: pstorage.meta.v1.Files.ListInodes:output_type -> pstorage.meta.v1.ListInodesReply
-	4,  // 17: pstorage.meta.v1.Files.MakeInode:output_type -> pstorage.meta.v1.Inode
-	4,  // 18: pstorage.meta.v1.Files.ChangeInode:output_type -> pstorage.meta.v1.Inode
-	11, // 19: pstorage.meta.v1.Files.RemoveName:output_type -> pstorage.meta.v1.RemoveNameReply
-	13, // 20: pstorage.meta.v1.Files.Rename:output_type -> pstorage.meta.v1.RenameReply
-	4,  // 21: pstorage.meta.v1.Files.WriteContent:output_type -> pstorage.meta.v1.Inode
-	15, // [15:22] is the sub-list for method output_type
-	8,  // [8:15] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	22, // 7: pstorage.meta.v1.RenameRequest.client:type_name -> pstorage.meta.v1.Client
+	22, // 8: pstorage.meta.v1.WriteContentRequest.client:type_name -> pstorage.meta.v1.Client
+	3,  // 9: pstorage.meta.v1.OpenState.mode:type_name -> pstorage.meta.v1.OpenState.Mode
+	22, // 10: pstorage.meta.v1.OpenInodeRequest.client:type_name -> pstorage.meta.v1.Client
+	16, // 11: pstorage.meta.v1.OpenInodeRequest.state:type_name -> pstorage.meta.v1.OpenState
+	5,  // 12: pstorage.meta.v1.OpenInodeReply.inode:type_name -> pstorage.meta.v1.Inode
+	22, // 13: pstorage.meta.v1.RenewOpensRequest.client:type_name -> pstorage.meta.v1.Client
+	16, // 14: pstorage.meta.v1.RenewOpensRequest.states:type_name -> pstorage.meta.v1.OpenState
+	6,  // 15: pstorage.meta.v1.Files.FindInode:input_type -> pstorage.meta.v1.FindInodeRequest
+	7,  // 16: pstorage.meta.v1.Files.ListInodes:input_type -> pstorage.meta.v1.ListInodesRequest
+	9,  // 17: pstorage.meta.v1.Files.MakeInode:input_type -> pstorage.meta.v1.MakeInodeRequest
+	10, // 18: pstorage.meta.v1.Files.ChangeInode:input_type -> pstorage.meta.v1.ChangeInodeRequest
+	11, // 19: pstorage.meta.v1.Files.RemoveName:input_type -> pstorage.meta.v1.RemoveNameRequest
+	13, // 20: pstorage.meta.v1.Files.Rename:input_type -> pstorage.meta.v1.RenameRequest
+	15, // 21: pstorage.meta.v1.Files.WriteContent:input_type -> pstorage.meta.v1.WriteContentRequest
+	17, // 22: pstorage.meta.v1.Files.OpenInode:input_type -> pstorage.meta.v1.OpenInodeRequest
+	19, // 23: pstorage.meta.v1.Files.RenewOpens:input_type -> pstorage.meta.v1.RenewOpensRequest
+	5,  // 24: pstorage.meta.v1.Files.FindInode:output_type -> pstorage.meta.v1.Inode
+	8,  // 25: pstorage.meta.v1.Files.ListInodes:output_type -> pstorage.meta.v1.ListInodesReply
+	5,  // 26: pstorage.meta.v1.Files.MakeInode:output_type -> pstorage.meta.v1.Inode
+	5,  // 27: pstorage.meta.v1.Files.ChangeInode:output_type -> pstorage.meta.v1.Inode
+	12, // 28: pstorage.meta.v1.Files.RemoveName:output_type -> pstorage.meta.v1.RemoveNameReply
+	14, // 29: pstorage.meta.v1.Files.Rename:output_type -> pstorage.meta.v1.RenameReply
+	5,  // 30: pstorage.meta.v1.Files.WriteContent:output_type -> pstorage.meta.v1.Inode
+	18, // 31: pstorage.meta.v1.Files.OpenInode:output_type -> pstorage.meta.v1.OpenInodeReply
+	20, // 32: pstorage.meta.v1.Files.RenewOpens:output_type -> pstorage.meta.v1.RenewOpensReply
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_files_proto_init() }
@@ -1285,8 +1654,8 @@ func file_meta_metapb_files_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_files_proto_rawDesc), len(file_meta_metapb_files_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   13,
+			NumEnums:      4,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,8 @@ const (
 	Files_RemoveName_FullMethodName   = "/pstorage.meta.v1.Files/RemoveName"
 	Files_Rename_FullMethodName       = "/pstorage.meta.v1.Files/Rename"
 	Files_WriteContent_FullMethodName = "/pstorage.meta.v1.Files/WriteContent"
+	Files_OpenInode_FullMethodName    = "/pstorage.meta.v1.Files/OpenInode"
+	Files_RenewOpens_FullMethodName   = "/pstorage.meta.v1.Files/RenewOpens"
 )
 
 // FilesClient is the client API for Files service.
@@ -43,6 +45,8 @@ type FilesClient interface {
 	RemoveName(ctx context.Context, in *RemoveNameRequest, opts ...grpc.CallOption) (*RemoveNameReply, error)
 	Rename(ctx context.Context, in *RenameRequest, opts ...grpc.CallOption) (*RenameReply, error)
 	WriteContent(ctx context.Context, in *WriteContentRequest, opts ...grpc.CallOption) (*Inode, error)
+	OpenInode(ctx context.Context, in *OpenInodeRequest, opts ...grpc.CallOption) (*OpenInodeReply, error)
+	RenewOpens(ctx context.Context, in *RenewOpensRequest, opts ...grpc.CallOption) (*RenewOpensReply, error)
 }
 
 type filesClient struct {
@@ -123,6 +127,26 @@ func (c *filesClient) WriteContent(ctx context.Context, in *WriteContentRequest,
 	return out, nil
 }
 
+func (c *filesClient) OpenInode(ctx context.Context, in *OpenInodeRequest, opts ...grpc.CallOption) (*OpenInodeReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OpenInodeReply)
+	err := c.cc.Invoke(ctx, Files_OpenInode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *filesClient) RenewOpens(ctx context.Context, in *RenewOpensRequest, opts ...grpc.CallOption) (*RenewOpensReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RenewOpensReply)
+	err := c.cc.Invoke(ctx, Files_RenewOpens_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // FilesServer is the server API for Files service.
 // All implementations must embed UnimplementedFilesServer
 // for forward compatibility.
@@ -136,6 +160,8 @@ type FilesServer interface {
 	RemoveName(context.Context, *RemoveNameRequest) (*RemoveNameReply, error)
 	Rename(context.Context, *RenameRequest) (*RenameReply, error)
 	WriteContent(context.Context, *WriteContentRequest) (*Inode, error)
+	OpenInode(context.Context, *OpenInodeRequest) (*OpenInodeReply, error)
+	RenewOpens(context.Context, *RenewOpensRequest) (*RenewOpensReply, error)
 	mustEmbedUnimplementedFilesServer()
 }
 
@@ -166,6 +192,12 @@ func (UnimplementedFilesServer) Rename(context.Context, *RenameRequest) (*Rename
 }
 func (UnimplementedFilesServer) WriteContent(context.Context, *WriteContentRequest) (*Inode, error) {
 	return nil, status.Error(codes.Unimplemented, "method WriteContent not implemented")
+}
+func (UnimplementedFilesServer) OpenInode(context.Context, *OpenInodeRequest) (*OpenInodeReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method OpenInode not implemented")
+}
+func (UnimplementedFilesServer) RenewOpens(context.Context, *RenewOpensRequest) (*RenewOpensReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RenewOpens not implemented")
 }
 func (UnimplementedFilesServer) mustEmbedUnimplementedFilesServer() {}
 func (UnimplementedFilesServer) testEmbeddedByValue()               {}
@@ -314,6 +346,42 @@ func _Files_WriteContent_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Files_OpenInode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OpenInodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesServer).OpenInode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Files_OpenInode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesServer).OpenInode(ctx, req.(*OpenInodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Files_RenewOpens_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewOpensRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesServer).RenewOpens(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Files_RenewOpens_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesServer).RenewOpens(ctx, req.(*RenewOpensRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Files_ServiceDesc is the grpc.ServiceDesc for Files service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -348,6 +416,14 @@ var Files_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WriteContent",
 			Handler:    _Files_WriteContent_Handler,
+		},
+		{
+			MethodName: "OpenInode",
+			Handler:    _Files_OpenInode_Handler,
+		},
+		{
+			MethodName: "RenewOpens",
+			Handler:    _Files_RenewOpens_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
