@@ -17,24 +17,14 @@ const (
 	sampleSize = 64 << 10
 )
 
-// unfinishedMark is the end of an unfinished partition's name, as a table has it (UTF-16).
-var unfinishedMark = []byte("u\x00n\x00f\x00i\x00n\x00i\x00s\x00h\x00e\x00d\x00")
-
 // isBlank reports whether a disk without partitions and signatures looks as if nobody had written
 // to it. Encrypted disks and databases on raw devices have data and no signature. Reading all of a
 // disk would take a day, so it reads both ends, and samples of the rest.
-func isBlank(disk io.ReaderAt, size int64, hasTable bool) (bool, error) {
-	buffer := make([]byte, endArea)
-	for _, at := range []int64{0, size - tableArea} {
-		area := buffer[:tableArea]
-		if _, err := disk.ReadAt(area, at); err != nil {
-			return false, err
-		}
-		// A table that was cut off has no signature yet.
-		if !hasTable && !isErased(area) && !bytes.Contains(area, unfinishedMark) {
-			return false, nil
-		}
+func isBlank(disk io.ReaderAt, size int64) (bool, error) {
+	if empty, err := hasEmptyTables(disk, size); !empty {
+		return false, err
 	}
+	buffer := make([]byte, endArea)
 	type extent struct{ at, length int64 }
 	extents := []extent{{tableArea, endArea - tableArea}, {size - endArea, endArea - tableArea}}
 	for i := range int64(samples) {

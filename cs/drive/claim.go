@@ -103,7 +103,7 @@ func (c *Claim) inspect(ctx context.Context) (err error) {
 		return err
 	}
 	if len(c.Content.Volumes) == 0 {
-		blank, err := isBlank(c.exclusive, c.Disk.Size(), c.Content.Table != "")
+		blank, err := isBlank(c.exclusive, c.Disk.Size())
 		c.Content.Unknown = !blank
 		return err
 	}

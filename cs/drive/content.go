@@ -101,7 +101,7 @@ func (d Disk) Probe(ctx context.Context) (c Content, err error) {
 func (d Disk) partitions(ctx context.Context) (volumes []Volume, err error) {
 	out, err := run(ctx, "", "partx", "--raw", "--noheadings", "--output", "NR,START,SECTORS,TYPE,NAME", d.Path())
 	if endedWith(err, 1) && strings.Contains(err.Error(), "failed to read partition table") {
-		return nil, nil // only a part of a table is there; the search for unknown data goes on from here
+		return nil, nil // only a part of a table is there; isBlank judges what is left of it
 	}
 	if err != nil {
 		return nil, err

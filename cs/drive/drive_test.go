@@ -75,6 +75,29 @@ func TestDataAreFoundAndNamedWithoutBeingChanged(t *testing.T) {
 	}
 }
 
+func TestADamagedTableCountsAsData(t *testing.T) {
+	const (
+		noMBR     = `dd if=/dev/zero of="$FILE" conv=notrunc count=1; `
+		noPrimary = `dd if=/dev/zero of="$FILE" conv=notrunc seek=1 count=33; `
+		noBackup  = `dd if=/dev/zero of="$FILE" conv=notrunc seek=1228767 count=33; `
+		noEntries = `dd if=/dev/zero of="$FILE" conv=notrunc seek=2 count=32; `
+	)
+	for _, script := range []string{
+		onePartition + noMBR, onePartition + noMBR + noPrimary, onePartition + noMBR + noBackup,
+		onePartition + noPrimary + noBackup, onePartition + noEntries + noBackup,
+		onePartition + noMBR + `echo 'label: dos' | sfdisk -q --wipe never "$FILE"`,
+		strings.Replace(onePartition, "my data", "my unfinished", 1) + noMBR,
+		`echo 'label: dos' | sfdisk -q "$FILE"; echo x | dd of="$FILE" conv=notrunc seek=8`,
+	} {
+		loop := loopdisk.New(t)
+		loop.Shell(script)
+		if c := content(t, loop.Plug("")); !c.HasData() {
+			t.Errorf("%s: the disk has %v", script, c)
+		}
+		loop.Detach()
+	}
+}
+
 func TestADiskInUseCannotBeClaimed(t *testing.T) {
 	loop, dir := loopdisk.New(t), t.TempDir()
 	loop.Shell(onePartition)
