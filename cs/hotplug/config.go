@@ -11,6 +11,9 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
 	"pstorage/cs/drive"
 	"pstorage/meta/discovery"
 )
@@ -46,6 +49,10 @@ func LoadConfig(path string) (Config, error) {
 	}
 	if len(text) > maxConfig {
 		return Config{}, fmt.Errorf("%s: it has more than %d KB", path, maxConfig>>10)
+	}
+	// Editors on Windows write a byte order mark, and some write UTF-16.
+	if text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text); err != nil {
+		return Config{}, fmt.Errorf("%s: %w", path, err)
 	}
 	c, err := parseConfig(string(text))
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
 )
 
 func TestWithoutAConfigurationNothingIsEnabled(t *testing.T) {
@@ -36,6 +38,20 @@ func TestEachParameterIsRead(t *testing.T) {
 	want := Config{true, "pcs1", 2, "/var/log/hot#plug.log", "/my disks", "xfs", []string{"/bay/a*", "/bay/b"}}
 	if c, err := parseConfig(strings.ReplaceAll(fullConfig, "\n", "\r\n")); err != nil || !reflect.DeepEqual(c, want) {
 		t.Errorf("%+v, %v", c, err)
+	}
+}
+
+func TestAFileFromWindowsIsRead(t *testing.T) {
+	want, _ := parseConfig(fullConfig)
+	for _, e := range []encoding.Encoding{unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)} {
+		path := filepath.Join(t.TempDir(), "hotplug.config")
+		text, err := e.NewEncoder().String(strings.ReplaceAll(fullConfig, "\n", "\r\n"))
+		if err := errors.Join(err, os.WriteFile(path, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		if c, err := LoadConfig(path); err != nil || !reflect.DeepEqual(c, want) {
+			t.Errorf("%v: %+v, %v", e, c, err)
+		}
 	}
 }
 
