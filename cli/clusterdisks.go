@@ -41,7 +41,7 @@ func (c *clusterDisks) Disks(path string) (*namespace.Disks, string, error) {
 		return nil, "", nil
 	}
 	if c.source == "" {
-		if c.app.use(strings.TrimPrefix(m.Source, sourcePrefix)) {
+		if c.app.useMount(all, m) {
 			err = c.open()
 		}
 		c.source = m.Source

@@ -179,7 +179,7 @@ func (a *app) serveMount(cmd *cobra.Command, f *mountCommandFlags, dir string, m
 	if err := errors.Join(clearDir(cmd.Context(), dir), leaveFolder()); err != nil {
 		return err
 	}
-	state := filepath.Join(a.layout().Lib, "mounts", url.PathEscape(dir))
+	state := a.mountState(dir)
 	if err := makeFolder(state); err != nil {
 		return err
 	}
@@ -188,6 +188,9 @@ func (a *app) serveMount(cmd *cobra.Command, f *mountCommandFlags, dir string, m
 		return err
 	}
 	defer lock.Release()
+	if err := a.recordMountServers(state); err != nil {
+		return err
+	}
 	// Each request under way has a buffer for the longest one. With a limit below that, the collector
 	// would run all the time while hundreds of requests wait.
 	const likeServices = 4

@@ -50,7 +50,7 @@ func (a *app) inMount(name string) (path string, ok bool) {
 			absolute, m = target, mountAt(all, target)
 		}
 	}
-	if m.FSType != fuse.TypeName || !a.use(strings.TrimPrefix(m.Source, sourcePrefix)) {
+	if m.FSType != fuse.TypeName || !a.useMount(all, m) {
 		return "", false
 	}
 	return filepath.Join(m.Root, strings.TrimPrefix(absolute, m.Mountpoint)), true
