@@ -137,12 +137,12 @@ func (a *app) newLUNWith(cmd *cobra.Command, request *targetpb.AddLunRequest, di
 	if err != nil {
 		return ploopError(err)
 	}
-	request.Size, request.Disk = uint64(described.Size), path
+	request.Size, request.Disk, request.ReadOnly = uint64(described.Size), path, request.ReadOnly || described.Split()
 	if snapshot == "" {
 		return nil
 	}
 	id, err := descriptor.ParseGUID(snapshot)
-	if err != nil || described.Find(id) == nil {
+	if err != nil || described.Find(described.Resolve(id)) == nil {
 		return coded(exitNotFound, fmt.Errorf("%s: no such snapshot", disk))
 	}
 	request.Disk, request.ReadOnly = path+"@"+string(id), true

@@ -28,10 +28,10 @@ func isDescriptor(file string) bool {
 
 // readPloop calls f with a ploop disk: as it is now, or as in a snapshot (DiskDescriptor.xml@UUID).
 func (a *app) readPloop(ctx context.Context, file string, f func(block.Device) error) (err error) {
-	id := descriptor.Top
+	var snapshotID descriptor.GUID
 	if path, snapshot, named := strings.Cut(file, descriptorEnding+"@"); named {
 		var err error
-		if id, err = descriptor.ParseGUID(snapshot); err != nil {
+		if snapshotID, err = descriptor.ParseGUID(snapshot); err != nil {
 			return usagef("%w", err)
 		}
 		file = path + descriptorEnding
@@ -50,6 +50,10 @@ func (a *app) readPloop(ctx context.Context, file string, f func(block.Device) e
 	tree, err := ploop.Open(folder, name, filepath.Clean(dir))
 	if err != nil {
 		return err
+	}
+	id := descriptor.Top
+	if snapshotID != "" {
+		id = tree.Resolve(snapshotID)
 	}
 	disk, err := tree.Disk(id, false)
 	tree.Close()
@@ -104,7 +108,7 @@ func (a *app) convertDisk(ctx context.Context, cmd *cobra.Command, source block.
 // newPloop makes a ploop disk that fill fills. Its image is beside the descriptor.
 func (a *app) newPloop(ctx context.Context, path string, size int64, fill func(block.Device) error) (err error) {
 	dir, name := filepath.Split(path)
-	g := ploopimage.Geometry{Version: 2, Size: size, Cluster: ploopimage.DefaultCluster}
+	g := ploopimage.Geometry{Version: 2, Size: size, Cluster: ploopimage.DefaultCluster, Exact: true}
 	clusters := &clusterDisks{app: a}
 	defer func() { err = errors.Join(err, clusters.closer.close()) }()
 	folder, err := clusters.folder(ctx, dir)

@@ -20,6 +20,9 @@ func (t *Tree) Resize(size int64) error {
 // SetVersion converts all images to version 1 or 2 of the format. If it is interrupted, some are
 // converted: the disk can be used, and SetVersion can be called again.
 func (t *Tree) SetVersion(version int) error {
+	if err := t.changeable(); err != nil {
+		return err
+	}
 	for _, s := range t.States {
 		if t.Raw && s.Parent == descriptor.None {
 			return fmt.Errorf("%w: %s has the plain contents of the disk", ErrNotNow, s.File)
@@ -28,7 +31,7 @@ func (t *Tree) SetVersion(version int) error {
 			return err
 		}
 		temporary := s.File + ".tmp"
-		if err := t.removeIfThere(temporary); err != nil {
+		if err := t.removeLeftover(temporary); err != nil {
 			return err
 		}
 		if err := t.copy(s, temporary, version); err != nil {
@@ -50,7 +53,7 @@ func (t *Tree) copy(s descriptor.State, to string, version int) error {
 	if err != nil {
 		return err
 	}
-	g := image.Geometry{Version: version, Size: d.Size(), Cluster: t.Cluster}
+	g := image.Geometry{Version: version, Size: d.Size(), Cluster: d.Header().Cluster, Exact: true}
 	if version == 0 {
 		g.Version = d.Header().Version
 	}
@@ -94,6 +97,12 @@ func (t *Tree) copyInto(s descriptor.State, to string, format Format) error {
 // all of its space at once. The plain contents have no snapshots. The image gets a new name if it
 // is written anew.
 func (t *Tree) SetFormat(raw, preallocated bool) error {
+	if err := t.changeable(); err != nil {
+		return err
+	}
+	if err := t.checkTop(); err != nil {
+		return err
+	}
 	top := *t.Find(descriptor.Top)
 	next := t.Clone()
 	next.Raw, next.Preallocated = raw, preallocated
@@ -112,7 +121,10 @@ func (t *Tree) SetFormat(raw, preallocated bool) error {
 		return err
 	}
 	file := top.File + "." + string(descriptor.NewGUID())
-	g := image.Geometry{Version: 2, Size: t.Size, Cluster: t.Cluster}
+	if err := t.measureState(next, top); err != nil {
+		return err
+	}
+	g := image.Geometry{Version: 2, Size: next.Size, Cluster: next.Cluster, Exact: true}
 	if err := t.copyInto(top, file, Format{Geometry: g, Raw: raw, Preallocated: preallocated}); err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func fill(f image.File, format Format, contents func(*image.Disk) error) (err er
 	o := image.Options{}
 	if format.Raw {
 		o.RawCluster = format.Cluster
-		err = f.Truncate((format.Size + format.Cluster - 1) / format.Cluster * format.Cluster)
+		err = f.Truncate(format.Rounded())
 	} else {
 		err = image.Create(f, format.Geometry)
 	}
@@ -147,11 +147,4 @@ func (t *Tree) describe(file string, raw bool, cluster int64, preallocated bool)
 	next := t.Clone()
 	measure(next, d)
 	return t.save(next)
-}
-
-// measure puts the size of a disk into its descriptor.
-func measure(to *descriptor.Descriptor, d *image.Disk) {
-	const heads, sectors = 16, 32
-	to.Size, to.Cluster = d.Size(), d.Header().Cluster
-	to.Heads, to.Cylinders = heads, uint32(min(d.Size()/512/heads/sectors, 1<<32-1))
 }

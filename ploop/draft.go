@@ -32,8 +32,8 @@ func (t *Tree) Draft() (*Draft, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := t.geometry(top)
-	if err := errors.Join(top.Close(), t.removeIfThere(d.file())); err != nil {
+	g := geometryAbove(top)
+	if err := errors.Join(top.Close(), t.removeLeftover(d.file())); err != nil {
 		return nil, err
 	}
 	return d, t.create(d.file(), g, nil)
@@ -43,7 +43,7 @@ func (d *Draft) file() string { return d.Images[len(d.Images)-1] }
 
 // with calls f with the changed disk, which nobody else may have open.
 func (d *Draft) with(f func(*image.Disk) error) error {
-	disk, err := d.tree.openImages(d.Images, true)
+	disk, err := d.tree.openImages(d.Images, d.tree.options(false, true))
 	if err != nil {
 		return err
 	}

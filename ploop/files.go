@@ -3,8 +3,10 @@ package ploop
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -12,7 +14,7 @@ import (
 	"pstorage/ploop/image"
 )
 
-// Files is the folder of a disk. Names are relative to it.
+// Files is the directory of a disk. Names are relative to it, and cannot lead out of it.
 type Files interface {
 	Open(name string, write bool) (image.File, error)
 	// Create creates a file that must not exist, and opens it for writing.
@@ -26,28 +28,109 @@ type Files interface {
 	Lock() (unlock func(), err error)
 }
 
-// Folder is a folder of the operating system. It implements Files.
+// Folder is a directory of the operating system. It implements Files. A disk may come from somebody
+// else, so Folder opens only regular files, and follows no symbolic link out of the directory.
 type Folder string
 
-func (f Folder) path(name string) string { return filepath.Join(string(f), name) }
+// refusal is the reason for not using a file in a Folder.
+type refusal string
+
+const (
+	errOutside    refusal = "it is a symbolic link that is absolute or leads out of the disk's directory; move the file there"
+	errNotRegular refusal = "it is not a regular file"
+)
+
+func (r refusal) Error() string { return string(r) }
+func (r refusal) Unwrap() error { return fs.ErrPermission }
+
+// within calls do with the directory. Its error gets the path of the named file.
+func (f Folder) within(op, name string, do func(*os.Root) error) error {
+	root, err := os.OpenRoot(filepath.Clean(string(f)))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	var errno syscall.Errno
+	switch err = do(root); {
+	case err == nil:
+		return nil
+	case errors.As(err, &errno):
+		err = errno
+	case err != errNotRegular: // os.Root does not export its error
+		err = errOutside
+	}
+	return &fs.PathError{Op: op, Path: filepath.Join(string(f), name), Err: err}
+}
+
+// open opens a regular file. It checks before, since opening a device can have effects, and again
+// afterwards, since the file may have been replaced.
+func (f Folder) open(name string, flags int) (file *os.File, err error) {
+	err = f.within("open", name, func(root *os.Root) (err error) {
+		if info, err := root.Stat(name); err == nil && !info.Mode().IsRegular() && flags&os.O_EXCL == 0 {
+			return errNotRegular
+		}
+		if file, err = root.OpenFile(name, flags|unix.O_NONBLOCK|unix.O_NOCTTY, 0o600); err != nil {
+			return err
+		}
+		info, err := file.Stat()
+		if err == nil && !info.Mode().IsRegular() {
+			err = errNotRegular
+		}
+		if err == nil {
+			err = unix.SetNonblock(int(file.Fd()), false)
+		}
+		if err != nil {
+			file.Close()
+		}
+		return err
+	})
+	return file, err
+}
+
+func (f Folder) openImage(name string, flags int) (image.File, error) {
+	file, err := f.open(name, flags)
+	if err != nil {
+		return nil, err
+	}
+	return image.LockFile(file, flags != os.O_RDONLY)
+}
 
 // Open implements Files.
 func (f Folder) Open(name string, write bool) (image.File, error) {
-	return image.OpenFile(f.path(name), write)
+	if write {
+		return f.openImage(name, os.O_RDWR)
+	}
+	return f.openImage(name, os.O_RDONLY)
 }
 
 // Create implements Files.
-func (f Folder) Create(name string) (image.File, error) { return image.CreateFile(f.path(name)) }
+func (f Folder) Create(name string) (image.File, error) {
+	return f.openImage(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
+}
+
+// Header reads the header of an image, which may be in use.
+func (f Folder) Header(name string) (image.Header, error) {
+	file, err := f.open(name, os.O_RDONLY)
+	if err != nil {
+		return image.Header{}, err
+	}
+	defer file.Close()
+	return image.ReadHeader(file)
+}
 
 // Rename implements Files.
-func (f Folder) Rename(from, to string) error { return os.Rename(f.path(from), f.path(to)) }
+func (f Folder) Rename(from, to string) error {
+	return f.within("rename", from, func(root *os.Root) error { return root.Rename(from, to) })
+}
 
 // Remove implements Files.
-func (f Folder) Remove(name string) error { return os.Remove(f.path(name)) }
+func (f Folder) Remove(name string) error {
+	return f.within("remove", name, func(root *os.Root) error { return root.Remove(name) })
+}
 
 // Sync implements Files.
 func (f Folder) Sync() error {
-	dir, err := os.Open(f.path("."))
+	dir, err := os.OpenFile(filepath.Clean(string(f)), os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
 	}
@@ -57,7 +140,7 @@ func (f Folder) Sync() error {
 
 // Lock implements Files.
 func (f Folder) Lock() (unlock func(), err error) {
-	lock, err := os.OpenFile(f.path(descriptor.Name+".lck"), os.O_CREATE|os.O_RDWR, 0o600)
+	lock, err := f.open(descriptor.Name+".lck", os.O_CREATE|os.O_RDWR)
 	if errors.Is(err, unix.EROFS) {
 		return func() {}, nil // nobody can change it here
 	}

@@ -11,6 +11,13 @@ import (
 
 // ResizeLive changes the size of the top, which is open here.
 func (t *Tree) ResizeLive(top *image.Disk, size int64) error {
+	if size > 0 && size < t.Size {
+		smaller := t.Clone()
+		smaller.Size = size
+		if err := t.save(smaller); err != nil {
+			return err
+		}
+	}
 	next := t.Clone()
 	err := top.Resize(size)
 	measure(next, top)
@@ -31,7 +38,7 @@ func (t *Tree) SnapshotLive(top *image.Disk, id descriptor.GUID) error {
 	if err != nil {
 		return err
 	}
-	if err := image.Create(f, t.geometry(top)); err != nil {
+	if err := image.Create(f, geometryAbove(top)); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	if err := t.files.Sync(); err != nil {

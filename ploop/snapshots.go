@@ -40,9 +40,9 @@ func addTop(next *descriptor.Descriptor, parent descriptor.GUID) (file string, e
 	return file, nil
 }
 
-// geometry returns how an empty image above a disk is made.
-func (t *Tree) geometry(below *image.Disk) image.Geometry {
-	g := image.Geometry{Version: below.Header().Version, Size: below.Size(), Cluster: t.Cluster}
+// geometryAbove returns how an empty image above a disk is made.
+func geometryAbove(below *image.Disk) image.Geometry {
+	g := image.Geometry{Version: below.Header().Version, Size: below.Size(), Cluster: below.Header().Cluster, Exact: true}
 	if g.Version == 0 { // a raw file
 		g.Version = 2
 	}
@@ -55,7 +55,7 @@ func (t *Tree) newTop(next *descriptor.Descriptor, file string, below *image.Dis
 	if err := next.Check(); err != nil {
 		return err
 	}
-	if err := t.create(file, t.geometry(below), below); err != nil {
+	if err := t.create(file, geometryAbove(below), below); err != nil {
 		return err
 	}
 	return t.save(next)
@@ -85,6 +85,9 @@ func (t *Tree) create(file string, g image.Geometry, from *image.Disk) error {
 
 // Switch makes the disk what it was in a snapshot, and drops its present contents.
 func (t *Tree) Switch(id descriptor.GUID) error {
+	if err := t.changeable(); err != nil {
+		return err
+	}
 	if id == descriptor.Top {
 		return fmt.Errorf("%w: that is the present state", ErrNotNow)
 	}
@@ -179,7 +182,7 @@ func (t *Tree) deleteLast(s descriptor.State) error {
 		if len(t.Children(s.Parent)) > 1 || parent.Temporary != "" {
 			return fmt.Errorf("%w: others depend on the snapshot below the top", ErrNotNow)
 		}
-		if err := next.Rename(s.Parent, descriptor.Top); err != nil {
+		if err := errors.Join(next.Rename(s.Parent, descriptor.Top), t.measureState(next, *parent)); err != nil {
 			return err
 		}
 	}
@@ -234,6 +237,9 @@ func (t *Tree) FinishMerges() error {
 
 // mergeUp merges a state that has one child with that child, which keeps its GUID.
 func (t *Tree) mergeUp(lower descriptor.State, into string) error {
+	if err := t.changeable(); err != nil {
+		return err
+	}
 	upper := *t.Find(t.Children(lower.ID)[0])
 	if err := t.unused(upper.File); err != nil {
 		return err

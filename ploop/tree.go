@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
@@ -61,7 +62,7 @@ func Read(files Files, name, dir string) (*descriptor.Descriptor, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := make([]byte, min(size, 2<<20)) // the descriptor's own limit is lower
+	b := make([]byte, min(size, descriptor.MaxLength+1)) // Parse refuses the longer one
 	if _, err := f.ReadAt(b, 0); err != nil {
 		return nil, err
 	}
@@ -73,18 +74,22 @@ func (t *Tree) Close() { t.unlock() }
 
 // save replaces the descriptor.
 func (t *Tree) save(d *descriptor.Descriptor) error {
-	if err := d.Check(); err != nil {
+	if err := errors.Join(t.changeable(), d.Check()); err != nil {
 		return err
 	}
+	text := d.Marshal()
+	if len(text) > descriptor.MaxLength {
+		return fmt.Errorf("%w: the descriptor would be larger than %d MiB; delete snapshots", ErrNotNow, descriptor.MaxLength>>20)
+	}
 	temporary := t.name + ".tmp"
-	if err := t.removeIfThere(temporary); err != nil {
+	if err := t.removeLeftover(temporary); err != nil {
 		return err
 	}
 	f, err := t.files.Create(temporary)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(d.Marshal(), 0)
+	_, err = f.WriteAt(text, 0)
 	if err == nil {
 		err = f.Sync()
 	}
@@ -96,6 +101,14 @@ func (t *Tree) save(d *descriptor.Descriptor) error {
 	}
 	t.Descriptor = d
 	return t.files.Sync()
+}
+
+// removeLeftover removes the temporary file of an interrupted command, unless an image has its name.
+func (t *Tree) removeLeftover(name string) error {
+	if slices.ContainsFunc(t.States, func(s descriptor.State) bool { return s.File == name }) {
+		return fmt.Errorf("%w: the image %s has the name of a temporary file; rename it", ErrNotNow, name)
+	}
+	return t.removeIfThere(name)
 }
 
 func (t *Tree) removeIfThere(name string) error {
@@ -110,7 +123,11 @@ func (t *Tree) Disk(id descriptor.GUID, write bool) (*image.Disk, error) {
 	if s := t.Find(id); s != nil && s.Temporary != "" {
 		return nil, fmt.Errorf("%s is only kept for others: %w", id, ErrNoSnapshot)
 	}
-	return t.open(id, write)
+	d, err := t.open(id, write)
+	if err != nil || id != descriptor.Top {
+		return d, err
+	}
+	return complete(d, t.Find(id).File, t.Size)
 }
 
 // open opens the images of a state, which may be temporary.
@@ -122,18 +139,24 @@ func (t *Tree) open(id descriptor.GUID, write bool) (*image.Disk, error) {
 	if err != nil {
 		return nil, err
 	}
+	if t.Split() && write {
+		return nil, t.changeable()
+	}
+	if t.Split() {
+		return t.openSplit(chain)
+	}
 	var names []string
 	for _, s := range chain {
 		names = append(names, s.File)
 	}
-	return t.openImages(names, write)
+	return t.openImages(names, t.options(!write, true))
 }
 
 // openImages opens images that make a disk, the lowest one first.
-func (t *Tree) openImages(names []string, write bool) (*image.Disk, error) {
+func (t *Tree) openImages(names []string, o image.Options) (*image.Disk, error) {
 	var files []image.File
 	for i, name := range names {
-		f, err := t.files.Open(name, write && i == len(names)-1)
+		f, err := t.files.Open(name, !o.ReadOnly && i == len(names)-1)
 		if err != nil {
 			for _, f := range files {
 				f.Close()
@@ -142,7 +165,7 @@ func (t *Tree) openImages(names []string, write bool) (*image.Disk, error) {
 		}
 		files = append(files, f)
 	}
-	return image.Open(files, t.options(!write, true))
+	return image.Open(files, o)
 }
 
 // options returns how images are opened. lowest: the first of them is the lowest one.

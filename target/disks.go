@@ -25,8 +25,8 @@ import (
 
 // diskName names a ploop disk, or a snapshot of it.
 type diskName struct {
-	path  string // of the descriptor
-	state descriptor.GUID
+	path  string          // of the descriptor
+	state descriptor.GUID // as the user has named it; empty: the top
 }
 
 // ServeDisks has ploop disks be served as such. It is called before anything is opened.
@@ -49,7 +49,7 @@ func (v *Volumes) releaseDisks() {
 
 // diskNamed parses the name of a disk or of its snapshot. ok is false if the name is another one's.
 func (v *Volumes) diskNamed(name string) (d diskName, ok bool) {
-	d = diskName{"/" + name, descriptor.Top}
+	d = diskName{path: "/" + name}
 	if before, snapshot, has := strings.Cut(name, descriptor.Name+"@"); has {
 		id, err := descriptor.ParseGUID(snapshot)
 		if err != nil {
@@ -63,22 +63,31 @@ func (v *Volumes) diskNamed(name string) (d diskName, ok bool) {
 
 // describeDisk describes a disk without opening it. Its id is derived from that of its folder,
 // which is never reused.
-func (v *Volumes) describeDisk(ctx context.Context, name string, d diskName) (info block.VolumeInfo, err error) {
+func (v *Volumes) describeDisk(ctx context.Context, name string, d diskName) (block.VolumeInfo, error) {
+	info, _, err := v.resolveDisk(ctx, name, d)
+	return info, err
+}
+
+// resolveDisk is describeDisk, and also returns the ID of the state.
+func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (info block.VolumeInfo, state descriptor.GUID, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTime)
 	defer cancel()
 	cluster, err := v.clusterID(ctx)
 	if err != nil {
-		return info, err
+		return info, "", err
 	}
 	described, folder, err := v.disks.Describe(ctx, d.path)
 	if err != nil {
-		return info, explainDisk(err)
+		return info, "", explainDisk(err)
 	}
-	if s := described.Find(d.state); s == nil || s.Temporary != "" {
-		return info, fmt.Errorf("%s: no snapshot %s: %w", d.path, d.state, block.ErrNotFound)
+	if state = descriptor.Top; d.state != "" {
+		state = described.Resolve(d.state)
 	}
-	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(folder)), d.state...))
-	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: d.state != descriptor.Top}, nil
+	if s := described.Find(state); s == nil || s.Temporary != "" {
+		return info, "", fmt.Errorf("%s: no snapshot %s: %w", d.path, d.state, block.ErrNotFound)
+	}
+	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(folder)), state...))
+	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, state, nil
 }
 
 // explainDisk converts an error of a ploop disk to one that front ends can recognize.
@@ -94,13 +103,13 @@ func explainDisk(err error) error {
 
 // useDisk opens a disk or its snapshot, or shares one that is open.
 func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.Device, block.VolumeInfo, error) {
-	info, err := v.describeDisk(ctx, name, d)
+	info, state, err := v.resolveDisk(ctx, name, d)
 	if err != nil {
 		return nil, info, err
 	}
-	device, _, err := v.share(ctx, strings.TrimPrefix(d.path, "/")+"@"+string(d.state), d.path, func(ctx context.Context, e *sharedVolume) (block.Device, error) {
+	device, _, err := v.share(ctx, strings.TrimPrefix(d.path, "/")+"@"+string(state), d.path, func(ctx context.Context, e *sharedVolume) (block.Device, error) {
 		e.info = info
-		disk, err := v.disks.Open(ctx, d.path, d.state, !info.ReadOnly)
+		disk, err := v.disks.Open(ctx, d.path, state, !info.ReadOnly)
 		if err != nil {
 			return nil, explainDisk(err)
 		}

@@ -55,12 +55,10 @@ func (c *command) printSpec(path string) error {
 		if t.Raw {
 			return nil
 		}
-		f, err := os.Open(filepath.Join(filepath.Dir(path), t.Find(descriptor.Top).File))
-		if err != nil {
-			return err
+		top, err := ploop.Folder(filepath.Dir(path)).Header(t.Find(descriptor.Top).File)
+		if head = top; t.Split() {
+			head.Size = t.Size
 		}
-		defer f.Close()
-		head, err = image.ReadHeader(f)
 		return err
 	})
 	if err != nil {
@@ -195,7 +193,11 @@ func (c *command) check(path string, o checkOptions) error {
 		if o.raw {
 			return nil
 		}
-		return c.checkFile(path, o)
+		file, err := c.openImage(path, !o.readOnly)
+		if err != nil {
+			return err
+		}
+		return c.checkFile(file, path, o)
 	}
 	o.dropInUse = true
 	return c.with(path, func(t *ploop.Tree) error {
@@ -205,15 +207,17 @@ func (c *command) check(path string, o checkOptions) error {
 			if err != nil {
 				return err
 			}
-			if states, err = t.Chain(id); err != nil {
+			if states, err = t.Chain(t.Resolve(id)); err != nil {
 				return coded(exitNoSnapshot, err)
 			}
 		}
 		for _, s := range states {
-			if t.Raw && s.Parent == descriptor.None {
-				continue
+			if err := c.checkImages(filepath.Dir(path), t.Images(s), o); err != nil {
+				return err
 			}
-			if err := c.checkFile(filepath.Join(filepath.Dir(path), s.File), o); err != nil {
+		}
+		if o.id == "" {
+			if err := c.checkSize(t, o); err != nil {
 				return err
 			}
 		}
@@ -224,12 +228,46 @@ func (c *command) check(path string, o checkOptions) error {
 	})
 }
 
-// checkFile checks one image, and repairs it as far as the options allow.
-func (c *command) checkFile(path string, o checkOptions) error {
-	file, err := c.openImage(path, !o.readOnly)
+// checkImages checks images in the directory of a disk. Of a plain one it checks only that it opens.
+func (c *command) checkImages(dir string, images []descriptor.Image, o checkOptions) error {
+	folder, err := c.folder(dir)
 	if err != nil {
 		return err
 	}
+	for _, i := range images {
+		file, err := folder.Open(i.File, !o.readOnly && !i.Raw)
+		switch {
+		case err != nil:
+		case i.Raw:
+			err = file.Close()
+		default:
+			err = c.checkFile(file, filepath.Join(dir, i.File), o)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkSize checks that the images fit each other and the descriptor.
+func (c *command) checkSize(t *ploop.Tree, o checkOptions) error {
+	disk, err := t.Disk(descriptor.Top, false)
+	switch {
+	case err == nil:
+		return disk.Close()
+	case !errors.Is(err, ploop.ErrTruncated) || !o.hard || o.readOnly:
+		return err
+	}
+	if err := t.Extend(); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.err, "%s: extended to %d bytes with zeros\n", t.Find(descriptor.Top).File, t.Size)
+	return nil
+}
+
+// checkFile checks one image, repairs it as far as the options allow, and closes it.
+func (c *command) checkFile(file image.File, path string, o checkOptions) error {
 	defer file.Close()
 	report, err := image.Check(file)
 	if err != nil {

@@ -68,7 +68,10 @@ func (c *command) mount(ctx context.Context, files []string, o mountOptions) err
 // state returns the GUID that -u means.
 func (c *command) state(path, text string) (id descriptor.GUID, err error) {
 	if text != "base" {
-		return guid(text)
+		if id, err = guid(text); err != nil {
+			return "", err
+		}
+		return c.resolve(path, id)
 	}
 	tree, err := c.open(path)
 	if err != nil {

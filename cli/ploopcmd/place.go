@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 
 	"pstorage/ploop"
+	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 	"pstorage/ploop/namespace"
 )
@@ -60,12 +61,37 @@ func (c *command) with(path string, f func(*ploop.Tree) error) error {
 	return f(tree)
 }
 
-// openImage opens one image.
+// openImage opens an image that the user has named. It may be a link or a block device.
 func (c *command) openImage(path string, write bool) (image.File, error) {
 	dir, name := filepath.Split(path)
 	folder, err := c.folder(dir)
 	if err != nil {
 		return nil, err
 	}
+	if _, local := folder.(ploop.Folder); local {
+		return image.OpenFile(path, write)
+	}
 	return folder.Open(name, write)
+}
+
+// openWithin opens an image that the descriptor in dir has named.
+func (c *command) openWithin(dir, path string, write bool) (image.File, error) {
+	name, err := within(dir, path)
+	if err != nil {
+		return nil, err
+	}
+	folder, err := c.folder(dir)
+	if err != nil {
+		return nil, err
+	}
+	return folder.Open(name, write)
+}
+
+// resolve returns the ID of the state that a user's GUID names in a descriptor.
+func (c *command) resolve(path string, name descriptor.GUID) (id descriptor.GUID, err error) {
+	err = c.with(path, func(t *ploop.Tree) error {
+		id = t.Resolve(name)
+		return nil
+	})
+	return id, err
 }

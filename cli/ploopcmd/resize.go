@@ -148,7 +148,7 @@ func (c *command) resize(ctx context.Context, path string, size int64) error {
 		if err != nil {
 			return err
 		}
-		s := source{ID: descriptor.Top}
+		s := source{ID: descriptor.Top, Within: dir}
 		if t.Raw {
 			s.RawCluster = t.Cluster
 		}

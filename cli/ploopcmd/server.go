@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -157,8 +158,22 @@ func (r *record) start(ctx context.Context, socket *os.File) error {
 	}
 	_ = server.Process.Kill()
 	err = server.Wait()
-	said, _ := os.ReadFile(log.Name())
-	return failed(err, strings.TrimSpace(string(said)))
+	return failed(err, r.logTail())
+}
+
+// maxLogTail is how many bytes of a server's log are read.
+const maxLogTail = 64 << 10
+
+// logTail returns the end of the server's log, or nothing if it cannot be read.
+func (r *record) logTail() string {
+	log, err := os.Open(filepath.Join(r.folder, logFile))
+	if err != nil {
+		return ""
+	}
+	defer log.Close()
+	_, _ = log.Seek(-maxLogTail, io.SeekEnd) // a shorter log is read from its start
+	tail, _ := io.ReadAll(io.LimitReader(log, maxLogTail))
+	return strings.TrimSpace(string(tail))
 }
 
 // failed returns the error of a server that has said why it ends.
@@ -242,8 +257,8 @@ func (r *record) ended(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("process %d still writes to %s: %w", r.Server, r.source, ctx.Err())
 	}
-	if said, _ := os.ReadFile(filepath.Join(r.folder, logFile)); strings.Contains(string(said), "level=ERROR") {
-		err = errors.New(strings.TrimSpace(string(said)))
+	if said := r.logTail(); strings.Contains(said, "level=ERROR") {
+		err = errors.New(said)
 	}
 	return errors.Join(err, os.RemoveAll(r.folder))
 }

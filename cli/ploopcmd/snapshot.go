@@ -39,7 +39,11 @@ func (c *command) snapshotCommand() *cobra.Command {
 }
 
 // snapshot takes a snapshot of a disk, which may be mounted.
-func (c *command) snapshot(ctx context.Context, path string, id descriptor.GUID) error {
+func (c *command) snapshot(ctx context.Context, path string, name descriptor.GUID) error {
+	id, err := c.resolve(path, name)
+	if err != nil {
+		return err
+	}
 	r, err := c.mounted(path)
 	if err != nil {
 		return err
@@ -95,7 +99,7 @@ func (c *command) onSnapshot(name, short, done string, do func(ctx context.Conte
 func (c *command) switchCommand() *cobra.Command {
 	return c.onSnapshot("snapshot-switch", "Make the disk what it was in a snapshot; what it has now is lost", "switched to",
 		func(_ context.Context, path string, id descriptor.GUID) error {
-			return c.with(path, func(t *ploop.Tree) error { return t.Switch(id) })
+			return c.with(path, func(t *ploop.Tree) error { return t.Switch(t.Resolve(id)) })
 		})
 }
 
@@ -111,6 +115,7 @@ func (c *command) delete(ctx context.Context, path string, id descriptor.GUID) e
 	}
 	below := false
 	err = c.with(path, func(t *ploop.Tree) error {
+		id = t.Resolve(id)
 		children := t.Children(id)
 		below = r != nil && len(children) == 1 && children[0] == descriptor.Top
 		if below {
@@ -140,6 +145,9 @@ func (c *command) mergeCommand() *cobra.Command {
 			case id != "":
 				var err error
 				if snapshot, err = guid(id); err != nil {
+					return err
+				}
+				if snapshot, err = c.resolve(args[0], snapshot); err != nil {
 					return err
 				}
 			}
@@ -197,8 +205,12 @@ var columns = map[string]struct {
 	width int
 	value func(t *ploop.Tree, s descriptor.State, current descriptor.GUID, dir string) string
 }{
-	"uuid":        {"UUID", 38, func(_ *ploop.Tree, s descriptor.State, _ descriptor.GUID, _ string) string { return string(s.ID) }},
-	"parent_uuid": {"PARENT_UUID", 38, func(_ *ploop.Tree, s descriptor.State, _ descriptor.GUID, _ string) string { return string(s.Parent) }},
+	"uuid": {"UUID", 38, func(t *ploop.Tree, s descriptor.State, _ descriptor.GUID, _ string) string {
+		return string(t.Name(s.ID))
+	}},
+	"parent_uuid": {"PARENT_UUID", 38, func(t *ploop.Tree, s descriptor.State, _ descriptor.GUID, _ string) string {
+		return string(t.Name(s.Parent))
+	}},
 	"current": {"C", 1, func(_ *ploop.Tree, s descriptor.State, current descriptor.GUID, _ string) string {
 		if s.ID == current {
 			return "*"
@@ -253,7 +265,7 @@ func (c *command) list(t *ploop.Tree, dir string, o listOptions) error {
 		if err != nil {
 			return err
 		}
-		if states, err = t.Chain(id); err != nil {
+		if states, err = t.Chain(t.Resolve(id)); err != nil {
 			return coded(exitCreate, err)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"pstorage/ploop"
@@ -18,6 +19,7 @@ type source struct {
 	Descriptor string          `json:"descriptor"`
 	ID         descriptor.GUID `json:"uuid"`
 	Images     []string        `json:"images,omitempty"`      // the lowest one first
+	Within     string          `json:"within,omitempty"`      // the directory that Images must not lead out of
 	RawCluster int64           `json:"raw_cluster,omitempty"` // see image.Options
 	ReadOnly   bool            `json:"read_only"`
 }
@@ -88,8 +90,11 @@ func (c *command) checkWritable(images []string) error {
 		return err
 	}
 	for _, s := range described.States {
-		if s.File != top {
+		if !slices.ContainsFunc(described.Images(s), func(i descriptor.Image) bool { return i.File == top }) {
 			continue
+		}
+		if described.Split() {
+			return usagef("%s is a part of a split disk, which is read-only: use -r", top)
 		}
 		if chain, err := described.Chain(s.ID); err != nil || s.ID != descriptor.Top || len(chain) != len(images) {
 			return usagef("%s is a part of a disk with snapshots: mount %s, or use -r", top, dir+descriptor.Name)
@@ -123,9 +128,13 @@ func (c *command) openSource(s source) (disk *image.Disk, err error) {
 		})
 		return disk, err
 	}
+	open := c.openImage
+	if s.Within != "" {
+		open = func(path string, write bool) (image.File, error) { return c.openWithin(s.Within, path, write) }
+	}
 	var files []image.File
 	for i, path := range s.Images {
-		f, err := c.openImage(path, !s.ReadOnly && i == len(s.Images)-1)
+		f, err := open(path, !s.ReadOnly && i == len(s.Images)-1)
 		if err != nil {
 			for _, f := range files {
 				f.Close()

@@ -15,7 +15,7 @@ type GUID string
 const (
 	// None is the parent of a state that has none.
 	None GUID = "{00000000-0000-0000-0000-000000000000}"
-	// Top is the state that is written to.
+	// Top is the state that is written to, whatever GUID the file has for it (see Resolve).
 	Top GUID = "{5fbaabe3-6958-40ff-92a7-860e329aab41}"
 )
 
@@ -36,14 +36,45 @@ func ParseGUID(text string) (GUID, error) {
 // NewGUID returns a random GUID.
 func NewGUID() GUID { return GUID("{" + uuid.NewString() + "}") }
 
+// swap converts between the GUIDs of the file and those of States. If TopGUID names another GUID
+// than Top, then Top is an ordinary GUID in the file, so the two trade places.
+func (d *Descriptor) swap(id GUID) GUID {
+	switch {
+	case d.top == "":
+		return id
+	case id == d.top:
+		return Top
+	case id == Top:
+		return d.top
+	}
+	return id
+}
+
+// Name returns the GUID that the file and users have for a state.
+func (d *Descriptor) Name(id GUID) GUID { return d.swap(id) }
+
+// Resolve returns the ID of the state that a user's GUID names. The predefined GUID names the top
+// unless a snapshot has it.
+func (d *Descriptor) Resolve(name GUID) GUID {
+	if id := d.swap(name); name != Top || d.Find(id) != nil {
+		return id
+	}
+	return Top
+}
+
 // Check tells whether the states form a tree, each with a file of its own.
 func (d *Descriptor) Check() error {
+	if len(d.States) > MaxStates {
+		return invalid("a disk has at most %d images", MaxStates)
+	}
 	files := map[string]bool{}
 	for _, s := range d.States {
-		if s.ID == None || files[s.File] || s.File == "" {
-			return invalid("%s shares its file %q", s.ID, s.File)
+		for _, image := range d.Images(s) {
+			if s.ID == None || files[image.File] || image.File == "" {
+				return invalid("%s shares its file %q", d.Name(s.ID), image.File)
+			}
+			files[image.File] = true
 		}
-		files[s.File] = true
 	}
 	if top := d.Find(Top); top == nil || top.Temporary != "" {
 		return invalid("there is no top")

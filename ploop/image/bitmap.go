@@ -7,8 +7,12 @@ import (
 	"sync"
 )
 
-// maxBitmap is the largest dirty bitmap, in bytes.
-const maxBitmap = 64 << 20
+const (
+	// maxBitmap is the largest dirty bitmap, in bytes.
+	maxBitmap = 64 << 20
+	// maxBitmaps is the most bytes that are loaded for all bitmaps of an image.
+	maxBitmaps = 4 * maxBitmap
+)
 
 // Bitmap says which parts of a disk were written since it was made: one bit for each Granularity
 // bytes. It is kept with the image while that is closed, and lost if a user of the image crashes or
@@ -36,7 +40,7 @@ func (b *Bitmap) Dirty(offset, length int64) bool {
 func (b *Bitmap) mark(offset, length int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for n := offset / b.Granularity; n <= (offset+length-1)/b.Granularity; n++ {
+	for n := offset / b.Granularity; n <= (offset+length-1)/b.Granularity && n/8 < int64(len(b.bits)); n++ {
 		b.bits[n/8] |= 1 << (n % 8)
 	}
 }
@@ -59,8 +63,9 @@ func bitmapLength(size, granularity int64) int64 {
 
 // bitmaps are the bitmaps of an open disk.
 type bitmaps struct {
-	mu  sync.RWMutex
-	all []*Bitmap
+	mu     sync.RWMutex
+	all    []*Bitmap
+	loaded int64 // bytes that were read from the image
 }
 
 func (b *bitmaps) mark(offset, length int64) {
@@ -128,11 +133,8 @@ func (d *Disk) loadBitmaps() error {
 		return nil
 	}
 	for _, f := range features {
-		b, err := d.loadBitmap(f)
-		switch {
-		case err == nil:
-			d.bitmaps.all = append(d.bitmaps.all, b)
-		case d.readOnly:
+		switch err := d.loadBitmap(f); {
+		case err == nil, d.readOnly:
 		case f.flags&featureNecessary != 0, f.magic != magicBitmap && f.flags&featureTransit != 0:
 			return fmt.Errorf("%w: %#x", ErrKept, f.magic)
 		}
@@ -140,32 +142,34 @@ func (d *Disk) loadBitmaps() error {
 	return nil
 }
 
-func (d *Disk) loadBitmap(f feature) (*Bitmap, error) {
+// loadBitmap adds a stored bitmap to the disk.
+func (d *Disk) loadBitmap(f feature) error {
 	if f.magic != magicBitmap {
-		return nil, errExtension
+		return errExtension
 	}
 	s, err := decodeBitmap(f.data)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	b := &Bitmap{ID: s.id, Granularity: int64(s.granularity) * sector}
 	size := d.Size()
 	if b.Granularity == 0 || b.Granularity&(b.Granularity-1) != 0 || s.sectors != uint64(size/sector) {
-		return nil, errExtension
+		return errExtension
 	}
 	length := bitmapLength(size, b.Granularity)
-	if length > maxBitmap || int64(len(s.parts)) != (length+d.cluster-1)/d.cluster {
-		return nil, errExtension
+	if length > min(maxBitmap, maxBitmaps-d.bitmaps.loaded) || int64(len(s.parts)) != (length+d.cluster-1)/d.cluster {
+		return errExtension
 	}
-	b.bits = make([]byte, length)
+	b.bits, d.bitmaps.loaded = make([]byte, length), d.bitmaps.loaded+length
 	for i, part := range s.parts {
 		bits := b.bits[int64(i)*d.cluster:]
 		bits = bits[:min(int64(len(bits)), d.cluster)]
 		if err := d.loadPart(bits, part); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return b, nil
+	d.bitmaps.all = append(d.bitmaps.all, b)
+	return nil
 }
 
 func (d *Disk) loadPart(bits []byte, part uint64) error {

@@ -97,13 +97,13 @@ func examine(file File) (*check, error) {
 	if rest := (length - l.head.DataStart) % l.head.Cluster; rest != 0 {
 		c.add(false, "the file ends with %d bytes, less than a cluster", rest)
 	}
-	for i := range l.table {
-		c.entry(int64(i))
+	for cluster := range l.table.allocated() {
+		c.entry(cluster)
 	}
 	if l.head.extension != 0 {
 		c.extension()
 	}
-	c.Unused = int64(len(c.slots.free()))
+	c.Unused = c.slots.unused()
 	return c, nil
 }
 
@@ -115,7 +115,7 @@ func (c *check) entry(cluster int64) {
 	}
 	if cluster >= c.Clusters {
 		c.add(false, "cluster %d is behind the end of the disk", cluster)
-		c.table[cluster] = 0
+		c.table.set(cluster, 0)
 		return
 	}
 	err := c.slots.claim(place)
@@ -129,7 +129,7 @@ func (c *check) entry(cluster int64) {
 		c.twice = append(c.twice, cluster)
 		return
 	}
-	c.table[cluster] = 0
+	c.table.set(cluster, 0)
 }
 
 // extension checks the extension, and claims its clusters.
@@ -154,7 +154,7 @@ func (c *check) extension() {
 		return
 	}
 	for _, f := range features {
-		if _, err := d.loadBitmap(f); err != nil {
+		if err := d.loadBitmap(f); err != nil {
 			c.add(false, "feature %#x of the extension cannot be read", f.magic)
 			continue
 		}
@@ -175,7 +175,7 @@ func (c *check) mend() error {
 		if err := copyRange(c.file, from, end, c.head.Cluster); err != nil {
 			return err
 		}
-		c.table[cluster] = uint32(end / c.head.unit())
+		c.table.set(cluster, uint32(end/c.head.unit()))
 		end += c.head.Cluster
 	}
 	if err := c.file.Truncate(end); err != nil {
@@ -184,9 +184,9 @@ func (c *check) mend() error {
 	if err := c.file.Sync(); err != nil {
 		return err
 	}
-	for i := 0; i < len(c.table); i += len(zeros) / entrySize {
-		part := c.table[i:min(len(c.table), i+len(zeros)/entrySize)]
-		if _, err := c.file.WriteAt(encodeEntries(part), headerSize+entrySize*int64(i)); err != nil {
+	const step = piece / entrySize
+	for i := int64(0); i < c.table.count; i += step {
+		if _, err := c.file.WriteAt(c.table.encode(i, min(c.table.count, i+step)), headerSize+entrySize*i); err != nil {
 			return err
 		}
 	}
@@ -212,8 +212,8 @@ func (c *check) close() error {
 	if !keep && c.Header.extension != 0 {
 		return nil // its clusters are freed by whoever opens the image next
 	}
-	for _, place := range c.slots.free() {
-		if err := c.file.Zero(place, c.head.Cluster); err != nil {
+	for offset, length := range c.slots.gaps() {
+		if err := c.file.Zero(offset, length); err != nil {
 			return err
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func TestRepairMendsWhatCheckFinds(t *testing.T) {
 	const clusters = 8
 	entry := func(n int, value uint32) func(*layer) {
-		return func(l *layer) { l.table[n] = value }
+		return func(l *layer) { l.table.set(int64(n), value) }
 	}
 	for _, c := range []struct {
 		name, finding string
@@ -29,7 +29,7 @@ func TestRepairMendsWhatCheckFinds(t *testing.T) {
 		{"OldExtension", "older than the data", func(l *layer) { l.head.extension = MinCluster }, false, -1},
 		{"BehindTheFile", "behind the end of the file", entry(3, 100), true, 3},
 		{"InTheTable", "where no cluster begins", func(l *layer) { l.head.DataStart = 2 * MinCluster }, true, 0},
-		{"Twice", "used twice", func(l *layer) { l.table[3] = l.table[2] }, true, 3},
+		{"Twice", "used twice", func(l *layer) { l.table.set(3, l.table.get(2)) }, true, 3},
 		{"Cut", "behind the end of the file", func(l *layer) { l.file.Truncate(clusters * MinCluster) }, true, clusters - 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestRepairMendsWhatCheckFinds(t *testing.T) {
 			}
 			c.damage(l)
 			f.WriteAt(l.head.encode(), 0)
-			f.WriteAt(encodeEntries(l.table), headerSize)
+			f.WriteAt(l.table.encode(0, clusters), headerSize)
 			report, err := Check(f)
 			if err != nil || !strings.Contains(fmt.Sprint(report.Findings), c.finding) || report.Fatal() != c.fatal {
 				t.Fatalf("%+v, %v", report, err)

@@ -7,7 +7,18 @@ type Geometry struct {
 	Version int   // 1 or 2
 	Size    int64 // of the disk, in bytes; it is rounded up to whole clusters
 	Cluster int64 // bytes
+	Exact   bool  // round the size up to whole sectors only
 }
+
+func (g Geometry) unit() int64 {
+	if g.Exact {
+		return sector
+	}
+	return g.Cluster
+}
+
+// Rounded returns the size that the disk gets.
+func (g Geometry) Rounded() int64 { return roundUp(g.Size, g.unit()) }
 
 // Create writes an empty image to an empty file, and makes it durable.
 func Create(file File, g Geometry) error {
@@ -17,7 +28,7 @@ func Create(file File, g Geometry) error {
 	if g.Version != 1 && g.Version != 2 {
 		return fmt.Errorf("%w: version %d", ErrFormat, g.Version)
 	}
-	head, err := Header{Version: g.Version, Cluster: g.Cluster, state: stateClosed, flags: flagEmpty}.sized(g.Size)
+	head, err := Header{Version: g.Version, Cluster: g.Cluster, state: stateClosed, flags: flagEmpty}.sized(g.Size, g.unit())
 	if err != nil {
 		return err
 	}

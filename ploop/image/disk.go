@@ -118,7 +118,7 @@ func (d *Disk) prepare() error {
 	}
 	d.losses.before = top.head.InUse()
 	top.head.entries = (top.head.Size + d.cluster - 1) / d.cluster // others may have left room
-	top.table = top.table[:top.head.entries:top.head.entries]
+	top.table.resize(top.head.entries)
 	s := newSlots(top.head, length)
 	if err := s.claimTable(top); err != nil {
 		return err

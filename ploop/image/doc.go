@@ -68,5 +68,6 @@
 // # LIMITS
 //
 // Clusters have 4 KiB to 64 MiB, disks at most 2^26 clusters (64 TiB with the usual clusters of
-// 1 MiB), images at most 256 files. The table is kept in memory, with 4 bytes for each cluster.
+// 1 MiB), images at most 256 files. The table is kept in memory, in pages of 4 KiB for 1,024
+// clusters. Pages without an allocated cluster take no memory.
 package image

@@ -52,7 +52,7 @@ func (d *Disk) beginDrain(open func(write bool) (*Disk, error)) error {
 	err := closeAll(below)
 	lower, opened := open(true)
 	if opened == nil {
-		opened = lower.Resize(d.Size())
+		opened = lower.ResizeExactly(d.Size())
 		if opened == nil {
 			d.layers, d.lower = d.layers[:1], lower
 			return err

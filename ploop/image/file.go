@@ -27,29 +27,34 @@ type File interface {
 // osFile is a File of the operating system.
 type osFile struct{ *os.File }
 
-// OpenFile opens a file of the operating system. It fails with ErrBusy if another process has the
-// file open here for writing, or if that is wanted and another has it open at all.
+// OpenFile opens a regular file or a block device that the user has named, and locks it as LockFile
+// does.
 func OpenFile(name string, write bool) (File, error) {
-	if write {
-		return openFile(name, os.O_RDWR, unix.LOCK_EX)
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() && info.Mode().Type() != os.ModeDevice {
+		return nil, fmt.Errorf("%s: %w: it is neither a regular file nor a block device", name, ErrFormat)
 	}
-	return openFile(name, os.O_RDONLY, unix.LOCK_SH)
-}
-
-// CreateFile creates a file, which must not exist, and opens it for writing.
-func CreateFile(name string) (File, error) {
-	return openFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, unix.LOCK_EX)
-}
-
-func openFile(name string, flags, lock int) (File, error) {
-	f, err := os.OpenFile(name, flags, 0o600)
+	flags := os.O_RDONLY
+	if write {
+		flags = os.O_RDWR
+	}
+	f, err := os.OpenFile(name, flags, 0)
 	if err != nil {
 		return nil, err
 	}
-	err = unix.Flock(int(f.Fd()), lock|unix.LOCK_NB)
+	return LockFile(f, write)
+}
+
+// LockFile makes a File of an open file. It closes the file and fails with ErrBusy if another
+// process has it open for writing, or if write is set and another has it open at all.
+func LockFile(f *os.File, write bool) (File, error) {
+	lock := unix.LOCK_SH
+	if write {
+		lock = unix.LOCK_EX
+	}
+	err := unix.Flock(int(f.Fd()), lock|unix.LOCK_NB)
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOLCK) {
 		f.Close()
-		return nil, fmt.Errorf("%s: %w", name, ErrBusy)
+		return nil, fmt.Errorf("%s: %w", f.Name(), ErrBusy)
 	}
 	return osFile{f}, nil
 }

@@ -135,17 +135,17 @@ func (h Header) encode() []byte {
 	return b
 }
 
-// sized returns the header for another size of the disk, which is rounded up to whole clusters. Its
-// data start no earlier than before.
-func (h Header) sized(size int64) (Header, error) {
+// sized returns the header for another size of the disk, which is rounded up to a multiple of unit.
+// Its data start no earlier than before.
+func (h Header) sized(size, unit int64) (Header, error) {
 	if size <= 0 || size > MaxClusters*h.Cluster {
 		return h, fmt.Errorf("%w: a disk of %d bytes with clusters of %d", ErrLimit, size, h.Cluster)
 	}
-	h.Size = roundUp(size, h.Cluster)
+	h.Size = roundUp(size, unit)
 	if h.Version == 1 && h.Size/sector > 1<<32-1 {
 		return h, fmt.Errorf("%w: a disk of %d bytes needs version 2", ErrLimit, size)
 	}
-	h.entries = h.Size / h.Cluster
+	h.entries = clustersOf(h.Size, h.Cluster)
 	h.Heads, h.Cylinders = heads, uint32(min(h.Size/sector/heads/trackSectors, 1<<32-1))
 	if missing := h.tableEnd() - h.DataStart; missing > 0 {
 		h.DataStart += roundUp(missing, h.Cluster)
@@ -154,3 +154,6 @@ func (h Header) sized(size int64) (Header, error) {
 }
 
 func roundUp(n, to int64) int64 { return (n + to - 1) / to * to }
+
+// clustersOf returns how many clusters hold a size.
+func clustersOf(size, cluster int64) int64 { return (size + cluster - 1) / cluster }

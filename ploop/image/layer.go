@@ -1,18 +1,21 @@
 package image
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"math/bits"
 )
 
 // layer is one file of an image.
 type layer struct {
 	file  File
 	head  Header
-	raw   bool     // the file has the plain contents of the disk
-	table []uint32 // nil if raw
+	raw   bool    // the file has the plain contents of the disk
+	table entries // empty if raw
+	// stores reports whether a range of a raw file has data. If it is nil, all ranges have.
+	stores func(offset, length int64) bool
 }
 
 // openLayer reads a file's header and table.
@@ -32,8 +35,11 @@ func openLayer(file File) (*layer, error) {
 	if head.tableEnd() > length {
 		return nil, damaged("the table ends at %d, the file at %d", head.tableEnd(), length)
 	}
-	l := &layer{file: file, head: head, table: make([]uint32, head.entries)}
-	return l, l.readTable()
+	if (length-head.DataStart)/head.Cluster > maxSlots {
+		return nil, fmt.Errorf("%w: a file of %d bytes with clusters of %d", ErrLimit, length, head.Cluster)
+	}
+	table, err := readEntries(file, head.entries)
+	return &layer{file: file, head: head, table: table}, err
 }
 
 // openRaw takes a file for the plain contents of a disk.
@@ -48,30 +54,14 @@ func openRaw(file File, cluster int64) (*layer, error) {
 	return &layer{file: file, raw: true, head: Header{Cluster: cluster, Size: length, entries: (length + cluster - 1) / cluster}}, nil
 }
 
-func (l *layer) readTable() error {
-	b := make([]byte, min(int64(len(zeros)), entrySize*l.head.entries))
-	for i := 0; i < len(l.table); {
-		part := b[:min(len(b), entrySize*(len(l.table)-i))]
-		if err := readFull(l.file, part, headerSize+entrySize*int64(i)); err != nil {
-			return err
-		}
-		for ; len(part) > 0; part = part[entrySize:] {
-			l.table[i] = binary.LittleEndian.Uint32(part)
-			i++
-		}
-	}
-	return nil
-}
-
 // place returns where the data of a cluster are in the file, and false if it has none.
 func (l *layer) place(cluster int64) (int64, bool) {
 	if l.raw {
-		return cluster * l.head.Cluster, cluster < l.head.entries
+		at := cluster * l.head.Cluster
+		return at, cluster < l.head.entries && (l.stores == nil || l.stores(at, l.head.Cluster))
 	}
-	if cluster >= int64(len(l.table)) || l.table[cluster] == 0 {
-		return 0, false
-	}
-	return int64(l.table[cluster]) * l.head.unit(), true
+	entry := l.table.get(cluster)
+	return int64(entry) * l.head.unit(), entry != 0
 }
 
 // read reads a part of the disk that lies within one cluster, whose data are at place.
@@ -94,6 +84,13 @@ func readFull(r io.ReaderAt, p []byte, at int64) error {
 	}
 	return err
 }
+
+const (
+	// maxSlots is the most clusters that an image file may have, used or not.
+	maxSlots = 2 * MaxClusters
+	// maxFree is the most unused clusters that one opening of an image reuses.
+	maxFree = 1 << 20
+)
 
 // slots is which clusters of a file are taken; the first one is where the data start.
 type slots struct {
@@ -124,11 +121,35 @@ func (s *slots) claim(place int64) error {
 
 func (s *slots) has(n int64) bool { return s.taken[n/64]&(1<<(n%64)) != 0 }
 
-// free returns the places that nobody has claimed.
+// unused counts the slots that are not claimed.
+func (s *slots) unused() int64 {
+	n := s.count
+	for _, word := range s.taken {
+		n -= int64(bits.OnesCount64(word))
+	}
+	return n
+}
+
+// gaps yields the offset and length of each run of slots that are not claimed.
+func (s *slots) gaps() iter.Seq2[int64, int64] {
+	return func(yield func(int64, int64) bool) {
+		for n := int64(0); n < s.count; n++ {
+			first := n
+			for n < s.count && !s.has(n) {
+				n++
+			}
+			if n > first && !yield(s.start+first*s.cluster, (n-first)*s.cluster) {
+				return
+			}
+		}
+	}
+}
+
+// free returns up to maxFree places that are not claimed.
 func (s *slots) free() (places []int64) {
-	for n := range s.count {
-		if !s.has(n) {
-			places = append(places, s.start+n*s.cluster)
+	for offset, length := range s.gaps() {
+		for at := offset; at < offset+length && len(places) < maxFree; at += s.cluster {
+			places = append(places, at)
 		}
 	}
 	return places
@@ -136,11 +157,10 @@ func (s *slots) free() (places []int64) {
 
 // claimTable claims the clusters of a whole table.
 func (s *slots) claimTable(l *layer) error {
-	for i := range l.table {
-		if place, ok := l.place(int64(i)); ok {
-			if err := s.claim(place); err != nil {
-				return fmt.Errorf("cluster %d: %w", i, err)
-			}
+	for cluster := range l.table.allocated() {
+		place, _ := l.place(cluster)
+		if err := s.claim(place); err != nil {
+			return fmt.Errorf("cluster %d: %w", cluster, err)
 		}
 	}
 	return nil

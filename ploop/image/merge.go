@@ -20,7 +20,7 @@ func (d *Disk) Merge(u *Disk, lowest bool) (err error) {
 	if u.cluster != d.cluster {
 		return damaged("clusters of %d bytes above such of %d", u.cluster, d.cluster)
 	}
-	if err := d.Resize(u.Size()); err != nil {
+	if err := d.ResizeExactly(u.Size()); err != nil {
 		return err
 	}
 	buffer := make([]byte, d.cluster)

@@ -56,7 +56,7 @@ func TestQemuReadsWhatIsWrittenHere(t *testing.T) {
 			t.Parallel()
 			rnd := rand.New(rand.NewPCG(1, uint64(version)))
 			name, raw := filepath.Join(t.TempDir(), "a.hds"), filepath.Join(t.TempDir(), "raw")
-			f, err := CreateFile(name)
+			f, err := createFile(name)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -137,4 +137,12 @@ func TestWhatQemuWritesIsReadHere(t *testing.T) {
 		t.Fatal(err)
 	}
 	qemuImg(t, "check", "-f", "parallels", name)
+}
+
+func createFile(path string) (File, error) {
+	f, err := os.Create(path)
+	if err != nil {
+		return nil, err
+	}
+	return LockFile(f, true)
 }

@@ -4,7 +4,13 @@ import "pstorage/blockstore/block"
 
 // Resize changes the size of the disk, which may be in use. The size is rounded up to whole
 // clusters. What is added reads as zeros.
-func (d *Disk) Resize(size int64) error {
+func (d *Disk) Resize(size int64) error { return d.resize(size, d.cluster) }
+
+// ResizeExactly is Resize, but rounds up to whole sectors only. Other software creates disks that
+// end within a cluster.
+func (d *Disk) ResizeExactly(size int64) error { return d.resize(size, sector) }
+
+func (d *Disk) resize(size, unit int64) error {
 	if d.readOnly {
 		return block.ErrReadOnly
 	}
@@ -19,7 +25,7 @@ func (d *Disk) Resize(size int64) error {
 	if top.raw {
 		return d.resizeRaw(roundUp(size, sector))
 	}
-	head, err := top.head.sized(size)
+	head, err := top.head.sized(size, unit)
 	if err != nil || head.Size == old {
 		return err
 	}
@@ -62,7 +68,7 @@ func (d *Disk) grow(head Header) error {
 		return err
 	}
 	d.table.mu.Lock()
-	top.table = append(top.table, make([]uint32, head.entries-old.entries)...)
+	top.table.resize(head.entries)
 	d.table.mu.Unlock()
 	for cluster := old.entries; cluster < head.entries; cluster++ { // lower images may be larger
 		if _, _, below := d.find(cluster, 1); below {
@@ -84,10 +90,9 @@ func (d *Disk) vacate(start int64) error {
 		return nil
 	}
 	d.space.skip(start)
-	for i := range top.table {
-		cluster := int64(i)
-		from, ok := top.place(cluster)
-		if !ok || from >= start {
+	for cluster := range top.table.allocated() {
+		from, _ := top.place(cluster)
+		if from >= start {
 			continue
 		}
 		err := d.allocate(cluster, func(to int64) error { return copyRange(top.file, from, to, d.cluster) })
@@ -130,7 +135,7 @@ func (d *Disk) shrink(head Header) error {
 		return err
 	}
 	d.table.mu.Lock()
-	top.table = top.table[:head.entries:head.entries]
+	top.table.resize(head.entries)
 	d.table.mu.Unlock()
 	return d.space.give(freed)
 }

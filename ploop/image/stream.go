@@ -11,7 +11,7 @@ import (
 // Send writes a disk that does not change meanwhile as one image of version 2, from its first byte
 // to its last. So w can be a pipe.
 func (d *Disk) Send(ctx context.Context, w io.Writer) error {
-	head, err := Header{Version: 2, Cluster: d.cluster, state: stateClosed}.sized(d.Size())
+	head, err := Header{Version: 2, Cluster: d.cluster, state: stateClosed}.sized(d.Size(), sector)
 	if err != nil {
 		return err
 	}

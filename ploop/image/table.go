@@ -1,7 +1,6 @@
 package image
 
 import (
-	"encoding/binary"
 	"maps"
 	"slices"
 	"sync"
@@ -59,7 +58,7 @@ func (t *table) set(cluster, place int64) {
 	if old, ok := t.layer.place(cluster); ok {
 		t.freed = append(t.freed, old)
 	}
-	t.layer.table[cluster] = uint32(place / t.layer.head.unit())
+	t.layer.table.set(cluster, uint32(place/t.layer.head.unit()))
 	t.dirty[groupOf(cluster)] = struct{}{}
 }
 
@@ -78,24 +77,16 @@ func (t *table) take() changes {
 // group returns a group as the file is to have it: with the header, if that lies in it, and up to
 // where data begin. While the image grows, the table may reach beyond where they began.
 func (t *table) group(n int64) group {
-	end := max(t.layer.head.DataStart, headerSize+entrySize*int64(len(t.layer.table)))
+	end := max(t.layer.head.DataStart, headerSize+entrySize*t.layer.table.count)
 	from, to := n*groupSize, min((n+1)*groupSize, end)
 	b := make([]byte, 0, to-from)
 	if n == 0 {
 		b = t.layer.head.encode()
 	}
 	first := (from + int64(len(b)) - headerSize) / entrySize
-	last := min(int64(len(t.layer.table)), (to-headerSize)/entrySize)
-	b = append(b, encodeEntries(t.layer.table[first:last])...)
+	last := min(t.layer.table.count, (to-headerSize)/entrySize)
+	b = append(b, t.layer.table.encode(first, last)...)
 	return group{from, append(b, make([]byte, to-from-int64(len(b)))...)}
-}
-
-func encodeEntries(entries []uint32) []byte {
-	b := make([]byte, 0, entrySize*len(entries))
-	for _, e := range entries {
-		b = binary.LittleEndian.AppendUint32(b, e)
-	}
-	return b
 }
 
 // space gives out places for new clusters.

@@ -1,0 +1,67 @@
+package ploop
+
+import (
+	"errors"
+	"fmt"
+
+	"pstorage/ploop/descriptor"
+	"pstorage/ploop/image"
+)
+
+// The top image is never smaller than the descriptor says: a disk grows in its image first, and
+// shrinks in its descriptor first. So a smaller image has been truncated or replaced. Images below
+// the top can be of any size, since the disk may have been resized after their snapshots.
+
+// ErrTruncated means that an image is smaller than its descriptor says.
+var ErrTruncated = fmt.Errorf("%w: it is smaller than its descriptor says", image.ErrDamaged)
+
+// complete returns a disk if it has at least the given size, and closes it otherwise.
+func complete(d *image.Disk, file string, size int64) (*image.Disk, error) {
+	if d.Size() >= size {
+		return d, nil
+	}
+	err := fmt.Errorf("%s: %w (%d of %d bytes); restore it from a backup, or fill the rest with zeros with ploop check -F",
+		file, ErrTruncated, d.Size(), size)
+	return nil, errors.Join(err, d.Close())
+}
+
+// Extend makes a truncated top image as large as the descriptor says. The rest reads as zeros.
+func (t *Tree) Extend() error {
+	if err := t.changeable(); err != nil {
+		return err
+	}
+	d, err := t.open(descriptor.Top, true)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.ResizeExactly(max(t.Size, d.Size())), d.Close())
+}
+
+// measure puts the size of a disk into its descriptor.
+func measure(to *descriptor.Descriptor, d *image.Disk) {
+	to.Size, to.Cluster = d.Size(), d.Header().Cluster
+}
+
+// measureState puts the size of a state's image into a descriptor.
+func (t *Tree) measureState(to *descriptor.Descriptor, s descriptor.State) error {
+	d, err := t.one(s)
+	if err != nil {
+		return err
+	}
+	measure(to, d)
+	return d.Close()
+}
+
+// checkTop fails if the top image is truncated. Changes that take the size from the image would
+// hide that.
+func (t *Tree) checkTop() error {
+	top := *t.Find(descriptor.Top)
+	d, err := t.one(top)
+	if err == nil {
+		d, err = complete(d, top.File, t.Size)
+	}
+	if err != nil {
+		return err
+	}
+	return d.Close()
+}
