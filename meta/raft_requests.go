@@ -49,6 +49,11 @@ func (g *raftTransport) refuse(rpc raft.RPC) bool {
 	switch m := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
 		if ok, heard := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
+			if heard == m.Term {
+				// A candidate adopts only a term above the one it proposes. Given the same one, it would
+				// propose it forever, and if it alone has the longest log, no leader would be elected.
+				heard++
+			}
 			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: m.RPCHeader, Term: heard}, nil)
 			return true
 		}

@@ -3,6 +3,7 @@ package meta
 import (
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"sync"
 	"testing"
@@ -229,4 +230,25 @@ func TestALeaderTakesTheTermOfAServerThatRefusesIt(t *testing.T) {
 			t.Errorf("Raft is handed %+v", got)
 		}
 	})
+}
+
+// The server with the shorter log may be in a later term. The other one must learn a term in which
+// it can get the vote, and Raft adopts only one above the term that it proposed.
+func TestACandidateRefusedForItsTermLearnsAHigherOne(t *testing.T) {
+	const heard = 7
+	floor := newVoteFloor(slog.New(slog.DiscardHandler), nil)
+	floor.knows(mark{}, heard)
+	g := newRaftTransport(nil, floor)
+	for proposed := uint64(1); proposed <= heard+1; proposed++ {
+		answers := make(chan raft.RPCResponse, 1)
+		refused := g.refuse(raft.RPC{Command: &raft.RequestPreVoteRequest{Term: proposed}, RespChan: answers})
+		if refused != (proposed <= heard) {
+			t.Fatalf("term %d: refused %v", proposed, refused)
+		}
+		if refused {
+			if term := (<-answers).Response.(*raft.RequestPreVoteResponse).Term; term <= proposed || term < heard {
+				t.Errorf("term %d: the refusal names term %d", proposed, term)
+			}
+		}
+	}
 }
