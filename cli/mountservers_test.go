@@ -20,6 +20,7 @@ func TestAPathInAMountUsesTheMountsServers(t *testing.T) {
 	record := func(servers ...string) {
 		t.Helper()
 		a := newApp(servers...)
+		a.cluster = "pcs1"
 		if err := os.MkdirAll(a.mountState("/mnt/a"), 0o700); err != nil {
 			t.Fatal(err)
 		}
