@@ -51,9 +51,10 @@ func (c *Console) showSignIn(p *page, code int, data signInData) {
 	p.render(code, "signin", "Sign in", data)
 }
 
-// ownPage matches the addresses to which a browser may be sent after signing in: never another
-// site.
-var ownPage = regexp.MustCompile(`^/[a-z][!-~]*$`)
+// ownPage matches the addresses to which a browser may be sent after signing in. The path has no
+// backslash, which browsers read as a slash: http.Redirect cleans "/a/../\site" to "/\site". The
+// fragment has none either, since http.Redirect treats it as a part of the path.
+var ownPage = regexp.MustCompile(`^/[a-z][!->@-\[\]-~]*(\?[!-~]*)?$`)
 
 func nextPage(asked string) string {
 	if ownPage.MatchString(asked) {
