@@ -176,11 +176,6 @@ func (p *protection) revoked(node uuid.UUID) bool {
 
 func compareIDs(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) }
 
-// mdsNode returns the node identity of a metadata server.
-func mdsNode(cluster uuid.UUID, number uint64) uuid.UUID {
-	return uuid.NewSHA1(cluster, fmt.Appendf(nil, "metadata server %d", number))
-}
-
 // credentials returns the server's own credentials. It signs them again before they expire.
 func (p *protection) credentials() (*trust.Credentials, error) {
 	all, err := p.allCredentials()
@@ -231,7 +226,7 @@ func (p *protection) allCredentials() ([]*trust.Credentials, error) {
 }
 
 func (p *protection) certify(by sealedAuthority, accepted []sealedAuthority, generation uint64, now time.Time) (*trust.Credentials, error) {
-	return p.sign(by, accepted, trust.Identity{Cluster: p.identity.ClusterID, Node: mdsNode(p.identity.ClusterID, p.identity.Node),
+	return p.sign(by, accepted, trust.Identity{Cluster: p.identity.ClusterID, Node: trust.MetadataServerNode(p.identity.ClusterID, p.identity.Node),
 		Roles: trust.Metadata, Generation: generation, Machine: fmt.Sprintf("metadata server %d", p.identity.Node), ClusterName: p.identity.Cluster}, now)
 }
 

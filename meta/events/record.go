@@ -44,7 +44,7 @@ func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
 	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, standing: v.StandingConditions(), earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
 	left := compared
 	v.LastEvents(func(e *fsmpb.Event) bool {
-		if left--; left < 0 || now.Sub(time.UnixMilli(e.Time)) > repeats {
+		if left--; left < 0 || now.Sub(time.UnixMilli(e.Time)).Abs() > repeats { // the clock may have been ahead
 			return false
 		}
 		if r.lately[e.Code]++; r.earlier[identity(e)] == nil {
@@ -77,7 +77,7 @@ func pause(count uint64) time.Duration {
 // waits tells whether an event repeats too soon.
 func (r *record) waits(e *fsmpb.Event) bool {
 	before := r.earlier[identity(e)]
-	return before != nil && r.now.Sub(time.UnixMilli(before.Time)) < pause(before.Count)
+	return before != nil && r.now.Sub(time.UnixMilli(before.Time)).Abs() < pause(before.Count)
 }
 
 // append adds an event, in the place of the one that it repeats. It returns the event's place in

@@ -42,7 +42,7 @@ func NewAuthority(cluster uuid.UUID, name string, now time.Time) (*Authority, er
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "pstorage authority", Organization: []string{name}, SerialNumber: rand.Text()},
 		URIs:      []*url.URL{{Scheme: scheme, Host: cluster.String()}},
-		NotBefore: now.Add(-backdated), NotAfter: now.Add(AuthorityTime),
+		NotBefore: time.Unix(0, 0), NotAfter: now.Add(AuthorityTime), // the clock may be ahead now
 		KeyUsage: x509.KeyUsageCertSign, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)

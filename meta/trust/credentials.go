@@ -104,10 +104,16 @@ func (c *Credentials) signed(certificate *x509.Certificate) (*x509.Certificate, 
 	return chains[0][1], nil
 }
 
-// Due tells whether it is time to renew the certificate: half of its own has passed.
+// Due tells whether it is time to renew the certificate: half of its lifetime has passed, or it was
+// issued while a clock was ahead.
 func (c *Credentials) Due(now time.Time) bool {
 	begin, end := c.Certificate.NotBefore, c.Certificate.NotAfter
-	return now.After(begin.Add(end.Sub(begin) / 2))
+	return now.Before(begin) || now.After(begin.Add(end.Sub(begin)/2))
+}
+
+// ValidAt reports whether the time is within the certificate's validity period.
+func (c *Credentials) ValidAt(now time.Time) bool {
+	return !now.Before(c.Certificate.NotBefore) && !now.After(c.Certificate.NotAfter)
 }
 
 // Encode returns the credentials as the file has them.

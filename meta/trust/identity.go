@@ -29,6 +29,15 @@ type Identity struct {
 // String names the node for people.
 func (id Identity) String() string { return fmt.Sprintf("machine %q (%v)", id.Machine, id.Node) }
 
+// MetadataServerNode returns the node identity of a metadata server. Part of the format.
+func MetadataServerNode(cluster uuid.UUID, number uint64) uuid.UUID {
+	return uuid.NewSHA1(cluster, fmt.Appendf(nil, "metadata server %d", number))
+}
+
+// isMetadataServer tells a metadata server from a machine with the role metadata. The leader gives
+// machines random UUIDs (version 4), whereas MetadataServerNode is name-based (version 5).
+func (id Identity) isMetadataServer() bool { return id.Roles == Metadata && id.Node.Version() == 5 }
+
 func (id Identity) uri() *url.URL {
 	uri := &url.URL{Scheme: scheme, Host: id.Cluster.String(), Path: "/" + id.Node.String(), RawQuery: "roles=" + id.Roles.String()}
 	if id.Generation > 0 {

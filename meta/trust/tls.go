@@ -53,8 +53,7 @@ func (n *Node) ClientTLS(protocol string, roles Roles) *tls.Config {
 		if !slices.Contains(config.NextProtos, s.NegotiatedProtocol) {
 			return fmt.Errorf("%q: %w", protocol, ErrProtocol)
 		}
-		_, err := n.Verify(s.PeerCertificates, roles)
-		return err
+		return n.verifyServer(s.PeerCertificates, protocol, roles)
 	}
 	return config
 }

@@ -30,7 +30,7 @@ func shake(client, server *tls.Config) (clientErr, serverErr error) {
 func TestBothSidesProveWhoTheyAre(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, 1)
 	ours := newCluster(t, "pcs1")
-	server, client := ours.join("server", Metadata, noon), ours.join("client", Client, noon)
+	server, client := ours.join("server", Metadata|Chunks, noon), ours.join("client", Client, noon)
 	foreign := newCluster(t, "pcs2").join("client", Client|Metadata, noon)
 	access := Access{Control: Client, Data: Chunks, Join: 0}
 	for what, test := range map[string]struct {

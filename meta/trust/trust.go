@@ -12,8 +12,10 @@
 //     revoked, and it has one of the roles that the caller asks for. Both sides do so.
 //   - Of a request for a certificate nothing counts but the key. Who signs says who it is.
 //   - A key and its certificate are replaced together, so they always fit.
-//   - A certificate can be renewed from the middle of its time on, and also once it has expired:
-//     a node may have been off for a year (VerifyExpired).
+//   - A certificate can be renewed from the middle of its time on, and also outside that time:
+//     a node may have been off for a year, or the clocks may have been ahead (VerifyExpired).
+//   - Clients ignore the dates in a metadata server's own certificate (verifyServer). So a node
+//     with a wrong clock still reaches the leader, which reports the clock.
 //   - Which authority a node knows, it says in the handshake: a client by the server's name
 //     (NameOf), a server by the authorities that it lists. A metadata server, which has the keys of
 //     all, then shows a certificate of that one (Node.Others). So nodes that were off while the
@@ -32,7 +34,7 @@
 //	          &generation=N after the Nth change of the cluster's authorities
 //	usage     signatures; TLS client and server
 //
-// Of an authority, for 10 years:
+// Of an authority, from 1970 until 10 years after it is made:
 //
 //	subject   CN "pstorage authority", O the cluster's name, serial number: random
 //	URI       pstorage://CLUSTER
@@ -89,6 +91,12 @@ func Introduced(chain []*x509.Certificate, fingerprint [sha256.Size]byte) (*Node
 	return nil, ErrForeign
 }
 
+// HasValidCertificate reports whether the node's certificate is valid by its own clock.
+func (n *Node) HasValidCertificate() bool {
+	own, err := n.Credentials()
+	return err == nil && own.ValidAt(n.now())
+}
+
 func (n *Node) now() time.Time {
 	if n.Now == nil {
 		return time.Now()
@@ -103,8 +111,11 @@ func (n *Node) Verify(chain []*x509.Certificate, roles Roles) (Identity, error) 
 	if err != nil {
 		return Identity{}, err
 	}
-	if now := n.now(); now.After(chain[0].NotAfter) {
+	switch now := n.now(); {
+	case now.After(chain[0].NotAfter):
 		return Identity{}, fmt.Errorf("%v: %w on %s; here it is %s", id, ErrExpired, day(chain[0].NotAfter), day(now))
+	case now.Before(chain[0].NotBefore):
+		return Identity{}, fmt.Errorf("%v: %w: it begins on %s; here it is %s", id, ErrClock, day(chain[0].NotBefore), day(now))
 	}
 	if !id.Roles.Any(roles) {
 		return Identity{}, fmt.Errorf("%v has the roles %v, and one of %v is needed: %w", id, id.Roles, roles, ErrRole)
@@ -112,8 +123,20 @@ func (n *Node) Verify(chain []*x509.Certificate, roles Roles) (Identity, error) 
 	return id, nil
 }
 
-// VerifyExpired is Verify for a node that wants its certificate renewed: it may have expired, and
-// any role will do.
+// verifyServer is Verify for the server of a connection. The dates of a metadata server's own
+// certificate prove nothing, as it has the authority's key. Raft checks them all the same: a server
+// whose date is far off must not lead, since it would refuse every machine.
+func (n *Node) verifyServer(chain []*x509.Certificate, protocol string, roles Roles) error {
+	id, err := n.VerifyExpired(chain)
+	if err != nil || protocol != Raft && id.isMetadataServer() && id.Roles.Any(roles) {
+		return err
+	}
+	_, err = n.Verify(chain, roles)
+	return err
+}
+
+// VerifyExpired is Verify for a node that wants its certificate renewed: its dates do not count,
+// and any role will do.
 func (n *Node) VerifyExpired(chain []*x509.Certificate) (Identity, error) {
 	own, err := n.Credentials()
 	if err != nil {
@@ -131,9 +154,6 @@ func (n *Node) VerifyExpired(chain []*x509.Certificate) (Identity, error) {
 	}
 	if _, err := own.signed(chain[0]); err != nil {
 		return Identity{}, fmt.Errorf("%v: %w", id, err)
-	}
-	if now := n.now(); now.Before(chain[0].NotBefore) {
-		return Identity{}, fmt.Errorf("%v: %w: it begins on %s; here it is %s", id, ErrClock, day(chain[0].NotBefore), day(now))
 	}
 	return id, n.Standing(id)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"time"
 
@@ -17,9 +16,6 @@ const (
 	dialTime = 5 * time.Second
 	// maxAsked bounds how many are asked: each may name another.
 	maxAsked = 64
-	// renewalPause is between two looks whether the certificate is due, and two attempts to renew it.
-	// There are 45 days for that.
-	renewalPause = time.Hour
 )
 
 // Ask lets attempt talk with the metadata servers, one after the other, until one can decide. Which
@@ -63,22 +59,6 @@ func decided(err error) bool {
 	}
 	var r *Refused
 	return errors.As(err, &r) || errors.Is(err, ErrPassword) || errors.Is(err, ErrServer) || errors.Is(err, transport.ErrRefused)
-}
-
-// Keep renews the machine's certificate whenever half of its time has passed, until the context
-// ends. Every daemon may do so (trust.File.Renew). servers are the metadata servers as they are
-// now.
-func Keep(ctx context.Context, file *trust.File, e *transport.Endpoint, servers func() ([]string, error), log *slog.Logger) {
-	for {
-		if err := RenewIfDue(ctx, file, e, servers); err != nil && ctx.Err() == nil {
-			log.Warn("the machine's certificate could not be renewed", "error", err, "next attempt in", renewalPause)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(renewalPause):
-		}
-	}
 }
 
 // RenewIfDue renews the machine's certificate if half of its time has passed, or all of it. A

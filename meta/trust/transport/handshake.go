@@ -95,10 +95,22 @@ func (e *Endpoint) explain(r refusal) error {
 	if errors.Is(r, ErrFull) {
 		return r
 	}
+	if errors.Is(r, trust.ErrExpired) || errors.Is(r, trust.ErrClock) {
+		return e.explainDates(r)
+	}
 	if errors.Is(r, trust.ErrRole) {
 		return fmt.Errorf("this machine was %w: it has the roles %v", r, own.Identity.Roles)
 	}
 	return fmt.Errorf("this machine was %w; to join the cluster again, run pstorage -c %s auth-node", r, own.Identity.ClusterName)
+}
+
+// explainDates explains a refusal of the certificate's dates. If the local clock disagrees, the
+// server's may be the wrong one: the error is then not ErrRefused, so other servers are tried.
+func (e *Endpoint) explainDates(r refusal) error {
+	if e.Node.HasValidCertificate() {
+		return fmt.Errorf("the server's clock differs from this machine's (%w): check the date on both (timedatectl)", r.reason())
+	}
+	return fmt.Errorf("this machine was %w; it is renewed automatically once the cluster has a quorum and the clocks agree (timedatectl)", r)
 }
 
 // answer is the server's side of a handshake. take may refuse a connection that would be good;

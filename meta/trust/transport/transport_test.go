@@ -153,10 +153,12 @@ func TestWhoIsRefusedIsToldWhy(t *testing.T) {
 		test.change(node)
 		address, peers := serve(t, endpoint(node, Closed), trust.Access{trust.Control: test.access}, nil)
 		_, err := dial(t, endpoint(client, Closed), address, trust.Control, trust.Metadata)
-		if !errors.Is(err, ErrRefused) || !errors.Is(err, test.want) {
-			t.Errorf("%s: %v", what, err)
+		wrongClock := node.Now != nil // of this server: another one may accept the client
+		if errors.Is(err, ErrRefused) == wrongClock || !errors.Is(err, test.want) {
+			t.Fatalf("%s: %v", what, err)
 		}
-		if what != "role" && (err == nil || !strings.HasSuffix(err.Error(), "run pstorage -c pcs1 auth-node")) {
+		advice := map[bool]string{false: "run pstorage -c pcs1 auth-node", true: "check the date on both (timedatectl)"}[wrongClock]
+		if what != "role" && !strings.HasSuffix(err.Error(), advice) {
 			t.Errorf("%s: %v does not say what to do", what, err)
 		}
 		if len(peers) != 0 {
