@@ -114,7 +114,7 @@ func (a *app) serveConsole(w webConsole, log *slog.Logger, r *running) {
 	}
 	part.Offer(served.Link)
 	if r.console = served.URL(); w.link {
-		r.console = served.Link()
+		r.console = served.Link(nil)
 	}
 	closeRest := r.close
 	r.close = func() error { return errors.Join(served.Close(), closeRest()) }

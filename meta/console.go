@@ -39,8 +39,9 @@ type Console struct {
 // Console returns the server's part of a web console.
 func (s *Server) Console() *Console { return &Console{server: s} }
 
-// Offer has the server answer MakeLink with what link returns.
-func (c *Console) Offer(link func() string) { c.server.link.Store(&link) }
+// Offer has the server answer MakeLink with what link returns. Its argument reports whether the
+// requesting machine has been revoked since.
+func (c *Console) Offer(link func(revoked func() bool) string) { c.server.link.Store(&link) }
 
 // Networks returns the cluster's networks as the server last knew them.
 func (c *Console) Networks() networks.Texts { return c.server.networks.Load().Texts }

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/trust/transport"
 )
 
 // consoleRouter passes requests about the web console's accounts to the leader, as router does with
@@ -34,12 +35,14 @@ func (r *consoleRouter) ListConsoleAccounts(ctx context.Context, in *metapb.List
 }
 
 // MakeLink is answered by every server, for its own console.
-func (r *consoleRouter) MakeLink(context.Context, *metapb.MakeLinkRequest) (*metapb.MakeLinkReply, error) {
+func (r *consoleRouter) MakeLink(ctx context.Context, _ *metapb.MakeLinkRequest) (*metapb.MakeLinkReply, error) {
 	link := r.server.link.Load()
 	if link == nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "metadata server %d serves no console", r.server.identity.Node)
 	}
-	return &metapb.MakeLinkReply{Url: (*link)()}, nil
+	peer, proven := transport.PeerOf(ctx)
+	revoked := func() bool { return proven && r.server.protection.revoked(peer.Node) }
+	return &metapb.MakeLinkReply{Url: (*link)(revoked)}, nil
 }
 
 func (m *membership) setConsoleAccount(ctx context.Context, in *metapb.SetConsoleAccountRequest) (*metapb.ConsoleAccount, error) {

@@ -168,7 +168,7 @@ type Server struct {
 	seen  *position.Record // what this server has seen committed
 
 	passwords passwords
-	link      atomic.Pointer[func() string] // makes a link to the web console; nil: there is none
+	link      atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
 
 	stop    context.CancelFunc
 	absent  chan struct{} // presence has ended

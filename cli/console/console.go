@@ -186,8 +186,9 @@ func (c *Console) URL() string {
 	return "https://" + net.JoinHostPort(host, port) + "/"
 }
 
-// Link returns an address that signs one browser in as an administrator.
-func (c *Console) Link() string { return c.URL() + "link/" + c.gate.Link() }
+// Link returns an address that signs one browser in as an administrator, until revoked returns
+// true (nil: never).
+func (c *Console) Link(revoked func() bool) string { return c.URL() + "link/" + c.gate.Link(revoked) }
 
 // Close ends all connections, sessions and jobs. What the cluster does for a job goes on.
 func (c *Console) Close() error {

@@ -8,6 +8,7 @@
 //     cluster without accounts is therefore open to nobody.
 //   - A session has the role that its account has now. It ends when the account is deleted or gets
 //     another password, after IdleTime without a request of its user, and after SessionTime.
+//   - A link, and the session that it began, end when the machine that requested it is revoked.
 //   - An attempt is counted before its password is checked, so parallel ones gain nothing.
 //
 // Sessions and links are in the memory of one process, by the hashes of their tokens. Gate.mu
@@ -85,10 +86,13 @@ type session struct {
 	name        string
 	hash        []byte // of the password with which it began
 	began, used time.Time
+	revoked     func() bool // of a link and its session; nil: never
 }
 
+func (s *session) isRevoked() bool { return s.revoked != nil && s.revoked() }
+
 func (s *session) over(now time.Time) bool {
-	return now.Sub(s.used) >= IdleTime || now.Sub(s.began) >= SessionTime
+	return now.Sub(s.used) >= IdleTime || now.Sub(s.began) >= SessionTime || s.isRevoked()
 }
 
 // Gate has the sessions of one console. It may be used from any goroutine.
@@ -129,7 +133,7 @@ func (g *Gate) SignIn(ctx context.Context, name, password string, from netip.Add
 	defer g.mu.Unlock()
 	g.byAddress.forgive(address)
 	g.byAccount.forgive(name)
-	return issue(g.sessions, name, hash), nil
+	return issue(g.sessions, session{name: name, hash: hash}), nil
 }
 
 func (g *Gate) attempt(name, address string) error {
@@ -145,8 +149,9 @@ func (g *Gate) attempt(name, address string) error {
 }
 
 // issue adds a session or a link, and returns its token, which has 128 random bits.
-func issue(all map[digest]*session, name string, hash []byte) string {
+func issue(all map[digest]*session, next session) string {
 	now := time.Now()
+	next.began, next.used = now, now
 	if len(all) >= mostSessions {
 		var oldest digest
 		for key, s := range all {
@@ -157,17 +162,18 @@ func issue(all map[digest]*session, name string, hash []byte) string {
 		delete(all, oldest)
 	}
 	token := rand.Text()
-	all[digestOf(token)] = &session{name, hash, now, now}
+	all[digestOf(token)] = &next
 	return token
 }
 
 func digestOf(token string) digest { return sha256.Sum256([]byte(token)) }
 
 // Link returns a token with which one browser can sign in as an administrator within LinkTime.
-func (g *Gate) Link() string {
+// The link and its session end once revoked returns true. It may be nil, and must not block.
+func (g *Gate) Link(revoked func() bool) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return issue(g.links, LinkUser, nil)
+	return issue(g.links, session{name: LinkUser, revoked: revoked})
 }
 
 // UseLink begins a session in exchange for a link's token.
@@ -176,10 +182,10 @@ func (g *Gate) UseLink(link string) (token string, ok bool) {
 	defer g.mu.Unlock()
 	made := g.links[digestOf(link)]
 	delete(g.links, digestOf(link))
-	if made == nil || time.Since(made.began) >= LinkTime {
+	if made == nil || time.Since(made.began) >= LinkTime || made.isRevoked() {
 		return "", false
 	}
-	return issue(g.sessions, LinkUser, nil), true
+	return issue(g.sessions, *made), true
 }
 
 // User returns who has the session. active says that the user has asked for something, as opposed

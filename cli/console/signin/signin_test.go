@@ -97,7 +97,7 @@ func TestASessionFollowsItsAccount(t *testing.T) {
 func TestALinkWorksOnceAndNotForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := newGate(t)
-		link, late := g.Link(), g.Link()
+		link, late := g.Link(nil), g.Link(nil)
 		if alive(g, link, true) {
 			t.Error("a link is a session")
 		}
@@ -147,7 +147,7 @@ func TestGuessersWaitAndOthersDoNot(t *testing.T) {
 func TestSessionsAreBounded(t *testing.T) {
 	g, _ := newGate(t)
 	for range mostSessions + 10 {
-		g.UseLink(g.Link())
+		g.UseLink(g.Link(nil))
 	}
 	if len(g.sessions) != mostSessions {
 		t.Error(len(g.sessions))
@@ -175,4 +175,24 @@ func FuzzDecode(f *testing.F) {
 			t.Error(n, salt, key)
 		}
 	})
+}
+
+func TestLinksAndTheirSessionsEndWithTheirMachine(t *testing.T) {
+	g, revoked := New(func(string) (string, []byte) { return "", nil }), false
+	link := func() string { return g.Link(func() bool { return revoked }) }
+	unused, other := link(), g.Link(nil)
+	session, _ := g.UseLink(link())
+	if _, ok := g.User(session, true); !ok {
+		t.Fatal("the link began no session")
+	}
+	revoked = true
+	if _, ok := g.User(session, true); ok {
+		t.Error("the session outlives its machine")
+	}
+	if _, ok := g.UseLink(unused); ok {
+		t.Error("the link outlives its machine")
+	}
+	if _, ok := g.UseLink(other); !ok {
+		t.Error("the link of another machine was revoked too")
+	}
 }
