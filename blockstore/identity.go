@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -93,7 +95,7 @@ func lockFile(path string) (*os.File, error) {
 // it.
 func nextIncarnation(dir, place string, placed bool) (Identity, error) {
 	path := filepath.Join(dir, identityFile)
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path, smallfile.DefaultLimit)
 	id := Identity{ID: uuid.New()}
 	if err == nil {
 		id, err = parseIdentity(string(text))
@@ -108,7 +110,7 @@ func nextIncarnation(dir, place string, placed bool) (Identity, error) {
 	}
 	id.Place = place
 	id.Incarnation++
-	return id, replaceFile(path, fmt.Sprintf("%s %d %s\n", uuid.UUID(id.ID), id.Incarnation, id.Place))
+	return id, smallfile.Replace(path, fmt.Appendf(nil, "%s %d %s\n", uuid.UUID(id.ID), id.Incarnation, id.Place), 0o644)
 }
 
 func parseIdentity(text string) (Identity, error) {
@@ -126,27 +128,4 @@ func parseIdentity(text string) (Identity, error) {
 	}
 	id.ID = u
 	return id, nil
-}
-
-// replaceFile replaces a file so that after a crash it has either the old or the new text.
-func replaceFile(path, text string) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		return err
-	}
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

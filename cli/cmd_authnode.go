@@ -8,13 +8,13 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
 	"pstorage/meta/trust/transport"
@@ -157,11 +157,11 @@ func (a *app) showJoined(id trust.Identity, how string) error {
 // joining returns the way in which the machine proves that it may join: by token or by password.
 func (a *app) joining(n authNode) (joining, error) {
 	if n.tokenFile != "" {
-		text, err := os.ReadFile(n.tokenFile)
+		text, err := smallfile.ReadText(n.tokenFile, smallfile.DefaultLimit)
 		if err != nil {
 			return nil, err
 		}
-		token, err := join.ParseToken(string(text))
+		token, err := join.ParseToken(text)
 		if err != nil {
 			return nil, usagef("%s: %w", n.tokenFile, err)
 		}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,6 +20,7 @@ import (
 	"pstorage/meta"
 	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
+	"pstorage/meta/smallfile"
 )
 
 func (a *app) configureMDSCommand() *cobra.Command {
@@ -157,19 +157,16 @@ func movedView(all map[uint64]meta.Relocation) (out []movedMDS) {
 // ones that are missing. All other entries stay.
 func (a *app) readdressBootstrap(moved []meta.Relocation) error {
 	path := a.layout().BootstrapList()
-	text, err := os.ReadFile(path)
+	text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	var lines []string
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(text) {
 		lines = append(lines, readdressLine(strings.TrimRight(line, "\n"), moved))
 	}
 	if len(lines) > 0 {
-		if err := os.WriteFile(path+".new", []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
-			return err
-		}
-		if err := os.Rename(path+".new", path); err != nil {
+		if err := replaceFile(path, strings.Join(lines, "\n")+"\n"); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/topology"
 )
 
@@ -91,14 +92,14 @@ func placeFrom(given, path string) (string, error) {
 	if given != "" {
 		return given, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
 	if err != nil {
 		return "", err
 	}
-	value, err := discovery.Value(string(text))
+	value, err := discovery.Value(text)
 	if err != nil {
 		return "", usagef("%s: %w", path, err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"pstorage/cli/daemon"
 	"pstorage/cs/flushcheck"
+	"pstorage/meta/smallfile"
 )
 
 // flushCheckOptions are the flags of hwflush-check.
@@ -122,10 +123,7 @@ func loadCode(path string) (flushcheck.Code, error) {
 func (a *app) saveCode(path string, code flushcheck.Code) {
 	err := os.MkdirAll(filepath.Dir(path), 0o755)
 	if err == nil {
-		err = os.WriteFile(path+".new", nil, 0o600) // replaceFile keeps these permissions
-	}
-	if err == nil {
-		err = replaceFile(path, code.String()+"\n")
+		err = smallfile.Replace(path, []byte(code.String()+"\n"), 0o600)
 	}
 	if err != nil {
 		fmt.Fprintf(a.err, "warning: the code cannot be kept for the next start (--code-file names another place): %v\n", err)

@@ -18,6 +18,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 )
 
 // reported are the commands whose output is in a report.
@@ -94,7 +95,10 @@ func (a *app) makeReport(ctx context.Context, name, title string) (lack []string
 	if err := errors.Join(ctx.Err(), file.Sync(), file.Close()); err != nil {
 		return nil, err
 	}
-	return lack, os.Rename(file.Name(), name)
+	if err := os.Rename(file.Name(), name); err != nil {
+		return nil, err
+	}
+	return lack, smallfile.SyncDir(filepath.Dir(name))
 }
 
 // addThisMachine adds what can be had without the metadata servers.

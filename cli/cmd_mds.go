@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -31,6 +30,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 )
 
@@ -232,11 +232,11 @@ func (a *app) joinMDS(cmd *cobra.Command, m makeMDS, password string) (uint64, e
 // listBootstrap adds addresses to bs.list, if they are not in it yet.
 func (a *app) listBootstrap(addresses []string) error {
 	path := a.layout().BootstrapList()
-	text, err := os.ReadFile(path)
+	text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	known := discovery.Entries(string(text))
+	known := discovery.Entries(text)
 	for _, address := range addresses {
 		if slices.ContainsFunc(known, func(entry string) bool { return sameServer(entry, address) }) {
 			continue

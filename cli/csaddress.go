@@ -14,6 +14,7 @@ import (
 
 	"pstorage/cli/daemon"
 	"pstorage/cs/wire"
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -43,19 +44,8 @@ func (r savedAddress) save(dir string) error {
 	return replaceFile(filepath.Join(dir, addressName), text)
 }
 
-// replaceFile replaces a text file. After a crash the file is either the old or the new one,
-// complete.
-func replaceFile(path, text string) error {
-	file, err := os.OpenFile(path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteString(text)
-	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
-}
+// replaceFile replaces a text file atomically and durably. It keeps an existing file's permissions.
+func replaceFile(path, text string) error { return smallfile.Rewrite(path, []byte(text), 0o644) }
 
 func loadAddress(dir string) (r savedAddress, err error) {
 	file, err := os.Open(filepath.Join(dir, addressName))
@@ -66,7 +56,7 @@ func loadAddress(dir string) (r savedAddress, err error) {
 		return r, err
 	}
 	defer file.Close()
-	lines := bufio.NewScanner(file)
+	lines := bufio.NewScanner(smallfile.NewDecoder(file))
 	if lines.Scan() {
 		r.address = strings.TrimSpace(lines.Text())
 	}

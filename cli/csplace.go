@@ -13,6 +13,7 @@ import (
 
 	"pstorage/cs"
 	"pstorage/meta/discovery"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/topology"
 )
 
@@ -40,7 +41,7 @@ func (a *app) loadPlace(dir string) (p csPlace, err error) {
 	file, err := os.Open(filepath.Join(dir, placeName))
 	if err == nil {
 		defer file.Close()
-		for lines := bufio.NewScanner(file); lines.Scan(); {
+		for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
 			key, value, _ := strings.Cut(lines.Text(), " ")
 			switch key {
 			case "host":

@@ -22,6 +22,7 @@ import (
 	"pstorage/meta/discovery"
 	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 )
 
 // lockName is the name of the file in a server's folder that its daemon locks.
@@ -51,15 +52,15 @@ func recordService(l discovery.Layout, s service) error {
 // forgetService removes the lines of a folder, and reports whether there were any.
 func forgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
 	err = withServices(l, func(path string) error {
-		text, err := os.ReadFile(path)
+		text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		kept := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(string(text))), func(line string) bool {
+		kept := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
 			s, ok := parseService(strings.TrimRight(line, "\r\n"))
 			return ok && s.Dir == dir
 		}), "")
-		if err != nil || kept == string(text) {
+		if err != nil || kept == text {
 			return err
 		}
 		forgotten = true
@@ -94,19 +95,23 @@ func appendLine(path, line string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	before, err := os.ReadFile(path)
+	before, err := smallfile.Read(path, smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if len(before) > 0 && before[len(before)-1] != '\n' {
+	text := smallfile.Decode(before)
+	if text != "" && !strings.HasSuffix(text, "\n") {
 		line = "\n" + line
+	}
+	if text != string(before) { // UTF-8 cannot be appended to UTF-16
+		return replaceFile(path, text+line+"\n")
 	}
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
 	_, err = file.WriteString(line + "\n")
-	return errors.Join(err, file.Sync(), file.Close())
+	return errors.Join(err, file.Sync(), file.Close(), smallfile.SyncDir(filepath.Dir(path)))
 }
 
 // readServices reads services.list. If several lines have the same folder, the last one counts.
@@ -120,7 +125,7 @@ func readServices(l discovery.Layout) ([]service, error) {
 	}
 	defer file.Close()
 	var found []service
-	for lines := bufio.NewScanner(file); lines.Scan(); {
+	for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
 		if s, ok := parseService(lines.Text()); ok {
 			found = append(without(found, s.Dir), s)
 		}

@@ -20,6 +20,7 @@ import (
 	"pstorage/cli/systemd"
 	"pstorage/cs/hotplug"
 	"pstorage/meta/discovery"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 )
 
@@ -33,7 +34,7 @@ func (a *app) settingsFile() string {
 
 // settings reads daemons.env. If there is none, it returns the one that a new host gets.
 func (a *app) settings() (systemd.Settings, error) {
-	text, err := os.ReadFile(a.settingsFile())
+	text, err := smallfile.ReadText(a.settingsFile(), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return systemd.Settings(packaging.Settings()), nil
 	}
@@ -66,15 +67,10 @@ func (a *app) configureUnits(insecure string) (ours bool, err error) {
 // saveSettings writes daemons.env if it is missing or has changed. The file keeps its permissions,
 // and a link to it stays a link.
 func (a *app) saveSettings(before, after systemd.Settings) error {
-	path, err := filepath.EvalSymlinks(a.settingsFile())
-	if err != nil {
-		return replaceFile(a.settingsFile(), string(after))
+	if _, err := os.Stat(a.settingsFile()); err == nil && before == after {
+		return nil
 	}
-	info, err := os.Stat(path)
-	if err != nil || before == after {
-		return err
-	}
-	return errors.Join(replaceFile(path, string(after)), os.Chmod(path, info.Mode().Perm()))
+	return replaceFile(a.settingsFile(), string(after))
 }
 
 // howToStart prepares the units for a new server, which listens at an address, and returns the
@@ -171,8 +167,8 @@ func (a *app) retire(ctx context.Context, cluster, dir string) error {
 // startable returns the cluster's chunk servers that were made on this machine, and not removed.
 func startable(l discovery.Layout) ([]service, error) {
 	all, err := readServices(l)
-	text, _ := os.ReadFile(removedFile(l)) // without it, a removed server starts, and ends at once
-	removed := strings.Split(string(text), "\n")
+	text, _ := smallfile.ReadText(removedFile(l), smallfile.DefaultLimit) // without it, a removed server starts, and ends at once
+	removed := strings.Split(text, "\n")
 	return slices.DeleteFunc(all, func(s service) bool { return s.Kind != "cs" || slices.Contains(removed, s.line()) }), err
 }
 

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"pstorage/meta/lockfile"
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -93,7 +94,7 @@ func LoadIdentity(dir string) (Identity, error) {
 	if info.Size() > identityMax {
 		return Identity{}, fmt.Errorf("%s: %w: %d bytes", name, ErrIdentity, info.Size())
 	}
-	b, err := os.ReadFile(name)
+	b, err := smallfile.Read(name, smallfile.DefaultLimit)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -106,33 +107,7 @@ func LoadIdentity(dir string) (Identity, error) {
 
 // saveIdentity writes the identity file.
 func saveIdentity(dir string, id Identity) error {
-	return replaceFile(dir, identityName, encodeIdentity(id))
-}
-
-// replaceFile replaces a file of a folder, whole and durable or not at all.
-func replaceFile(dir, name string, content []byte) error {
-	temp := filepath.Join(dir, name+".new")
-	f, err := os.OpenFile(temp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(content)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(temp, filepath.Join(dir, name)); err != nil {
-		return err
-	}
-	return syncDir(dir)
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return smallfile.Replace(filepath.Join(dir, identityName), encodeIdentity(id), 0o600)
 }
 
 // Stopped calls do with the folder of a stopped chunk server's store, and keeps the server from

@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"pstorage/cs/wire/access"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
@@ -21,7 +21,7 @@ const protectionName = "protection.json"
 // loadRules reads how the folder's server protects its connections, as far as it has heard. One
 // that has heard nothing yet talks to everybody: it serves nobody before it has.
 func loadRules(dir string) (access.Rules, error) {
-	text, err := os.ReadFile(filepath.Join(dir, protectionName))
+	text, err := smallfile.Read(filepath.Join(dir, protectionName), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return access.Rules{}, nil
 	}
@@ -43,7 +43,7 @@ func saveRules(dir string, rules access.Rules) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(dir, protectionName, text)
+	return smallfile.Replace(filepath.Join(dir, protectionName), text, 0o600)
 }
 
 // openGuard prepares how connections are protected.

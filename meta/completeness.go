@@ -21,6 +21,7 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
 	"pstorage/meta/rules"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
@@ -296,7 +297,7 @@ func chunkServerName(id uint32) string { return fmt.Sprint("chunk server ", id) 
 
 // readChunkServers returns the stored names, none if there is no list.
 func readChunkServers(dir string) (names []string) {
-	data, err := os.ReadFile(filepath.Join(dir, chunkServersFile))
+	data, err := smallfile.Read(filepath.Join(dir, chunkServersFile), smallfile.DefaultLimit)
 	if err != nil || json.Unmarshal(data, &names) != nil {
 		return nil
 	}

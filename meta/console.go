@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
@@ -101,7 +101,7 @@ func serves(leaf *x509.Certificate, authority []byte, hosts []string) bool {
 
 // readWebsite returns nil if the folder has no certificate that can be used: a new one will do.
 func readWebsite(dir string) *tls.Certificate {
-	text, err := os.ReadFile(filepath.Join(dir, consoleFile))
+	text, err := smallfile.Read(filepath.Join(dir, consoleFile), smallfile.DefaultLimit)
 	if err != nil {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
+	"pstorage/meta/smallfile"
 )
 
 // Files in a metadata server's folder; part of the format.
@@ -126,14 +127,6 @@ func writeIdentity(dir string, id *identity) error {
 	return writeWhole(dir, identityFile, data)
 }
 
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
 // ClusterOf returns the name of the cluster that the folder's metadata server was made for. It
 // fails with ErrNoServer if there is none.
 func ClusterOf(dir string) (string, error) {
@@ -145,7 +138,7 @@ func ClusterOf(dir string) (string, error) {
 }
 
 func readIdentity(dir string) (*identity, error) {
-	data, err := os.ReadFile(filepath.Join(dir, identityFile))
+	data, err := smallfile.Read(filepath.Join(dir, identityFile), smallfile.DefaultLimit)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoServer)
 	}

@@ -18,6 +18,7 @@ import (
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 	"pstorage/meta/raftstore"
+	"pstorage/meta/smallfile"
 )
 
 // JoinOptions describe a metadata server that joins a cluster.
@@ -152,17 +153,5 @@ func emptyDir(dir string) error {
 
 // writeWhole makes a file appear whole and durable, or not at all.
 func writeWhole(dir, name string, data []byte) error {
-	temporary := filepath.Join(dir, name+".new")
-	f, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	_, err = f.Write(append(data, '\n'))
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	if err := os.Rename(temporary, filepath.Join(dir, name)); err != nil {
-		return fmt.Errorf("write %s: %w", name, err)
-	}
-	return syncDir(dir)
+	return smallfile.Replace(filepath.Join(dir, name), append(data, '\n'), 0o600)
 }

@@ -19,6 +19,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 )
 
 // The key of a cluster is what the secrets of accounts are sealed with (package targets). It is
@@ -61,7 +62,7 @@ func writeKey(dir string, key []byte) error {
 
 // readKey returns the key in a folder, nil if there is none.
 func readKey(dir string) ([]byte, error) {
-	text, err := os.ReadFile(filepath.Join(dir, keyFile))
+	text, err := smallfile.Read(filepath.Join(dir, keyFile), smallfile.DefaultLimit)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +18,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
+	"pstorage/meta/smallfile"
 )
 
 // networksKept is the file with the cluster's networks: a metadata server has to know them before
@@ -32,7 +32,7 @@ type networksKept struct {
 }
 
 func readNetworks(dir string) (k networksKept, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, networksFile))
+	data, err := smallfile.Read(filepath.Join(dir, networksFile), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return k, nil
 	}

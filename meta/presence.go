@@ -17,6 +17,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
+	"pstorage/meta/smallfile"
 )
 
 // presentTimeout is how long the leader may take to answer.
@@ -153,7 +154,7 @@ const maxPeers = 64
 
 // readPeers returns the stored addresses, none if there is no list.
 func readPeers(dir string) (out []string) {
-	data, err := os.ReadFile(filepath.Join(dir, peersFile))
+	data, err := smallfile.Read(filepath.Join(dir, peersFile), smallfile.DefaultLimit)
 	if err != nil || json.Unmarshal(data, &out) != nil || len(out) > maxPeers {
 		return nil
 	}

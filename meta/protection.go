@@ -24,6 +24,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/sealed"
+	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
@@ -118,7 +119,7 @@ func loadProtection(dir string, id *identity, key *clusterKey, log *slog.Logger)
 }
 
 func readJudgement(dir string) (*judgement, error) {
-	data, err := os.ReadFile(filepath.Join(dir, protectionFile))
+	data, err := smallfile.Read(filepath.Join(dir, protectionFile), smallfile.DefaultLimit)
 	if errors.Is(err, os.ErrNotExist) {
 		return &judgement{}, nil
 	}

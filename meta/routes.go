@@ -12,6 +12,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"pstorage/meta/smallfile"
 )
 
 // Relocation is the present address of a metadata server that Raft's configuration still has at
@@ -32,7 +34,7 @@ type routes struct {
 
 func loadRoutes(dir string) (*routes, error) {
 	r := &routes{dir: dir, to: map[raft.ServerID]Relocation{}}
-	data, err := os.ReadFile(filepath.Join(dir, routesFile))
+	data, err := smallfile.Read(filepath.Join(dir, routesFile), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}

@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/size"
 	"pstorage/cs"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 )
 
 // volumesMark is the file that exists once the first volumes were made.
@@ -36,20 +37,12 @@ func makeAtomically(dir string, f func(dir string) error) error {
 	if err := os.Rename(unfinished, dir); err != nil {
 		return err
 	}
-	return syncFolder(filepath.Dir(dir))
+	return smallfile.SyncDir(filepath.Dir(dir))
 }
 
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return !errors.Is(err, fs.ErrNotExist)
-}
-
-func syncFolder(dir string) error {
-	folder, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
 }
 
 // prepare waits for the chunk servers, sets the cluster's attributes, and makes the missing
@@ -87,7 +80,7 @@ func (c *Cluster) markVolumes() error {
 	if err := errors.Join(file.Sync(), file.Close()); err != nil {
 		return err
 	}
-	return syncFolder(c.config.Dir)
+	return smallfile.SyncDir(c.config.Dir)
 }
 
 // pollPause is the pause between checks whether the chunk servers were admitted.

@@ -32,6 +32,7 @@ import (
 	"pstorage/cli/print"
 	"pstorage/meta/events"
 	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -92,7 +93,7 @@ func readTrusted(path string) (string, error) {
 		return "", fmt.Errorf("%s has more than %d bytes", path, maxFile)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxFile))
-	return string(text), err
+	return smallfile.Decode(text), err
 }
 
 // trusted refuses a file that others than root and this process's user can change.

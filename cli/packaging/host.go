@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+
+	"pstorage/meta/smallfile"
 )
 
 // hostIDSize is the number of random bytes in host_id.
@@ -56,13 +58,5 @@ func create(name, text string) error {
 	if !absent(name) {
 		return nil
 	}
-	file, err := os.OpenFile(name+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteString(text)
-	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return errors.Join(err, os.Remove(file.Name()))
-	}
-	return os.Rename(file.Name(), name)
+	return smallfile.Replace(name, []byte(text), 0o644)
 }

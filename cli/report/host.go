@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"time"
+
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -27,7 +29,7 @@ func describeHost() ([]byte, error) {
 	var out bytes.Buffer
 	fmt.Fprintf(&out, "time: %v\n", time.Now().Format(time.RFC3339Nano))
 	for _, name := range hostFiles {
-		text, err := os.ReadFile(name)
+		text, err := smallfile.Read(name, smallfile.DefaultLimit)
 		if err != nil {
 			text = []byte(err.Error() + "\n")
 		}

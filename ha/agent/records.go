@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/hapb"
+	"pstorage/meta/smallfile"
 )
 
 // Records remember which resources have parts on this host. Addresses, mounts and programs outlast
@@ -81,7 +82,7 @@ func (f Folder) Load() (all []*hapb.Order, err error) {
 }
 
 func (f Folder) read(path string) (*hapb.Order, error) {
-	data, err := os.ReadFile(path)
+	data, err := smallfile.Read(path, smallfile.DefaultLimit)
 	if err != nil {
 		return nil, err
 	}

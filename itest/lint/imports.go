@@ -25,6 +25,7 @@ var allowed = map[string][]string{
 	"blockstore/clock":      nil,
 	"cs/wire/polling":       nil,
 	"meta/lockfile":         nil,
+	"meta/smallfile":        nil,
 	"cs/wire/handoff":       nil,
 	"cs/wire":               {"cs/chunk", "cs/store", "meta/rules", "cs/wire/polling", "cs/wire/handoff"},
 	"cs/wire/access":        {"cs/wire", "meta/metapb", "meta/trust"},
@@ -71,6 +72,9 @@ var allowed = map[string][]string{
 	"itest":                 {"cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
 	"blockstore/blocktest":  {"blockstore/block"},
 }
+
+// allMayUse lists what every part may import.
+var allMayUse = []string{"meta/smallfile"}
 
 // testsMayUse lists what tests of every part may import as well.
 var testsMayUse = []string{"itest", "blockstore/blocktest", "blockstore/block", "backup"}
@@ -146,7 +150,7 @@ func mayImport(from, imported string, besides []string) bool {
 	if !known {
 		return false
 	}
-	for _, prefix := range append(append([]string{rule}, allowed[rule]...), besides...) {
+	for _, prefix := range slices.Concat([]string{rule}, allowed[rule], allMayUse, besides) {
 		if within(to, prefix) {
 			return true
 		}

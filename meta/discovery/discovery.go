@@ -29,9 +29,10 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"os"
 	"strconv"
 	"strings"
+
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -154,7 +155,7 @@ func clientAddresses(entries []string) ([]string, error) {
 
 // readList reads the Entries of a file, each HOST[:PORT]. A missing file has none.
 func readList(path string) ([]string, error) {
-	data, err := readAtMost(path, maxList)
+	data, err := smallfile.ReadText(path, maxList)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -162,16 +163,4 @@ func readList(path string) ([]string, error) {
 		return nil, fmt.Errorf("list of metadata servers: %w", err)
 	}
 	return Entries(data), nil
-}
-
-func readAtMost(path string, limit int64) (string, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return "", err
-	}
-	if info.Size() > limit {
-		return "", fmt.Errorf("%s: %d bytes, at most %d are read", path, info.Size(), limit)
-	}
-	data, err := os.ReadFile(path)
-	return string(data), err
 }

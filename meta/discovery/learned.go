@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"pstorage/meta/smallfile"
 )
 
 // Learn stores the client addresses that the cluster has named, for programs that start later: the
@@ -18,22 +20,7 @@ func Learn(paths Layout, addresses []string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".mds.learned-")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.WriteString(strings.Join(addresses, "\n") + "\n")
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
-	if err == nil {
-		err = os.Chmod(f.Name(), 0o644)
-	}
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	return err
+	return smallfile.Replace(path, []byte(strings.Join(addresses, "\n")+"\n"), 0o644)
 }
 
 // Forget removes the stored addresses of an earlier cluster of the same name.

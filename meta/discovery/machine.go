@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"pstorage/meta/smallfile"
 )
 
 // machineIDSize is how many random bytes an identity has.
@@ -50,7 +52,7 @@ func RenewMachineID(paths Layout) (string, error) {
 }
 
 func readMachineID(paths Layout) (string, error) {
-	text, err := readAtMost(paths.machineFile(), maxList)
+	text, err := smallfile.ReadText(paths.machineFile(), maxList)
 	if err != nil {
 		return "", err
 	}
@@ -80,11 +82,7 @@ func makeMachineID(paths Layout, put func(from, to string) error) error {
 	if err := put(f.Name(), paths.machineFile()); err != nil {
 		return err
 	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return smallfile.SyncDir(dir)
 }
 
 func randomBytes(n int) []byte {

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"pstorage/meta/smallfile"
 )
 
 var (
@@ -50,11 +52,11 @@ func Fetch(ctx context.Context, server, name string) (*License, error) {
 	return nil, fmt.Errorf("%s: the server answers with status %d", at.Redacted(), response.StatusCode)
 }
 
-// Read is Parse for a file. It skips the mark that editors on Windows put at the start.
+// Read is Parse for a file. It also accepts the encodings of editors on Windows.
 func Read(r io.Reader) (*License, error) {
-	text, err := io.ReadAll(io.LimitReader(r, MaxText+1))
+	text, err := io.ReadAll(io.LimitReader(smallfile.NewDecoder(r), MaxText+1))
 	if err != nil {
 		return nil, err
 	}
-	return Parse(strings.TrimPrefix(string(text), "\ufeff"))
+	return Parse(string(text))
 }

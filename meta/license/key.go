@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"pstorage/meta/smallfile"
 )
 
 // CreateKey makes a provider's key in a new file, as PKCS #8 in PEM.
@@ -31,11 +33,11 @@ func CreateKey(path string) error {
 
 // ReadKey reads a key that CreateKey has made, or openssl genpkey -algorithm ed25519.
 func ReadKey(path string) (ed25519.PrivateKey, error) {
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path, smallfile.DefaultLimit)
 	if err != nil {
 		return nil, err
 	}
-	if block, _ := pem.Decode(text); block != nil {
+	if block, _ := pem.Decode([]byte(smallfile.Decode(text))); block != nil {
 		parsed, _ := x509.ParsePKCS8PrivateKey(block.Bytes)
 		if key, ok := parsed.(ed25519.PrivateKey); ok {
 			return key, nil

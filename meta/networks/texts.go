@@ -2,10 +2,11 @@ package networks
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"pstorage/meta/smallfile"
 )
 
 // mostText bounds the file that is read.
@@ -23,7 +24,7 @@ func (t Texts) Parse() (Settings, error) { return Parse(t.Back, t.Front) }
 
 // Load reads a host's file.
 func Load(path string) (t Texts, err error) {
-	data, err := os.ReadFile(path)
+	data, err := smallfile.Read(path, smallfile.DefaultLimit)
 	if err != nil {
 		return t, err
 	}
@@ -45,14 +46,5 @@ func (t Texts) Save(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".networks-")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.Write(append(data, '\n'))
-	if err = errors.Join(err, f.Chmod(0o644), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return smallfile.Replace(path, append(data, '\n'), 0o644)
 }

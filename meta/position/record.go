@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -42,7 +44,7 @@ func Open(path string) (*Record, error) {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), f.Close())
 	}
 	if len(data) == 0 {
-		if err := errors.Join(f.Truncate(2*slotGap), f.Sync(), syncDir(filepath.Dir(path))); err != nil {
+		if err := errors.Join(f.Truncate(2*slotGap), f.Sync(), smallfile.SyncDir(filepath.Dir(path))); err != nil {
 			return nil, errors.Join(fmt.Errorf("%s: %w", path, err), f.Close())
 		}
 		return r, nil
@@ -70,14 +72,6 @@ func (r *Record) take(data []byte) (found, blank bool) {
 		}
 	}
 	return found, blank
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 func encodeSlot(turn uint64, p Position) []byte {

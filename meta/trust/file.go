@@ -13,6 +13,7 @@ import (
 
 	"pstorage/meta/discovery"
 	"pstorage/meta/lockfile"
+	"pstorage/meta/smallfile"
 )
 
 // FileName is that of the credentials, in the cluster's folder below etc. Part of the format.
@@ -111,19 +112,7 @@ func (f *File) Write(c *Credentials) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return fmt.Errorf("write credentials: %w", err)
 	}
-	file, err := os.CreateTemp(folder, FileName+".*.new") // its owner's alone until it is complete
-	if err != nil {
-		return fmt.Errorf("write credentials: %w", err)
-	}
-	_, err = file.Write(text)
-	err = errors.Join(err, f.likeBefore(file), file.Sync(), file.Close())
-	if err == nil {
-		err = os.Rename(file.Name(), f.path)
-	}
-	if err != nil {
-		return fmt.Errorf("write credentials: %w", errors.Join(err, os.Remove(file.Name())))
-	}
-	return syncFolder(folder)
+	return smallfile.ReplaceWith(f.path, text, f.likeBefore)
 }
 
 // likeBefore gives a file the group and the permissions of the one that it is to replace.
@@ -139,14 +128,6 @@ func (f *File) likeBefore(file *os.File) error {
 		err = file.Chown(int(owner.Uid), int(owner.Gid))
 	}
 	return errors.Join(err, file.Chmod(old.Mode().Perm()&ownerAndGroup))
-}
-
-func syncFolder(path string) error {
-	folder, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
 }
 
 // Renew replaces the credentials if they are due. Their successors come from ask, which has the

@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
+
+	"pstorage/meta/smallfile"
 )
 
 // TLSMode says whether clients may, or must, encrypt.
@@ -59,8 +60,20 @@ func Certificates(dir string, anonymous bool) (*tls.Config, error) {
 	return c, nil
 }
 
+func readKeyPair(dir string) (tls.Certificate, error) {
+	certificate, err := smallfile.ReadText(filepath.Join(dir, certificateFile), smallfile.DefaultLimit)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := smallfile.ReadText(filepath.Join(dir, keyFile), smallfile.DefaultLimit)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair([]byte(certificate), []byte(key))
+}
+
 func readCertificates(dir string, anonymous bool) (*tls.Config, error) {
-	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, certificateFile), filepath.Join(dir, keyFile))
+	pair, err := readKeyPair(dir)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errCertificates, err)
 	}
@@ -73,12 +86,12 @@ func readCertificates(dir string, anonymous bool) (*tls.Config, error) {
 		return c, nil
 	}
 	name := filepath.Join(dir, caFile)
-	pem, err := os.ReadFile(name)
+	pem, err := smallfile.ReadText(name, smallfile.DefaultLimit)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errCertificates, err)
 	}
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
-	if !c.ClientCAs.AppendCertsFromPEM(pem) {
+	if !c.ClientCAs.AppendCertsFromPEM([]byte(pem)) {
 		return nil, fmt.Errorf("%w: %s holds none", errCertificates, name)
 	}
 	return c, nil

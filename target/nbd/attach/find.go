@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"pstorage/meta/smallfile"
 )
 
 // noInstance is recorded for a device that is not there yet. Older versions of this program have
@@ -24,7 +26,7 @@ func (h *Host) find(volume string) (index uint32, found bool, err error) {
 		return 0, false, err
 	}
 	var noted Record
-	if text, err := os.ReadFile(h.recordPath(volume)); err == nil {
+	if text, err := smallfile.Read(h.recordPath(volume), smallfile.DefaultLimit); err == nil {
 		_ = json.Unmarshal(text, &noted) // an unreadable record has no effect
 	}
 	for _, e := range entries {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/smallfile"
 )
 
 // Host is the machine whose kernel maps exports.
@@ -153,7 +155,7 @@ func (h *Host) List() (all []Status, err error) {
 }
 
 func (h *Host) status(record string) (s Status, ok bool, err error) {
-	text, err := os.ReadFile(record)
+	text, err := smallfile.Read(record, smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, false, nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/meta/smallfile"
 	"pstorage/target/nbd"
 )
 
@@ -102,7 +103,7 @@ func (k *supervisor) begin(ctx context.Context) error {
 
 // restore takes over the connections of an old record.
 func (k *supervisor) restore() error {
-	old, err := os.ReadFile(k.recordPath(k.want.Volume))
+	old, err := smallfile.Read(k.recordPath(k.want.Volume), smallfile.DefaultLimit)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
