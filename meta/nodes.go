@@ -14,13 +14,10 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
-	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
 
 const (
-	// maxTokenTime is the longest time that a token can be valid.
-	maxTokenTime = 30 * 24 * time.Hour
 	// followTime is how long chunk servers and their clients may take to protect their connections
 	// once they can. They hear of that within a second, and report it a second later.
 	followTime = 6 * time.Second
@@ -49,23 +46,6 @@ func (m *membership) protect(ctx context.Context, c *fsmpb.Command) error {
 		m.t.log.Warn("whom the cluster talks to cannot be kept", "error", err)
 	}
 	return nil
-}
-
-func (m *membership) createToken(ctx context.Context, in *metapb.CreateTokenRequest) (*metapb.CreateTokenReply, error) {
-	roles, err := trust.ParseRoles(in.Roles)
-	if err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
-	}
-	if in.Seconds <= 0 || in.Seconds > int64(maxTokenTime/time.Second) {
-		return nil, status.Errorf(codes.InvalidArgument, "a token can be valid for 1s to %v, not for %v", maxTokenTime, time.Duration(in.Seconds)*time.Second)
-	}
-	now := time.Now().Unix()
-	_, err = m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_AddToken{AddToken: &fsmpb.AddToken{
-		Token: &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds}, Now: now}}})
-	if err != nil {
-		return nil, leader.Status(err)
-	}
-	return &metapb.CreateTokenReply{}, nil
 }
 
 // setProtection closes the cluster, or admits plain connections again. A cluster that is closed

@@ -37,11 +37,14 @@ func (m *membership) revokeNode(ctx context.Context, in *metapb.RevokeNodeReques
 			return nil, status.Errorf(codes.FailedPrecondition, "%d chunks have their only good copies on chunk server %[2]d there: move them away first (rm-cs --wait %[2]d), or revoke the machine all the same (-f)", s.Lost, s.Id)
 		}
 	}
-	c := &fsmpb.Command{Command: &fsmpb.Command_RevokeNode{RevokeNode: &fsmpb.RevokeNode{Id: in.Id, Now: time.Now().Unix()}}}
-	if err := m.protect(ctx, c); err != nil {
+	c, reply := &fsmpb.RevokeNode{Id: in.Id, Now: time.Now().Unix()}, &metapb.RevokeNodeReply{Servers: servers}
+	if err := m.t.View(func(v *fsm.View) error { includeTokens(v, c, reply); return nil }); err != nil {
 		return nil, leader.Status(err)
 	}
-	return &metapb.RevokeNodeReply{Servers: servers}, nil
+	if err := m.protect(ctx, &fsmpb.Command{Command: &fsmpb.Command_RevokeNode{RevokeNode: c}}); err != nil {
+		return nil, leader.Status(err)
+	}
+	return reply, nil
 }
 
 // runsOn returns the numbers of the metadata servers on a node's machine.

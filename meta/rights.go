@@ -92,6 +92,8 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_RemoveServers_FullMethodName:       mayChange,
 	metapb.Meta_RevokeNode_FullMethodName:          mayChange,
 	metapb.Meta_CreateToken_FullMethodName:         mayChange,
+	metapb.Meta_ListTokens_FullMethodName:          mayChange,
+	metapb.Meta_RevokeToken_FullMethodName:         mayChange,
 	metapb.Meta_SetProtection_FullMethodName:       mayChange,
 	metapb.Meta_RotateAuthority_FullMethodName:     mayChange,
 	targetpb.Targets_CreateTarget_FullMethodName:   mayChange,

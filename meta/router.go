@@ -246,6 +246,14 @@ func (r *router) CreateToken(ctx context.Context, in *metapb.CreateTokenRequest)
 	return routeMembers(ctx, r.server, in, (*membership).createToken)
 }
 
+func (r *router) ListTokens(ctx context.Context, in *metapb.ListTokensRequest) (*metapb.ListTokensReply, error) {
+	return routeMembers(ctx, r.server, in, (*membership).listTokens)
+}
+
+func (r *router) RevokeToken(ctx context.Context, in *metapb.RevokeTokenRequest) (*metapb.RevokeTokenReply, error) {
+	return routeMembers(ctx, r.server, in, (*membership).revokeToken)
+}
+
 func (r *router) SetProtection(ctx context.Context, in *metapb.SetProtectionRequest) (*metapb.SetProtectionReply, error) {
 	return routeMembers(ctx, r.server, in, (*membership).setProtection)
 }

@@ -71,17 +71,6 @@ func (tx *txn) certifiedNode(id []byte) *fsmpb.CertifiedNode {
 	return n
 }
 
-// Token returns the token with the id, nil if there is none.
-func (v *View) Token(id []byte) *fsmpb.JoinToken { return v.token(id) }
-
-func (tx *txn) token(id []byte) *fsmpb.JoinToken {
-	t := &fsmpb.JoinToken{}
-	if len(id) != tokenIDSize || !tx.getMessage(tx.tokens, id, t) {
-		return nil
-	}
-	return t
-}
-
 // setAuthority notes who signs certificates: the one noted first.
 func (tx *txn) setAuthority(c *fsmpb.SetAuthority) error {
 	if err := checkAuthority(c.Authority); err != nil {
@@ -201,7 +190,8 @@ func (tx *txn) roomForNode(now int64) bool {
 	return room
 }
 
-// revokeNode ends a node's rights. It stays known, and is refused wherever it shows itself.
+// revokeNode ends a node's rights, and deletes its unused tokens. It stays known, and is refused
+// wherever it shows itself.
 func (tx *txn) revokeNode(c *fsmpb.RevokeNode) error {
 	n := tx.certifiedNode(c.Id)
 	if n == nil {
@@ -213,35 +203,11 @@ func (tx *txn) revokeNode(c *fsmpb.RevokeNode) error {
 	n.Revoked = max(c.Now, 1)
 	tx.putMessage(tx.certified, n.Id, n)
 	tx.putProtection(tx.protection())
-	return nil
-}
-
-// addToken lets one machine join. Tokens that have expired go.
-func (tx *txn) addToken(c *fsmpb.AddToken) error {
-	t := c.Token
-	if len(t.GetId()) != tokenIDSize || len(t.GetHash()) != hashSize || t.GetRoles() == "" || len(t.GetRoles()) > MaxHost || t.GetExpires() <= c.Now {
-		return fmt.Errorf("token %x: %w", t.GetId(), ErrInvalid)
-	}
-	if tx.protection().Authority == nil {
-		return ErrNoAuthority
-	}
-	if have := tx.token(t.Id); have != nil && !bytes.Equal(have.Hash, t.Hash) {
-		return fmt.Errorf("token %x: %w", t.Id, ErrExists)
-	}
-	var expired [][]byte
-	all := keysWith(tx.tokens, nil)
-	for _, key := range all {
-		if old := tx.token(key); old == nil || old.Expires <= c.Now {
-			expired = append(expired, key)
+	for _, t := range tx.tokenList() {
+		if bytes.Equal(t.Issuer, n.Id) || c.UnattributedTokens && t.Created == 0 {
+			tx.delete(tx.tokens, t.Id)
 		}
 	}
-	if left := len(all) - len(expired); left >= maxTokens {
-		return fmt.Errorf("%d tokens are not used yet, no more than that: %w", left, ErrInvalid)
-	}
-	for _, key := range expired {
-		tx.delete(tx.tokens, key)
-	}
-	tx.putMessage(tx.tokens, t.Id, t)
 	return nil
 }
 

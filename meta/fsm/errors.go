@@ -54,6 +54,8 @@ var (
 	ErrRevoked = errors.New("the node was revoked")
 	// ErrToken: no machine can join with the token, or not any more.
 	ErrToken = errors.New("the token is unknown, was used or has expired")
+	// ErrRestricted: the caller's machine lacks the role that the change needs.
+	ErrRestricted = errors.New("only a machine with the role admin may do that")
 	// ErrNoAuthority: there is no certificate authority yet.
 	ErrNoAuthority = errors.New("the cluster has no certificate authority yet")
 	// ErrInUse: something else depends on it.

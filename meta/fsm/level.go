@@ -39,6 +39,9 @@ const (
 	// initiatorLevel: a volume's reservations list the initiators that have identified it
 	// (Grant.initiators, SaveReservations.known).
 	initiatorLevel = 9
+	// accessLevel: hosts and tokens record their machines, and clients are restricted (RevokeToken,
+	// and the fields in usesAccessFields).
+	accessLevel = 12
 	// trustLevel: machines have certificates (SetAuthority, SetProtection, AdmitNode, RevokeNode,
 	// AddToken, BindServer).
 	trustLevel = 9
@@ -76,7 +79,7 @@ const (
 // field of an old command is a case of its own in LevelOf.
 var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLevel, 240: requestLevel,
 	110: trustLevel, 111: trustLevel, 112: trustLevel, 113: trustLevel, 114: trustLevel, 115: trustLevel,
-	116: machineLevel, 117: rotationLevel,
+	116: machineLevel, 117: rotationLevel, 230: accessLevel,
 	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
 	150: servingLevel, 151: servingLevel, 152: servingLevel, 153: servingLevel, 154: servingLevel,
 	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel, 200: licenseLevel}
@@ -84,6 +87,9 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
+	if usesAccessFields(c) {
+		return accessLevel
+	}
 	if c.GetRequest() != nil {
 		return max(requestLevel, commandLevel(c))
 	}

@@ -382,6 +382,8 @@ func (tx *txn) applyTrust(c *fsmpb.Command) (any, error) {
 		return nil, tx.revokeNode(c.RevokeNode)
 	case *fsmpb.Command_AddToken:
 		return nil, tx.addToken(c.AddToken)
+	case *fsmpb.Command_RevokeToken:
+		return nil, tx.revokeToken(c.RevokeToken)
 	case *fsmpb.Command_BindServer:
 		return nil, tx.bindServer(c.BindServer)
 	case *fsmpb.Command_RotateAuthority:
@@ -394,6 +396,11 @@ func (tx *txn) applyTrust(c *fsmpb.Command) (any, error) {
 
 // applyFiles executes the commands of mounts.
 func (tx *txn) applyFiles(c *fsmpb.Command) (any, error) {
+	if isRestricted(c) {
+		if err := tx.checkRestricted(c); err != nil {
+			return nil, err
+		}
+	}
 	switch c := c.Command.(type) {
 	case *fsmpb.Command_MakeInode:
 		return tx.makeInode(c.MakeInode)

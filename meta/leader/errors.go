@@ -50,6 +50,7 @@ var statusCodes = []struct {
 	{fsm.ErrNotFound, codes.NotFound},
 	{fsm.ErrExists, codes.AlreadyExists},
 	{fsm.ErrInvalid, codes.InvalidArgument},
+	{fsm.ErrRestricted, codes.PermissionDenied},
 	{fsm.ErrUnknownServer, codes.NotFound},
 	{fsm.ErrUnknownExport, codes.NotFound},
 	{fsm.ErrUnknownResource, codes.NotFound},

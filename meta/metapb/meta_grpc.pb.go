@@ -66,6 +66,8 @@ const (
 	Meta_ListNodes_FullMethodName       = "/pstorage.meta.v1.Meta/ListNodes"
 	Meta_RevokeNode_FullMethodName      = "/pstorage.meta.v1.Meta/RevokeNode"
 	Meta_CreateToken_FullMethodName     = "/pstorage.meta.v1.Meta/CreateToken"
+	Meta_ListTokens_FullMethodName      = "/pstorage.meta.v1.Meta/ListTokens"
+	Meta_RevokeToken_FullMethodName     = "/pstorage.meta.v1.Meta/RevokeToken"
 	Meta_RotateAuthority_FullMethodName = "/pstorage.meta.v1.Meta/RotateAuthority"
 	Meta_SetProtection_FullMethodName   = "/pstorage.meta.v1.Meta/SetProtection"
 	Meta_RemoveServers_FullMethodName   = "/pstorage.meta.v1.Meta/RemoveServers"
@@ -138,6 +140,8 @@ type MetaClient interface {
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesReply, error)
 	RevokeNode(ctx context.Context, in *RevokeNodeRequest, opts ...grpc.CallOption) (*RevokeNodeReply, error)
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenReply, error)
+	ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensReply, error)
+	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenReply, error)
 	RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityReply, error)
 	SetProtection(ctx context.Context, in *SetProtectionRequest, opts ...grpc.CallOption) (*SetProtectionReply, error)
 	// Lifecycle of chunk servers.
@@ -601,6 +605,26 @@ func (c *metaClient) CreateToken(ctx context.Context, in *CreateTokenRequest, op
 	return out, nil
 }
 
+func (c *metaClient) ListTokens(ctx context.Context, in *ListTokensRequest, opts ...grpc.CallOption) (*ListTokensReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTokensReply)
+	err := c.cc.Invoke(ctx, Meta_ListTokens_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeTokenReply)
+	err := c.cc.Invoke(ctx, Meta_RevokeToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *metaClient) RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RotateAuthorityReply)
@@ -698,6 +722,8 @@ type MetaServer interface {
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesReply, error)
 	RevokeNode(context.Context, *RevokeNodeRequest) (*RevokeNodeReply, error)
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error)
+	ListTokens(context.Context, *ListTokensRequest) (*ListTokensReply, error)
+	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenReply, error)
 	RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityReply, error)
 	SetProtection(context.Context, *SetProtectionRequest) (*SetProtectionReply, error)
 	// Lifecycle of chunk servers.
@@ -843,6 +869,12 @@ func (UnimplementedMetaServer) RevokeNode(context.Context, *RevokeNodeRequest) (
 }
 func (UnimplementedMetaServer) CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateToken not implemented")
+}
+func (UnimplementedMetaServer) ListTokens(context.Context, *ListTokensRequest) (*ListTokensReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTokens not implemented")
+}
+func (UnimplementedMetaServer) RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeToken not implemented")
 }
 func (UnimplementedMetaServer) RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RotateAuthority not implemented")
@@ -1659,6 +1691,42 @@ func _Meta_CreateToken_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Meta_ListTokens_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTokensRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).ListTokens(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_ListTokens_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).ListTokens(ctx, req.(*ListTokensRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_RevokeToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).RevokeToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_RevokeToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).RevokeToken(ctx, req.(*RevokeTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Meta_RotateAuthority_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(RotateAuthorityRequest)
 	if err := dec(in); err != nil {
@@ -1891,6 +1959,14 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateToken",
 			Handler:    _Meta_CreateToken_Handler,
+		},
+		{
+			MethodName: "ListTokens",
+			Handler:    _Meta_ListTokens_Handler,
+		},
+		{
+			MethodName: "RevokeToken",
+			Handler:    _Meta_RevokeToken_Handler,
 		},
 		{
 			MethodName: "RotateAuthority",

@@ -45,6 +45,7 @@ var commands = map[string]string{
 	metapb.Meta_RemoveMds_FullMethodName:       "remove_member",
 	metapb.Meta_RevokeNode_FullMethodName:      "revoke_node",
 	metapb.Meta_CreateToken_FullMethodName:     "add_token",
+	metapb.Meta_RevokeToken_FullMethodName:     "revoke_token",
 	metapb.Meta_SetProtection_FullMethodName:   converges,
 	metapb.Meta_RotateAuthority_FullMethodName: "rotate_authority",
 	metapb.Licenses_SetLicense_FullMethodName:  "set_license",

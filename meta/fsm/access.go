@@ -1,0 +1,74 @@
+package fsm
+
+import (
+	"fmt"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// KnowsAccess reports whether all members know owners of hosts, issuers of tokens, and restricted
+// commands.
+func (v *View) KnowsAccess() bool { return v.level() >= accessLevel }
+
+// usesAccessFields reports whether an older command has a field of accessLevel.
+func usesAccessFields(c *fsmpb.Command) bool {
+	token := c.GetAddToken().GetToken()
+	return isRestricted(c) || len(c.GetSetHost().GetHost().GetNode()) > 0 ||
+		len(token.GetIssuer()) > 0 || token.GetCreated() != 0 || c.GetRevokeNode().GetUnattributedTokens()
+}
+
+func isRestricted(c *fsmpb.Command) bool {
+	return c.GetRemoveName().GetRestricted() || c.GetRename().GetRestricted()
+}
+
+// CheckRestricted returns ErrRestricted if a RemoveName or a Rename needs the role admin.
+func (v *View) CheckRestricted(c *fsmpb.Command) error { return v.checkRestricted(c) }
+
+func (tx *txn) checkRestricted(c *fsmpb.Command) error {
+	if r := c.GetRemoveName(); r != nil {
+		return tx.checkEntry(r.Folder, r.Name, tx.clientMayRemove)
+	}
+	r := c.GetRename()
+	if err := tx.checkEntry(r.GetFolder(), r.GetName(), tx.clientMayMove); err != nil {
+		return err
+	}
+	switch {
+	case r.GetHow() == renameExchange:
+		return tx.checkEntry(r.NewFolder, r.NewName, tx.clientMayMove)
+	case r.GetReplaced() != nil:
+		return tx.checkEntry(r.NewFolder, r.NewName, tx.clientMayRemove)
+	}
+	return nil
+}
+
+// checkEntry leaves it to the command to report a name that does not exist.
+func (tx *txn) checkEntry(folder uint64, name string, check func(uint64, *fsmpb.Node) error) error {
+	if id, n, err := tx.entry(folder, name, 0); err == nil {
+		return check(id, n)
+	}
+	return nil
+}
+
+func (tx *txn) clientMayRemove(id uint64, n *fsmpb.Node) error {
+	if n.Quota != nil {
+		return fmt.Errorf("removing %s would remove its quota: %w", tx.pathOf(id), ErrRestricted)
+	}
+	for _, s := range tx.volumeSnapshots(id) {
+		if !s.Deleting {
+			return fmt.Errorf("removing %s would delete its snapshots: %w", tx.pathOf(id), ErrRestricted)
+		}
+	}
+	return nil
+}
+
+// clientMayMove keeps a quota at its path, where a new directory would have none. It also keeps a
+// removed file from regaining a name: closing it would delete the snapshots taken since.
+func (tx *txn) clientMayMove(id uint64, n *fsmpb.Node) error {
+	switch {
+	case n.Quota != nil:
+		return fmt.Errorf("renaming %s would move its quota: %w", tx.pathOf(id), ErrRestricted)
+	case n.Removed:
+		return fmt.Errorf("renaming the removed file %s: %w", tx.pathOf(id), ErrRestricted)
+	}
+	return nil
+}

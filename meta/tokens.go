@@ -1,0 +1,100 @@
+package meta
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
+	"pstorage/meta/trust"
+	"pstorage/meta/trust/transport"
+)
+
+// maxTokenTime is the longest time that a token can be valid.
+const maxTokenTime = 30 * 24 * time.Hour
+
+func (m *membership) createToken(ctx context.Context, in *metapb.CreateTokenRequest) (*metapb.CreateTokenReply, error) {
+	roles, err := trust.ParseRoles(in.Roles)
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	if in.Seconds <= 0 || in.Seconds > int64(maxTokenTime/time.Second) {
+		return nil, status.Errorf(codes.InvalidArgument, "a token can be valid for 1s to %v, not for %v", maxTokenTime, time.Duration(in.Seconds)*time.Second)
+	}
+	now := time.Now().Unix()
+	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds}
+	err = m.t.View(func(v *fsm.View) error {
+		if !v.KnowsAccess() {
+			return nil
+		}
+		token.Created = now
+		if peer, proven := transport.PeerOf(ctx); proven {
+			token.Issuer = peer.Node[:]
+		}
+		return nil
+	})
+	if err == nil {
+		_, err = m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_AddToken{AddToken: &fsmpb.AddToken{Token: token, Now: now}}})
+	}
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	return &metapb.CreateTokenReply{}, nil
+}
+
+// usableTokens returns the tokens with which a machine can still join.
+func usableTokens(v *fsm.View) (out []*fsmpb.JoinToken) {
+	now := time.Now().Unix()
+	for _, t := range v.Tokens() {
+		if t.Expires > now {
+			out = append(out, t)
+		}
+	}
+	return out
+}
+
+func (m *membership) listTokens(context.Context, *metapb.ListTokensRequest) (*metapb.ListTokensReply, error) {
+	out := &metapb.ListTokensReply{}
+	err := m.t.View(func(v *fsm.View) error {
+		for _, t := range usableTokens(v) {
+			out.Tokens = append(out.Tokens, &metapb.JoinToken{Id: t.Id, Roles: t.Roles, ExpiresUnix: t.Expires,
+				CreatedUnix: t.Created, Issuer: t.Issuer, IssuerMachine: v.CertifiedNode(t.Issuer).GetMachine()})
+		}
+		return nil
+	})
+	return out, leader.Status(err)
+}
+
+func (m *membership) revokeToken(ctx context.Context, in *metapb.RevokeTokenRequest) (*metapb.RevokeTokenReply, error) {
+	_, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RevokeToken{RevokeToken: &fsmpb.RevokeToken{Id: in.Id}}})
+	if errors.Is(err, fsm.ErrToken) {
+		return nil, status.Error(codes.NotFound, err.Error())
+	}
+	return &metapb.RevokeTokenReply{}, leader.Status(err)
+}
+
+// includeTokens makes the revocation of a machine cover every token that it may have issued, and
+// counts them in the reply. A token without a recorded issuer may come from any admin machine.
+func includeTokens(v *fsm.View, c *fsmpb.RevokeNode, reply *metapb.RevokeNodeReply) {
+	node := v.CertifiedNode(c.Id)
+	roles, err := trust.ParseRoles(node.GetRoles())
+	if err != nil || !roles.Any(trust.Admin) || node.GetRevoked() != 0 {
+		return
+	}
+	c.UnattributedTokens = v.KnowsAccess()
+	for _, t := range usableTokens(v) {
+		switch {
+		case !v.KnowsAccess():
+			reply.RemainingTokens++
+		case t.Created == 0 || bytes.Equal(t.Issuer, c.Id):
+			reply.RevokedTokens++
+		}
+	}
+}
