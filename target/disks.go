@@ -61,6 +61,17 @@ func (v *Volumes) diskNamed(name string) (d diskName, ok bool) {
 	return d, v.disks != nil && clean && namespace.IsDisk(d.path)
 }
 
+// key returns the key of a state of the disk in Volumes.shared.
+func (d diskName) key(state descriptor.GUID) string { return d.path[1:] + "@" + string(state) }
+
+// keyOf returns the key of a volume, or of a disk's present state, in Volumes.shared.
+func (v *Volumes) keyOf(name string) string {
+	if d, ok := v.diskNamed(name); ok && d.state == "" {
+		return d.key(descriptor.Top)
+	}
+	return name
+}
+
 // describeDisk describes a disk without opening it. Its id is derived from that of its folder,
 // which is never reused.
 func (v *Volumes) describeDisk(ctx context.Context, name string, d diskName) (block.VolumeInfo, error) {
@@ -107,7 +118,7 @@ func (v *Volumes) useDisk(ctx context.Context, name string, d diskName) (block.D
 	if err != nil {
 		return nil, info, err
 	}
-	device, _, err := v.share(ctx, strings.TrimPrefix(d.path, "/")+"@"+string(state), d.path, func(ctx context.Context, e *sharedVolume) (block.Device, error) {
+	device, _, err := v.share(ctx, d.key(state), d.path, func(ctx context.Context, e *sharedVolume) (block.Device, error) {
 		e.info = info
 		disk, err := v.disks.Open(ctx, d.path, state, !info.ReadOnly)
 		if err != nil {

@@ -55,6 +55,7 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	m := &movable{ha: ha, log: log, volumes: cfg.Registered.LUNs.volumes}
 	if cfg.NBDExports != nil {
 		m.exports = &movingExports{server: server, exports: cfg.NBDExports, log: log, listeners: map[string]net.Listener{}, open: map[string][]*os.File{},
+			followers: map[string][]string{},
 			// An administrator gave the export this address, so others may reach it.
 			listen: func(ctx context.Context, address string) (net.Listener, error) {
 				return listen(ctx, address, true, true)
@@ -150,6 +151,9 @@ func (p *targetPart) Stop(ctx context.Context, _ bool) error {
 	return p.targets.End(ctx, p.name, func(open *os.File) { _ = address.Silence(open) })
 }
 
+// Check implements agent.Checker.
+func (p *targetPart) Check(context.Context) error { return p.targets.Check(p.name) }
+
 // Suspend implements agent.Part.
 func (p *targetPart) Suspend() { p.targets.Suspend(p.name) }
 
@@ -185,8 +189,7 @@ func (p *volumePart) Start(ctx context.Context) error {
 	return nil
 }
 
-// Stop implements agent.Part. Others on this node that use the volume keep it open, unless force is
-// set.
+// Stop implements agent.Part. Without force it fails while others on this node use the volume.
 func (p *volumePart) Stop(ctx context.Context, force bool) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -194,7 +197,10 @@ func (p *volumePart) Stop(ctx context.Context, force bool) error {
 		_ = p.device.Close() // ends this use, without an error
 		p.device = nil
 	}
-	return p.volumes.release(ctx, p.name, force)
+	if force {
+		return p.volumes.release(ctx, p.name, true)
+	}
+	return p.volumes.handOver(ctx, p.name)
 }
 
 // Suspend implements agent.Part. The volume stops with the node's lease.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync"
 
 	"pstorage/ha/address"
@@ -28,6 +29,7 @@ type movingExports struct {
 	joined    bool
 	listeners map[string]net.Listener // by name: the exports that are served
 	open      map[string][]*os.File   // sockets of connections that have ended, which are silent
+	followers map[string][]string     // by name: other exports of the same volume that clients have asked for
 }
 
 // serves reports whether this node serves an export with an address.
@@ -35,6 +37,34 @@ func (m *movingExports) serves(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.listeners[name] != nil
+}
+
+// admitFollower reports whether this node serves an export with an address. If so, the connections
+// to follower, another export of its volume, end when it moves.
+func (m *movingExports) admitFollower(name, follower string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.listeners[name] == nil {
+		return false
+	}
+	if !slices.Contains(m.followers[name], follower) {
+		m.followers[name] = append(m.followers[name], follower)
+	}
+	return true
+}
+
+// group returns an export with its followers.
+func (m *movingExports) group(name string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return append([]string{name}, m.followers[name]...)
+}
+
+// forgetFollowers is called when no connection to the export's group is left.
+func (m *movingExports) forgetFollowers(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.followers, name)
 }
 
 func (m *movingExports) decides() bool {
@@ -140,7 +170,7 @@ func (p *exportPart) Start(ctx context.Context) error {
 // Quiesce implements agent.Quiescer.
 func (p *exportPart) Quiesce(ctx context.Context) error {
 	p.all.end(p.name)
-	open, err := p.all.server.Leave(ctx, p.name)
+	open, err := p.all.server.Leave(ctx, p.all.group(p.name)...)
 	p.all.keep(p.name, open)
 	return err
 }
@@ -166,31 +196,35 @@ func (p *exportPart) Check(context.Context) error {
 func (p *exportPart) Stop(ctx context.Context, force bool) error {
 	p.all.end(p.name)
 	if force { // requests that wait at the volume fail
-		p.all.keep(p.name, p.all.server.Cut(p.name))
+		p.all.keep(p.name, p.all.server.Cut(p.all.group(p.name)...))
 		if err := p.release(ctx, true); err != nil {
 			return err
 		}
 	}
-	open, err := p.all.server.Leave(ctx, p.name)
+	open, err := p.all.server.Leave(ctx, p.all.group(p.name)...)
 	p.all.keep(p.name, open)
 	if err == nil {
-		err = p.release(ctx, false)
+		err = p.release(ctx, force)
 	}
 	if err == nil {
+		p.all.forgetFollowers(p.name)
 		p.all.hangUp(p.name, true)
 	}
 	return err
 }
 
 func (p *exportPart) release(ctx context.Context, force bool) error {
-	if p.volume == "" {
+	switch {
+	case p.volume == "":
 		return nil
+	case force:
+		return p.all.exports.Volumes.release(ctx, p.volume, true)
 	}
-	return p.all.exports.Volumes.release(ctx, p.volume, force)
+	return p.all.exports.Volumes.handOver(ctx, p.volume)
 }
 
 // Suspend implements agent.Part.
 func (p *exportPart) Suspend() {
 	p.all.end(p.name)
-	p.all.keep(p.name, p.all.server.Cut(p.name))
+	p.all.keep(p.name, p.all.server.Cut(p.all.group(p.name)...))
 }

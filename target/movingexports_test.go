@@ -17,14 +17,16 @@ import (
 	"pstorage/target/nbd"
 )
 
-// TestAnExportIsServedWhereItsAddressIs: and nowhere else, once the node takes part.
+// TestAnExportIsServedWhereItsAddressIs: and nowhere else, once the node takes part. Other exports
+// of its volume move with it.
 func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 	port, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)
 	}
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	c, exports := newChosen(&metapb.Export{Name: "moves", Path: "/a", Address: address})
+	c, exports := newChosen(&metapb.Export{Name: "moves", Path: "/a", Address: address},
+		&metapb.Export{Name: "backup", Path: "/a", ReadOnly: true})
 	leader := &theLeader{down: make(chan *hapb.ToNode, 1000), report: make(chan *hapb.Report, 1)}
 	book := &oneTarget{served: make(chan []*targetpb.Served, 1), changed: make(chan struct{}), target: &targetpb.Target{}}
 	d, err := Start(t.Context(), Config{Catalog: exports.Volumes, NBD: []string{"127.0.0.1:0"}, NBDExports: exports, Registered: &Registered{Registry: book, Host: "id-1", LUNs: exports.Volumes.LUNs(),
@@ -44,7 +46,12 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	awaitTransmission(t, client)
+	awaitTransmission(t, client) // a client that is still connecting would be disconnected audibly
+	reader, _, err := nbd.Dial(t.Context(), address, "backup", nbd.Session{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
 	leader.order(t, hapb.Order_HAND_OVER, "nbd:moves", part, hapb.Serving_STOPPED)
 	c.mu.Lock()
 	closed := c.devices[0].isClosed()
@@ -59,14 +66,15 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 		t.Errorf("the client hears %d bytes, %v", n, err)
 	}
 	for _, at := range []string{address, d.NBD()[0]} {
-		if _, _, err := nbd.Dial(t.Context(), at, "moves", nbd.Session{}); err == nil {
-			t.Errorf("the export is still served at %s", at)
+		for _, name := range []string{"moves", "backup"} {
+			if _, _, err := nbd.Dial(t.Context(), at, name, nbd.Session{}); err == nil {
+				t.Errorf("export %s is still served at %s", name, at)
+			}
 		}
 	}
 }
 
-// awaitTransmission has a flush answered. The server counts a connection as one of its export only
-// a moment after the client has heard the end of the negotiation.
+// awaitTransmission has a flush answered.
 func awaitTransmission(t *testing.T, client net.Conn) {
 	t.Helper()
 	flush := [28]byte{0x25, 0x60, 0x95, 0x13, 7: 3} // the magic number, and NBD_CMD_FLUSH

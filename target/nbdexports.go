@@ -54,7 +54,7 @@ func (x *NBDExports) list(ctx context.Context, shown func(*metapb.Export) bool) 
 	}
 	var out []block.VolumeInfo
 	for _, e := range records {
-		if !shown(e) {
+		if !shown(e) || !x.followsHere(records, e) {
 			continue
 		}
 		if info, err := x.describe(ctx, e, volumes); err == nil { // otherwise the volume is gone
@@ -140,6 +140,9 @@ func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, 
 		return exportedVolume{}, err
 	}
 	if e := named(records, name); e != nil {
+		if !x.followsHere(records, e) {
+			return exportedVolume{}, block.ErrNotFound
+		}
 		return x.admitted(ctx, e, exportedVolumeOf(e))
 	}
 	if at := strings.LastIndexByte(name, '@'); at > 0 { // a snapshot of an exported volume
@@ -198,11 +201,14 @@ func (t exportedVolume) info(name string, v block.VolumeInfo) block.VolumeInfo {
 // ploop disk that this volume is an image of. Such a volume, and its snapshots, are served only
 // through the export.
 func isOf(e *metapb.Export, name string) bool {
-	if e.Snapshot == "" && isImageOf(e.Path, name) {
+	if e.Snapshot != "" {
+		return false
+	}
+	if isImageOf(e.Path, name) {
 		return true
 	}
 	snapshot, ok := strings.CutPrefix(name, strings.TrimPrefix(e.Path, "/"))
-	return ok && e.Snapshot == "" && (snapshot == "" || snapshot[0] == '@')
+	return ok && (snapshot == "" || snapshot[0] == '@')
 }
 
 // admits reports whether the export is for this host and for the client.
@@ -224,6 +230,23 @@ func (x *NBDExports) servedHere(e *metapb.Export) bool {
 		return x.moving.serves(e.Name)
 	}
 	return len(e.Hosts) == 0 || slices.Contains(e.Hosts, x.Host) || slices.Contains(e.Hosts, x.HostName) || x.HostID != "" && slices.Contains(e.Hosts, x.HostID)
+}
+
+// followsHere reports false for an export without an address whose volume moves with another
+// export, unless that one is served here. A client of it would lock out the node that has the volume.
+func (x *NBDExports) followsHere(records []*metapb.Export, e *metapb.Export) bool {
+	if e.Address != "" || e.Snapshot != "" || x.moving == nil || !x.moving.decides() {
+		return true
+	}
+	moves := false
+	for _, other := range records {
+		if other.Address != "" && other.Snapshot == "" && other.Path == e.Path {
+			if moves = true; x.moving.admitFollower(other.Name, e.Name) {
+				return true
+			}
+		}
+	}
+	return !moves
 }
 
 // matchesClient reports whether an export's entry who stands for the client: a certificate, "unix",

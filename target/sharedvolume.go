@@ -188,7 +188,7 @@ func (e *sharedVolume) release() {
 // release implements LUNs.Release for all volumes.
 func (v *Volumes) release(ctx context.Context, name string, force bool) error {
 	v.mu.Lock()
-	e := v.shared[name]
+	e := v.shared[v.keyOf(name)]
 	if e == nil || e.users > 0 && !force {
 		v.mu.Unlock()
 		return nil
@@ -203,6 +203,22 @@ func (v *Volumes) release(ctx context.Context, name string, force bool) error {
 		return err
 	}
 	return e.closeErr
+}
+
+// errInUse: a resource cannot move, because its next node could not open the volume.
+var errInUse = errors.New("another client on this host has the volume open: disconnect that client, or move by force")
+
+// handOver closes a volume so that another node can open it. It fails if the volume is in use.
+func (v *Volumes) handOver(ctx context.Context, name string) error {
+	if err := v.release(ctx, name, false); err != nil {
+		return err
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if e := v.shared[v.keyOf(name)]; e != nil && e.users > 0 {
+		return errInUse
+	}
+	return nil
 }
 
 // forget removes the volume from the catalog for good. The caller holds Volumes.mu.

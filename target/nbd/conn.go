@@ -45,9 +45,8 @@ type conn struct {
 
 	outbox // used by the goroutine that holds the token
 
-	nc     net.Conn
-	left   atomic.Bool   // its socket was duplicated
-	closed chan struct{} // closed when its device is
+	nc   net.Conn
+	left atomic.Bool // its socket was duplicated
 
 	lostWrites atomic.Bool // ended because the volume has lost writes
 	ending     atomic.Bool // nothing more is received
@@ -58,7 +57,7 @@ type conn struct {
 }
 
 func newConn(s *Server, e *export, t features, d block.Device, l link) *conn {
-	c := &conn{features: t, server: s, export: e, device: d, link: l, closed: make(chan struct{})}
+	c := &conn{features: t, server: s, export: e, device: d, link: l}
 	c.account = newAccount(s.memory, &e.memory, s.limits.ConnectionBytes)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.changed.L = &c.mu

@@ -209,7 +209,7 @@ func TestNothingIsBegunThatWasSentToAServerThatWasStopped(t *testing.T) {
 		l.keep = true
 		c := reelConn(t, l, w, features{})
 		c.named = true
-		c.server.addConn(c, nil)
+		c.server.addConn(c, nil, &use{})
 		if how.suspended {
 			c.server.lastHeartbeat.Store(max(1, int64(c.server.clock.Now())))
 			clock.Suspend(RequestTime)

@@ -1,6 +1,7 @@
 package nbd
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -48,5 +49,43 @@ func TestClientsOfAnExportThatGoesOnElsewhereAreToldNothing(t *testing.T) {
 		if n, err := p.Read(make([]byte, 1)); n > 0 || err != io.EOF {
 			t.Errorf("cut %v: when it is closed, the client hears %d bytes, %v", cut, n, err)
 		}
+	}
+}
+
+// slowCatalog does not return an opened volume before proceed is closed.
+type slowCatalog struct {
+	block.Catalog
+	opened, proceed chan struct{}
+}
+
+func (c slowCatalog) Open(ctx context.Context, name string) (block.Device, block.VolumeInfo, error) {
+	d, info, err := c.Catalog.Open(ctx, name)
+	close(c.opened)
+	<-c.proceed
+	return d, info, err
+}
+
+func TestLeaveWaitsForAClientThatIsStillConnecting(t *testing.T) {
+	shelf := newShelf().add("demo", block.NewMemory(1<<20), false)
+	catalog := slowCatalog{shelf, make(chan struct{}), make(chan struct{})}
+	s, path := startWith(t, Config{Catalog: catalog})
+	refused := make(chan error, 1)
+	go func() {
+		_, _, err := Dial(t.Context(), "unix:"+path, "demo", Session{})
+		refused <- err
+	}()
+	<-catalog.opened
+	expired, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := s.Leave(expired, "demo"); err == nil {
+		t.Error("Leave reports success while the volume is open")
+	}
+	close(catalog.proceed)
+	if _, err := s.Leave(t.Context(), "demo"); err != nil {
+		t.Fatal(err)
+	}
+	<-shelf.closed
+	if <-refused == nil {
+		t.Error("the client is served after Leave")
 	}
 }

@@ -41,6 +41,7 @@ type handshakeResult struct {
 	features
 	secure   *tlsLink // nil: not encrypted
 	own      *negotiatingConn
+	use      *use
 	device   block.Device
 	info     block.VolumeInfo
 	contexts []metaContext
@@ -48,6 +49,7 @@ type handshakeResult struct {
 
 // close closes the export.
 func (a *handshakeResult) close() error {
+	defer a.use.end()
 	return errors.Join(closeContexts(a.contexts), a.device.Close())
 }
 

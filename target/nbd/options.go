@@ -74,14 +74,17 @@ func (n *negotiation) info(data []byte) {
 // open opens the export, with the features negotiated so far.
 func (n *negotiation) open(name string) (*handshakeResult, error) {
 	n.own.opening(true)
-	device, info, err := n.catalog.Open(n.ctx, name)
+	ctx, u := n.own.server.beginUse(n.ctx, name, n.own.nc)
+	device, info, err := n.catalog.Open(ctx, name)
 	if err != nil {
+		u.end()
 		n.own.opening(false)
 		return nil, err
 	}
-	a := &handshakeResult{features: n.termsOf(name, info), device: device, info: info}
+	a := &handshakeResult{features: n.termsOf(name, info), use: u, device: device, info: info}
 	if a.features.contexts > 0 {
 		if a.contexts, err = n.openContexts(info); err != nil {
+			defer u.end()
 			return nil, errors.Join(err, device.Close())
 		}
 	}

@@ -50,6 +50,7 @@ type Server struct {
 	negotiating []*negotiatingConn // the one that was silent for longest first
 	open        int                // connections, in negotiation or transmission
 	conns       map[*conn]struct{}
+	uses        map[*use]struct{}
 	exports     map[string]*export
 	identified  map[Identity]*identifiedConn
 	ended       sync.Cond // signalled when open has decreased
@@ -66,6 +67,7 @@ func New(cfg Config) *Server {
 		clock:      clock.New(),
 		listeners:  map[net.Listener]struct{}{},
 		conns:      map[*conn]struct{}{},
+		uses:       map[*use]struct{}{},
 		exports:    map[string]*export{},
 		identified: map[Identity]*identifiedConn{},
 	}
@@ -257,12 +259,9 @@ func (s *Server) negotiated(mine *negotiatingConn) {
 
 // transmit serves requests until the connection ends, and then closes the volume.
 func (s *Server) transmit(nc net.Conn, a *handshakeResult, log *slog.Logger) {
-	c, err := s.serve(nc, a, log)
+	err := s.serve(nc, a, log)
 	if closeErr := a.close(); closeErr != nil {
 		log.Warn("nbd: closing the volume", "error", closeErr)
-	}
-	if c != nil {
-		close(c.closed)
 	}
 	if err != nil {
 		log.Info("nbd: connection failed", "error", err)
@@ -271,16 +270,17 @@ func (s *Server) transmit(nc net.Conn, a *handshakeResult, log *slog.Logger) {
 	}
 }
 
-func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) (*conn, error) {
+func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) error {
 	l, err := newLink(nc, a.secure)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c := newConn(s, s.export(a.info.Name), a.features, a.device, l)
 	c.nc, c.about, c.named = nc, a.contexts, a.own.mine != nil
-	if !s.addConn(c, a.own.mine) {
+	if !s.addConn(c, a.own.mine, a.use) {
 		c.cancel()
-		return c, errShutdown
+		s.removeConn(c)
+		return errShutdown
 	}
 	log.Info("nbd: client connected", "size", a.device.Size(), "structured", a.structured, "extended", a.extended, "encrypted", a.secure != nil)
 	if a.own.resumes {
@@ -292,20 +292,20 @@ func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) (*conn
 	s.removeConn(c)
 	switch interrupted := errors.Is(err, os.ErrDeadlineExceeded); {
 	case interrupted && c.lostWrites.Load():
-		return c, errLostWrites
+		return errLostWrites
 	case interrupted && s.ctx.Err() != nil:
-		return c, errShutdown
+		return errShutdown
 	}
-	return c, err
+	return err
 }
 
-func (s *Server) addConn(c *conn, mine *identifiedConn) bool {
+func (s *Server) addConn(c *conn, mine *identifiedConn, u *use) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closing {
+	if s.closing || u.left {
 		return false
 	}
-	s.conns[c] = struct{}{}
+	s.conns[c], u.conn = struct{}{}, c
 	if mine != nil {
 		mine.conn = c
 	}

@@ -132,6 +132,20 @@ func (a *Agent) openAll(ctx context.Context, d *description) error {
 	return errors.Join(errs...)
 }
 
+// Check returns an error if no initiator can log in to a target for which Serve has succeeded.
+func (a *Agent) Check(name string) error {
+	name = strings.ToLower(name)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if d := a.want[name]; d != nil && d.err != nil {
+		return d.err
+	}
+	if e := a.served[name]; e != nil && !e.ending && e.bound == 0 && e.failure != "" {
+		return errors.New(e.failure)
+	}
+	return nil
+}
+
 // Quiesce lets the initiators of a target finish their commands, and takes no new ones. They are
 // told nothing.
 func (a *Agent) Quiesce(ctx context.Context, name string) error {
