@@ -33,7 +33,11 @@ again for the same name and volume, it takes the place of what was said before.
 
 A volume that is exported so is served in no other way, nor are its snapshots: these are the exports NAME@SNAPSHOT, for the same clients. An export of a snapshot
 is one more way to it, and keeps nobody away who may have the volume. Volumes that no export is of are served by their names to everybody who can reach the server, unless targetd was
-started with --nbd-only-exports. ISCSI is not concerned.
+started with --nbd-only-exports.
+
+With --to, --read-only or --address, the volume and its snapshots are not served over iSCSI either.
+With --on, they are served over iSCSI only on those hosts. One export of a volume can have an
+address; its other exports are served by the same host, and move with it.
 
 A CLIENT is cert:NAME, who has shown a certificate of that name; an address, or a range of them, as 10.0.0.0/24; or unix, who comes through a unix socket.`,
 		Example: `  pstorage nbd export demo --to cert:guest1

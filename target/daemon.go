@@ -51,6 +51,7 @@ type Config struct {
 type Daemon struct {
 	log        *slog.Logger
 	catalog    block.Catalog
+	open       openVolumes
 	nbd        protocolServer
 	iscsi      protocolServer
 	registered *registeredServer // nil: no registered targets
@@ -71,7 +72,7 @@ type server interface {
 
 // Start listens on all addresses and serves. ctx limits only the start.
 func Start(ctx context.Context, cfg Config) (*Daemon, error) {
-	d := &Daemon{log: cfg.Logger, catalog: cfg.Catalog}
+	d := &Daemon{log: cfg.Logger, catalog: cfg.Catalog, open: cfg.openVolumes()}
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
 	}
@@ -102,14 +103,22 @@ func (c *Config) nbdCatalog() block.Catalog {
 }
 
 // iscsiConfig returns the configuration for iSCSI. If each volume is a target, it leaves out
-// volumes in folders, since iSCSI names have no slashes.
+// volumes in directories, since iSCSI names have no slashes, and those that openVolumes excludes.
 func iscsiConfig(cfg *Config, log *slog.Logger) iscsi.Config {
 	c := iscsi.Config{Catalog: cfg.Catalog, Targets: cfg.Targets, Reservations: cfg.Reservations, LikeLUN: cfg.LikeLUN,
 		Logger: log, Registry: cfg.iscsiMetrics("volumes")}
 	if cfg.Targets == nil {
-		c.Catalog = topLevel{cfg.Catalog}
+		c.Catalog = cfg.openVolumes()
 	}
 	return c
+}
+
+func (c *Config) openVolumes() openVolumes {
+	open := openVolumes{topLevel: topLevel{c.Catalog}, exports: c.NBDExports}
+	if c.Registered != nil {
+		open.registry = c.Registered.Registry
+	}
+	return open
 }
 
 func (f *protocolServer) listen(ctx context.Context, addresses []string, insecure bool) error {
@@ -154,6 +163,11 @@ func (d *Daemon) NBD() []string { return d.nbd.addresses() }
 
 // ISCSI returns the addresses at which iSCSI is served.
 func (d *Daemon) ISCSI() []string { return d.iscsi.addresses() }
+
+// ISCSIVolumes returns the volumes that are iSCSI targets at those addresses.
+func (d *Daemon) ISCSIVolumes(ctx context.Context) ([]block.VolumeInfo, error) {
+	return d.open.List(ctx)
+}
 
 // Close stops accepting connections, waits a few seconds for the requests under way (less if ctx
 // ends), disconnects the clients, and closes the catalog. If the time was too short for some

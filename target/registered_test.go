@@ -26,6 +26,12 @@ type oneTarget struct {
 	changed chan struct{}
 }
 
+func (o *oneTarget) ListTargets(context.Context, *targetpb.ListTargetsRequest, ...grpc.CallOption) (*targetpb.ListTargetsReply, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return &targetpb.ListTargetsReply{Targets: []*targetpb.Target{o.target}}, nil
+}
+
 func (o *oneTarget) Sync(ctx context.Context, r *targetpb.SyncRequest, _ ...grpc.CallOption) (*targetpb.SyncReply, error) {
 	select {
 	case <-o.served: // only the newest one matters

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"strings"
 
-	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 	"pstorage/target/nbd"
 )
@@ -25,15 +24,13 @@ func (c *Cluster) URLs(ctx context.Context) (lines []string, err error) {
 			}
 		}
 	}
-	reply, err := c.meta.List(ctx, &metapb.ListRequest{Path: "/"})
+	served, err := c.targets.ISCSIVolumes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var volumes []string
-	for _, file := range reply.GetFiles() {
-		if !file.GetDirectory() {
-			volumes = append(volumes, strings.TrimPrefix(file.GetPath(), "/"))
-		}
+	for _, v := range served {
+		volumes = append(volumes, v.Name)
 	}
 	names := iscsi.TargetNames(volumes)
 	for _, volume := range volumes {

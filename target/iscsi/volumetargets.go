@@ -60,6 +60,9 @@ func owner(spelling string, volumes []string) (volume string, ok bool) {
 	return spelling, slices.Contains(volumes, spelling)
 }
 
+// TargetName returns the iSCSI name that a volume's name folds to. Several volumes may share it.
+func TargetName(volume string) string { return DefaultPrefix + fold(volume) }
+
 // TargetNames returns the names under which the targets of volumes are listed, where each volume
 // has one. It leaves out a volume whose spelling belongs to another, or whose name is too long.
 func TargetNames(volumes []string) map[string]string {
