@@ -6,7 +6,8 @@
 // Invariants:
 //   - An address is on an interface only while the host's right to it lasts, and for less than
 //     removedWithin longer if this process hangs: the kernel is given each address for a few
-//     seconds, again and again.
+//     seconds, again and again. The kernel may be kernelSlack late, so the lifetime ends that much
+//     earlier, and an address may expire while a right that is not renewed has under a second left.
 //   - An address is announced only while the host has the right to it, and only when the interface
 //     has it. A process that was stopped between the check and the announcement sends it late. Then
 //     the new owner hears it, and announces the address again.

@@ -74,10 +74,12 @@ func gratuitousARP(ip netip.Addr, mac net.HardwareAddr, operation uint16) []byte
 }
 
 // neighbourDiscovery returns the frame with a message about the address target. The message ends
-// with an option that has the sender's MAC address.
+// with an option that has the sender's MAC address, unless option is 0.
 func neighbourDiscovery(from, to station, kind, flags byte, target netip.Addr, option byte) []byte {
 	message := append([]byte{kind, 0, 0, 0, flags, 0, 0, 0}, target.AsSlice()...)
-	message = append(append(message, option, 1), from.mac...)
+	if option != 0 {
+		message = append(append(message, option, 1), from.mac...)
+	}
 	binary.BigEndian.PutUint16(message[2:], checksum(pseudoHeader(from.ip, to.ip, protocolICMPv6, len(message)), message))
 	frame := append(ethernet(to.mac, from.mac, etherIPv6), ipv6(from.ip, to.ip, protocolICMPv6, 255, len(message))...)
 	return append(frame, message...)
@@ -101,6 +103,15 @@ func probe(from, to station) []byte {
 		to = solicitedNode(ip)
 	}
 	return neighbourDiscovery(from, to, neighbourSolicitation, 0, ip, optionSourceMAC)
+}
+
+// conflictProbe returns the frame that asks whether any host has an address. It names no sender
+// address, so it changes no neighbour's table (RFC 5227, 2.1.1; RFC 4862, 5.4.2).
+func conflictProbe(ip netip.Addr, mac net.HardwareAddr) []byte {
+	if ip.Is4() {
+		return arp(toAll, arpRequest, station{netip.IPv4Unspecified(), mac}, station{ip, noMAC})
+	}
+	return neighbourDiscovery(station{netip.IPv6Unspecified(), mac}, solicitedNode(ip), neighbourSolicitation, 0, ip, 0)
 }
 
 // solicitedNode returns the multicast group that the owner of an address is in (RFC 4291, 2.7.1).

@@ -2,11 +2,13 @@ package address
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/meta/rules"
@@ -19,9 +21,16 @@ const (
 	// this process hangs. Nobody else may use it so soon: the leading metadata server waits for
 	// half a second longer than the node's lease lasts here (leader.NodeLease, NodeHold).
 	removedWithin = 500 * time.Millisecond
-	// kernelSlack is how late the kernel removes an address at most (ADDRCONF_TIMER_FUZZ is lower
-	// on an idle machine: 50 ms were measured).
-	kernelSlack = 100 * time.Millisecond
+	// kernelSlack is how late the kernel removes an address at most. It checks lifetimes at least a
+	// second apart (ADDRCONF_TIMER_FUZZ_MAX in check_lifetime and addrconf_verify_rtnl), so a check
+	// just before the expiry puts the next one off by that much. The rest is for its timer wheel.
+	kernelSlack = 1250 * time.Millisecond
+	// MinRight is how long the right to an address must still last for the kernel to get it.
+	MinRight = time.Second + kernelSlack - removedWithin
+	// refreshMargin is how early a refresh is made that has to come before a certain moment.
+	refreshMargin = 50 * time.Millisecond
+	// locateInterval is how often it is checked that an address is on the right interface.
+	locateInterval = 5 * time.Second
 	// longestLifetime is for how many seconds the kernel gets an address at most.
 	longestLifetime = 5
 	// defendEvery is the least time between two announcements that answer those of another host.
@@ -47,6 +56,9 @@ type Config struct {
 	IP     netip.Addr
 	Subnet netip.Prefix // to which the interface has no other address; not valid: none
 	Index  int          // of the interface
+	// Locate returns the present Index and Subnet: a restart of the network creates interfaces
+	// again, or moves their subnets to others. nil: they never change.
+	Locate func() (index int, subnet netip.Prefix, err error)
 	// Left returns how long this host still has the right to the address.
 	Left   func() time.Duration
 	Logger *slog.Logger
@@ -61,14 +73,17 @@ type Held struct {
 	claims  chan claim
 	release chan struct{}
 	once    sync.Once
-	done    chan struct{} // closed when the address is gone
-	err     error         // set before done is closed
+	done    chan struct{}         // closed when the address is gone
+	err     error                 // set before done is closed
+	failure atomic.Pointer[error] // of the last refresh
 
 	// used by one goroutine at a time
 	mac       net.HardwareAddr // as last announced
 	up        bool
 	began     time.Time // when the present series of announcements began
 	announced time.Time
+	expires   time.Time // of the lifetime that the kernel has
+	located   time.Time
 }
 
 // Hold holds an address in any kernel. Network.Hold does so in this host's, and defends it too.
@@ -87,6 +102,7 @@ func newHeld(cfg Config) *Held {
 // hold gives the address to an interface, announces it, and goes on with both until Release, or
 // until no time is left.
 func (h *Held) hold() error {
+	h.located = time.Now()
 	if err := h.refresh(); err != nil {
 		_ = h.remove()
 		return err
@@ -97,6 +113,14 @@ func (h *Held) hold() error {
 
 // Done is closed when the address was removed: after Release, or when the right to it had ended.
 func (h *Held) Done() <-chan struct{} { return h.done }
+
+// Err returns why the last attempt to give the address to its interface has failed; nil: it has not.
+func (h *Held) Err() error {
+	if err := h.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
 
 // Release removes the address. Connections to it are not told anything. The address is gone when
 // Release returns without an error.
@@ -112,7 +136,7 @@ func (h *Held) Drop() { h.once.Do(func() { close(h.release) }) }
 func (h *Held) keep() {
 	defer close(h.done)
 	defer h.forget()
-	timer := time.NewTimer(refreshEvery)
+	timer := time.NewTimer(untilRefresh(h.cfg.Left()))
 	defer timer.Stop()
 	for {
 		select {
@@ -129,16 +153,69 @@ func (h *Held) keep() {
 			h.err = h.remove()
 			return
 		}
-		if lifetime(h.cfg.Left()) == 0 { // the kernel removes it in time, unless the right lasts longer by then
-			timer.Reset(refreshEvery / 10)
-			continue
+		if h.worthRefreshing() {
+			h.maintain()
 		}
-		if err := h.refresh(); err != nil {
-			h.cfg.Logger.Warn("an address is not refreshed", "address", h.cfg.IP, "error", err)
-		}
-		timer.Reset(max(0, min(refreshEvery, h.cfg.Left())))
+		timer.Reset(untilRefresh(h.cfg.Left()))
 	}
 }
+
+// worthRefreshing reports false if a refresh would shorten the address's lifetime, or cannot give it
+// any. Then the kernel removes it in time, unless the right is renewed before.
+func (h *Held) worthRefreshing() bool {
+	seconds := lifetime(h.cfg.Left())
+	return seconds > 0 && time.Until(h.expires) <= time.Duration(seconds)*time.Second
+}
+
+// untilRefresh returns the time until the next refresh. Lifetimes are whole seconds, so the address
+// lasts longest if it is refreshed just before its lifetime would be rounded down by another one.
+func untilRefresh(left time.Duration) time.Duration {
+	switch seconds := lifetime(left); seconds {
+	case 0:
+		return max(0, min(refreshMargin, left))
+	case longestLifetime:
+		return refreshEvery
+	}
+	if spare := (left - MinRight) % time.Second; spare > 2*refreshMargin {
+		return min(refreshEvery, spare-refreshMargin)
+	}
+	return refreshEvery
+}
+
+// maintain refreshes the address, on the interface where it belongs now.
+func (h *Held) maintain() {
+	if time.Since(h.located) >= locateInterval {
+		h.relocate()
+	}
+	err := h.refresh()
+	if err != nil && h.relocate() {
+		err = h.refresh()
+	}
+	if err != nil && h.Err() == nil {
+		h.cfg.Logger.Warn("an address is not refreshed", "address", h.cfg.IP, "error", err)
+	}
+	if errors.Is(err, errNotAnnounced) { // the interface has it, and the announcement is repeated
+		err = nil
+	}
+	h.failure.Store(&err)
+}
+
+// relocate reports whether the address belongs on another interface now, and prepares for that.
+func (h *Held) relocate() bool {
+	if h.located = time.Now(); h.cfg.Locate == nil {
+		return false
+	}
+	index, subnet, err := h.cfg.Locate()
+	if err != nil || index == h.cfg.Index && subnet == h.cfg.Subnet {
+		return false
+	}
+	_ = h.remove() // otherwise it expires
+	h.cfg.Logger.Info("an address moves to another interface", "address", h.cfg.IP, "interface", index)
+	h.cfg.Index, h.cfg.Subnet, h.up = index, subnet, false // it is announced again
+	return true
+}
+
+var errNotAnnounced = errors.New("cannot announce")
 
 // refresh has the kernel keep the address for as long as the right to it lasts, and announces it
 // when that is due. The process may be stopped at any moment, and go on long after the right has
@@ -155,9 +232,11 @@ func (h *Held) refresh() error {
 	if h.cfg.LeftOut.Has(rules.R17lifetime) {
 		seconds = longestLifetime
 	}
+	began := time.Now()
 	if err := h.cfg.Kernel.Set(h.cfg.Index, h.cfg.IP, h.cfg.Subnet, seconds); err != nil {
 		return err
 	}
+	h.expires = began.Add(time.Duration(seconds) * time.Second)
 	if h.cfg.Left() <= 0 {
 		_ = h.remove()
 		return fmt.Errorf("address %s: %w", h.cfg.IP, ErrNoRight)
@@ -173,7 +252,7 @@ func lifetime(left time.Duration) int {
 	if left <= 0 {
 		return 0
 	}
-	return min(longestLifetime, int((left+removedWithin-kernelSlack)/time.Second))
+	return min(longestLifetime, int(max(0, left+removedWithin-kernelSlack)/time.Second))
 }
 
 // announceIfDue announces the address if it is time to, or if the neighbours may have missed it:
@@ -197,7 +276,7 @@ func (h *Held) announce(now time.Time) error {
 			return fmt.Errorf("address %s: %w", h.cfg.IP, ErrNoRight)
 		}
 		if err := h.cfg.Kernel.Send(h.cfg.Index, frame); err != nil {
-			return fmt.Errorf("announce %s: %w", h.cfg.IP, err)
+			return fmt.Errorf("%w %s: %w", errNotAnnounced, h.cfg.IP, err)
 		}
 	}
 	return nil
@@ -220,7 +299,7 @@ func pause(ip netip.Addr, age time.Duration) time.Duration {
 // does not know yet that it has lost it.
 func (h *Held) defend(c claim) {
 	now := time.Now()
-	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendEvery || h.cfg.Left() <= 0 {
+	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendEvery || h.cfg.Left() <= 0 || now.After(h.expires) {
 		return
 	}
 	h.cfg.Logger.Warn("another host says that it has an address of this one", "address", h.cfg.IP, "mac", c.mac)

@@ -39,8 +39,11 @@ func (k *fakeKernel) has() (is bool) {
 	return is
 }
 
-func (k *fakeKernel) Link(int) (card Link, err error) {
+func (k *fakeKernel) Link(index int) (card Link, err error) {
 	k.do(func() { card = k.card })
+	if index != card.Index {
+		return Link{}, ErrNoInterface
+	}
 	return card, nil
 }
 
@@ -187,7 +190,7 @@ func TestAnAddressEndsWithTheRightToIt(t *testing.T) {
 func TestTheKernelRemovesAnAddressThatNobodyRefreshes(t *testing.T) {
 	for left := time.Duration(0); left < 10*time.Second; left += 10 * time.Millisecond {
 		given := time.Duration(lifetime(left)) * time.Second
-		if given+kernelSlack > left+removedWithin || left > 600*time.Millisecond && given == 0 {
+		if given > 0 && given+kernelSlack > left+removedWithin || left >= MinRight && given == 0 {
 			t.Fatalf("with a right for %v, the kernel gets it for %v", left, given)
 		}
 	}
@@ -205,7 +208,7 @@ func TestAProcessThatWasStoppedAnnouncesNothing(t *testing.T) {
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
-		k := holdFor(t, ip4, 2*time.Second, func(k *fakeKernel, h *Held) {
+		k := holdFor(t, ip4, 3*time.Second, func(k *fakeKernel, h *Held) {
 			synctest.Wait()
 			k.do(func() { k.hang, k.sent = time.Minute, nil })
 			<-h.Done()
@@ -250,6 +253,61 @@ func TestAnAddressThatCannotBeGivenOrRemovedIsReported(t *testing.T) {
 		}
 		if err := h.Release(); !errors.Is(err, broken) {
 			t.Errorf("removed: %v", err)
+		}
+	})
+}
+
+// TestAnAddressStaysWhileItsRightIsRenewed: whatever the phase of the renewals, the address is there
+// all the time, and for over two seconds after the last one.
+func TestAnAddressStaysWhileItsRightIsRenewed(t *testing.T) {
+	for phase := time.Duration(0); phase < refreshEvery; phase += 35 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			k := &fakeKernel{t: t, card: Link{MAC: testMAC, Up: true}}
+			began := time.Now().Add(-phase)
+			last := began.Add(10 * time.Second)
+			h := fakeHeld(k, ip4, func() time.Duration {
+				renewed := min(time.Since(began).Truncate(500*time.Millisecond), last.Sub(began))
+				return time.Until(began.Add(renewed + 3*time.Second))
+			})
+			if err := h.hold(); err != nil {
+				t.Fatal(err)
+			}
+			for k.has() {
+				time.Sleep(10 * time.Millisecond)
+			}
+			if stayed := time.Since(last); stayed < 2100*time.Millisecond || stayed+kernelSlack > 3*time.Second+removedWithin {
+				t.Errorf("phase %v: it expires %v after the last renewal", phase, stayed)
+			}
+			<-h.Done()
+		})
+	}
+}
+
+func TestAnAddressFollowsAnInterfaceThatIsCreatedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := &fakeKernel{t: t, card: Link{MAC: testMAC, Up: true}}
+		h := fakeHeld(k, ip4, forever)
+		h.cfg.Locate = func() (index int, _ netip.Prefix, err error) {
+			if k.do(func() { index = k.card.Index }); index < 0 {
+				err = ErrNoSubnet
+			}
+			return index, netip.Prefix{}, err
+		}
+		if err := h.hold(); err != nil {
+			t.Fatal(err)
+		}
+		defer h.Release()
+		k.do(func() { k.card.Index, k.until = -1, time.Time{} })
+		time.Sleep(20 * time.Second)
+		if h.Err() == nil {
+			t.Error("a missing interface is not reported")
+		}
+		k.do(func() { k.card.Index, k.sent = 7, nil })
+		time.Sleep(time.Second)
+		announced := false
+		k.do(func() { announced = len(k.sent) > 0 })
+		if !k.has() || !announced || h.Err() != nil {
+			t.Errorf("held: %v; announced: %v; %v", k.has(), announced, h.Err())
 		}
 	})
 }

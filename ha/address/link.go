@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -25,6 +26,11 @@ type Link struct {
 	Up      bool             // it is switched on and has a carrier
 	Port    bool             // it is part of a bridge or bond, to which its addresses belong
 	Subnets []netip.Prefix   // the host's own addresses on it, without held ones
+}
+
+// Owns reports whether an address is one of the host's own on the link.
+func (l *Link) Owns(ip netip.Addr) bool {
+	return slices.ContainsFunc(l.Subnets, func(s netip.Prefix) bool { return s.Addr() == ip })
 }
 
 // prefix returns the longest subnet of the link that an address is in. Subnets of one address do

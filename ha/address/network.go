@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 	"time"
 
@@ -35,13 +34,14 @@ type Network struct {
 	monitor    *monitor
 	running    sync.WaitGroup
 
-	mu   sync.Mutex
-	held map[netip.Addr]*Held
+	mu     sync.Mutex
+	held   map[netip.Addr]*Held
+	probes map[*addressProbe]struct{}
 }
 
 // Open prepares to give addresses to this host. It needs the capabilities NET_ADMIN and NET_RAW.
 func Open(log *slog.Logger) (_ *Network, err error) {
-	n := &Network{log: log, held: map[netip.Addr]*Held{}}
+	n := &Network{log: log, held: map[netip.Addr]*Held{}, probes: map[*addressProbe]struct{}{}}
 	n.monitor = newMonitor(n, log)
 	defer func() {
 		if err != nil {
@@ -127,13 +127,16 @@ func (n *Network) listen(file *os.File, skip int, claims func([]byte) (claim, bo
 }
 
 func (n *Network) hear(c claim) {
+	c.mac = append(net.HardwareAddr(nil), c.mac...)
 	n.mu.Lock()
 	h := n.held[c.ip]
+	for p := range n.probes {
+		p.hear(c)
+	}
 	n.mu.Unlock()
 	if h == nil {
 		return
 	}
-	c.mac = append(net.HardwareAddr(nil), c.mac...)
 	select {
 	case h.claims <- c:
 	default: // it has one to answer
@@ -144,12 +147,20 @@ func (n *Network) hear(c claim) {
 // nothing. left is called often, and returns how long this host still has the right to the address.
 // Others may get that right half a second later.
 func (n *Network) Hold(p Place, on Link, left func() time.Duration) (*Held, error) {
-	if slices.ContainsFunc(on.Subnets, func(s netip.Prefix) bool { return s.Addr() == p.IP }) {
+	if on.Owns(p.IP) {
 		return nil, fmt.Errorf("address %s on %s: %w", p.IP, on.Name, ErrForeign)
 	}
-	h := newHeld(Config{Kernel: n, IP: p.IP, Index: on.Index, Left: left, Logger: n.log})
-	if _, has := on.prefix(p.IP); !has && !p.Subnet.IsSingleIP() {
-		h.cfg.Subnet = p.Subnet.Masked()
+	h := newHeld(Config{Kernel: n, IP: p.IP, Index: on.Index, Subnet: p.routeOn(on), Left: left, Logger: n.log})
+	h.cfg.Locate = func() (int, netip.Prefix, error) {
+		links, err := n.Links()
+		if err != nil {
+			return 0, netip.Prefix{}, err
+		}
+		on, err := p.On(links)
+		if err == nil && on.Owns(p.IP) {
+			err = ErrForeign
+		}
+		return on.Index, p.routeOn(on), err
 	}
 	h.forget = func() {
 		n.mu.Lock()

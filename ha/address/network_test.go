@@ -310,3 +310,19 @@ func TestPortsOfABridgeAreNoPlaceForAddresses(t *testing.T) {
 		return nil
 	})
 }
+
+func TestAProbeFindsTheMachineThatHasAnAddress(t *testing.T) {
+	t.Parallel()
+	all := newNodes(t, 2)
+	links := all[0].links()
+	for text, want := range map[string]error{"10.77.0.2": ErrConflict, "fd77::2": ErrConflict, "10.77.0.100": nil, "fd77::100": nil} {
+		ip := netip.MustParseAddr(text)
+		on, err := Choose(links, ip)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := all[0].Probe(t.Context(), ip, on, links); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", ip, err, want)
+		}
+	}
+}

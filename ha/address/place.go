@@ -63,3 +63,11 @@ func (p Place) On(links []Link) (Link, error) {
 	}
 	return Link{}, fmt.Errorf("%s: %w: %s", p.IP, ErrNoInterface, p.Interface)
 }
+
+// routeOn returns the subnet that needs a route of its own on an interface; not valid: none does.
+func (p Place) routeOn(on Link) netip.Prefix {
+	if _, has := on.prefix(p.IP); has || p.Subnet.IsSingleIP() {
+		return netip.Prefix{}
+	}
+	return p.Subnet.Masked()
+}

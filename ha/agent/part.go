@@ -61,6 +61,7 @@ type Context struct {
 	From       string   // the node that had the resource before; empty: none
 	Addresses  []string // of the resource
 	Clients    []string // that were connected to them when another node served it
+	Probe      []string // those of its IP addresses that another machine may have
 }
 
 // Maker makes the parts of resources that this node supports.

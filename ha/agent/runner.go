@@ -39,9 +39,10 @@ type runner struct {
 	// used by the runner's goroutine alone
 	started     int // parts that work, from the first
 	retry       time.Duration
-	recorded    bool // it is in the Records
-	interrupted bool // the parts were suspended, and have not all been started since
-	outdated    bool // the parts are from before another node had the resource, and must never go on
+	failed      *hapb.Order // whose last start has failed; nil: none
+	recorded    bool        // it is in the Records
+	interrupted bool        // the parts were suspended, and have not all been started since
+	outdated    bool        // the parts are from before another node had the resource, and must never go on
 }
 
 // turn is what a runner does next: the order, and the state at that time. ctx ends when either
@@ -171,15 +172,13 @@ func (r *runner) serve(ctx context.Context, order *hapb.Order) time.Duration {
 	if err := r.arrange(ctx, order); err != nil {
 		return r.fail(ctx, hapb.Serving_FAILED, err)
 	}
-	if r.started < len(r.parts) {
-		r.report(ctx, hapb.Serving_STARTING, nil)
-		if err := r.record(order); err != nil {
-			return r.fail(ctx, hapb.Serving_FAILED, err)
+	if err := r.startOrder(ctx, order); err != nil {
+		if ctx.Err() == nil {
+			r.failed = order
 		}
-	}
-	if err := r.start(ctx); err != nil {
 		return r.fail(ctx, hapb.Serving_FAILED, err)
 	}
+	r.failed = nil
 	for _, p := range r.parts {
 		if c, ok := p.Part.(Checker); ok {
 			if err := c.Check(ctx); err != nil {
@@ -191,6 +190,26 @@ func (r *runner) serve(ctx context.Context, order *hapb.Order) time.Duration {
 	r.retry = 0
 	r.report(ctx, hapb.Serving_SERVING, nil)
 	return checkEvery
+}
+
+// startOrder records the resource and starts it. After a failure it is reported as failed until it
+// works: the leader moves only what has failed without a break.
+func (r *runner) startOrder(ctx context.Context, order *hapb.Order) error {
+	if r.started == len(r.parts) {
+		return r.start(ctx)
+	}
+	if r.failed != order {
+		r.report(ctx, hapb.Serving_STARTING, nil)
+	}
+	if err := r.record(order); err != nil {
+		return err
+	}
+	if err := r.start(ctx); err != nil || len(order.GetProbe()) == 0 {
+		return err
+	}
+	probed := proto.CloneOf(order)
+	probed.Probe = nil // the daemon's next process need not probe again
+	return r.record(probed)
 }
 
 // start starts the parts that do not work yet, in order.
@@ -249,7 +268,7 @@ func (r *runner) setParts(parts []*part) {
 
 func contextOf(order *hapb.Order) Context {
 	resource := order.GetResource()
-	of := Context{Resource: resource.GetName(), Generation: order.GetGeneration(), Clients: order.GetClients()}
+	of := Context{Resource: resource.GetName(), Generation: order.GetGeneration(), Clients: order.GetClients(), Probe: order.GetProbe()}
 	if events := resource.GetEvents(); len(events) > 0 {
 		of.From = events[len(events)-1].GetFrom()
 	}

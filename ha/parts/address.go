@@ -3,6 +3,7 @@ package parts
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,6 +31,7 @@ type addressPart struct {
 	shared  *sharedAddress
 	clients []address.Connection
 	using   bool
+	probe   bool // it is not known yet that no other machine has the address
 }
 
 func (h *Host) newAddress(of agent.Context, text string) (agent.Part, error) {
@@ -40,7 +42,7 @@ func (h *Host) newAddress(of agent.Context, text string) (agent.Part, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &addressPart{shared: h.share(place)}
+	p := &addressPart{shared: h.share(place), probe: slices.Contains(of.Probe, place.IP.String())}
 	for _, text := range of.Clients {
 		if c, err := address.ParseConnection(text); err == nil && c.Local.Addr() == place.IP {
 			p.clients = append(p.clients, c)
@@ -57,7 +59,7 @@ func (h *Host) share(place address.Place) *sharedAddress {
 		h.addresses = map[string]*sharedAddress{}
 	}
 	key := place.IP.String()
-	if h.addresses[key] == nil {
+	if s := h.addresses[key]; s == nil || s.users == 0 && s.place != place {
 		h.addresses[key] = &sharedAddress{host: h, place: place}
 	}
 	return h.addresses[key]
@@ -65,6 +67,15 @@ func (h *Host) share(place address.Place) *sharedAddress {
 
 // Start implements agent.Part.
 func (p *addressPart) Start(ctx context.Context) error {
+	if p.probe {
+		if err := p.shared.probe(ctx); err != nil {
+			return err
+		}
+		p.probe = false
+	}
+	if err := p.shared.awaitRight(ctx); err != nil {
+		return err
+	}
 	begun, err := p.shared.hold(ctx)
 	if err != nil {
 		return err
@@ -72,6 +83,51 @@ func (p *addressPart) Start(ctx context.Context) error {
 	p.use(true)
 	if begun && len(p.clients) > 0 {
 		go p.reset()
+	}
+	return nil
+}
+
+// Check implements agent.Checker. It takes the address again if the host has lost it.
+func (p *addressPart) Check(ctx context.Context) error {
+	s := p.shared
+	if s.host.Left() < address.MinRight { // the lease is renewed, or the resource suspended, in a moment
+		return nil
+	}
+	if _, err := s.hold(ctx); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.held == nil {
+		return nil
+	}
+	return s.held.Err()
+}
+
+// probe fails if another machine has the address.
+func (s *sharedAddress) probe(ctx context.Context) error {
+	links, err := s.host.Network.Links()
+	if err != nil {
+		return err
+	}
+	on, err := s.place.On(links)
+	if err != nil || on.Owns(s.place.IP) {
+		return err
+	}
+	return s.host.Network.Probe(ctx, s.place.IP, on, links)
+}
+
+// rightPoll is how often awaitRight checks.
+const rightPoll = 20 * time.Millisecond
+
+// awaitRight waits for the next renewal of a lease that is too short for the kernel.
+func (s *sharedAddress) awaitRight(ctx context.Context) error {
+	for left := s.host.Left(); left > 0 && left < address.MinRight+rightPoll; left = s.host.Left() {
+		select {
+		case <-time.After(rightPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 	return nil
 }
@@ -86,6 +142,7 @@ func (s *sharedAddress) hold(ctx context.Context) (begun bool, err error) {
 	if s.held != nil {
 		select {
 		case <-s.held.Done(): // it was lost
+			s.held = nil
 		default:
 			return false, nil
 		}

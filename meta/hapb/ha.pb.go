@@ -857,6 +857,7 @@ type Order struct {
 	Action        Order_Action           `protobuf:"varint,3,opt,name=action,proto3,enum=pstorage.ha.v1.Order_Action" json:"action,omitempty"`
 	Clients       []string               `protobuf:"bytes,5,rep,name=clients,proto3" json:"clients,omitempty"`                    // of SERVE: those that the node before has reported last. The new one resets them, as clients that wait for an answer would not notice the move
 	WithinMs      uint32                 `protobuf:"varint,4,opt,name=within_ms,json=withinMs,proto3" json:"within_ms,omitempty"` // of HAND_OVER: if it takes longer the node serves on, and reports KEPT; 0: it stops whatever it takes
+	Probe         []string               `protobuf:"bytes,6,rep,name=probe,proto3" json:"probe,omitempty"`                        // of SERVE: IP addresses that no node is known to have served. The node takes them only if no other machine answers for them
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -924,6 +925,13 @@ func (x *Order) GetWithinMs() uint32 {
 		return x.WithinMs
 	}
 	return 0
+}
+
+func (x *Order) GetProbe() []string {
+	if x != nil {
+		return x.Probe
+	}
+	return nil
 }
 
 // A resource is a list of parts that are started in this order, and stopped in reverse. Each enabled iSCSI target that is registered on a node is one, "iscsi:IQN", and each NBD
@@ -2192,7 +2200,7 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06orders\x18\x02 \x03(\v2\x15.pstorage.ha.v1.OrderR\x06orders\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x16\n" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x14\n" +
-	"\x05peers\x18\x05 \x03(\tR\x05peers\"\x85\x02\n" +
+	"\x05peers\x18\x05 \x03(\tR\x05peers\"\x9b\x02\n" +
 	"\x05Order\x124\n" +
 	"\bresource\x18\x01 \x01(\v2\x18.pstorage.ha.v1.ResourceR\bresource\x12\x1e\n" +
 	"\n" +
@@ -2200,7 +2208,8 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"generation\x124\n" +
 	"\x06action\x18\x03 \x01(\x0e2\x1c.pstorage.ha.v1.Order.ActionR\x06action\x12\x18\n" +
 	"\aclients\x18\x05 \x03(\tR\aclients\x12\x1b\n" +
-	"\twithin_ms\x18\x04 \x01(\rR\bwithinMs\"9\n" +
+	"\twithin_ms\x18\x04 \x01(\rR\bwithinMs\x12\x14\n" +
+	"\x05probe\x18\x06 \x03(\tR\x05probe\"9\n" +
 	"\x06Action\x12\t\n" +
 	"\x05SERVE\x10\x00\x12\v\n" +
 	"\aPREPARE\x10\x01\x12\r\n" +
