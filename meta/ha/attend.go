@@ -94,6 +94,9 @@ func (s *Service) open(ctx context.Context, first *hapb.FromNode) (*session, err
 		return nil, err
 	}
 	if old := s.sessions[x.node]; old != nil {
+		if old.hello.Incarnation != h.Incarnation {
+			s.noteRestart(x.node)
+		}
 		old.ended = true
 		signal(old.push)
 	}
@@ -163,6 +166,7 @@ func (s *Service) take(x *session, m *hapb.FromNode) error {
 	if m.Report != nil {
 		x.report = m.Report
 		s.noteClients(x)
+		s.proveAddresses(x)
 	}
 	if m.Links != nil || m.Report != nil {
 		signal(s.wake)

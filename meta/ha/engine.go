@@ -259,15 +259,20 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 	}
 	s.waiting, s.waits = result.Waiting, result.Waits
 	for _, d := range result.Decisions {
+		if m := s.moves[d.Resource]; m != nil && d.Kind == decide.Drain {
+			continue
+		} else if m != nil {
+			s.end(d.Resource, m, errors.New(d.Why))
+		}
 		if d.Kind != decide.Break {
 			s.last = d.To
 		}
 		switch d.Kind {
 		case decide.Drain:
-			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Planned, began: time.Now()}
+			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Planned, drain: true, began: time.Now()}
 		case decide.Unfit:
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Unfit, force: true, began: time.Now()}
-		case decide.Isolated: // the node is not to blame, and may have the resource again later
+		case decide.Isolated, decide.Unstable: // the node may have the resource again later
 			s.moves[d.Resource] = &move{to: d.To, from: d.From, why: d.Why, kind: fsm.Lost, force: true, began: time.Now()}
 		case decide.Break:
 			e := s.entry(d.Resource, d.To, d.Why, fsm.Broke)
@@ -315,7 +320,8 @@ func (s *Service) state() decide.State {
 				d.Failure = "it does not say why"
 			}
 		}
-		d.Stopped = d.Stopped || s.moves[name] != nil || s.isProposed(name) // it is being taken care of
+		d.Restarts = s.restartsSince(r.Node, arrival(r))
+		d.Stopped = d.Stopped || s.moves[name].busy() || s.isProposed(name) // it is being taken care of
 		out.Resources = append(out.Resources, d)
 	}
 	return out
@@ -328,6 +334,7 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 			out.Own = append(out.Own, ip)
 		}
 	}
+	out.Restarts = s.restartsSince(id, time.Time{})
 	x := s.sessions[id]
 	if x == nil {
 		out.Silent = time.Since(s.began)

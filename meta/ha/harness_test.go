@@ -183,6 +183,7 @@ type box struct {
 	orders  *hapb.Orders      // on the present stream
 	fails   map[string]bool
 	clients []string
+	hangs   bool // starts nothing, and reports no failure
 	keeps   bool // hands nothing over
 	stop    func()
 
@@ -434,7 +435,7 @@ func (b *box) obey() {
 		name := o.Resource.Name
 		generation, runs := b.runs[name]
 		switch {
-		case o.Action == hapb.Order_SERVE && !b.fails[name]:
+		case o.Action == hapb.Order_SERVE && !b.fails[name] && !b.hangs:
 			left[name] = o.Generation
 		case o.Action == hapb.Order_HAND_OVER && runs && b.keeps:
 			left[name] = generation

@@ -58,6 +58,7 @@ type move struct {
 	from, to, why string
 	kind          uint32 // of the event
 	force         bool   // the present node stops whatever that takes
+	drain         bool   // it is made because the present node is drained
 	phase         phase
 	began         time.Time // of the phase
 	notBefore     time.Time
@@ -68,6 +69,12 @@ type move struct {
 }
 
 func (m *move) enter(p phase) { m.phase, m.began = p, time.Now() }
+
+// busy reports whether a move is taking the resource from its node right now. Between two tries, and
+// while the new node starts it, the resource fails over like any other. m may be nil.
+func (m *move) busy() bool { return m != nil && m.phase != arriving && !m.resting() }
+
+func (m *move) resting() bool { return time.Now().Before(m.notBefore) }
 
 // end ends a move. s.mu is held.
 func (s *Service) end(name string, m *move, err error) {
@@ -85,12 +92,12 @@ func (s *Service) end(name string, m *move, err error) {
 // served nowhere. s.mu is held.
 func (s *Service) advance() (out []*fsmpb.PlaceResource) {
 	for name, m := range s.moves {
-		if s.isProposed(name) || time.Now().Before(m.notBefore) {
+		if s.isProposed(name) {
 			continue
 		}
 		if err := s.obstacle(name, m); err != nil {
 			s.end(name, m, err)
-		} else if s.step(name, m) {
+		} else if !m.resting() && s.step(name, m) {
 			out = append(out, s.entry(name, m.to, m.why, m.kind))
 		}
 	}
@@ -108,8 +115,10 @@ func (s *Service) obstacle(name string, m *move) error {
 		return errors.New("it was stopped or deleted meanwhile")
 	case r.Node != at:
 		return fmt.Errorf("it went to node %s meanwhile", s.nameOf(r.Node))
-	case m.phase != arriving && s.life(m.to) != decide.Alive:
+	case s.life(m.to) == decide.Dead, m.phase != arriving && s.life(m.to) != decide.Alive:
 		return fmt.Errorf("node %s is silent", s.nameOf(m.to))
+	case m.drain && m.phase == preparing && !s.nodes[m.from].GetDrained():
+		return fmt.Errorf("node %s is not drained any more", s.nameOf(m.from))
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (s *Service) ordersFor(node string) *hapb.Orders {
 			case hapb.Order_HAND_OVER:
 				o.WithinMs = uint32(timeOf(r).Milliseconds())
 			case hapb.Order_SERVE:
-				o.Clients = s.clientsBefore(r)
+				o.Clients, o.Probe = s.clientsBefore(r), s.toProbe(r)
 			}
 			out.Orders = append(out.Orders, o)
 		}

@@ -25,6 +25,8 @@
 //	orders.go    what each node is to do
 //	clients.go   who is connected to resources, and is reset after a move
 //	networks.go  the networks of nodes, and whom each asks there
+//	addresses.go which addresses are probed before they are used
+//	restarts.go  daemons that keep dying
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
 //	events.go    what the log of events says of decisions
@@ -45,6 +47,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -86,13 +89,15 @@ type Service struct {
 	settings  config.Settings
 	nodes     map[string]*fsmpb.ServingNode // as in the log when it was last read
 	resources map[string]*fsmpb.Resource
-	sessions  map[string]*session  // the newest of each node, joined or not
-	moves     map[string]*move     // under way, by resource
-	proposed  map[string]bool      // resources that an entry is about whose outcome is not known; true: it takes them to another node
-	failing   map[string]time.Time // since when resources do not work where they are
-	clients   map[string]*clients  // of resources, as their nodes have last reported them
-	waiting   map[string]string    // why resources do not get a node
-	peers     map[string][]string  // by node: addresses of others, by which it checks its links
+	sessions  map[string]*session     // the newest of each node, joined or not
+	moves     map[string]*move        // under way, by resource
+	proposed  map[string]bool         // resources that an entry is about whose outcome is not known; true: it takes them to another node
+	failing   map[string]time.Time    // since when resources do not work where they are
+	clients   map[string]*clients     // of resources, as their nodes have last reported them
+	waiting   map[string]string       // why resources do not get a node
+	peers     map[string][]string     // by node: addresses of others, by which it checks its links
+	addresses map[netip.Addr]standing // of resources that are to run; nil: the log has not been read
+	restarts  map[string][]time.Time  // of the daemons of nodes
 	began     time.Time
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last
@@ -104,7 +109,8 @@ type Service struct {
 // other nodes.
 func New(l Leader, moved func(), log *slog.Logger) *Service {
 	s := &Service{leader: l, log: log, moved: moved, wake: make(chan struct{}, 1), done: make(chan struct{}), tally: newTally(),
-		sessions: map[string]*session{}, moves: map[string]*move{}, began: time.Now(), proposed: map[string]bool{}, failing: map[string]time.Time{}, clients: map[string]*clients{}}
+		sessions: map[string]*session{}, moves: map[string]*move{}, began: time.Now(), proposed: map[string]bool{}, failing: map[string]time.Time{}, clients: map[string]*clients{},
+		restarts: map[string][]time.Time{}}
 	go s.run()
 	return s
 }
@@ -150,6 +156,7 @@ func (s *Service) read() error {
 	defer s.mu.Unlock()
 	s.nodes, s.resources, s.settings, s.recordsClients = nodes, resources, settings, recordsClients
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
+	s.noteAddresses()
 	return nil
 }
 

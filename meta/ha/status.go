@@ -3,8 +3,11 @@ package ha
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -122,6 +125,8 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_BROKEN, r.Broken
 	case s.moves[r.Name] != nil:
 		return hapb.Resource_MOVING, s.moves[r.Name].why
+	case serves && s.unreachable(r) != "":
+		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.unreachable(r))
 	case serves:
 		return hapb.Resource_ACTIVE, s.waiting[r.Name]
 	case s.waiting[r.Name] != "":
@@ -131,6 +136,23 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_STARTING, "it gets a node soon"
 	}
 	return hapb.Resource_STARTING, cmp.Or(last.GetFailure(), "node "+s.nameOf(r.Node)+" has not started it yet")
+}
+
+// unreachable says why no client can reach a resource whose node serves it; empty: nothing is known
+// to prevent that. A network in which nobody answers the node may still carry its clients. s.mu is
+// held.
+func (s *Service) unreachable(r *fsmpb.Resource) string {
+	up, _ := s.sessions[r.Node].networks()
+	for _, p := range r.GetSettings().GetParts() {
+		ip, err := fsm.PartAddress(p)
+		if p.Kind != fsm.AddressPart || err != nil || ip.IsLoopback() || strings.Contains(p.Name, "%") {
+			continue
+		}
+		if !slices.ContainsFunc(up, func(network netip.Prefix) bool { return network.Contains(ip) }) {
+			return fmt.Sprintf("node %s has no working interface in the network of %s", s.nameOf(r.Node), ip)
+		}
+	}
+	return ""
 }
 
 // Conditions reports to the cluster's health what users wait for.
@@ -152,7 +174,11 @@ func (s *Service) Conditions(_ *fsm.View, add func(health.Condition)) {
 		case hapb.Resource_WAITING:
 			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "waits for a node: "+why
 		default:
-			continue
+			if _, fails := s.failing[name]; !fails {
+				continue
+			}
+			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
+			c.What = "does not work on node " + s.nameOf(r.Node) + ": " + s.sessions[r.Node].serving(name).GetFailure()
 		}
 		add(c)
 	}

@@ -4,8 +4,8 @@
 //
 // Decide is a function: it has no clock, no random numbers and no memory. Invariants:
 //
-//   - Nothing leaves a node where it works, except when an administrator drains the node. So
-//     nothing moves back by itself when a node returns.
+//   - Nothing leaves a node where it works, except when an administrator drains the node, or
+//     its daemon keeps dying. So nothing moves back by itself when a node returns.
 //   - A resource goes only to a node that is alive and not drained, that may have it, and whose
 //     working networks have all of its addresses.
 //   - A resource leaves a node that is cut off from its network only for one that is not. If nobody
@@ -42,6 +42,8 @@ const (
 	togetherTime = 5 * time.Second
 	// patience is how long the leader waits for such nodes.
 	patience = 15 * time.Second
+	// maxRestarts is after how many recent restarts a node's daemon counts as unstable.
+	maxRestarts = 3
 )
 
 // Life tells whether a node is alive.
@@ -66,6 +68,7 @@ type Node struct {
 	Isolated []netip.Prefix // those of them in which nobody answers it
 	Changing bool           // these have changed so recently that other nodes may not have told the same yet
 	Own      []netip.Addr
+	Restarts int    // of its daemon, lately
 	Requests uint64 // of clients, per second
 	Bytes    uint64
 }
@@ -82,6 +85,7 @@ type Resource struct {
 	Failure    string   // why it does not work where it is; empty: it does, or that is not known
 	Unfit      []string // nodes where it did not work lately
 	Moves      int      // how often it had to move lately
+	Restarts   int      // of its node's daemon, lately and since it came there
 }
 
 // Kind is why something is decided.
@@ -95,6 +99,7 @@ const (
 	Place                // it has no node yet
 	Break                // it is not to be tried any more
 	Isolated             // clients cannot reach its node
+	Unstable             // its node's daemon keeps dying
 )
 
 // Decision is one step. Resources are changed one after the other, so a decision counts those
@@ -189,6 +194,11 @@ func (d *decider) resource(r *Resource) {
 		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
 		excuse = "no other node is better off"
 	}
+	if kind == Unstable {
+		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {
+			return // it works between the restarts
+		}
+	}
 	switch forced := kind == Lost || kind == Unfit || kind == Isolated && len(fit) > 0; {
 	case forced && r.Moves >= d.MostMoves:
 		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it had to move %d times lately, and now %s", r.Moves, why)})
@@ -236,6 +246,8 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 		return Unfit, fmt.Sprintf("it does not work on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:
 		return Drain, fmt.Sprintf("node %s is drained", n.Name), true
+	case r.Restarts >= maxRestarts:
+		return Unstable, fmt.Sprintf("targetd on node %s has restarted %d times", n.Name, r.Restarts), true
 	}
 	return 0, "", false
 }
@@ -305,11 +317,14 @@ func Choose(s State, r Resource, to string) (node, excuse string) {
 	return d.choose(fit, &r).ID, ""
 }
 
-// choose returns the best of some nodes for a resource. Nodes that nobody answers, and those of a
-// lower priority, are taken only if there are no others; in the mode Spare, those that serve
-// nothing come first.
+// choose returns the best of some nodes for a resource. Nodes that nobody answers, unstable ones,
+// and those of a lower priority are taken only if there are no others; in the mode Spare, those that
+// serve nothing come first.
 func (d *decider) choose(fit []Node, r *Resource) Node {
 	if better := connected(fit, r); len(better) > 0 {
+		fit = better
+	}
+	if better := stable(fit); len(better) > 0 {
 		fit = better
 	}
 	return slices.MinFunc(fit, func(a, b Node) int {
@@ -322,6 +337,11 @@ func (d *decider) choose(fit []Node, r *Resource) Node {
 		}
 		return cmp.Or(order, cmp.Compare(d.turn(a.ID), d.turn(b.ID)), cmp.Compare(a.ID, b.ID))
 	})
+}
+
+// stable returns those of some nodes whose daemons do not keep dying.
+func stable(nodes []Node) []Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.Restarts >= maxRestarts })
 }
 
 // A cluster whose clients ask for less than this per second is idle. There the numbers of resources
