@@ -141,52 +141,16 @@ func (a *app) shamanLeaveCommand() *cobra.Command {
 	return cmd
 }
 
-// drainTime is how long drain waits by default.
-const drainTime = 5 * time.Minute
-
-func (a *app) shamanDrainCommand() *cobra.Command {
-	var wait time.Duration
-	cmd := &cobra.Command{
-		Use: "drain [NODE]", Short: "Move everything away from a host, for maintenance",
-		Long:    "Move everything away from this host, or from NODE, and wait until nothing is left there. It gets nothing until undrain. Clients notice a pause of less than a second.",
-		Example: "  shaman -c pcs1 drain\n  shaman -c pcs1 drain host7",
-		Args:    atMost(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.withHA(cmd, a.timeout+wait, func(ctx context.Context, ha hapb.HAClient) error { return a.drain(ctx, ha, args, wait) })
-		},
-	}
-	cmd.Flags().DurationVar(&wait, "wait", drainTime, "how long to wait until nothing is left; 0: not at all")
-	return cmd
-}
-
-func (a *app) drain(ctx context.Context, ha hapb.HAClient, args []string, wait time.Duration) error {
-	which, err := a.node(ctx, ha, nodeFlags{id: strings.Join(args, "")})
-	if err != nil {
-		return err
-	}
-	node, err := ha.Drain(ctx, &hapb.DrainRequest{Node: which})
-	for began := time.Now(); err == nil && node.GetStatus() == hapb.Node_DRAINING && time.Since(began) < wait; {
-		if err = pause(ctx, targetPoll); err == nil {
-			node, err = findNode(ctx, ha, node.GetId())
-		}
-	}
-	switch {
-	case err != nil:
-		return err
-	case wait > 0 && node.GetStatus() == hapb.Node_DRAINING:
-		return coded(exitUnreachable, fmt.Errorf("host %s has %d resources left after %v: shaman stat says why; it goes on", node.GetName(), node.GetResources(), wait))
-	case node.GetStatus() == hapb.Node_DRAINING:
-		return a.showNode(node, "is being drained")
-	}
-	return a.showNode(node, "is drained")
-}
-
 // findNode returns the node with an identity or a name.
 func findNode(ctx context.Context, ha hapb.HAClient, which string) (*hapb.Node, error) {
 	reply, err := ha.Status(ctx, &hapb.StatusRequest{})
 	if err != nil {
 		return nil, err
 	}
+	return nodeIn(reply, which)
+}
+
+func nodeIn(reply *hapb.StatusReply, which string) (*hapb.Node, error) {
 	for _, n := range reply.GetNodes() {
 		if n.GetId() == which || n.GetName() == which {
 			return n, nil
