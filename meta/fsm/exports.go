@@ -44,7 +44,13 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 	if err := tx.checkExportAddress(e); err != nil {
 		return nil, err
 	}
-	switch have := tx.export(e.Name); {
+	have := tx.export(e.Name)
+	if movesVolume(e) && !movesVolume(have) {
+		if err := tx.claimVolume(e.Path, ExportResource+e.Name, "leave out --address, or export a snapshot"); err != nil {
+			return nil, err
+		}
+	}
+	switch {
 	case have != nil && (have.Path != e.Path || have.Snapshot != e.Snapshot):
 		return nil, fmt.Errorf("export %s, of %s: %w", e.Name, have.Path, ErrExists)
 	case have != nil:

@@ -75,7 +75,7 @@ func (tx *txn) checkDisk(c *fsmpb.AddLun) error {
 	case n.Directory || n.Link != "" || len(c.Snapshot) > 0 || len(c.Disk) > MaxLink:
 		return fmt.Errorf("%s is no disk that a LUN can show: %w", shorten(c.Disk), ErrInvalid)
 	}
-	return nil
+	return tx.claimVolume(c.Disk, TargetResource+c.Name, "use a snapshot of the disk")
 }
 
 func checkLun(t *fsmpb.Target, l *fsmpb.Lun, size uint64) error {

@@ -165,6 +165,9 @@ func (tx *txn) setResource(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
 	if tx.resourceRecord(c.Name) == nil && len(keysWith(tx.resources, nil)) >= maxResources {
 		return nil, fmt.Errorf("%d resources, no more than that: %w", maxResources, ErrInvalid)
 	}
+	if err := tx.claimVolumes(r, s); err != nil {
+		return nil, err
+	}
 	r.Settings = s
 	if err := checkResource(r, derived); err != nil {
 		return nil, err

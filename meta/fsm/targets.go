@@ -77,6 +77,9 @@ func (tx *txn) createTarget(c *fsmpb.CreateTarget) (*fsmpb.Target, error) {
 	if n := len(keysWith(tx.targets, nil)); n >= MaxTargets {
 		return nil, fmt.Errorf("%d targets, no more than %d: %w", n, MaxTargets, ErrInvalid)
 	}
+	if err := tx.checkTargetName(t.Name); err != nil {
+		return nil, err
+	}
 	t.Luns, t.Enabled = nil, false
 	return tx.putTarget(t), nil
 }

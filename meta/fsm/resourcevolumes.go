@@ -1,0 +1,105 @@
+package fsm
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// exclusiveLevel: a volume belongs to one resource at most, and a target does not take the iSCSI name
+// of a volume. Members of lower levels accept both, and all members must decide alike.
+const exclusiveLevel = 12
+
+// volumesOf returns the paths of the volumes among a resource's parts.
+func volumesOf(s *fsmpb.ResourceSettings) (paths []string) {
+	for _, p := range s.GetParts() {
+		if p.Kind == VolumePart || p.Kind == MountPart {
+			paths = append(paths, path.Clean("/"+p.Name))
+		}
+	}
+	return paths
+}
+
+// movesVolume reports whether an export takes its volume's lease from node to node.
+func movesVolume(e *fsmpb.Export) bool { return e.GetAddress() != "" && e.GetSnapshot() == "" }
+
+// volumeOwner names the resource that has a volume or a ploop disk, besides one; empty: none has it.
+func (tx *txn) volumeOwner(volume, besides string) string {
+	for _, key := range keysWith(tx.exports, nil) {
+		if e := tx.export(string(key)); movesVolume(e) && e.Path == volume && ExportResource+e.Name != besides {
+			return ExportResource + e.Name
+		}
+	}
+	for _, key := range keysWith(tx.resources, nil) {
+		if string(key) != besides && slices.Contains(volumesOf(tx.resourceRecord(string(key)).GetSettings()), volume) {
+			return string(key)
+		}
+	}
+	for _, t := range tx.targetList() {
+		shows := func(l *fsmpb.Lun) bool { return tx.node(l.File).GetDisk() == volume }
+		if TargetResource+t.Name != besides && tx.servingNode(t.Host) != nil && slices.ContainsFunc(t.Luns, shows) {
+			return TargetResource + t.Name
+		}
+	}
+	return ""
+}
+
+// claimVolume refuses to give a resource a volume that another one has. The two could be placed on
+// different nodes, and only one node at a time can open a volume. Snapshots have no such limit.
+func (tx *txn) claimVolume(volume, resource, advice string) error {
+	if tx.level() < exclusiveLevel {
+		return nil
+	}
+	if _, _, err := tx.find(volume); err != nil && strings.Contains(volume, "@") {
+		return nil
+	}
+	if owner := tx.volumeOwner(volume, resource); owner != "" {
+		return fmt.Errorf("%s moves with resource %s, and only one host at a time can open it; %s: %w", volume, owner, advice, ErrInUse)
+	}
+	return nil
+}
+
+// claimVolumes claims the volumes that new settings add to a resource.
+func (tx *txn) claimVolumes(r *fsmpb.Resource, next *fsmpb.ResourceSettings) error {
+	had := volumesOf(r.GetSettings())
+	for _, volume := range volumesOf(next) {
+		if slices.Contains(had, volume) {
+			continue
+		}
+		if err := tx.claimVolume(volume, r.Name, "use a snapshot or a clone"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkTargetName refuses a name under which a volume of the root directory is a target by itself:
+// initiators would take the two for one disk. Front ends leave out a volume that gets such a name
+// later, or by a spelling that is not known here.
+func (tx *txn) checkTargetName(name string) error {
+	short, is := strings.CutPrefix(name, TargetPrefix)
+	if !is || tx.level() < exclusiveLevel {
+		return nil
+	}
+	for _, key := range keysWith(tx.names, nodeKey(Root)) {
+		volume := string(key[len(nodeKey(Root)):])
+		if strings.Map(iscsiRune, strings.ToLower(volume)) != short {
+			continue
+		}
+		if _, n, err := tx.find("/" + volume); err == nil && !n.Directory && n.Link == "" {
+			return fmt.Errorf("volume %s is served over iSCSI as %s; choose another name for the target, or rename the volume: %w", volume, name, ErrInUse)
+		}
+	}
+	return nil
+}
+
+// iscsiRune replaces the ASCII characters that iSCSI names cannot have, as front ends do.
+func iscsiRune(r rune) rune {
+	if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == ':' || r >= 0x80 {
+		return r
+	}
+	return '-'
+}
