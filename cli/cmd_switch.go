@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"pstorage/cli/print"
+	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
 
@@ -57,8 +59,12 @@ func (a *app) switchSnapshot(cmd *cobra.Command, s print.Snapshot, confirmed boo
 		before, err = meta.Lookup(ctx, &metapb.LookupRequest{Path: "/" + s.Volume})
 		return a.explain("switch "+s.Volume, err)
 	})
-	if err == nil && !confirmed {
-		err = a.confirm(question, "--yes")
+	switch shrinks := shrinkWarning(s, before.GetSize()); {
+	case err != nil:
+	case !confirmed:
+		err = a.confirm(strings.TrimSpace(question+" "+shrinks), "--yes")
+	case shrinks != "":
+		fmt.Fprintln(a.err, "warning:", shrinks)
 	}
 	if err != nil {
 		return nil, err
@@ -78,6 +84,14 @@ func (a *app) switchSnapshot(cmd *cobra.Command, s print.Snapshot, confirmed boo
 		}
 	}
 	return nil, coded(exitUnreachable, fmt.Errorf("switch %s: it is opened and closed by others all the time; try again", s.Volume))
+}
+
+// shrinkWarning says that a rollback undoes an enlargement of the volume; empty: it does not.
+func shrinkWarning(s print.Snapshot, now uint64) string {
+	if s.Size >= now {
+		return ""
+	}
+	return fmt.Sprintf("The rollback shrinks %s from %s to %s, its size when the snapshot was taken.", s.Volume, size.Format(now), size.Format(s.Size))
 }
 
 func (a *app) askSwitch(ctx context.Context, meta metapb.MetaClient, request *metapb.SwitchSnapshotRequest) (*metapb.FileInfo, error) {

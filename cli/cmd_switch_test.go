@@ -73,3 +73,15 @@ func TestSwitchingAsksFirstAndSwitchesWhatWasConfirmed(t *testing.T) {
 		t.Errorf("exit %d, %q", r.code, r.err)
 	}
 }
+
+func TestARollbackThatShrinksAVolumeSaysSo(t *testing.T) {
+	s := newSession(t)
+	s.run("", "create", "demo", "-s", "10G")
+	s.run("", "snapshot", "create", "demo", "--name", "one")
+	s.meta.files["/demo"].Size = 20 << 30
+	for _, flags := range [][]string{nil, {"--yes"}} {
+		if r := s.run("", append([]string{"snapshot", "switch", "demo@one"}, flags...)...); !strings.Contains(r.err, "shrinks demo from 2") {
+			t.Errorf("%v: exit %d, %s", flags, r.code, r.err)
+		}
+	}
+}
