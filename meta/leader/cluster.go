@@ -118,6 +118,7 @@ func (l *Leader) CreateServer(ctx context.Context, in *metapb.CreateServerReques
 type ailing struct {
 	degraded, unwritable uint64   // not among those that the metadata count
 	lost                 uint64   // no server can serve them now
+	unverified           uint64   // of the lost ones: a server that is up has an unverified replica
 	awaited              []uint32 // some of the servers that have copies and are not up
 }
 
@@ -135,6 +136,7 @@ func (a *ailing) add(b ailing) {
 	a.degraded += b.degraded
 	a.unwritable += b.unwritable
 	a.lost += b.lost
+	a.unverified += b.unverified
 	for _, s := range b.awaited {
 		a.await(s)
 	}
@@ -239,6 +241,9 @@ func (l *Leader) countAiling(v *fsm.View) (map[uint64]ailing, states) {
 				judge.count(k, &c, good)
 				a := out[k.File]
 				a.add(ails(good, len(c.Insync), f.Policy))
+				if good == 0 && l.hasUnverified(k, &c) {
+					a.unverified++
+				}
 				l.awaited(c.Insync, &a)
 				out[k.File] = a
 			}

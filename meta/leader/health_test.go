@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/health"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
+	"pstorage/meta/sessions"
 )
 
 // wellbeing returns the status that stat shows.
@@ -204,5 +205,21 @@ func TestAServerThatReplaysItsJournalIsShown(t *testing.T) {
 		s[1].Start()
 		time.Sleep(time.Second)
 		wantHealthy(t, c)
+	})
+}
+
+// After a power loss, the replicas on the servers that are back wait for the one that is not.
+func TestUnverifiedReplicasAreNotReportedAsDown(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		v.Allocate(4)
+		for _, server := range s {
+			server.Crash(sessions.CauseProcessDied, metatest.Keys(v.File, 2)...)
+		}
+		c.Lead()
+		s[1].Start()
+		s[2].Start()
+		time.Sleep(7 * time.Second)
+		wantCondition(t, c, health.Failure, "chunks-offline", "f", "on running chunk servers", fmt.Sprintf("(%d)", s[0].ID))
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/placement"
+	"pstorage/meta/sessions"
 	"pstorage/meta/topology"
 )
 
@@ -86,8 +87,12 @@ func (j *volumeJudge) copies(n fsm.Counts, a ailing) bool {
 	switch {
 	case a.lost > 0 && !down:
 		return j.tell("chunks-offline", health.Failure, "parts cannot be read: no chunk server that is up has a good copy", "see the runbook (docs/recovery.md)")
+	case a.unverified > 0:
+		return j.tell("chunks-offline", health.Failure, "chunks cannot be read or written: their replicas on running chunk servers were being written at a crash, "+
+			"and must first be compared with those on chunk servers that are down"+missing,
+			"start these chunk servers; if they are lost for good, drop them with rm-cs -f, which may lose writes that were not flushed")
 	case a.lost > 0:
-		return j.tell("chunks-offline", health.Failure, "parts cannot be read or written: all their copies are on chunk servers that are away"+missing, "start these chunk servers; if they are lost for good, see the runbook (docs/recovery.md)")
+		return j.tell("chunks-offline", health.Failure, "parts cannot be read or written: all their good copies are on chunk servers that are away"+missing, "start these chunk servers; if they are lost for good, see the runbook (docs/recovery.md)")
 	case n.Unwritable > 0 && down:
 		return j.tell("chunks-blocked", health.Blocked, fmt.Sprintf("writes to parts wait: fewer than %d copies are up; others are on chunk servers that are away%s", j.policy.Min, missing), "start these chunk servers")
 	case n.Unwritable > 0 && short != "":
@@ -102,6 +107,15 @@ func (j *volumeJudge) copies(n fsm.Counts, a ailing) bool {
 		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted, and they are being made", "")
 	}
 	return false
+}
+
+// hasUnverified reports whether a server that is up has a replica which was open when it crashed.
+// Such a replica waits for the others (R6confirm).
+func (l *Leader) hasUnverified(k fsm.ChunkKey, c *fsm.Chunk) bool {
+	return slices.ContainsFunc(c.Insync, func(server uint32) bool {
+		s := l.sessions.Get(server)
+		return s != nil && (s.Health(k) == sessions.ProcessDied || s.Health(k) == sessions.MachineDied)
+	})
 }
 
 // newChunks reports a volume that cannot get new chunks.
