@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/hapb"
@@ -80,9 +81,22 @@ func (a *app) reportUnreachable(s client.Silence) {
 	if len(s.Silent) == s.Known {
 		text += pathOf(s.Silent)
 	}
+	text += a.fullMetadataDisks()
 	if a.silence.Swap(text) == nil { // a command may have several clients
 		fmt.Fprintf(a.err, "%s; waiting\n", text)
 	}
+}
+
+// fullMetadataDisks names this host's metadata servers whose disks are full. Without a quorum no
+// server can report that.
+func (a *app) fullMetadataDisks() (text string) {
+	all, _ := readServices(a.layout()) // it only adds a hint
+	for _, s := range all {
+		if s.Kind == "mds" && meta.DiskIsFull(s.Dir) {
+			text += fmt.Sprintf("; the disk of metadata server %d on this host is full: free space in %s, then start mdsd", s.ID, s.Dir)
+		}
+	}
+	return text
 }
 
 // unreachableText lists the metadata servers that do not answer, by the addresses that make-mds was

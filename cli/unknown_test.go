@@ -42,7 +42,7 @@ func TestSlipsBetweenWords(t *testing.T) {
 
 func TestSilentMetadataServersAreNamedOnce(t *testing.T) {
 	var said strings.Builder
-	a := &app{err: &said}
+	a := &app{err: &said, env: func(string) string { return t.TempDir() }}
 	for range 2 {
 		a.reportUnreachable(client.Silence{Known: 3, Silent: []string{"10.0.0.2:2511", "[fd00::3]:2511"}})
 	}

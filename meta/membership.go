@@ -65,6 +65,7 @@ type heard struct {
 	goal      uint64 // what was committed then
 	rounds    int    // how often in a row it had the goal of the round before
 	load      *metapb.MdsLoad
+	disk      *metapb.DiskSpace
 	lag       lag
 	receivers []string // of events
 	// protection is the revision that it goes by, once it can prove who it is.
@@ -180,7 +181,7 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 		h.lag = lag{}
 	}
 	h.lag.note(applied, committed, time.Duration(in.UnheardMs)*time.Millisecond)
-	h.receivers = in.Receivers
+	h.receivers, h.disk = in.Receivers, in.Disk
 	h.at, h.from, h.goal, h.load = time.Now(), in.Address, committed, in.Load
 	h.protection, h.machine = in.Protection, in.Node
 	h.behind = committed - min(committed, applied)

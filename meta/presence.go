@@ -52,6 +52,7 @@ func (s *Server) presence(ctx context.Context) {
 		if err := s.remember(); err != nil {
 			s.log.Warn("what is committed cannot be kept", "error", err)
 		}
+		s.disk.Store(diskSpace(s.config.Dir))
 		if c != nil && !s.Leading() {
 			s.present(ctx, c)
 		}
@@ -98,7 +99,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	in := &metapb.PresentMdsRequest{
 		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
 		Applied: s.node.raft.AppliedIndex(), Load: s.load.measure(), Protection: s.protection.proves(), Node: s.machine(),
-		UnheardMs: uint32(min(s.unheard(), time.Hour).Milliseconds()), Receivers: s.receivers(),
+		UnheardMs: uint32(min(s.unheard(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}
 	s.key.offer(in)
 	reply, err := c.PresentMds(metadata.AppendToOutgoingContext(ctx, position.Header, s.saysSeen()), in)

@@ -82,6 +82,7 @@ import (
 	"pstorage/meta/ha"
 	"pstorage/meta/leader"
 	"pstorage/meta/lockfile"
+	"pstorage/meta/metapb"
 	"pstorage/meta/position"
 	"pstorage/meta/rules"
 	"pstorage/meta/targets"
@@ -168,6 +169,7 @@ type Server struct {
 	seen  *position.Record // what this server has seen committed
 
 	passwords passwords
+	disk      atomic.Pointer[metapb.DiskSpace]                 // of the directory, as last measured
 	link      atomic.Pointer[func(revoked func() bool) string] // makes a link to the web console; nil: there is none
 
 	stop    context.CancelFunc
@@ -422,6 +424,7 @@ func (s *Server) begin(ctx context.Context) error {
 	l.Watch(served.Duplicates)
 	l.Watch(t.members.duplicates)
 	l.Watch(t.members.lagging)
+	l.Watch(t.members.fullDisks)
 	l.Watch(t.members.unequalReceivers)
 	l.Watch(t.copies.conditions)
 	l.Watch(t.members.authorityConditions)

@@ -1,0 +1,78 @@
+package meta
+
+import (
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/health"
+	"pstorage/meta/metapb"
+)
+
+// A metadata server's disk is low on space below a tenth of its size or lowSpace, whichever is
+// less. It is almost full below a tenth of that.
+const (
+	lowSpace   = 4 << 30
+	spaceShare = 10
+)
+
+// diskSpace measures the file system of a directory; nil if that fails.
+func diskSpace(dir string) *metapb.DiskSpace {
+	var fs unix.Statfs_t
+	if unix.Statfs(dir, &fs) != nil || fs.Blocks == 0 {
+		return nil
+	}
+	space := &metapb.DiskSpace{Free: fs.Bavail * uint64(fs.Bsize), Total: fs.Blocks * uint64(fs.Bsize)}
+	if fs.Files > 0 && fs.Ffree == 0 { // without inodes, no snapshot of the state can be written
+		space.Free = 0
+	}
+	return space
+}
+
+// spaceSeverity judges a metadata server's disk. One that was not measured counts as healthy.
+func spaceSeverity(space *metapb.DiskSpace) health.Severity {
+	switch low := min(space.GetTotal()/spaceShare, lowSpace); {
+	case space.GetFree() < low/spaceShare:
+		return health.Degraded
+	case space.GetFree() < low:
+		return health.Warning
+	}
+	return health.Healthy
+}
+
+// DiskIsFull reports whether the file system of a metadata server's directory is full or almost so.
+func DiskIsFull(dir string) bool { return spaceSeverity(diskSpace(dir)) == health.Degraded }
+
+// fullDisks is a health.Source. The last report of a server that is down still counts, since a full
+// disk is the likely reason.
+func (m *membership) fullDisks(v *fsm.View, add func(health.Condition)) {
+	for _, member := range v.MetadataServers() {
+		id := fsm.MemberNumber(member.Id)
+		severity := spaceSeverity(m.diskOf(id))
+		c := health.Condition{Code: "metadata-disk-full", Severity: severity, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Step: uint8(severity),
+			What:   "disk is low on space. A metadata server stops when its disk is full",
+			Advice: "free space on the file system of its directory (list-services), or replace the server (make-mds, then rm-mds)"}
+		switch {
+		case severity == health.Healthy:
+			continue
+		case !m.up(id):
+			c.What = "disk was full or almost full when the server went down"
+		case severity == health.Degraded:
+			c.What = "disk is full or almost full. The server is about to stop, and the cluster stops without a quorum"
+		}
+		add(c)
+	}
+}
+
+func (m *membership) diskOf(id uint64) *metapb.DiskSpace {
+	if serverID(id) == m.t.node.id {
+		return m.t.disk.Load()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if h := m.heard[id]; h != nil {
+		return h.disk
+	}
+	return nil
+}
