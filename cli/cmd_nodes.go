@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
-	"pstorage/meta/trust/join"
 )
 
 func (a *app) listNodesCommand() *cobra.Command {
@@ -40,6 +38,7 @@ func (a *app) revokeNodeCommand() *cobra.Command {
 		Use: "revoke-node NODE", Short: "Shut a machine out of the cluster",
 		Long: `Shut a machine out of the cluster: its connections to the metadata servers end within seconds, and its certificate is worth nothing any more. NODE is its id, or its name
 if only one has that (list-nodes). It can join again with the password, or a new token.
+Its unused tokens, its console links and their sessions are revoked with it.
 
 This is refused while a metadata server runs there, which would go on (rm-mds takes it out), or while chunks have their only good copies there (rm-cs moves them away).
 A machine that was a metadata server knows the cluster's keys: if it was stolen, make a new cluster.`,
@@ -72,8 +71,14 @@ func (a *app) revokeNode(ctx context.Context, meta metapb.MetaClient, which stri
 	if err != nil {
 		return a.explain("node "+which, err)
 	}
+	if left.GetRemainingTokens() > 0 {
+		fmt.Fprintln(a.err, "warning: unused tokens stay valid, and this machine may have issued them: upgrade all metadata servers, then run list-tokens and revoke-token")
+	}
 	return a.show(node, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "machine %s (%s) is shut out\n", node.Machine, node.ID)
+		if n := left.GetRevokedTokens(); err == nil && n > 0 {
+			_, err = fmt.Fprintf(w, "unused tokens revoked with it: %d\n", n)
+		}
 		for _, s := range left.GetServers() {
 			_, lineErr := fmt.Fprintf(w, "its chunk server %d is offline from now on: the cluster copies its %d chunks from others\n", s.GetId(), s.GetReplicas())
 			err = errors.Join(err, lineErr)
@@ -104,42 +109,4 @@ func nodeNamed(all []print.Node, which string) (found print.Node, err error) {
 		return found, nil
 	}
 	return found, usagef("%d nodes are called %s, as after auth-node was run twice there: give the id (list-nodes), and revoke all of them if the machine is lost", count, which)
-}
-
-func (a *app) makeTokenCommand() *cobra.Command {
-	var roles string
-	var valid time.Duration
-	cmd := &cobra.Command{
-		Use: "make-token", Short: "Make a token with which one machine can join the cluster",
-		Long: `Make a token with which one machine can join the cluster (auth-node --token-file), once, and write it to standard output.
-Whoever has it can join: hand it on like a password.`,
-		Example: "  pstorage -c pcs1 make-token --roles client --valid 2h >token",
-		Args:    exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error { return a.makeToken(ctx, meta, roles, valid) })
-		},
-	}
-	cmd.Flags().StringVar(&roles, "roles", "client", "what the machine may do: `ROLE`s, apart by commas (metadata, chunks, client, admin, viewer)")
-	cmd.Flags().DurationVar(&valid, "valid", 24*time.Hour, "for how long it can be used, at most 720h")
-	return cmd
-}
-
-func (a *app) makeToken(ctx context.Context, meta metapb.MetaClient, roles string, valid time.Duration) error {
-	reply, err := meta.ListNodes(ctx, &metapb.ListNodesRequest{})
-	if err != nil {
-		return a.explain("token", err)
-	}
-	token, err := join.NewToken(reply.Authority)
-	if err != nil {
-		return err
-	}
-	hash := join.Hash(token.Secret[:])
-	_, err = meta.CreateToken(ctx, &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second)})
-	if err != nil {
-		return a.explain("token", err)
-	}
-	return a.show(map[string]string{"token": token.String()}, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, token)
-		return err
-	})
 }

@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
+	"pstorage/meta/trust/join"
 )
 
 // record has the log of events say what administrators have changed, and from which machine.
@@ -158,6 +159,8 @@ func (s *Server) trustEvent(req any) (none events.Event) {
 		return event("node-revoked", "was revoked", machine)
 	case *metapb.CreateTokenRequest:
 		return event("token-made", "a token was made, by which a machine can join with the roles "+in.Roles)
+	case *metapb.RevokeTokenRequest:
+		return event("token-revoked", "token "+join.TokenID(in.Id)+" was revoked")
 	case *metapb.SetProtectionRequest:
 		if in.Crc != nil {
 			return event("protection-changed", "encrypt-data is "+either(in.GetCrc(), "off", "on"))

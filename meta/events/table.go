@@ -142,6 +142,7 @@ var Kinds = []Kind{
 	{Code: "node-revoked", System: Trust, Object: health.Host},
 	{Code: "node-refused", System: Trust, Severity: Warning, Object: health.Host, Hourly: few},
 	{Code: "token-made", System: Trust, Hourly: many},
+	{Code: "token-revoked", System: Trust, Hourly: many},
 	{Code: "console-access", System: Trust, Hourly: many},
 	{Code: "protection-changed", System: Trust},
 	{Code: "certificate-expires", System: Trust, Severity: Warning, Object: health.Host, Ended: "the certificate was renewed, or no daemon uses it any more"},

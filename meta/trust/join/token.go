@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/hex"
 	"errors"
 	"strings"
 
@@ -42,6 +43,10 @@ var tokenCode = base64.RawURLEncoding.Strict()
 func (t Token) String() string {
 	return strings.Join([]string{tokenPrefix, tokenCode.EncodeToString(t.ID[:]), tokenCode.EncodeToString(t.Secret[:]), tokenCode.EncodeToString(t.Authority[:])}, ".")
 }
+
+// TokenID formats the public part of a token for commands and events. Unlike its form in the token,
+// it cannot begin with a dash.
+func TokenID(id []byte) string { return hex.EncodeToString(id) }
 
 // ParseToken reads one.
 func ParseToken(text string) (t Token, err error) {
