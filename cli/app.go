@@ -64,6 +64,7 @@ type app struct {
 
 // run executes a command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string) int {
+	a.out, a.err = print.Escaped(a.out), print.Escaped(a.err) // names and messages come from other users and hosts
 	root := a.root()
 	root.SetArgs(args)
 	root.SetIn(a.in)
@@ -98,7 +99,7 @@ func (a *app) show(view any, text func(io.Writer) error) error {
 // much.
 func (a *app) say(format string, args ...any) {
 	if !a.json {
-		fmt.Fprintf(a.out, format+"\n", args...)
+		fmt.Fprintf(a.out, format+"\n", print.OneLine(args)...)
 	}
 }
 

@@ -95,12 +95,12 @@ func (a *app) shamanTopCommand() *cobra.Command {
 					if err != nil {
 						return err
 					}
-					return print.HATables(&page, view, f.grouped)
+					return print.HATables(print.Escaped(&page), view, f.grouped)
 				})
 				if err != nil {
 					return err
 				}
-				if _, err := fmt.Fprint(a.out, clearScreen, page.String()); err != nil {
+				if _, err := fmt.Fprint(print.Unescaped(a.out), clearScreen, page.String()); err != nil {
 					return err
 				}
 				if pause(ctx, topEvery) != nil {

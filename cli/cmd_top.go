@@ -32,7 +32,10 @@ When no metadata server answers, the last picture stays, with its age.`,
 			defer meta.Close()
 			a.silence.Store("no metadata server answers") // so that nothing is written across the screen, which says so itself
 			return untilEnded(cmd, func(ctx context.Context) error {
-				return top.Run(ctx, a.cluster, a.withHistory(meta, func(ctx context.Context) (print.Status, error) { return a.status(ctx, meta, topEvents) }))
+				return top.Run(ctx, a.cluster, a.withHistory(meta, func(ctx context.Context) (print.Status, error) {
+					status, err := a.status(ctx, meta, topEvents)
+					return print.OneLine(status), err // top draws on the terminal itself
+				}))
 			})
 		},
 	}

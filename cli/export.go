@@ -19,6 +19,7 @@ import (
 	"pstorage/backup/stream"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/cli/print"
 	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
@@ -31,7 +32,7 @@ const (
 )
 
 func (a *app) outIsTerminal() bool {
-	f, ok := a.out.(*os.File)
+	f, ok := print.Unescaped(a.out).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
@@ -169,7 +170,7 @@ func (a *app) exportSnapshot(ctx context.Context, meta metapb.MetaClient, found 
 	if o.output != "" {
 		return a.exportToFile(ctx, s, h, o.output)
 	}
-	w, err := stream.NewWriter(a.out, h)
+	w, err := stream.NewWriter(print.Unescaped(a.out), h)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/cli/print"
 	"pstorage/cli/systemd"
 	"pstorage/cs/hotplug"
 	"pstorage/meta/metapb"
@@ -125,7 +126,7 @@ func (h *hotplugCluster) runner(ctx context.Context) hotplug.Runner {
 	h.log.Info("systemd does not have pstorage's units here: chunk servers run as children of this daemon, and end with it")
 	return &hotplug.Children{Log: h.log, Command: func(ctx context.Context, dir string) *exec.Cmd {
 		command := h.command(ctx, append([]string{"csd", "-r", dir}, h.serverOptions()...)...)
-		command.Stderr = h.app.err
+		command.Stderr = print.Unescaped(h.app.err) // the file itself: a pipe would end with this process
 		return command
 	}}
 }

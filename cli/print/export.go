@@ -38,6 +38,7 @@ func (e *ExportFile) Add(r stream.Record) {
 
 // ExportFileText writes the view.
 func ExportFileText(w io.Writer, e ExportFile) error {
+	e = OneLine(e)
 	since := e.Base
 	if since == uuidText(nil) {
 		since = "nothing: it is a full export"

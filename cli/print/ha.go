@@ -133,6 +133,7 @@ func partText(p *hapb.Part) string {
 
 // HATables writes nodes and resources. If grouped, resources are apart by what becomes of them.
 func HATables(w io.Writer, all HA, grouped bool) error {
+	all = OneLine(all)
 	if all.Cluster != "" {
 		fmt.Fprintf(w, "Cluster '%s'\n", all.Cluster)
 	}
@@ -247,6 +248,7 @@ func haResources(w io.Writer, title string, resources []HAResource) error {
 
 // HADetails writes all about a resource.
 func HADetails(w io.Writer, r HAResource) error {
+	r = OneLine(r)
 	rows := [][]string{{"Resource:", r.Name}, {"Status:", r.Status}, {"Node:", cmp.Or(r.Node, "-")}}
 	for _, optional := range [][]string{{"Reason:", r.Reason}, {"Moves to:", r.MovingTo}, {"May be on:", strings.Join(r.Nodes, ", ")}, {"Role:", r.Role}} {
 		if optional[1] != "" {

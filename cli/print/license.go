@@ -40,6 +40,7 @@ func (l *License) Line() string {
 
 // LicenseText writes a license for people. hwid is the cluster's.
 func LicenseText(w io.Writer, hwid string, l *License) error {
+	l = OneLine(l)
 	if _, err := fmt.Fprintf(w, "HWID: %s\n", hwid); err != nil {
 		return err
 	}

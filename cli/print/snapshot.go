@@ -100,6 +100,7 @@ func parentOf(s Snapshot, listed []Snapshot) string {
 
 // SnapshotText writes all details of a snapshot.
 func SnapshotText(w io.Writer, s Snapshot) error {
+	s = OneLine(s)
 	parent := s.Parent
 	if parent == uuid.Nil.String() {
 		parent = "none"
@@ -142,6 +143,7 @@ func (s Snapshot) lun() string {
 
 // LUNSnapshotText writes all details of a snapshot in the format of the administrator's guide.
 func LUNSnapshotText(w io.Writer, s Snapshot) error {
+	s = OneLine(s)
 	_, err := fmt.Fprintf(w, "Target: %s\nLUN: %s\nCreated: %s\nParent: %s\nDescription: %s\n",
 		s.Target, s.lun(), s.created(), s.Parent, cmp.Or(s.Description, "None"))
 	return err

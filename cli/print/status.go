@@ -191,6 +191,7 @@ func (s Status) Blocks(o Options) (out []Block) {
 // StatusText writes the output of stat, with at most so many rows of each table; 0: all. Then
 // it leaves out events: a program that searches the text shall find only what holds now.
 func StatusText(w io.Writer, s Status, most int) error {
+	s = OneLine(s)
 	var out strings.Builder
 	for _, l := range s.Summary(true) {
 		out.WriteString(l.Text + "\n")

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/clipperhouse/displaywidth"
 
@@ -242,14 +241,4 @@ func Table(w io.Writer, header []string, rows [][]string) error {
 		b.Rows = append(b.Rows, r)
 	}
 	return b.write(w, 0)
-}
-
-// printable replaces what would break a line or command a terminal.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) {
-			return ' '
-		}
-		return r
-	}, s)
 }

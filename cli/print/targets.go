@@ -176,6 +176,7 @@ const mebi = 1 << 20
 
 // TargetText writes all details of a target. It leaves out properties that are not set.
 func TargetText(w io.Writer, t Target) error {
+	t = OneLine(t)
 	var text strings.Builder
 	line := func(name, value string) {
 		if value != "" {
@@ -233,6 +234,7 @@ func SessionTable(w io.Writer, sessions []Session) error {
 
 // Connected lists the initiators that prevent the stop of a target.
 func Connected(w io.Writer, t Target) error {
+	t = OneLine(t)
 	var text strings.Builder
 	text.WriteString("initiators still connected\n")
 	for _, s := range t.Sessions {
@@ -253,6 +255,7 @@ func (s *Session) host() string {
 
 // InUse lists the initiators that are logged in to a target, and may use one of its LUNs.
 func InUse(w io.Writer, lun uint32, t Target) error {
+	t = OneLine(t)
 	var text strings.Builder
 	fmt.Fprintf(&text, "LUN %d may be in use: these initiators are logged in to target %s\n", lun, t.IQN)
 	for _, s := range t.Sessions {

@@ -175,6 +175,7 @@ func (v Volume) used() string {
 
 // VolumeTable writes volumes as a table.
 func VolumeTable(w io.Writer, volumes []Volume) error {
+	volumes = OneLine(volumes)
 	header, rows := []string{"NAME", ">SIZE", ">CHUNKS", ">REPLICAS", "STATUS", "USED BY"}, make([][]string, 0, len(volumes))
 	clones := slices.ContainsFunc(volumes, func(v Volume) bool { return v.CloneOf != "" })
 	if clones {
@@ -204,6 +205,7 @@ func VolumeTable(w io.Writer, volumes []Volume) error {
 
 // VolumeAttributes writes the output of get-attr.
 func VolumeAttributes(w io.Writer, v Volume) error {
+	v = OneLine(v)
 	var lines strings.Builder
 	fmt.Fprintf(&lines, "File: '/%s'\nAttributes:\n", v.Name)
 	if !v.Directory {
