@@ -41,10 +41,11 @@ const (
 // the state machine; Raft's configuration is made to follow that (reconcile.go), by one goroutine.
 // What is heard from members is memory of this leader alone.
 type membership struct {
-	t     *term
-	alive context.Context // until the term ends
-	began time.Time
-	kick  chan struct{} // there may be something to reconcile
+	t      *term
+	alive  context.Context // until the term ends
+	began  time.Time
+	kick   chan struct{} // there may be something to reconcile
+	claims claimTable
 
 	mu     sync.Mutex
 	heard  map[uint64]*heard

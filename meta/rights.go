@@ -152,8 +152,11 @@ func permitted(ctx context.Context, method string) error {
 
 // permitted logs who may not send a request.
 func (s *Server) permitted(ctx context.Context, method string) error {
-	err := permitted(ctx, method)
-	if caller, known := grpcpeer.FromContext(ctx); err != nil && known {
+	return s.logRefusal(ctx, permitted(ctx, method))
+}
+
+func (s *Server) logRefusal(ctx context.Context, err error) error {
+	if caller, known := grpcpeer.FromContext(ctx); status.Code(err) == codes.PermissionDenied && known {
 		s.refusals.Say("a request was refused", caller.Addr, err)
 	}
 	return err
@@ -164,6 +167,9 @@ func (s *Server) authorize(ctx context.Context, req any, info *grpc.UnaryServerI
 		return nil, err
 	}
 	s.copies.hears(ctx)()
+	if err := s.checkClaims(ctx, req); err != nil {
+		return nil, err
+	}
 	return handler(ctx, req)
 }
 
@@ -174,5 +180,5 @@ func (s *Server) authorizeStream(srv any, stream grpc.ServerStream, info *grpc.S
 	defer s.strangers.enter(stream.Context())()
 	heard := s.copies.hears(stream.Context())
 	heard()
-	return handler(srv, &heardStream{stream, heard})
+	return handler(srv, &claimStream{&heardStream{stream, heard}, s})
 }

@@ -1,6 +1,7 @@
 package targets
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/targetpb"
+	"pstorage/meta/trust/transport"
 )
 
 // A host creates an identity once, and keeps it in its folder; targets are registered under that. A
@@ -145,7 +147,8 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	from := &targetpb.Host{Id: in.HostId, Name: in.Host, Address: address(ctx), Place: in.Place}
 	host = in.Host
 	var claims []claim
-	var stale bool // the record of the host is outdated
+	var stale bool   // the record of the host is outdated
+	var owner []byte // the machine that the host belongs to from now on
 	err = s.leader.View(func(v *fsm.View) error {
 		if !v.KnowsHosts() {
 			return nil
@@ -158,7 +161,12 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 		}
 		host = from.Id
 		known := v.Host(host)
-		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place || known.Address != from.Address)
+		owner = known.GetNode()
+		if machine, proven := transport.PeerOf(ctx); proven && v.KnowsAccess() {
+			owner = machine.Node[:] // Claim.Check has passed
+		}
+		stale = in.HostId != "" && (known == nil || known.Name != from.Name || known.Place != from.Place ||
+			known.Address != from.Address || !bytes.Equal(known.Node, owner))
 		if stale || in.HostId == "" {
 			claims = claimsOn(v, from)
 		}
@@ -170,7 +178,7 @@ func (s *Service) admit(ctx context.Context, in *targetpb.SyncRequest) (host str
 	if other, err = s.take(host, from, claims, in); other != nil || err != nil || !stale {
 		return host, other, err
 	}
-	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address}
+	record := &fsmpb.Host{Id: from.Id, Name: from.Name, Place: from.Place, Address: from.Address, Node: owner}
 	_, err = s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetHost{SetHost: &fsmpb.SetHost{Host: record}}})
 	return host, nil, err
 }

@@ -21,7 +21,7 @@
 //     serves its target has the lease, and no initiator is connected there or the administrator has
 //     forced it. The lease of any other client is never overridden: it runs out by itself.
 //   - Secrets are in the clear only in the answers to Sync, for the accounts of the node's own
-//     targets.
+//     targets. The server checks first that the host belongs to the caller (claim.go).
 //
 // Revisions in answers to Sync are digests of the answer: they are the same on every leader,
 // whatever happened in between.
