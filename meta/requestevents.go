@@ -40,7 +40,7 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 
 // eventOf describes a request. The code is empty if the request is worth no event.
 func (s *Server) eventOf(req any) events.Event {
-	for _, describe := range [...]func(any) events.Event{volumeEvent, s.snapshotEvent, serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent} {
+	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent, serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent} {
 		if e := describe(req); e.Code != "" {
 			return e
 		}
@@ -90,6 +90,44 @@ func volumeEvent(req any) (none events.Event) {
 		return event("quota-set", either(in.Limit == 0, "its quota was removed", fmt.Sprintf("its quota was set to %d bytes", in.Limit)), named(in.Path)...)
 	}
 	return none
+}
+
+// removalEvent describes what a mount removes, or replaces by a rename.
+func (s *Server) removalEvent(req any) (none events.Event) {
+	switch in := req.(type) {
+	case *metapb.RemoveNameRequest:
+		if e := s.entryEvent(in.Folder, in.Name, "was removed"); e.Code != "" {
+			return e
+		}
+		return event("file-removed", "was removed", in.Name) // if it succeeds, the name has just appeared
+	case *metapb.RenameRequest:
+		if in.How == metapb.RenameRequest_REPLACE && (in.Folder != in.NewFolder || in.Name != in.NewName) {
+			return s.entryEvent(in.NewFolder, in.NewName, "was replaced by a rename")
+		}
+	}
+	return none
+}
+
+// entryEvent gives ordinary files a code of their own, so that they do not use up the hourly limit
+// for volumes and quotas.
+func (s *Server) entryEvent(folder uint64, name, what string) (e events.Event) {
+	_ = s.View(func(v *fsm.View) error { // without an entry there is no event
+		f, err := v.Entry(folder, name)
+		if err != nil {
+			return err
+		}
+		e = event("file-removed", what, named(f.Path)...)
+		switch {
+		case f.Node.Quota != nil:
+			e.Code, e.What = "quota-set", what+", with its quota"
+		case v.HasSnapshots(f.ID):
+			e.Code, e.What = "volume-removed", what+", with its snapshots"
+		case !f.Node.Directory && f.Node.Posix == nil: // not created through a mount
+			e.Code = "volume-removed"
+		}
+		return nil
+	})
+	return e
 }
 
 func (s *Server) snapshotEvent(req any) (none events.Event) {

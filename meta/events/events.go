@@ -136,8 +136,23 @@ func New(state State, log *slog.Logger) *Log {
 func (l *Log) Report(e Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.exceedsBound(e) {
+		e = Event{Code: e.Code, What: tooMany}
+	}
 	now := time.Now()
 	l.enqueue(happened{e, now, now, 1})
+}
+
+// exceedsBound reports whether the queue alone has an hour's worth of other events of the kind. A
+// burst of them must not displace events of other kinds. l.mu is held.
+func (l *Log) exceedsBound(e Event) bool {
+	bound, others := KindOf(e.Code).Hourly, 0
+	for _, h := range l.queue {
+		if h.Code == e.Code && (h.What != e.What || !slices.Equal(h.Objects, e.Objects)) {
+			others++
+		}
+	}
+	return bound > 0 && others > bound
 }
 
 // enqueue adds an event, unless too many wait. l.mu is held.

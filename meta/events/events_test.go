@@ -307,3 +307,18 @@ func TestTheManualHasEveryEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestABurstOfOneKindDisplacesNoOtherEvent(t *testing.T) {
+	l := New(nil, slog.New(slog.DiscardHandler))
+	for i := range 2 * mostQueued {
+		l.Report(Event{Code: "file-removed", Objects: []string{fmt.Sprint(i)}, What: "was removed"})
+	}
+	l.Report(Event{Code: "node-revoked", What: "was revoked"})
+	var total uint64
+	for _, h := range l.queue {
+		total += h.count
+	}
+	if l.lost != 0 || total != 2*mostQueued+1 || len(l.queue) > 2*many {
+		t.Errorf("%d lines count %d events, and %d are lost", len(l.queue), total, l.lost)
+	}
+}

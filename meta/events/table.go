@@ -112,6 +112,7 @@ var Kinds = []Kind{
 	{Code: "volume-created", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-changed", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-removed", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "file-removed", System: Volumes, Object: health.File, Hourly: many},
 	{Code: "snapshot-taken", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-deleted", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},

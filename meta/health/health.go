@@ -60,6 +60,7 @@ const (
 	MetadataServer = "metadata server"
 	Host           = "host"
 	Folder         = "folder"
+	File           = "file"
 	Disk           = "disk"
 	Target         = "target"
 	Resource       = "resource"

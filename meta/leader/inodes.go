@@ -165,7 +165,7 @@ func (l *Leader) RemoveName(ctx context.Context, in *metapb.RemoveNameRequest) (
 		return nil, posixStatus(err)
 	}
 	c.Directory = in.Directory
-	_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: c}})
+	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: c}})
 	end(err == nil)
 	return &metapb.RemoveNameReply{}, posixStatus(err)
 }
@@ -236,6 +236,6 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		c.Replaced = replaced
 		defer func() { end(false) }()
 	}
-	_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Rename{Rename: c}})
+	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_Rename{Rename: c}})
 	return &metapb.RenameReply{}, l.entryStatus(err, in.Folder, in.NewFolder)
 }
