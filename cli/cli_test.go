@@ -381,7 +381,7 @@ func TestPasswordIsTakenTwiceOrFromAFile(t *testing.T) {
 		"missing":   {app{}, false, file + "x", "", exitFailure},
 	} {
 		got, err := c.a.password(c.ask, c.file, true)
-		if got != c.want || exitCode(err) != c.code {
+		if strings.Join(got, "|") != c.want || exitCode(err) != c.code {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}

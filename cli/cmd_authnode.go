@@ -51,8 +51,8 @@ Who can read /etc/pstorage/clusters/CLUSTER/auth_digest.key can do what the mach
 	return cmd
 }
 
-// joining tries once to join a cluster, over a connection to a metadata server.
-type joining func(ctx context.Context, c net.Conn, m join.Machine) (*trust.Credentials, error)
+// joining asks the metadata servers for a certificate.
+type joining func(ctx context.Context, servers []string, m join.Machine) (*trust.Credentials, error)
 
 func (a *app) authNode(ctx context.Context, n authNode) error {
 	if err := a.needCluster(); err != nil {
@@ -83,9 +83,7 @@ func (a *app) authNode(ctx context.Context, n authNode) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
-	got, err := askToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
-		return attempt(ctx, c, join.Machine{Cluster: a.cluster, Name: host.name, Roles: roles})
-	})
+	got, err := attempt(ctx, servers, join.Machine{Cluster: a.cluster, Name: host.name, Roles: roles})
 	if err != nil {
 		return notJoined(a.cluster, err)
 	}
@@ -165,16 +163,24 @@ func (a *app) joining(n authNode) (joining, error) {
 		if err != nil {
 			return nil, usagef("%s: %w", n.tokenFile, err)
 		}
-		return func(ctx context.Context, c net.Conn, m join.Machine) (*trust.Credentials, error) {
-			return join.WithToken(ctx, c, m, token)
+		return func(ctx context.Context, servers []string, m join.Machine) (*trust.Credentials, error) {
+			return askToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
+				return join.WithToken(ctx, c, m, token)
+			})
 		}, nil
 	}
 	password, err := a.password(true, n.passwordFile, false)
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, c net.Conn, m join.Machine) (*trust.Credentials, error) {
-		return join.WithPassword(ctx, c, m, password)
+	return func(ctx context.Context, servers []string, m join.Machine) (got *trust.Credentials, err error) {
+		err = password.try(func(password string) error {
+			got, err = askToJoin(ctx, servers, func(ctx context.Context, c net.Conn) (*trust.Credentials, error) {
+				return join.WithPassword(ctx, c, m, password)
+			})
+			return err
+		}, func(err error) bool { return errors.Is(err, join.ErrPassword) })
+		return got, err
 	}, nil
 }
 

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/pem"
@@ -9,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -199,11 +197,7 @@ func (a *app) setConsoleAccount(cmd *cobra.Command, name string, request *metapb
 // input.
 func (a *app) consolePassword() (string, error) {
 	if !a.interactive {
-		line, err := bufio.NewReader(io.LimitReader(a.in, signin.MaxPassword+3)).ReadString('\n')
-		if errors.Is(err, io.EOF) {
-			err = nil
-		}
-		return strings.TrimRight(line, "\r\n"), err
+		return a.secretLine(signin.MaxPassword)
 	}
 	first, err := a.prompt("Enter password: ")
 	if err != nil {

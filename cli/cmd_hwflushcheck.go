@@ -111,7 +111,7 @@ func loadCode(path string) (flushcheck.Code, error) {
 	if err != nil {
 		return flushcheck.Code{}, fmt.Errorf("the code: %w", err)
 	}
-	code, err := flushcheck.ParseCode(text)
+	code, err := flushcheck.ParseCode(text[0])
 	if err != nil {
 		return code, usagef("%s: %w", path, err)
 	}

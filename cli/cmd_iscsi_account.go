@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -39,11 +37,11 @@ func needUser(user string) error {
 // secret asks twice for a new CHAP secret. Without a terminal it reads a line of standard input.
 func (a *app) secret() ([]byte, error) {
 	if !a.interactive {
-		line, err := bufio.NewReader(io.LimitReader(a.in, maxSecret+3)).ReadBytes('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
+		line, err := a.secretLine(maxSecret)
+		if err != nil {
 			return nil, err
 		}
-		return checkSecret(bytes.TrimRight(line, "\r\n"))
+		return checkSecret([]byte(line))
 	}
 	first, err := a.prompt("Enter password: ")
 	if err != nil {

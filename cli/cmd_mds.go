@@ -54,7 +54,7 @@ func (a *app) makeMDSCommand() *cobra.Command {
 		Long: `Create a metadata server in a folder: with -I the first one of a new cluster, else a further one of a cluster that runs.
 A cluster goes on as long as more than half of its metadata servers do: have three or five of them.
 
-A cluster with a password (-p) whose address others can reach talks to nobody but machines that have joined it (auth-node), this one included.
+A cluster with a password (-p) whose address others can reach talks to nobody but machines that have joined it (auth-node). With -I, this machine joins at once.
 
 Without -a it gets this host's address in the cluster's back network (-I: --net-back). It uses two ports: the one given (2510 by default) between metadata servers, and the next one for everyone else.
 Its address is added to the cluster's bs.list on this machine. A further one becomes part of the cluster when it is started.`,
@@ -101,9 +101,7 @@ func (a *app) makeMDS(cmd *cobra.Command, m makeMDS) (err error) {
 		if err := a.checkNoCluster(cmd.Context(), m.address); err != nil {
 			return err
 		}
-		if err = meta.Create(m.dir, meta.CreateOptions{Cluster: a.cluster, Password: password, Address: m.address, Closed: closed, Networks: m.networks}); err == nil {
-			err = errors.Join(discovery.Forget(a.layout()), a.keepNetworks(m.networks))
-		}
+		err = a.createCluster(m, password[0], closed)
 	} else {
 		list = append(list, a.servers...)
 		made.ID, err = a.joinMDS(cmd, m, password)
@@ -127,6 +125,23 @@ func (a *app) makeMDS(cmd *cobra.Command, m makeMDS) (err error) {
 		_, err := fmt.Fprintf(w, "%s\nstart it: %s\n", what, start)
 		return err
 	})
+}
+
+// createCluster creates the first metadata server. If the cluster is closed, this machine joins it
+// at once.
+func (a *app) createCluster(m makeMDS, password string, closed bool) error {
+	options := meta.CreateOptions{Cluster: a.cluster, Password: password, Address: m.address, Closed: closed, Networks: m.networks}
+	if closed {
+		host, err := a.thisHost()
+		if err != nil {
+			return err
+		}
+		options.Founder = &meta.Founder{Machine: host.name, Save: a.saveCredentials}
+	}
+	if err := meta.Create(m.dir, options); err != nil {
+		return err
+	}
+	return errors.Join(discovery.Forget(a.layout()), a.keepNetworks(m.networks))
 }
 
 // metadataRoom is the free space that the guide asks for on a metadata server's disk.
@@ -212,14 +227,18 @@ func (a *app) checkNoCluster(ctx context.Context, address string) error {
 }
 
 // joinMDS makes a further metadata server and returns its id.
-func (a *app) joinMDS(cmd *cobra.Command, m makeMDS, password string) (uint64, error) {
+func (a *app) joinMDS(cmd *cobra.Command, m makeMDS, password passwords) (id uint64, err error) {
 	mds, err := a.addresses()
 	if err != nil {
 		return 0, fmt.Errorf("%w (-I creates a new cluster)", err)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), a.timeout)
 	defer cancel()
-	id, err := meta.Join(ctx, m.dir, meta.JoinOptions{Cluster: a.cluster, Password: password, Address: m.address, Networks: m.networks, MDS: mds, Reach: []client.Option{client.WithNode(a.layout())}})
+	err = password.try(func(password string) error {
+		id, err = meta.Join(ctx, m.dir, meta.JoinOptions{Cluster: a.cluster, Password: password, Address: m.address, Networks: m.networks,
+			MDS: mds, Reach: []client.Option{client.WithNode(a.layout())}})
+		return err
+	}, func(err error) bool { return status.Code(err) == codes.PermissionDenied })
 	if status.Code(err) == codes.AlreadyExists {
 		return 0, coded(exitRefused, fmt.Errorf("%s: rm-mds takes it out, if it is lost", status.Convert(err).Message()))
 	}

@@ -2,11 +2,9 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
 )
 
@@ -36,64 +34,4 @@ func (a *app) answer(question string) (yes bool, err error) {
 	}
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes", nil
-}
-
-// maxPassword limits the size of a password file, in case a wrong path names a large one.
-const maxPassword = 1024
-
-// password reads a password from a file or, if ask is set, from the terminal, twice for a new one.
-// Otherwise it returns "".
-func (a *app) password(ask bool, file string, isNew bool) (string, error) {
-	switch {
-	case file != "":
-		return readPasswordFile(file)
-	case !ask:
-		return "", nil
-	case !a.interactive:
-		return "", usagef("-p asks for the password, but there is no terminal: give --password-file")
-	}
-	first, err := a.prompt("Please enter password for cluster: ")
-	if err != nil {
-		return "", err
-	}
-	if !isNew {
-		return checkPassword(first)
-	}
-	second, err := a.prompt("Verify password: ")
-	if err != nil {
-		return "", err
-	}
-	if !bytes.Equal(first, second) {
-		return "", usagef("the two passwords differ")
-	}
-	return checkPassword(first)
-}
-
-func (a *app) prompt(text string) ([]byte, error) {
-	if a.askPassword != nil {
-		return a.askPassword(), nil
-	}
-	fmt.Fprint(a.err, text)
-	defer fmt.Fprintln(a.err)
-	return a.readPassword()
-}
-
-func readPasswordFile(path string) (string, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, maxPassword+2))
-	if err != nil {
-		return "", err
-	}
-	return checkPassword(bytes.TrimRight(text, "\r\n"))
-}
-
-func checkPassword(text []byte) (string, error) {
-	if len(text) == 0 || len(text) > maxPassword {
-		return "", usagef("a password has 1 to %d bytes", maxPassword)
-	}
-	return string(text), nil
 }

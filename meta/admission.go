@@ -142,6 +142,10 @@ func (m *membership) certify() {
 	if err != nil || !missing {
 		return
 	}
+	if err := m.admitFounder(); err != nil {
+		m.t.log.Warn("the machine that created the cluster cannot be recorded", "error", err)
+		return
+	}
 	c := &fsmpb.SetAuthority{}
 	if j := m.t.protection.now.Load(); len(j.Certificate) > 0 {
 		c.Authority, c.Mode = &fsmpb.Authority{Certificate: j.Certificate, Sealed: j.Sealed}, j.Mode

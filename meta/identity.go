@@ -56,6 +56,7 @@ type identity struct {
 	PasswordSalt   []byte    `json:"password_salt,omitempty"`
 	PasswordHash   []byte    `json:"password_hash,omitempty"` // PBKDF2, SHA-256
 	PasswordRounds uint32    `json:"password_rounds,omitempty"`
+	Founder        *founder  `json:"founder,omitempty"`
 }
 
 // CreateOptions describe a new cluster.
@@ -65,6 +66,7 @@ type CreateOptions struct {
 	Address  string // IP:PORT of this first metadata server for the others
 	Closed   bool   // from the start, only nodes that prove their identity are served
 	Networks networks.Texts
+	Founder  *Founder // of a closed cluster; nil: every machine joins later
 }
 
 // Create makes the folder of a new cluster's first metadata server. The folder must be empty or not
@@ -90,7 +92,7 @@ func Create(dir string, o CreateOptions) error {
 			return err
 		}
 		if o.Closed {
-			if err := createClosed(dir, id); err != nil {
+			if err := createClosed(dir, id, o.Founder); err != nil {
 				return err
 			}
 		}

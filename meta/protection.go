@@ -265,15 +265,6 @@ func (p *protection) open(a sealedAuthority) (*trust.Authority, error) {
 	return trust.ParseAuthority(a.Certificate, private)
 }
 
-// createClosed makes the certificate authority of a new cluster that is closed from the start.
-func createClosed(dir string, id *identity) error {
-	authority, err := newAuthority(loadKey(dir, slog.New(slog.DiscardHandler)), id)
-	if err != nil {
-		return err
-	}
-	return keepJudgement(dir, &judgement{Mode: fsm.ModeClosed, Certificate: authority.Certificate, Sealed: authority.Sealed})
-}
-
 // newAuthority makes an authority, sealed with the cluster's key.
 func newAuthority(k *clusterKey, id *identity) (*fsmpb.Authority, error) {
 	key, err := k.held()

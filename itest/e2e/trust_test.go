@@ -28,7 +28,8 @@ func TestOnlyMachinesThatHaveJoinedAreAnswered(t *testing.T) {
 	}
 	all[0].paste(t, ctx, "pstorage -c pcs1 make-mds -I -a 10.30.100.101 -r /pstorage/mds --password-file /run/password")
 	all[0].start(t, ctx, "^ready", "pstorage -c pcs1 mdsd")
-	refused(0, "pstorage -c pcs1 stat", "auth-node")
+	all[0].paste(t, ctx, "pstorage -c pcs1 stat")
+	refused(1, "pstorage -c pcs1 -b 10.30.100.101 stat", "auth-node")
 	refused(1, "pstorage -c pcs1 -b 10.30.100.101 auth-node --password-file /run/wrong", "wrong password")
 	for _, h := range all[:2] {
 		h.paste(t, ctx, "pstorage -c pcs1 -b 10.30.100.101 auth-node --password-file /run/password")
