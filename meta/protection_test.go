@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -61,6 +62,7 @@ func TestRevokedNodesAreKnownLongerThanTheirCertificates(t *testing.T) {
 // machine is one that may join.
 type machine struct {
 	c     *servers
+	name  string // empty: "host"
 	roles trust.Roles
 	node  *transport.Endpoint
 }
@@ -70,7 +72,7 @@ func (c *servers) machine(roles trust.Roles) *machine { return &machine{c: c, ro
 // join lets the machine ask for a certificate in one way or the other.
 func (m *machine) join(way func(context.Context, net.Conn, join.Machine) (*trust.Credentials, error)) error {
 	got, err := join.Ask(within(m.c.t), m.c.addresses(), func(ctx context.Context, raw net.Conn) (*trust.Credentials, error) {
-		return way(ctx, raw, join.Machine{Cluster: "pcs1", Name: "host", Roles: m.roles})
+		return way(ctx, raw, join.Machine{Cluster: "pcs1", Name: cmp.Or(m.name, "host"), Roles: m.roles})
 	})
 	if err != nil {
 		return err
