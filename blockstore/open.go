@@ -139,17 +139,26 @@ func (v *Volume) loadMap(ctx context.Context, servers []*metapb.Server) error {
 // readMap reads a file's whole chunk map, part by part.
 func (c *Client) readMap(ctx context.Context, file uint64, take func([]*metapb.Chunk, []*metapb.Server)) error {
 	for from, more := uint32(0), true; more; {
-		rep, err := c.meta.GetChunks(ctx, &metapb.GetChunksRequest{File: file, From: from, Limit: mapBatch})
+		rep, err := c.getChunks(ctx, &metapb.GetChunksRequest{File: file, From: from, Limit: mapBatch})
 		if err != nil {
 			return err
 		}
-		c.follow(rep.Protection) // before the first of the servers is dialled
 		take(rep.Chunks, rep.Servers)
 		if more = rep.More && len(rep.Chunks) > 0; more {
 			from = rep.Chunks[len(rep.Chunks)-1].Index + 1
 		}
 	}
 	return nil
+}
+
+// getChunks asks where chunks are. It applies the reply's rules for connections before the caller
+// dials a chunk server: a client without a lease learns them in no other way.
+func (c *Client) getChunks(ctx context.Context, in *metapb.GetChunksRequest) (*metapb.GetChunksReply, error) {
+	rep, err := c.meta.GetChunks(ctx, in)
+	if err == nil {
+		c.follow(rep.Protection)
+	}
+	return rep, err
 }
 
 // addAddresses takes the addresses of servers that have replicas of the volume, or may get some.

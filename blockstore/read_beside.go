@@ -62,7 +62,7 @@ func pause(ctx context.Context, d time.Duration) {
 // lookBeside asks where a range is at the moment. chunkSize is the file's; 0: not known.
 func (c *Client) lookBeside(ctx context.Context, file uint64, offset, length int64, chunkSize uint64) (*metapb.GetChunksReply, error) {
 	if chunkSize == 0 {
-		rep, err := c.meta.GetChunks(ctx, &metapb.GetChunksRequest{File: file, Limit: 1, Info: true})
+		rep, err := c.getChunks(ctx, &metapb.GetChunksRequest{File: file, Limit: 1, Info: true})
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func (c *Client) lookBeside(ctx context.Context, file uint64, offset, length int
 	for at := uint64(offset) / chunkSize; at <= uint64(offset+max(length, 1)-1)/chunkSize; at++ {
 		in.Only = append(in.Only, uint32(at))
 	}
-	rep, err := c.meta.GetChunks(ctx, in)
+	rep, err := c.getChunks(ctx, in)
 	if err == nil && rep.GetInfo().GetSmall() {
 		err = ErrSmallFile
 	}

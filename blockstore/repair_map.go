@@ -28,7 +28,7 @@ func (v *Volume) refreshMaps(list []*chunkState) {
 func (v *Volume) refresh(only []uint32) bool {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
-	rep, err := v.c.meta.GetChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
+	rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
 	if err != nil {
 		v.warner.warn(v.log, "map not refreshed", "error", err)
 		return false

@@ -247,7 +247,7 @@ func (s *Snapshot) refresh(ctx context.Context, index uint32, known *snapshotChu
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	rep, err := s.c.meta.GetChunks(ctx, &metapb.GetChunksRequest{File: s.file, Only: []uint32{index}})
+	rep, err := s.c.getChunks(ctx, &metapb.GetChunksRequest{File: s.file, Only: []uint32{index}})
 	switch {
 	case status.Code(err) == codes.NotFound:
 		s.deleted.Store(true)
