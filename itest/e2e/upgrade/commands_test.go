@@ -12,17 +12,18 @@ import (
 // Scripts written for the release find its commands and flags.
 func TestCommandsAndFlagsOfTheReleaseAreThere(t *testing.T) {
 	has := surfaceOf(t, today)
-	for _, line := range golden(t, "commands.txt", func() []string { return surfaceOf(t, release(t)) }) {
-		if !slices.Contains(has, line) {
-			t.Errorf("pstorage %s is not there any more", line)
+	eachRelease(t, func(t *testing.T, r *release) {
+		for _, line := range golden(t, r.testdata("commands.txt"), func() []string { return surfaceOf(t, r.program(t)) }) {
+			if !slices.Contains(has, line) {
+				t.Errorf("pstorage %s is not there any more", line)
+			}
 		}
-	}
+	})
 }
 
 // golden returns the lines of a file in testdata. With -make it first writes them.
-func golden(t *testing.T, name string, lines func() []string) []string {
+func golden(t *testing.T, path string, lines func() []string) []string {
 	t.Helper()
-	path := "testdata/" + name
 	if *remake {
 		if err := os.WriteFile(path, []byte(strings.Join(lines(), "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)

@@ -2,10 +2,7 @@
 // their clusters with all data, it has their commands and JSON fields, and a running cluster can be
 // upgraded daemon by daemon.
 //
-// testdata has files written by the release that [Release] names, packed by tar with the holes of
-// sparse files. "go test ./itest/e2e/upgrade -run TestClustersOfTheReleaseOpen -make" creates it
-// again, with a program built from that commit.
+// testdata has a directory for each release, named after its commit, with files that the release
+// wrote. tar packed them with the holes of sparse files. "go test ./itest/e2e/upgrade -run /COMMIT -make"
+// creates them again, as root, with a program built from that commit.
 package upgrade
-
-// Release is the commit of the release whose data the tests open.
-const Release = "7c165fe"

@@ -18,16 +18,27 @@ const here = "/proc/self/cwd"
 // any machine.
 const hostID = "upgraded"
 
-// kinds lists the clusters in testdata, by the names of their archives.
-var kinds = []struct {
-	name    string
-	daemons bool // a process for each role, with write journals; otherwise all roles in one process
-	killed  bool // by SIGKILL, with writes in flight
-}{
-	{"one-process", false, false},
-	{"one-process-killed", false, true},
-	{"daemons", true, false},
-	{"daemons-killed", true, true},
+// kind is a cluster in testdata.
+type kind struct {
+	name    string // of its archive
+	daemons bool   // a process for each role, with write journals; otherwise all roles in one process
+	killed  bool   // by SIGKILL, with writes in flight
+	closed  bool   // it requires certificates, and has files, a ploop disk and a console account
+	ha      bool   // its host takes part in high availability and serves a resource; the target is stopped
+}
+
+var kinds = map[*release][]kind{
+	first: {
+		{name: "one-process"},
+		{name: "one-process-killed", killed: true},
+		{name: "daemons", daemons: true},
+		{name: "daemons-killed", daemons: true, killed: true},
+	},
+	second: {
+		{name: "one-process"},
+		{name: "closed-killed", daemons: true, killed: true, closed: true},
+		{name: "closed-ha", daemons: true, closed: true, ha: true},
+	},
 }
 
 // host runs a cluster of either kind in the current folder.
@@ -46,17 +57,17 @@ func enter(t *testing.T, dir string) {
 }
 
 // start starts the cluster in the current folder, or creates one.
-func start(t *testing.T, binary string, daemons, there bool) *host {
+func start(t *testing.T, binary string, k kind, there bool) *host {
 	t.Helper()
 	h := &host{t: t, binary: binary}
 	var err error
 	switch ctx := eventually.Context(t); {
-	case !daemons:
+	case !k.daemons:
 		h.up, err = cluster.StartUp(ctx, binary, filepath.Join(here, "data"))
 	case there:
-		h.daemons, err = cluster.Open(ctx, binary, here, options())
+		h.daemons, err = cluster.Open(ctx, binary, here, options(k))
 	default:
-		h.daemons, err = cluster.New(ctx, binary, here, options())
+		h.daemons, err = cluster.New(ctx, binary, here, options(k))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -67,9 +78,9 @@ func start(t *testing.T, binary string, daemons, there bool) *host {
 
 // options returns the options of the cluster of daemons. Each daemon has a loopback address that no
 // other test uses.
-func options() cluster.Options {
+func options(k kind) cluster.Options {
 	addresses := map[string]string{"mds1": "127.76.65.1", "cs1": "127.76.65.11", "cs2": "127.76.65.12", "cs3": "127.76.65.13"}
-	return cluster.Options{Journal: 32, Place: func(name string) cluster.Place {
+	return cluster.Options{Journal: 32, Closed: k.closed, Consoles: k.closed, Place: func(name string) cluster.Place {
 		if ip := addresses[name]; ip != "" {
 			return cluster.Place{IP: ip}
 		}

@@ -23,19 +23,24 @@ const internal = ".Team *"
 
 // Programs that use these packages of the release still compile.
 func TestExportedNamesOfTheReleaseAreThere(t *testing.T) {
-	has := exportedIn(t, "../../..")
-	for _, name := range golden(t, "library.txt", func() []string {
-		dir := t.TempDir()
-		script := "git -C ../../.. archive " + Release + " " + strings.Join(library, " ") + " | tar -x -C " + dir
-		if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+	has := exportedIn(t, repository)
+	eachRelease(t, func(t *testing.T, r *release) {
+		for _, name := range golden(t, r.testdata("library.txt"), func() []string { return exportedIn(t, r.librarySource(t)) }) {
+			if !slices.Contains(has, name) && !strings.Contains(name, internal) {
+				t.Errorf("%s is not there any more", name)
+			}
 		}
-		return exportedIn(t, dir)
-	}) {
-		if !slices.Contains(has, name) && !strings.Contains(name, internal) {
-			t.Errorf("%s is not there any more", name)
-		}
+	})
+}
+
+// librarySource unpacks the release's library packages, and returns their directory.
+func (r *release) librarySource(t *testing.T) string {
+	dir := t.TempDir()
+	script := "git -C ../../.. archive " + r.commit + " " + strings.Join(library, " ") + " | tar -x -C " + dir
+	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
 	}
+	return dir
 }
 
 // exportedIn lists the exported names of the library's packages below a folder. Functions, methods

@@ -20,28 +20,59 @@ var remake = flag.Bool("make", false, "write testdata again, with the release's 
 
 func TestMain(m *testing.M) { os.Exit(cluster.WithProgram(&today, m.Run)) }
 
-// release returns the path of the release's program. If the repository was cloned without history,
-// there is no source to build it from, and the test is skipped.
-func release(t *testing.T) string {
+// release is a released version of the program.
+type release struct {
+	commit string
+	build  func() (program string, err error)
+}
+
+var (
+	first = newRelease("7c165fe", "./cli")
+	// second adds files, ploop disks, certificates, high availability and console accounts.
+	second = newRelease("44deb5a", ".")
+)
+
+func newRelease(commit, main string) *release {
+	return &release{commit, sync.OnceValues(func() (string, error) { return build(commit, main) })}
+}
+
+// eachRelease runs a subtest for each release.
+func eachRelease(t *testing.T, test func(*testing.T, *release)) {
+	for _, r := range []*release{first, second} {
+		t.Run(r.commit, func(t *testing.T) { test(t, r) })
+	}
+}
+
+// program returns the path of the release's program. A clone without history has no source to build
+// it from, and the test is skipped.
+func (r *release) program(t *testing.T) string {
 	t.Helper()
-	path, err := buildRelease()
+	if out, err := exec.Command("git", "-C", repository, "cat-file", "-e", r.commit+"^{commit}").CombinedOutput(); err != nil {
+		t.Skipf("the source of %s is not in this clone: %v: %s", r.commit, err, out)
+	}
+	path, err := r.build()
 	if err != nil {
-		t.Skipf("the program of %s cannot be built here: %v", Release, err)
+		t.Fatalf("build %s: %v", r.commit, err)
 	}
 	return path
 }
 
-var buildRelease = sync.OnceValues(func() (string, error) {
-	if out, err := exec.Command("git", "cat-file", "-e", Release+"^{commit}").CombinedOutput(); err != nil {
-		return "", fmt.Errorf("its source is not in this clone: %w: %s", err, out)
-	}
-	dir := filepath.Join(filepath.Dir(today), Release)
+// testdata returns the absolute path of a file that the release wrote.
+func (r *release) testdata(name string) string {
+	return filepath.Join(repository, "itest/e2e/upgrade/testdata", r.commit, name)
+}
+
+// repository is the absolute path of the source tree, since tests change the current directory.
+var repository, _ = filepath.Abs("../../..")
+
+func build(commit, main string) (string, error) {
+	dir := filepath.Join(filepath.Dir(today), commit)
 	program := filepath.Join(dir, "pstorage")
-	script := fmt.Sprintf("mkdir -p %[1]s/source && git -C \"$(git rev-parse --show-toplevel)\" archive %[2]s | tar -x -C %[1]s/source && cd %[1]s/source && go build -trimpath -o %[3]s ./cli",
-		dir, Release, program)
+	script := fmt.Sprintf("mkdir -p %[1]q/source && git -C %[2]q archive %[3]s | tar -x -C %[1]q/source && cd %[1]q/source && go build -trimpath -o %[4]q %[5]s",
+		dir, repository, commit, program, main)
 	out, err := exec.Command("sh", "-c", script).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(out)))
 	}
 	return program, os.RemoveAll(filepath.Join(dir, "source"))
-})
+}

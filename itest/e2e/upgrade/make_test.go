@@ -2,6 +2,7 @@ package upgrade
 
 import (
 	"encoding/json"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -44,14 +45,33 @@ var outputs = map[string][]string{
 	"version":           {"version"},
 }
 
+// outputs returns the commands whose output is stored for this kind of cluster.
+func (k kind) outputs() map[string][]string {
+	all := maps.Clone(outputs)
+	if k.closed {
+		all["list-nodes"], all["console-accounts"], all["events"] = []string{"list-nodes"}, []string{"console", "account-list"}, []string{"get-event"}
+	}
+	if k.ha {
+		all["shaman-stat"] = []string{"shaman", "stat"}
+	}
+	return all
+}
+
 // makeArchive creates a cluster with a program, with one of everything in it, stops it, and packs
 // it.
-func makeArchive(t *testing.T, program, archive string, daemons, killed bool) {
+func makeArchive(t *testing.T, program, archive string, k kind) {
 	enter(t, t.TempDir())
 	writeFile(t, "etc/pstorage/host_id", hostID+"\n")
-	h := start(t, program, daemons, false)
+	h := start(t, program, k, false)
 	contents := h.populate()
-	for name, line := range outputs {
+	if k.closed {
+		h.mount().populate()
+		h.makeConsoleAccount()
+	}
+	if k.ha {
+		h.makeResource()
+	}
+	for name, line := range k.outputs() {
 		writeFile(t, filepath.Join("outputs", name+".json"), h.admin(append(line, "--json")...))
 	}
 	text, err := json.MarshalIndent(contents, "", "  ")
@@ -59,7 +79,7 @@ func makeArchive(t *testing.T, program, archive string, daemons, killed bool) {
 		t.Fatal(err)
 	}
 	writeFile(t, "contents.json", string(text)+"\n")
-	if killed {
+	if k.killed {
 		h.killWhileWriting()
 	} else {
 		h.stop()

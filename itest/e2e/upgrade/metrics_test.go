@@ -17,11 +17,13 @@ import (
 // Dashboards and alerts written for the release find its metrics and labels.
 func TestMetricsOfTheReleaseAreThere(t *testing.T) {
 	has := metricsOf(t, today)
-	for _, series := range golden(t, "metrics.txt", func() []string { return metricsOf(t, release(t)) }) {
-		if !slices.Contains(has, series) {
-			t.Errorf("%s is not there any more", series)
+	eachRelease(t, func(t *testing.T, r *release) {
+		for _, series := range golden(t, r.testdata("metrics.txt"), func() []string { return metricsOf(t, r.program(t)) }) {
+			if !slices.Contains(has, series) {
+				t.Errorf("%s is not there any more", series)
+			}
 		}
-	}
+	})
 }
 
 var (

@@ -3,39 +3,44 @@ package upgrade
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
 )
 
 // Today's program opens all data of the release, however the release's daemons ended.
 func TestClustersOfTheReleaseOpen(t *testing.T) {
-	for _, kind := range kinds {
-		t.Run(kind.name, func(t *testing.T) {
-			archive, err := filepath.Abs(filepath.Join("testdata", kind.name+".tar.gz"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if *remake {
-				makeArchive(t, release(t), archive, kind.daemons, kind.killed)
-			}
-			enter(t, t.TempDir())
-			if out, err := exec.Command("tar", "--extract", "--file", archive).CombinedOutput(); err != nil {
-				t.Fatalf("tar: %v: %s", err, out)
-			}
-			h := start(t, today, kind.daemons, true)
-			h.verifyAll()
-			h.stop()
-		})
-	}
+	eachRelease(t, func(t *testing.T, r *release) {
+		for _, k := range kinds[r] {
+			t.Run(k.name, func(t *testing.T) {
+				archive := r.testdata(k.name + ".tar.gz")
+				if *remake {
+					makeArchive(t, r.program(t), archive, k)
+				}
+				enter(t, t.TempDir())
+				if out, err := exec.Command("tar", "--extract", "--file", archive).CombinedOutput(); err != nil {
+					t.Fatalf("tar: %v: %s", err, out)
+				}
+				h := start(t, today, k, true)
+				h.verifyAll(k)
+				if k.closed {
+					h.verifyClosed()
+				}
+				h.stop()
+			})
+		}
+	})
 }
 
 // verifyAll checks all data of the release, and goes on using them.
-func (h *host) verifyAll() {
+func (h *host) verifyAll(k kind) {
 	h.t.Helper()
 	text, err := os.ReadFile("contents.json")
 	if err != nil {
@@ -48,8 +53,12 @@ func (h *host) verifyAll() {
 	for name, x := range contents {
 		h.verify(name, x.Size, x.Sum)
 	}
-	h.verifyTarget()
-	h.verifyOutputs()
+	if k.ha {
+		h.awaitResource()
+	} else {
+		h.verifyTarget()
+	}
+	h.verifyOutputs(k, func() { h.verify("db", contents["db"].Size, contents["db"].Sum) })
 
 	h.admin("import", "imported", exportFile)
 	h.verify("imported", dbSize, contents["db@monday"].Sum)
@@ -79,29 +88,36 @@ func (h *host) verifyTarget() {
 }
 
 // verifyOutputs runs the commands whose JSON output was stored, and checks that all fields are
-// there with values of the same type.
-func (h *host) verifyOutputs() {
+// there with values of the same type. Figures of I/O appear only once a client has reported some.
+func (h *host) verifyOutputs(k kind, read func()) {
 	h.t.Helper()
-	for name, line := range outputs {
-		var then, now any
+	for name, line := range k.outputs() {
+		var then any
 		text, err := os.ReadFile(filepath.Join("outputs", name+".json"))
-		if err != nil {
-			h.t.Fatal(err)
-		}
-		if err := json.Unmarshal(text, &then); err != nil {
-			h.t.Fatalf("%s: %v", name, err)
-		}
-		out, err := h.try("", append(line, "--json")...)
-		if err != nil {
-			h.t.Errorf("%s: %v", name, err)
-			continue
-		}
-		if err := json.Unmarshal([]byte(out), &now); err != nil {
-			h.t.Errorf("%s: %v: %s", name, err, out)
-			continue
-		}
-		for _, lost := range lostFields(then, now) {
-			h.t.Errorf("pstorage %s --json: %s", strings.Join(line, " "), lost)
-		}
+		h.must(err)
+		h.must(json.Unmarshal(text, &then))
+		eventually.Succeeds(h.t, time.Minute, func() error {
+			err := h.hasFields(then, line)
+			if err != nil {
+				read()
+			}
+			return err
+		})
 	}
+}
+
+// hasFields returns an error that names the fields of an older output which a command lacks.
+func (h *host) hasFields(then any, line []string) error {
+	out, err := h.try("", append(line, "--json")...)
+	if err != nil {
+		return err
+	}
+	var now any
+	if err := json.Unmarshal([]byte(out), &now); err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	if lost := lostFields(then, now); len(lost) > 0 {
+		return fmt.Errorf("pstorage %s --json: %s", strings.Join(line, " "), strings.Join(lost, "; "))
+	}
+	return nil
 }

@@ -21,8 +21,13 @@ func TestARunningClusterIsUpgradedDaemonByDaemon(t *testing.T) {
 	if err := workload.Need("fio"); err != nil {
 		t.Skip(err)
 	}
+	eachRelease(t, upgradeDaemonByDaemon)
+}
+
+func upgradeDaemonByDaemon(t *testing.T, r *release) {
+	program := r.program(t)
 	ctx := eventually.Context(t)
-	c, err := cluster.New(ctx, release(t), t.TempDir(), cluster.Options{MDS: 3, Journal: 32})
+	c, err := cluster.New(ctx, program, t.TempDir(), cluster.Options{MDS: 3, Journal: 32, Closed: r == second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +44,16 @@ func TestARunningClusterIsUpgradedDaemonByDaemon(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h := &host{t: t, daemons: c}
+	h := &host{t: t, binary: program, daemons: c}
+	if r == second {
+		old := h.mount() // it stays the release's throughout
+		old.populate()
+		defer func() {
+			old.verify()
+			h.binary = today
+			h.mount().verify()
+		}()
+	}
 	kept := h.open("kept", make(image, dbSize))
 	kept.write(0, 8*mib, 1)
 	before := kept.close().sum()
