@@ -48,7 +48,7 @@ func (a *app) setAttrCommand() *cobra.Command {
 					return a.explain(args[0], err)
 				}
 				if below {
-					if err := a.setBelow(ctx, meta, path, attributes); err != nil {
+					if err := a.setBelow(cmd.Context(), meta, path, attributes); err != nil {
 						return err
 					}
 				}
@@ -79,11 +79,15 @@ func withRoot(args []string) []string {
 // setBelow sets attributes of everything below a folder that has others of its own, so that it does
 // not inherit them. The chunk size of a volume is fixed.
 func (a *app) setBelow(ctx context.Context, meta metapb.MetaClient, path string, attributes *metapb.Attributes) error {
-	list, err := meta.List(ctx, &metapb.ListRequest{Path: path, Recursive: true})
-	if err != nil {
-		return a.explain(path, err)
-	}
-	for _, f := range list.Files {
+	return a.eachPage(ctx, meta, path, true, func(page []*metapb.FileInfo) error {
+		ctx, cancel := context.WithTimeout(ctx, a.timeout)
+		defer cancel()
+		return a.setPage(ctx, meta, path, page, attributes)
+	})
+}
+
+func (a *app) setPage(ctx context.Context, meta metapb.MetaClient, path string, page []*metapb.FileInfo, attributes *metapb.Attributes) error {
+	for _, f := range page {
 		set := proto.CloneOf(attributes)
 		if !f.Directory {
 			set.ChunkSize = 0

@@ -356,7 +356,7 @@ func (a *app) explainSnapshot(what string, err error) error {
 func (a *app) completeVolumes(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	a.timeout = completeTime
 	_ = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		reply, err := meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true})
+		reply, err := meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: true})
 		for _, f := range reply.GetFiles() {
 			if !f.GetDirectory() {
 				names = append(names, strings.TrimPrefix(f.GetPath(), "/"))

@@ -189,12 +189,15 @@ func (a *app) listCommand() *cobra.Command {
 		Args:    atMost(1), ValidArgsFunction: first(a.completeNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := "/" + strings.Trim(strings.Join(args, ""), "/")
-			return a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				reply, err := meta.List(ctx, &metapb.ListRequest{Path: path, Recursive: recursive})
+			return a.withMeta(cmd, func(_ context.Context, meta metapb.MetaClient) error {
+				volumes := print.NewVolumes(nil)
+				err := a.eachPage(cmd.Context(), meta, path, recursive, func(page []*metapb.FileInfo) error {
+					volumes = append(volumes, print.NewVolumes(page)...)
+					return nil
+				})
 				if err != nil {
-					return a.explain(path, err)
+					return err
 				}
-				volumes := print.NewVolumes(reply.GetFiles())
 				return a.show(volumes, func(w io.Writer) error { return print.VolumeTable(w, volumes) })
 			})
 		},

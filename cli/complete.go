@@ -40,7 +40,7 @@ func (a *app) completeNames(volumes, folders bool) completion {
 	return func(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		a.timeout = completeTime
 		_ = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-			reply, err := meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true})
+			reply, err := meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: volumes})
 			for _, f := range reply.GetFiles() {
 				name := strings.TrimPrefix(f.GetPath(), "/")
 				if f.GetDirectory() && folders {

@@ -87,7 +87,7 @@ func (v *Volumes) List(ctx context.Context) ([]block.VolumeInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	reply, err := v.meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true})
+	reply, err := v.meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: true})
 	if err != nil {
 		return nil, explain(err)
 	}

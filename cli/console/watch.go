@@ -26,6 +26,8 @@ const (
 	staleAfter  = 2 * idleEvery
 	// pauseShare: what takes long to fetch is fetched so much more rarely.
 	pauseShare = 10
+	// quietShare replaces it for the list of volumes while the cluster's totals stay the same.
+	quietShare = 100
 	// callTime is how long the leader may take to answer. It outlasts an election.
 	callTime = 4 * time.Second
 	// pageTime is how long a page waits for the cluster.
@@ -46,7 +48,8 @@ type picture struct {
 	Volumes  []*view.Volume
 	Unlisted string // why Volumes is not up to date
 
-	tried time.Time
+	tried  time.Time
+	totals totals
 }
 
 // watcher keeps the picture fresh.
@@ -58,7 +61,29 @@ type watcher struct {
 	news    atomic.Pointer[chan struct{}]
 
 	fetching sync.Mutex // held during a refresh
-	listDue  time.Time
+	listed   lastList
+}
+
+// lastList describes the last fetch of the list of volumes.
+type lastList struct {
+	ended  time.Time
+	took   time.Duration
+	totals totals
+}
+
+// totals are figures of the cluster's status that change when the list of volumes changes much.
+type totals struct {
+	files, size, degraded, clients uint64
+	health                         metapb.Condition_Severity
+}
+
+// due reports whether the list should be fetched again.
+func (l lastList) due(now totals) bool {
+	share := time.Duration(pauseShare)
+	if now == l.totals {
+		share = quietShare
+	}
+	return time.Since(l.ended) >= min(share*l.took, max(staleAfter, pauseShare*l.took))
 }
 
 func newWatcher(cluster *client.Client, config Config) *watcher {
@@ -114,7 +139,7 @@ func (w *watcher) refresh(ctx context.Context, changed bool) {
 		next.Trouble = w.config.Diagnose(ctx)
 	} else {
 		w.fetchServing(ctx, &next)
-		if changed || !time.Now().Before(w.listDue) {
+		if changed || w.listed.due(next.totals) {
 			w.fetchVolumes(ctx, &next)
 		}
 	}
@@ -131,6 +156,7 @@ func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
 		return err
 	}
 	p.Taken, p.Status, p.Trouble = time.Now(), new(print.NewStatus(reply)), ""
+	p.totals = totals{reply.Files, reply.Size, reply.Degraded, reply.Clients, reply.Health}
 	if history, err := w.cluster.GetHistory(ctx, &metapb.GetHistoryRequest{MostSamples: historySamples}); err == nil {
 		p.History = print.NewHistory(history)
 	}
@@ -165,8 +191,8 @@ func (w *watcher) fetchVolumes(ctx context.Context, p *picture) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	began := time.Now()
-	reply, err := w.cluster.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true})
-	w.listDue = time.Now().Add(pauseShare * time.Since(began))
+	reply, err := w.cluster.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: true})
+	w.listed = lastList{time.Now(), time.Since(began), p.totals}
 	if p.Unlisted = messageOf(err); err == nil {
 		p.Volumes = view.NewVolumes(reply.GetFiles(), p.Status)
 	}

@@ -63,7 +63,7 @@ func (c Cluster) silent(ctx context.Context, servers []*metapb.Mds) []uint64 {
 	return slices.DeleteFunc(silent, func(id uint64) bool { return id == 0 })
 }
 
-// Volumes returns all volumes and folders. Errors are those of gRPC.
+// Volumes returns all volumes, and perhaps directories and small files. Errors are those of gRPC.
 func (c Cluster) Volumes(ctx context.Context) ([]*metapb.FileInfo, error) { return c.below(ctx, "/") }
 
 // below lists a folder and all that is below it. If that is too much for one reply, it asks for
@@ -90,7 +90,7 @@ func (c Cluster) below(ctx context.Context, folder string) ([]*metapb.FileInfo, 
 func (c Cluster) list(ctx context.Context, folder string, recursive bool) ([]*metapb.FileInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.CallTime)
 	defer cancel()
-	reply, err := c.Meta.List(ctx, &metapb.ListRequest{Path: folder, Recursive: recursive})
+	reply, err := c.Meta.List(ctx, &metapb.ListRequest{Path: folder, Recursive: recursive, Volumes: recursive})
 	if status.Code(err) == codes.NotFound {
 		return nil, nil
 	}

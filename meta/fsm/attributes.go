@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -130,18 +131,35 @@ func (tx *txn) setAttributes(c *fsmpb.SetAttributes) (*File, error) {
 	return tx.file(id, n), nil
 }
 
-// filesUnder returns the files of a subtree, retired states among them, in order.
+// maxWalk is the most entries that filesUnder visits before it looks at the files with chunks instead.
+const maxWalk = 1000
+
+// filesUnder returns at least those files of a subtree that have chunks, retired states among them.
 func (tx *txn) filesUnder(id uint64, n *fsmpb.Node) (files []uint64) {
 	if !n.Directory {
 		return tx.statesOf(id)
 	}
-	for _, key := range keysWith(tx.names, nodeKey(id)) {
-		child := number(tx.names.Get(key))
-		if cn := tx.node(child); cn != nil {
-			files = append(files, tx.filesUnder(child, cn)...)
+	visited := 0
+	if tx.walkBelow(id, true, nil, func(child uint64, n *fsmpb.Node) bool {
+		if visited++; !n.Directory {
+			files = append(files, tx.statesOf(child)...)
 		}
+		return visited <= maxWalk
+	}) {
+		return files
 	}
-	return files
+	files = slices.Collect(maps.Keys(tx.changed))
+	for _, key := range keysWith(tx.counts, nil) {
+		files = append(files, number(key))
+	}
+	slices.Sort(files)
+	return slices.DeleteFunc(slices.Compact(files), func(file uint64) bool {
+		n := tx.node(file)
+		if n.GetReplacedBy() != 0 {
+			n = tx.node(n.ReplacedBy)
+		}
+		return !tx.isBelow(n, id)
+	})
 }
 
 // reweigh counts a file's chunks again under its new policy.

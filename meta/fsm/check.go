@@ -29,7 +29,7 @@ func (v *View) Check() error {
 		}
 	}
 	for _, check := range []func() error{v.checkTargets, v.checkSnapshots, v.checkTree, v.checkIncoming, v.checkExports, v.checkHosts, v.checkQuotas,
-		v.checkCertified, v.checkContents, v.checkLengths, v.checkServing, v.checkEvents} {
+		v.checkCertified, v.checkContents, v.checkLengths, v.checkServing, v.checkEvents, v.checkIndex} {
 		if err := check(); err != nil {
 			return err
 		}

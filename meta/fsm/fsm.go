@@ -58,6 +58,7 @@
 //	                the clones of the snapshot
 //	"formers"       file u64, retired state u64 -> 1 if that is yet to be emptied, else nothing:
 //	                the files that had the file's name before it
+//	"index"         counters and sets of files, which follow from other buckets (index.go)
 //	"watch"         in sync u8, file u64, index u32 -> nothing: the chunks that want attention:
 //	                fewer in sync than the file's norm, some syncing, or some former member that
 //	                may still hold a replica

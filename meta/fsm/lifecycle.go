@@ -118,15 +118,6 @@ func (tx *txn) dropServer(c *fsmpb.DropServer) error {
 	return nil
 }
 
-// Members counts the chunks that a server is a member of.
-func (v *View) Members(server uint32) (n uint64) {
-	v.Replicas(server, func(b *Block) bool {
-		n += uint64(b.Count())
-		return true
-	})
-	return n
-}
-
 // AllChunks calls yield for one chunk after the other, beginning with from, until it returns false.
 // The record is valid only during the call.
 func (v *View) AllChunks(from ChunkKey, yield func(ChunkKey, *Chunk) bool) {

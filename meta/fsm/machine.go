@@ -62,7 +62,7 @@ var (
 		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
 		snapshotsBucket, layersBucket, childrenBucket, retiredBucket, exportsBucket}, laterBuckets)
 	// laterBuckets do not exist in snapshots of the first release.
-	laterBuckets = [][]byte{hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
+	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
 		eventsBucket, standingBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket}
 
 	versionKey    = []byte("version")
@@ -142,6 +142,7 @@ func format(btx *bolt.Tx) error {
 	tx.put(tx.cluster, lastNodeKey, nodeKey(firstNode-1))
 	tx.put(tx.cluster, lastServerKey, nodeKey(firstServer-1))
 	tx.putNode(Root, &fsmpb.Node{Directory: true})
+	tx.storeIndex()
 	return tx.err
 }
 
@@ -233,6 +234,7 @@ func (tx *txn) applyAll(logs []*raft.Log, responses []any, knows uint64) error {
 	tx.storeCounts()
 	tx.storeBlocks()
 	tx.put(tx.cluster, appliedKey, nodeKey(applied))
+	tx.storeIndex()
 	return errors.Join(tx.err, tx.checkKnown(knows))
 }
 

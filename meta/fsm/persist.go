@@ -125,8 +125,8 @@ func writeAll(path string, from io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-// checkFormat adds the buckets that snapshots of earlier versions do not have, and refuses a file
-// that is no snapshot.
+// checkFormat adds the buckets that snapshots of earlier versions do not have, brings the index up
+// to date, and refuses a file that is no snapshot.
 func checkFormat(path string, knows uint64) error {
 	db, err := openDatabase(path)
 	if err != nil {
@@ -147,7 +147,10 @@ func checkFormat(path string, knows uint64) error {
 		if len(v) != 8 || binary.BigEndian.Uint64(v) != FormatVersion {
 			return fmt.Errorf("version %x: %w", v, ErrFormat)
 		}
-		return open(tx).checkKnown(knows)
+		if err := open(tx).checkKnown(knows); err != nil {
+			return err
+		}
+		return restoreIndex(tx)
 	})
 	return errors.Join(err, db.Close())
 }

@@ -145,7 +145,7 @@ func (tx *txn) height(id uint64) (levels int) {
 
 // checkMovedSizes fails if the quotas above the new place do not allow it.
 func (tx *txn) checkMovedSizes(r *renaming) (err error) {
-	if r.Folder == r.NewFolder {
+	if r.Folder == r.NewFolder || !tx.limited(r.Folder, r.NewFolder) {
 		return nil
 	}
 	size, oldSize := tx.sizeOf(r.id, r.n), uint64(0)
@@ -181,7 +181,9 @@ func (tx *txn) move(id uint64, n *fsmpb.Node, folder uint64, name string) {
 func (tx *txn) moveFrom(id uint64, n *fsmpb.Node, folder uint64, name string) {
 	before, size := map[uint64]Policy{}, uint64(0)
 	if folder != n.Parent {
-		size = tx.sizeOf(id, n)
+		if tx.limited(n.Parent, folder) {
+			size = tx.sizeOf(id, n)
+		}
 		for _, f := range tx.filesUnder(id, n) {
 			before[f] = tx.policy(f, tx.node(f))
 		}
@@ -232,4 +234,13 @@ func movedPath(path, from, to string) (string, bool) {
 		return path, false
 	}
 	return to + rest, true
+}
+
+// limited reports whether a quota applies in any of the directories. Without one, a move need not
+// add up the sizes of a whole subtree.
+func (tx *txn) limited(directories ...uint64) (found bool) {
+	for _, id := range directories {
+		tx.limits(id, func(uint64, *fsmpb.Node) bool { found = true; return false })
+	}
+	return found
 }

@@ -401,6 +401,7 @@ func (b *bench) change(do func(*txn)) error {
 	return b.db.Update(func(btx *bolt.Tx) error {
 		tx := open(btx)
 		do(tx)
+		tx.storeIndex()
 		return tx.err
 	})
 }

@@ -96,7 +96,7 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 		return nil, err
 	case id == Root:
 		return nil, fmt.Errorf("/ cannot be removed: %w", ErrInvalid)
-	case n.Directory && len(keysWith(tx.names, nodeKey(id))) > 0:
+	case n.Directory && !tx.isEmpty(id):
 		return nil, fmt.Errorf("%s: %w", c.Path, ErrNotEmpty)
 	case n.Target != "":
 		return nil, fmt.Errorf("%s is a LUN of target %s, and goes with that: %w", c.Path, n.Target, ErrInUse)

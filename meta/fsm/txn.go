@@ -23,9 +23,13 @@ type txn struct {
 	certified, tokens, contents, serving, resources, events, standing, delivered, samples     *bolt.Bucket
 	requests, requestOrder                                                                    *bolt.Bucket
 
-	policies map[uint64]Policy  // of files, as far as read
-	changed  map[uint64]Counts  // not yet stored, since a batch often changes the same file several times
-	blocks   map[blockID]*Block // read, and perhaps changed and not yet stored
+	index *bolt.Bucket
+	delta indexDelta // not yet stored
+
+	directories map[uint64]*fsmpb.Node // as far as read; nil: they are not cached
+	policies    map[uint64]Policy      // of files, as far as read
+	changed     map[uint64]Counts      // not yet stored, since a batch often changes the same file several times
+	blocks      map[blockID]*Block     // read, and perhaps changed and not yet stored
 }
 
 func open(tx *bolt.Tx) *txn {
@@ -41,6 +45,7 @@ func open(tx *bolt.Tx) *txn {
 		serving: tx.Bucket(servingBucket), resources: tx.Bucket(resourcesBucket),
 		events: tx.Bucket(eventsBucket), standing: tx.Bucket(standingBucket), delivered: tx.Bucket(deliveredBucket), samples: tx.Bucket(samplesBucket),
 		requests: tx.Bucket(requestsBucket), requestOrder: tx.Bucket(requestOrderBucket),
+		index:    tx.Bucket(indexBucket),
 		policies: map[uint64]Policy{}, changed: map[uint64]Counts{}, blocks: map[blockID]*Block{},
 	}
 }
@@ -57,12 +62,14 @@ func (tx *txn) fail(err error) {
 }
 
 func (tx *txn) put(b *bolt.Bucket, key, value []byte) {
+	tx.reindex(b, key, value)
 	if err := b.Put(key, value); err != nil {
 		tx.fail(fmt.Errorf("put %x: %w", key, err))
 	}
 }
 
 func (tx *txn) delete(b *bolt.Bucket, key []byte) {
+	tx.reindex(b, key, nil)
 	if err := b.Delete(key); err != nil {
 		tx.fail(fmt.Errorf("delete %x: %w", key, err))
 	}
@@ -83,11 +90,18 @@ func (tx *txn) getMessage(b *bolt.Bucket, key []byte, m proto.Message) bool {
 	if v == nil {
 		return false
 	}
-	if err := proto.Unmarshal(v, m); err != nil {
-		tx.fail(fmt.Errorf("record %x: %w: %v", key, ErrCorrupt, err))
+	if err := unmarshalRecord(v, m); err != nil {
+		tx.fail(fmt.Errorf("record %x: %w", key, err))
 		return false
 	}
 	return true
+}
+
+func unmarshalRecord(v []byte, m proto.Message) error {
+	if err := proto.Unmarshal(v, m); err != nil {
+		return fmt.Errorf("%w: %v", ErrCorrupt, err)
+	}
+	return nil
 }
 
 // number reads a u64 that this package has written.
@@ -109,9 +123,15 @@ func (tx *txn) putNode(id uint64, n *fsmpb.Node) { tx.putMessage(tx.nodes, nodeK
 
 // node returns a file or directory, nil if there is none.
 func (tx *txn) node(id uint64) *fsmpb.Node {
+	if n := tx.directories[id]; n != nil {
+		return n
+	}
 	n := &fsmpb.Node{}
 	if !tx.getMessage(tx.nodes, nodeKey(id), n) {
 		return nil
+	}
+	if n.Directory && tx.directories != nil && len(tx.directories) < maxCachedDirectories {
+		tx.directories[id] = n
 	}
 	return n
 }

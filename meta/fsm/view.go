@@ -55,43 +55,6 @@ func (v *View) Lookup(path string) (*File, error) {
 	return v.file(id, n), v.err
 }
 
-// List returns the entries of a directory, sorted by name, and of all below it if recursive; at
-// most limit.
-func (v *View) List(path string, recursive bool, limit int) ([]*File, error) {
-	id, n, err := v.find(path)
-	if err != nil {
-		return nil, err
-	}
-	if !n.Directory {
-		return []*File{v.file(id, n)}, v.err
-	}
-	var out []*File
-	if !v.list(id, recursive, limit, &out) {
-		return nil, fmt.Errorf("%s has more than %d entries: %w", path, limit, ErrInvalid)
-	}
-	return out, v.err
-}
-
-func (v *View) list(id uint64, recursive bool, limit int, out *[]*File) bool {
-	c, prefix := v.names.Cursor(), nodeKey(id)
-	for k, num := c.Seek(prefix); k != nil && bytes.HasPrefix(k, prefix); k, num = c.Next() {
-		child := number(num)
-		n := v.node(child)
-		if n == nil {
-			v.fail(fmt.Errorf("name %q has no node: %w", k[8:], ErrCorrupt))
-			return true
-		}
-		if len(*out) >= limit {
-			return false
-		}
-		*out = append(*out, v.file(child, n))
-		if recursive && n.Directory && !v.list(child, recursive, limit, out) {
-			return false
-		}
-	}
-	return true
-}
-
 // Entry returns what has a name in a directory.
 func (v *View) Entry(folder uint64, name string) (*File, error) {
 	id, n, err := v.entry(folder, name, 0)
@@ -106,6 +69,7 @@ func (v *View) Page(folder uint64, after string, limit int) (out []*File, err er
 	if n := v.node(folder); !n.GetDirectory() {
 		return nil, fmt.Errorf("folder %d: %w", folder, ErrNotFolder)
 	}
+	v.cacheDirectories()
 	c, prefix := v.names.Cursor(), nodeKey(folder)
 	for k, num := c.Seek(nameKeyOf(folder, after)); k != nil && bytes.HasPrefix(k, prefix) && len(out) < limit; k, num = c.Next() {
 		if after != "" && string(k[len(prefix):]) == after {
@@ -120,7 +84,8 @@ func (v *View) Page(folder uint64, after string, limit int) (out []*File, err er
 	return out, v.err
 }
 
-// Files calls yield for every file and directory until it returns false.
+// Files calls yield for every file and directory until it returns false. There may be millions:
+// only checks and offline tools use it. Others use Each and the counters of the index.
 func (v *View) Files(yield func(id uint64, n *fsmpb.Node) bool) {
 	c := v.nodes.Cursor()
 	for k, _ := c.First(); k != nil; k, _ = c.Next() {
@@ -212,23 +177,4 @@ func (v *View) Config() map[string]string {
 		return nil
 	})
 	return out
-}
-
-// Totals counts files, their bytes, and chunks.
-func (v *View) Totals() (files, bytes uint64, n Counts) {
-	v.Files(func(_ uint64, node *fsmpb.Node) bool {
-		if !node.Directory && node.ReplacedBy == 0 {
-			files, bytes = files+1, bytes+node.Size
-		}
-		return true
-	})
-	_ = v.counts.ForEach(func(_, val []byte) error {
-		m, err := decodeCounts(val)
-		if err != nil {
-			v.fail(err)
-		}
-		n.add(m)
-		return nil
-	})
-	return files, bytes, n
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"pstorage/meta/activity"
-	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
@@ -87,19 +86,20 @@ func (l *Leader) usersNow() *users {
 }
 
 // holds adds a file that a client holds.
-func (u *users) holds(v *fsm.View, id uint64, h *fsmpb.Holder) {
+func (u *users) holds(held holding) {
+	h := held.holder
 	n := u.reports[string(h.Id)]
 	c := u.byClient[string(h.Id)]
 	if c == nil {
 		c = &metapb.ActiveClient{Id: clientName(h.Id), Host: h.Host, Io: n.io}
 		u.byClient[string(h.Id)] = c
 	}
-	io := n.files[id]
+	io := n.files[held.file]
 	if io == nil && n.io != nil {
 		io = &metapb.IO{}
 	}
 	c.Leases++
-	c.Volumes = append(c.Volumes, &metapb.ActiveVolume{Path: v.Path(id), Io: io})
+	c.Volumes = append(c.Volumes, &metapb.ActiveVolume{Path: held.path, Io: io})
 }
 
 // list returns the clients by name of their host.

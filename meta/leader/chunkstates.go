@@ -29,10 +29,7 @@ type states [allStates]uint64
 
 // chunkStates counts each of all chunks in one state.
 func (l *Leader) chunkStates(v *fsm.View, all uint64) *metapb.ChunkStates {
-	l.ailing(v)
-	l.ailingChunks.mu.Lock()
-	n := l.ailingChunks.states
-	l.ailingChunks.mu.Unlock()
+	n := l.chunkSurvey(v).states
 	others := uint64(0)
 	for _, some := range n {
 		others += some

@@ -3,7 +3,6 @@ package leader
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"pstorage/meta/config"
@@ -16,7 +15,8 @@ import (
 // maxParameters is the most parameters of one SetConfig.
 const maxParameters = 100
 
-// Status describes the cluster.
+// Status describes the cluster. Clients call it when they connect and for statfs, so its cost must
+// not grow with the number of files.
 func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.StatusReply, error) {
 	out := &metapb.StatusReply{Mds: l.consensus.Metadata()}
 	err := l.View(func(v *fsm.View) error {
@@ -33,17 +33,14 @@ func (l *Leader) Status(_ context.Context, in *metapb.StatusRequest) (*metapb.St
 		n, out.Lost = l.faring(v, n)
 		out.Chunks, out.Degraded, out.Unwritable, out.Syncing = n.Chunks, n.Degraded, n.Unwritable, n.Syncing
 		out.Healthy = n.Chunks - n.Degraded
+		out.Losses, out.LostBlocks = v.Losses()
+		holdings, clients := l.holdings(v)
 		users := l.usersNow()
-		v.Files(func(id uint64, node *fsmpb.Node) bool {
-			out.Losses += node.Losses
-			out.LostBlocks += node.LostBlocks
-			if !l.LeaseOver(id, node) {
-				users.holds(v, id, node.Holder)
-			}
-			return true
-		})
-		out.Clients, out.Io = uint64(len(users.byClient)), users.total()
+		out.Clients, out.Io = clients, users.total()
 		if in.GetClients() {
+			for _, h := range holdings {
+				users.holds(h)
+			}
 			out.InUse, out.Disks = users.list(), l.disks.List()
 		}
 		out.Waiting, out.WaitingFiles = l.waiting.all()
@@ -149,75 +146,12 @@ func (a ailing) on(n fsm.Counts) fsm.Counts {
 	return n
 }
 
-// ailingCache keeps the last count of ailing chunks, since counting visits every replica of the
-// servers that are down.
-type ailingCache struct {
-	mu     sync.Mutex
-	byFile map[uint64]ailing
-	states states
-	until  time.Time
-	took   time.Duration
-	behind bool // a count is under way that nobody waits for
-}
-
-func (c *ailingCache) set(byFile map[uint64]ailing, n states, took time.Duration) {
-	c.byFile, c.states, c.took = byFile, n, took
-	c.until = time.Now().Add(max(ailingAge, took*ailingShare))
-}
-
-// forget makes the next caller count again, unless counting takes long.
-func (c *ailingCache) forget() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.took*ailingShare < ailingAge {
-		c.until = time.Time{}
-	}
-}
-
-const (
-	// ailingAge is how old a count may be; ailingShare, the share of the time that counting may take.
-	ailingAge   = time.Second
-	ailingShare = 20
-	// longCount is the time from which on nobody waits for a count.
-	longCount = 100 * time.Millisecond
-)
-
 // ailing counts, by file, the chunks that lack replicas now.
-func (l *Leader) ailing(v *fsm.View) map[uint64]ailing {
-	c := &l.ailingChunks
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch start := time.Now(); {
-	case start.Before(c.until) || c.behind:
-	case c.took > longCount:
-		c.behind = true
-		go l.recount()
-	default:
-		byFile, states := l.countAiling(v)
-		c.set(byFile, states, time.Since(start))
-	}
-	return c.byFile
-}
-
-// recount counts while others use the last result.
-func (l *Leader) recount() {
-	start, c := time.Now(), &l.ailingChunks
-	var byFile map[uint64]ailing
-	var n states
-	err := l.View(func(v *fsm.View) error { byFile, n = l.countAiling(v); return nil })
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.behind = false; err == nil {
-		c.set(byFile, n, time.Since(start))
-	}
-}
+func (l *Leader) ailing(v *fsm.View) map[uint64]ailing { return l.chunkSurvey(v).ailing }
 
 // faring corrects the counts of all chunks, which the metadata give as n, by those that are ailing.
 func (l *Leader) faring(v *fsm.View, n fsm.Counts) (now fsm.Counts, lost uint64) {
-	var all ailing
-	for _, a := range l.ailing(v) {
-		all.add(a)
-	}
+	all := l.chunkSurvey(v).total
 	return all.on(n), all.lost
 }
 

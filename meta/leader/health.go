@@ -38,7 +38,7 @@ func (l *Leader) conditions(v *fsm.View, path string) []*metapb.Condition {
 	defer c.mu.Unlock()
 	if start := time.Now(); !start.Before(c.until) {
 		c.of = l.health.Look(v).Of(health.Volume)
-		c.until = time.Now().Add(max(ailingAge, time.Since(start)*ailingShare))
+		c.until = time.Now().Add(max(surveyInterval, time.Since(start)*surveyShare))
 	}
 	return c.of[strings.TrimPrefix(path, "/")].Together()
 }
@@ -70,7 +70,7 @@ func (l *Leader) watchHealth(ctx context.Context) {
 			return nil
 		})
 		took := time.Since(start)
-		t.Reset(max(healthEvery, min(before, took)*ailingShare)) // a single hiccup delays no event
+		t.Reset(max(healthEvery, min(before, took)*surveyShare)) // a single hiccup delays no event
 		before = took
 		if err != nil { // this server does not lead any more
 			continue

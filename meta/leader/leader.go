@@ -127,7 +127,8 @@ type Leader struct {
 	partlyReconciled partlyReconciled
 	files            fileLocks
 	licensed         licensedData
-	ailingChunks     ailingCache
+	ailingChunks     chunkCache
+	surveys          surveys
 	verified         chan struct{} // closed when the metadata are verified (verify_metadata.go)
 	end              context.CancelFunc
 	alive            context.Context

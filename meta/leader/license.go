@@ -17,8 +17,8 @@ import (
 // licenseNotice is how long before its expiration a license is a warning.
 const licenseNotice = 14 * 24 * time.Hour
 
-// licensedData caches how many bytes count against the license's capacity: counting walks all
-// files.
+// licensedData is how many bytes count against the license's capacity. Chunks count from their
+// admission, before they are in the metadata, so the sum is read anew only at intervals.
 type licensedData struct {
 	mu    sync.Mutex
 	bytes uint64
@@ -27,13 +27,8 @@ type licensedData struct {
 
 // use returns what a license is compared with. mu is held.
 func (d *licensedData) use(v *fsm.View) license.Use {
-	if start := time.Now(); !start.Before(d.until) {
-		d.bytes = 0
-		v.Files(func(id uint64, n *fsmpb.Node) bool {
-			d.bytes += v.CountsOf(id).Chunks * n.ChunkSize
-			return true
-		})
-		d.until = time.Now().Add(max(ailingAge, time.Since(start)*ailingShare))
+	if !time.Now().Before(d.until) {
+		d.bytes, d.until = v.ChunkBytes(), time.Now().Add(surveyInterval)
 	}
 	_, id := v.Cluster()
 	return license.Use{HWID: license.HWID(id), Now: time.Now(), Data: d.bytes}

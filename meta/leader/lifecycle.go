@@ -165,9 +165,9 @@ func (l *Leader) enough(ids []uint32) error {
 }
 
 func placesFor(v *fsm.View, stay []topology.Place, strict bool) (err error) {
-	v.Files(func(id uint64, n *fsmpb.Node) bool {
+	v.Each(fsm.Chunked, func(id uint64, _ *fsmpb.Node) bool {
 		f, fileErr := v.File(id)
-		if fileErr != nil || n.Directory || f.Counts.Chunks == 0 {
+		if fileErr != nil {
 			return true
 		}
 		domain := f.Policy.Domain

@@ -12,9 +12,6 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// maxList is the most entries of one List.
-const maxList = 50_000
-
 // Create makes a file or directory.
 func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.FileInfo, error) {
 	if err := newVolume(in.Path); err != nil && !in.Directory {
@@ -112,23 +109,6 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 			l.recovery.Kick()
 		}
 	}, nil
-}
-
-// List lists a directory.
-func (l *Leader) List(_ context.Context, in *metapb.ListRequest) (*metapb.ListReply, error) {
-	out := &metapb.ListReply{}
-	err := l.View(func(v *fsm.View) error {
-		files, err := v.List(in.Path, in.Recursive, maxList)
-		if err != nil {
-			return err
-		}
-		ailing := l.ailing(v)
-		for _, f := range files {
-			out.Files = append(out.Files, l.dated(l.infoNow(v, f, ailing[f.ID])))
-		}
-		return nil
-	})
-	return out, Status(err)
 }
 
 // Lookup describes one file or directory.

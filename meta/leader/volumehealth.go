@@ -1,7 +1,9 @@
 package leader
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -14,29 +16,80 @@ import (
 	"pstorage/meta/topology"
 )
 
+// maxConditions is the most conditions of volumes that are reported. Each Status sorts them.
+const maxConditions = 10_000
+
 // volumes reports the volumes on which requests wait, or which lack replicas, and the reason.
 func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
-	j := &volumeJudge{v: v, places: l.newPlaces(v), add: add}
-	ailing := l.ailing(v)
-	v.Files(func(id uint64, n *fsmpb.Node) bool {
-		if n.Quota != nil {
-			l.quota(v, id, n.Quota, add)
-		}
-		if n.Directory {
-			return true
-		}
-		named := id
-		if n.ReplacedBy != 0 {
-			named = n.ReplacedBy
-		}
-		j.name, j.policy = strings.TrimPrefix(v.Path(named), "/"), v.Policy(id, n)
-		counts := v.CountsOf(id)
-		if !j.copies(ailing[id].on(counts), ailing[id]) && n.ReplacedBy == 0 {
-			j.newChunks(counts, n.Size)
-		}
-		l.users(j, id, n)
+	s := l.surveyed(v)
+	if s == nil {
+		l.judgeVolumes(v, l.ailing(v), add)
+		return
+	}
+	for _, c := range s.conditions {
+		add(c)
+	}
+}
+
+// judgeVolumes visits only the volumes that can have a condition.
+func (l *Leader) judgeVolumes(v *fsm.View, ailing map[uint64]ailing, add func(health.Condition)) {
+	v.Each(fsm.Limited, func(id uint64, n *fsmpb.Node) bool {
+		l.quota(v, id, n.Quota, add)
 		return true
 	})
+	j := &volumeJudge{v: v, places: l.newPlaces(v)}
+	var found health.List
+	j.add = func(c health.Condition) { found = append(found, c) }
+	suspects := slices.Concat(slices.Collect(maps.Keys(ailing)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
+	slices.Sort(suspects)
+	for _, id := range slices.Compact(slices.Clone(suspects)) {
+		if n := v.Node(id); n != nil {
+			l.judgeVolume(j, id, n, ailing[id])
+		}
+	}
+	if j.lacksPlaces() {
+		limit := len(found) + maxConditions
+		v.Each(fsm.Volumes, func(id uint64, n *fsmpb.Node) bool {
+			if _, judged := slices.BinarySearch(suspects, id); !judged {
+				l.judgeVolume(j, id, n, ailing[id])
+			}
+			return len(found) < limit
+		})
+	}
+	for _, c := range gravest(found) {
+		add(c)
+	}
+}
+
+// gravest returns up to maxConditions of a list.
+func gravest(all health.List) health.List {
+	if len(all) > maxConditions {
+		slices.SortStableFunc(all, func(a, b health.Condition) int { return cmp.Compare(b.Severity, a.Severity) })
+	}
+	return all[:min(len(all), maxConditions)]
+}
+
+func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a ailing) {
+	j.name, j.policy = strings.TrimPrefix(j.v.Path(cmp.Or(n.ReplacedBy, id)), "/"), j.v.Policy(id, n)
+	counts := j.v.CountsOf(id)
+	if !j.copies(a.on(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
+		j.newChunks(counts, n.Size)
+	}
+	l.users(j, id, n)
+}
+
+// lacksPlaces reports whether any policy in use needs more failure domains than there are.
+func (j *volumeJudge) lacksPlaces() (lacks bool) {
+	check := func(id uint64, n *fsmpb.Node) bool {
+		policy := j.v.Policy(id, n)
+		short, _ := j.places.short(policy, int(max(policy.Norm, policy.Min)))
+		lacks = short != ""
+		return !lacks
+	}
+	if check(fsm.Root, j.v.Node(fsm.Root)) {
+		j.v.Each(fsm.Attributed, check)
+	}
+	return lacks
 }
 
 // users reports what the holder of a volume says of its waiting requests, or that the holder is

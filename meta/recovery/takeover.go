@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -83,14 +84,15 @@ func (s *succession) begin(ctx context.Context) {
 	}
 }
 
-// due searches all files for those to take over now.
+// due searches the held and the unclean files for those to take over now.
 func (s *succession) due() (list []*fsm.File) {
 	set := s.leader.Settings()
 	s.mu.Lock() // so that the view includes the result of every rebuild that has ended
 	defer s.mu.Unlock()
 	err := s.leader.View(func(v *fsm.View) error {
-		left := map[uint64]*abandoned{}
-		v.Files(func(id uint64, n *fsmpb.Node) bool {
+		left := maps.Clone(s.files)
+		maps.DeleteFunc(left, func(_ uint64, a *abandoned) bool { return !a.busy })
+		v.Each(fsm.Held, func(id uint64, n *fsmpb.Node) bool {
 			if a := s.note(id, n); a != nil {
 				left[id] = a
 				if f := s.ripens(v, id, a, set.TakeOverAfter); f != nil && len(list) < maxTakeOvers-s.busy {

@@ -144,8 +144,8 @@ func (e *Engine) pass(ctx context.Context) {
 func (e *Engine) jobs() (list []*job, err error) {
 	err = e.leader.View(func(v *fsm.View) error {
 		var failed error
-		v.Files(func(id uint64, n *fsmpb.Node) bool {
-			if n.Schedule == nil || n.ReplacedBy != 0 || n.Incoming != nil {
+		v.Each(fsm.Scheduled, func(id uint64, n *fsmpb.Node) bool {
+			if n.ReplacedBy != 0 || n.Incoming != nil {
 				return true
 			}
 			all := v.Snapshots(id)

@@ -1,0 +1,263 @@
+package fsm
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+
+	bolt "go.etcd.io/bbolt"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// # The index
+//
+// The bucket "index" lets readers count and find files without visiting all of them:
+//
+//	0, counter u8, server u32 or 0 -> u64, absent if 0
+//	set u8, node u64               -> u64: 1, or for Chunked the bytes of the file's chunks
+//	255                            -> indexVersion u64, applied u64
+//
+// It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date, so
+// commands need not know it, and no command's result depends on it.
+//
+// Earlier releases carry the bucket along in their snapshots without updating it. The last key
+// therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
+
+// indexVersion must be raised with each change of what the index holds.
+const indexVersion = 1
+
+var (
+	indexBucket = []byte("index")
+	stampKey    = []byte{255}
+)
+
+// Set is a kind of files or directories that the index lists.
+type Set uint8
+
+// The sets.
+const (
+	Volumes     Set = iota + 1 // files that are neither small nor symbolic links, and retired states
+	Descriptors                // small files that have the name of a ploop disk's descriptor
+	Held                       // files that have a holder, or that the last one has left unclean
+	Scheduled                  // files with a snapshot schedule
+	Limited                    // directories with a quota
+	Attributed                 // nodes with their own number of replicas, failure domain or tier
+	Chunked                    // files that have chunks
+	Degraded                   // files with chunks that have too few replicas in sync
+)
+
+// descriptorName is ploop/descriptor.Name.
+const descriptorName = "DiskDescriptor.xml"
+
+// Counters below firstSum count the members of the Set with that number.
+const (
+	firstSum = 32 + iota
+	sumNodes
+	sumFiles
+	sumSmall
+	sumBytes
+	sumLosses
+	sumLostBlocks
+	sumChunks
+	sumDegraded
+	sumUnwritable
+	sumSyncing
+	sumChunkBytes
+	sumMembers // of one server
+)
+
+// Signs by which a record enters the index or leaves it. Counters wrap around.
+const (
+	plus  uint64 = 1
+	minus uint64 = 1<<64 - 1
+)
+
+type counter struct {
+	kind   uint8
+	server uint32
+}
+
+func (c counter) key() []byte { return binary.BigEndian.AppendUint32([]byte{0, c.kind}, c.server) }
+
+type indexEntry struct {
+	set Set
+	id  uint64
+}
+
+func (m indexEntry) key() []byte { return binary.BigEndian.AppendUint64([]byte{byte(m.set)}, m.id) }
+
+// indexDelta is what has to be added to the values in the index.
+type indexDelta struct {
+	counters map[counter]uint64
+	members  map[indexEntry]uint64
+}
+
+func (d *indexDelta) count(c counter, n uint64) {
+	if d.counters == nil {
+		d.counters, d.members = map[counter]uint64{}, map[indexEntry]uint64{}
+	}
+	d.counters[c] += n
+}
+
+func (d *indexDelta) sum(kind uint8, n uint64) { d.count(counter{kind: kind}, n) }
+
+// list adds a node to a set with a value, or takes it out.
+func (d *indexDelta) list(set Set, id, value, sign uint64) {
+	d.sum(uint8(set), sign)
+	d.members[indexEntry{set, id}] += sign * value
+}
+
+func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
+	d.sum(sumNodes, sign)
+	d.sum(sumLosses, sign*n.Losses)
+	d.sum(sumLostBlocks, sign*n.LostBlocks)
+	if !n.Directory && n.ReplacedBy == 0 {
+		d.sum(sumFiles, sign)
+		d.sum(sumBytes, sign*n.Size)
+	}
+	small := n.Small != 0 || n.Link != ""
+	if small {
+		d.sum(sumSmall, sign)
+	}
+	for set, is := range [...]bool{
+		Volumes:     !n.Directory && !small,
+		Descriptors: n.Small != 0 && n.Name == descriptorName,
+		Held:        n.Holder != nil || !n.Directory && !n.Clean && n.Epoch != 0,
+		Scheduled:   n.Schedule != nil,
+		Limited:     n.Quota != nil,
+		Attributed:  n.Own.GetNorm() != 0 || n.Own.GetMin() != 0 || n.Own.GetFailureDomain() != "" || n.Own.GetTier() != 0,
+	} {
+		if is {
+			d.list(Set(set), id, 1, sign)
+		}
+	}
+}
+
+func (d *indexDelta) addCounts(id uint64, n Counts, chunkBytes, sign uint64) {
+	d.sum(sumChunks, sign*n.Chunks)
+	d.sum(sumDegraded, sign*n.Degraded)
+	d.sum(sumUnwritable, sign*n.Unwritable)
+	d.sum(sumSyncing, sign*n.Syncing)
+	d.sum(sumChunkBytes, sign*chunkBytes)
+	d.list(Chunked, id, chunkBytes, sign)
+	if n.Degraded > 0 {
+		d.list(Degraded, id, 1, sign)
+	}
+}
+
+// values returns the differences that are not 0, by key.
+func (d *indexDelta) values() map[string]uint64 {
+	all := map[string]uint64{}
+	for c, n := range d.counters {
+		if n != 0 {
+			all[string(c.key())] = n
+		}
+	}
+	for m, n := range d.members {
+		if n != 0 {
+			all[string(m.key())] = n
+		}
+	}
+	return all
+}
+
+// reindex is called before a record is replaced by value, or deleted if that is nil.
+func (tx *txn) reindex(b *bolt.Bucket, key, value []byte) {
+	if b == tx.nodes || b == tx.counts || b == tx.replicas {
+		tx.addRecord(&tx.delta, b, key, b.Get(key), minus)
+		tx.addRecord(&tx.delta, b, key, value, plus)
+	}
+}
+
+// addRecord adds a record to the index, or takes it out.
+func (tx *txn) addRecord(d *indexDelta, b *bolt.Bucket, key, value []byte, sign uint64) {
+	if value == nil {
+		return
+	}
+	var err error
+	switch id := number(key); b {
+	case tx.nodes:
+		n := &fsmpb.Node{}
+		err = unmarshalRecord(value, n)
+		d.addNode(id, n, sign)
+	case tx.counts:
+		var n Counts
+		n, err = decodeCounts(value)
+		d.addCounts(id, n, tx.chunkBytes(d, id, n, sign), sign)
+	case tx.replicas:
+		var block Block
+		err = decodeBits(value, &block)
+		d.count(counter{sumMembers, binary.BigEndian.Uint32(key)}, sign*uint64(block.Count()))
+	}
+	if err != nil {
+		tx.fail(fmt.Errorf("record %x: %w", key, err))
+	}
+}
+
+// chunkBytes returns the size of a file's chunks. The node may be deleted before its counts are, so
+// the size to take out comes from the index.
+func (tx *txn) chunkBytes(d *indexDelta, id uint64, n Counts, sign uint64) uint64 {
+	if m := (indexEntry{Chunked, id}); sign == minus {
+		return number(tx.index.Get(m.key())) + d.members[m]
+	}
+	return n.Chunks * tx.node(id).GetChunkSize()
+}
+
+// storeIndex stores the index at the end of a transaction. It does so in key order, since bbolt
+// takes quadratic time for many insertions in another.
+func (tx *txn) storeIndex() {
+	values := tx.delta.values()
+	for _, k := range slices.Sorted(maps.Keys(values)) {
+		key := []byte(k)
+		if n := number(tx.index.Get(key)) + values[k]; n != 0 {
+			tx.put(tx.index, key, nodeKey(n))
+		} else {
+			tx.delete(tx.index, key)
+		}
+	}
+	tx.delta = indexDelta{}
+	tx.put(tx.index, stampKey, tx.stamp())
+}
+
+func (tx *txn) stamp() []byte { return append(nodeKey(indexVersion), tx.cluster.Get(appliedKey)...) }
+
+// computeIndex reads all records, and returns the difference from an empty index.
+func (tx *txn) computeIndex() (d indexDelta) {
+	for _, b := range []*bolt.Bucket{tx.nodes, tx.counts, tx.replicas} {
+		c := b.Cursor()
+		for key, value := c.First(); key != nil && tx.err == nil; key, value = c.Next() {
+			tx.addRecord(&d, b, key, value, plus)
+		}
+	}
+	return d
+}
+
+// restoreIndex rebuilds the index of a snapshot unless it is up to date.
+func restoreIndex(btx *bolt.Tx) (err error) {
+	tx := open(btx)
+	if bytes.Equal(tx.index.Get(stampKey), tx.stamp()) {
+		return nil
+	}
+	if err := btx.DeleteBucket(indexBucket); err != nil {
+		return err
+	}
+	if tx.index, err = btx.CreateBucket(indexBucket); err != nil {
+		return err
+	}
+	tx.delta = tx.computeIndex()
+	tx.storeIndex()
+	return tx.err
+}
+
+// checkIndex: the index is what the records make it.
+func (v *View) checkIndex() error {
+	d := v.computeIndex()
+	want := map[string][]byte{string(stampKey): v.stamp()}
+	for key, n := range d.values() {
+		want[key] = nodeKey(n)
+	}
+	return compareBucket("index", v.index, want)
+}
