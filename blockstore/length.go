@@ -97,8 +97,12 @@ func (v *Volume) settleLength(ctx context.Context, f *metapb.FileInfo) error {
 			return fmt.Errorf("clearing what lies beyond its end: %w", err)
 		}
 	}
-	if capacity > size || whole != size {
-		if err := v.SetLength(ctx, whole, whole, time.Time{}); err != nil {
+	length := whole
+	if v.opt.ReadOnly { // a reader, such as recovery, must not add bytes to the file
+		length = size
+	}
+	if capacity > size || length != size {
+		if err := v.SetLength(ctx, length, length, time.Time{}); err != nil {
 			return err
 		}
 	}

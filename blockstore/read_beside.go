@@ -42,6 +42,8 @@ func (c *Client) ReadBeside(ctx context.Context, file uint64, data []byte, offse
 			return n, nil
 		case ctx.Err() != nil:
 			return 0, errors.Join(readErr, ctx.Err())
+		case c.ctx.Err() != nil:
+			return 0, ErrClientClosed
 		case readErr != nil:
 			pause(ctx, besidePause)
 		}
@@ -100,6 +102,9 @@ func (c *Client) readOnceBeside(ctx context.Context, rep *metapb.GetChunksReply,
 	}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	defer s.Close()
+	ctx, cancel := context.WithTimeout(ctx, snapshotWait) // the caller starts over with the file as it is then
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
 	from, to := offset-offset%block.SectorSize, wholeSectors(offset+int64(len(data)))
 	whole := make([]byte, to-from)
 	if err := s.readAt(ctx, whole, from); err != nil {

@@ -242,3 +242,21 @@ func (s *spaceWaits) count() int {
 	defer s.mu.Unlock()
 	return s.waiting
 }
+
+// WaitsForSpace reports whether a write to the volume waits for space.
+func (v *Volume) WaitsForSpace() bool { return v.spaceWaits.count() > 0 }
+
+// StopWaitingForSpace makes those of the requests that wait for space now fail with
+// block.ErrNoSpace, unless their next attempt succeeds. It misses a request that is being sent, so
+// the caller repeats it until the requests are complete.
+func (v *Volume) StopWaitingForSpace(requests []*block.Request) {
+	s, now := &v.spaceWaits, v.c.now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, q := range s.queue {
+		if slices.Contains(requests, q.r) {
+			q.spaceDeadline = max(now, 1)
+			s.retryNow()
+		}
+	}
+}

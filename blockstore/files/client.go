@@ -5,12 +5,14 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"syscall"
 	"time"
 
 	"pstorage/blockstore"
 	"pstorage/meta/metapb"
+	"pstorage/meta/rules"
 )
 
 const (
@@ -18,6 +20,8 @@ const (
 	defaultIdle = 5 * time.Second
 	// defaultWait is how long a write waits for another client to close the file.
 	defaultWait = 10 * time.Second
+	// defaultCommitDelay is how long a length or a small file may remain uncommitted.
+	defaultCommitDelay = time.Second
 )
 
 // Meta is what a Client asks of the metadata servers: a *client.Client has it.
@@ -40,12 +44,19 @@ type Config struct {
 	// Wait is how long a write waits for another client to close the file, before it fails with EBUSY;
 	// 0: some seconds.
 	Wait time.Duration
+	// CommitDelay is how soon a new length, or a change of a small file, is committed unasked; 0: a
+	// second.
+	CommitDelay time.Duration
+	LeftOut     rules.Set // set by tests
 }
 
 // Client is the namespace of a cluster.
 type Client struct {
-	cfg Config
-	me  *metapb.Client
+	cfg   Config
+	me    *metapb.Client
+	opens *opens
+	alive context.Context // ends with Close
+	end   context.CancelFunc
 
 	mu     sync.Mutex
 	inodes map[ID]*inode
@@ -62,12 +73,22 @@ func NewClient(cfg Config) *Client {
 	if cfg.Wait <= 0 {
 		cfg.Wait = defaultWait
 	}
-	return &Client{cfg: cfg, inodes: map[ID]*inode{},
-		me: &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation}}
+	if cfg.CommitDelay <= 0 {
+		cfg.CommitDelay = defaultCommitDelay
+	}
+	host, _ := os.Hostname() // only for messages
+	c := &Client{cfg: cfg, inodes: map[ID]*inode{},
+		me: &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: host}}
+	c.opens = newOpens(c)
+	c.alive, c.end = context.WithCancel(context.Background())
+	return c
 }
 
-// Close commits everything that was written, and gives all leases back.
+// Close commits everything that was written, and gives all leases back. Commits that still wait for
+// the cluster after closeLimit fail.
 func (c *Client) Close() error {
+	defer time.AfterFunc(closeLimit, c.end).Stop()
+	defer c.opens.closeAll()
 	c.mu.Lock()
 	var all []*inode
 	for _, n := range c.inodes {
@@ -95,7 +116,15 @@ func (c *Client) Lookup(ctx context.Context, folder ID, name string) (Info, erro
 
 // Stat implements Namespace.
 func (c *Client) Stat(ctx context.Context, id ID) (Info, error) {
-	return c.find(ctx, &metapb.FindInodeRequest{Id: uint64(id)})
+	info, err := c.find(ctx, &metapb.FindInodeRequest{Id: uint64(id)})
+	if Errno(err) == syscall.ENOENT {
+		if n := c.inodeOf(id); n != nil && n.inUse() && n.lastSmall.Load() != nil { // its readers keep the content
+			info, err = *n.lastSmall.Load(), nil
+			info.Links = 0
+			n.update(&info, 1)
+		}
+	}
+	return info, err
 }
 
 func (c *Client) find(ctx context.Context, in *metapb.FindInodeRequest) (Info, error) {
@@ -176,7 +205,7 @@ func (c *Client) keepOpen(ctx context.Context, i *metapb.Inode) (gone func(bool)
 	if err != nil {
 		return nil, err
 	}
-	if inUse {
+	if inUse && n.leased.Load() == nil { // a write that waits for space holds n.mu
 		if err := n.hold(ctx); err != nil {
 			n.named(false)
 			return nil, err

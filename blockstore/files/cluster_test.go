@@ -68,7 +68,7 @@ func (k *cluster) as(t *testing.T, id blockstore.Identity) *host {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &host{Client: files.NewClient(files.Config{Meta: m, Store: s, Identity: id, Wait: time.Second}), meta: m, store: s, id: id}
+	h := &host{Client: files.NewClient(files.Config{Meta: m, Store: s, Identity: id, Wait: time.Second, CommitDelay: time.Hour}), meta: m, store: s, id: id}
 	t.Cleanup(func() {
 		if h.crashed {
 			return

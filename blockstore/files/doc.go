@@ -9,8 +9,8 @@ package files
 // An inode has its content in one of two forms:
 //
 //   - small: the whole content, at most MaxSmall bytes, as the metadata servers have it, with the
-//     changes made since. They replace it as a whole, if it has not changed meanwhile. Otherwise
-//     the changes are made again on what it has become.
+//     changes made since. They replace it as a whole, if it has not changed meanwhile. The first
+//     write claims the file, which keeps other writers out as a lease does (opens.go).
 //   - volume: the lease is held, and a block device shows the file up to its capacity.
 //
 // A small file becomes a volume when it outgrows MaxSmall, or when its name is removed while it is
@@ -33,11 +33,13 @@ package files
 // Invariants:
 //
 //   - The lease is kept while the file is open for writing.
-//   - Whoever has the file open for writing does not write after another mount has (inode.adopt).
+//   - Whoever has the file open for writing does not write after another mount has (inode.adopt,
+//     inode.commitSmall).
+//   - Acknowledged writes are dropped only together with a record in inode.losses.
 //
 // # Locks
 //
-// In the order in which they are taken: inode.mu, record.mu, Client.mu. inode.mu is held shared by
+// In the order in which they are taken: inode.mu, record.mu, Client.mu, opens.mu. inode.mu is held shared by
 // reads and writes within the length, and exclusively by whatever changes the length or the form.
 // Client.mu is never held during a call. Whoever only describes a file waits for none of them but
 // Client.mu.

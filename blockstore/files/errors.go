@@ -25,7 +25,7 @@ var byCode = map[codes.Code]syscall.Errno{
 	codes.NotFound: syscall.ENOENT, codes.AlreadyExists: syscall.EEXIST, codes.InvalidArgument: syscall.EINVAL,
 	codes.FailedPrecondition: syscall.EBUSY, codes.ResourceExhausted: syscall.ENOSPC, codes.PermissionDenied: syscall.EACCES,
 	codes.Unauthenticated: syscall.EACCES, codes.Canceled: syscall.EINTR, codes.DeadlineExceeded: syscall.ETIMEDOUT,
-	codes.Unavailable: syscall.ETIMEDOUT, codes.Unimplemented: syscall.ENOSYS,
+	codes.Unavailable: syscall.ETIMEDOUT,
 }
 
 // byDevice has the numbers for errors of block devices.
@@ -68,4 +68,19 @@ func Errno(err error) syscall.Errno {
 		return number
 	}
 	return syscall.EIO
+}
+
+// DirectoryGone reports whether a call has failed because a directory that it names by number no
+// longer exists.
+func DirectoryGone(err error) bool {
+	var answer interface{ GRPCStatus() *status.Status }
+	if !errors.As(err, &answer) {
+		return false
+	}
+	for _, d := range answer.GRPCStatus().Details() {
+		if p, ok := d.(*metapb.PosixError); ok && p.DirectoryGone {
+			return true
+		}
+	}
+	return false
 }

@@ -8,7 +8,6 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
-	"pstorage/meta/metapb"
 )
 
 // mostExtents is how many extents Seek asks for at a time.
@@ -19,6 +18,7 @@ type file struct {
 	*inode
 	writer bool
 	closed atomic.Bool
+	seen   lossCursor
 }
 
 // Close implements File.
@@ -26,12 +26,25 @@ func (f *file) Close() error {
 	if f.closed.Swap(true) {
 		return syscall.EBADF
 	}
-	return f.closeOne(f.writer)
+	var err error
+	if f.writer {
+		err = f.Commit(context.Background())
+	}
+	return errors.Join(err, f.closeOne(f.writer, err))
 }
 
 // Info implements File.
 func (n *inode) Info(ctx context.Context) (Info, error) {
-	return n.c.find(ctx, &metapb.FindInodeRequest{Id: uint64(n.id)})
+	return n.c.Stat(ctx, n.id)
+}
+
+// Version implements Versioned.
+func (n *inode) Version(ctx context.Context) (uint64, error) {
+	err := n.read(ctx, func() error { return nil })
+	if errors.Is(err, errBeside) { // the holder may write at any time
+		return n.version.Add(1), nil
+	}
+	return n.version.Load(), err
 }
 
 // change calls do with the content loaded, and mu held exclusively. If the lease turns out to be
@@ -45,8 +58,11 @@ func (n *inode) change(ctx context.Context, do func() error) error {
 }
 
 func (n *inode) changeOnce(ctx context.Context, do func() error) error {
-	n.mu.Lock()
+	if err := n.mu.LockContext(ctx); err != nil {
+		return err
+	}
 	defer n.unlock()
+	defer n.commitSoon()
 	if err := n.load(ctx, true); err != nil {
 		return err
 	}
@@ -55,18 +71,23 @@ func (n *inode) changeOnce(ctx context.Context, do func() error) error {
 
 // read calls do with the content loaded, and mu held shared.
 func (n *inode) read(ctx context.Context, do func() error) error {
-	for try := 0; ; try++ {
-		n.mu.RLock()
+	for retried := false; ; {
+		if err := n.mu.RLockContext(ctx); err != nil {
+			return err
+		}
 		if n.volume != nil || n.small != nil && !n.small.old() {
 			err := do()
 			n.mu.RUnlock()
-			if !errors.Is(err, block.ErrLostLease) || try > 0 {
+			if !errors.Is(err, block.ErrLostLease) || retried {
 				return err
 			}
+			retried = true
 		} else {
 			n.mu.RUnlock()
 		}
-		n.mu.Lock()
+		if err := n.mu.LockContext(ctx); err != nil {
+			return err
+		}
 		err := n.load(ctx, false)
 		n.unlock()
 		if err != nil {
@@ -111,9 +132,14 @@ func (n *inode) WriteAt(ctx context.Context, p []byte, offset int64) error {
 // writeWithin writes whole sectors within the length, beside other reads and writes. done: it
 // could.
 func (n *inode) writeWithin(ctx context.Context, p []byte, offset int64) (done bool, err error) {
-	n.mu.RLock()
+	if err := n.mu.RLockContext(ctx); err != nil {
+		return true, err
+	}
 	defer n.mu.RUnlock()
 	v := n.volume
+	if len(p) == 0 {
+		return v != nil && !block.IsDead(v.Volume), nil
+	}
 	if v == nil || offset+int64(len(p)) > v.length || (offset|int64(len(p)))%sector != 0 {
 		return false, nil
 	}
@@ -121,24 +147,19 @@ func (n *inode) writeWithin(ctx context.Context, p []byte, offset int64) (done b
 	return !errors.Is(err, block.ErrLostLease), err
 }
 
-// atEnd is the offset for what is appended.
-const atEnd = -1
-
 // write writes anything anywhere. mu is held exclusively.
 func (n *inode) write(ctx context.Context, p []byte, offset int64) error {
 	if len(p) == 0 {
 		return nil
 	}
 	if n.small != nil {
-		if done, err := n.changeSmall(ctx, change{cut: -1, offset: offset, data: p}); done || err != nil {
-			return err
+		if offset <= MaxSmall-int64(len(p)) {
+			n.changeSmall(max(n.size(), offset+int64(len(p))), p, offset)
+			return nil
 		}
 		if err := n.grow(ctx); err != nil {
 			return err
 		}
-	}
-	if offset == atEnd {
-		offset = n.volume.length
 	}
 	return n.volume.writeExclusive(ctx, p, offset)
 }
@@ -155,7 +176,7 @@ func (n *inode) size() int64 {
 func (n *inode) Append(ctx context.Context, p []byte) (at int64, err error) {
 	err = n.change(ctx, func() error {
 		at = n.size()
-		return n.write(ctx, p, atEnd)
+		return n.write(ctx, p, at)
 	})
 	return at, err
 }
@@ -170,8 +191,9 @@ func (n *inode) Truncate(ctx context.Context, size int64) error {
 
 func (n *inode) truncate(ctx context.Context, size int64) error {
 	if n.small != nil {
-		if done, err := n.changeSmall(ctx, change{cut: size}); done || err != nil {
-			return err
+		if size <= MaxSmall {
+			n.changeSmall(size, nil, 0)
+			return nil
 		}
 		if err := n.grow(ctx); err != nil {
 			return err
@@ -239,48 +261,4 @@ func (n *inode) Seek(ctx context.Context, offset int64, data bool) (at int64, er
 		return i.Size, nil
 	}
 	return at, err
-}
-
-// Sync implements File.
-func (n *inode) Sync(ctx context.Context) error {
-	return n.settle(ctx, func(v *volume) error { return v.sync(ctx, n.ends) })
-}
-
-// Commit implements File.
-func (n *inode) Commit(ctx context.Context) error {
-	return n.settle(ctx, func(v *volume) error { return v.publish(ctx, n.ends) })
-}
-
-// ends returns length and tainted of a volume, for a caller without mu.
-func (n *inode) ends() (length, tainted int64) {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	if n.volume == nil {
-		return 0, 0
-	}
-	return n.volume.length, n.volume.tainted
-}
-
-// settle commits a small file, or calls do for a volume. It fails if writes were lost since the
-// last call.
-func (n *inode) settle(ctx context.Context, do func(*volume) error) error {
-	n.mu.RLock() // a guest's flush does not hold up its reads and writes
-	v, lost := n.volume, n.lost
-	n.mu.RUnlock()
-	if v != nil && lost == nil && !block.IsDead(v.Volume) {
-		return do(v)
-	}
-	n.mu.Lock()
-	n.dropIfLost()
-	err := errors.Join(n.lost, n.stale)
-	n.lost = nil
-	if n.small != nil {
-		err = errors.Join(err, n.commitSmall(ctx))
-	}
-	v = n.volume
-	n.unlock()
-	if v != nil {
-		err = errors.Join(err, do(v))
-	}
-	return err
 }

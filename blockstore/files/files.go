@@ -115,8 +115,9 @@ type Namespace interface {
 	Create(ctx context.Context, folder ID, name string, n New) (Info, error)
 	// Remove removes a name: of an empty folder if kind is Folder, else of anything but a folder. A
 	// file that is open here can be used until its last File is closed. A file that another client
-	// holds stays: EBUSY.
+	// has open stays (EBUSY), unless it is small and open for reading: its readers keep the content.
 	Remove(ctx context.Context, folder ID, name string, kind Kind) error
+	// Rename replaces a file as Remove would, but not one that has snapshots: EBUSY.
 	Rename(ctx context.Context, folder ID, name string, newFolder ID, newName string, mode RenameMode) error
 	Change(ctx context.Context, id ID, c Changes) (Info, error)
 	Readlink(ctx context.Context, id ID) (string, error)
@@ -139,6 +140,20 @@ type ReadOpener interface {
 	OpenForReading(ctx context.Context, id ID) (File, error)
 }
 
+// SpaceWaiter is a Namespace whose writes can wait for space in a full cluster.
+type SpaceWaiter interface {
+	// WaitsForSpace reports whether a write to the file waits for space.
+	WaitsForSpace(id ID) bool
+	// StopWaitingForSpace makes the writes that are in progress fail with ENOSPC instead of waiting.
+	StopWaitingForSpace(id ID)
+}
+
+// Versioned is a File whose content other clients can change while it is open.
+type Versioned interface {
+	// Version returns a number that changes when another client may have changed the content.
+	Version(ctx context.Context) (uint64, error)
+}
+
 // File is an open file. Several may be open of the same file, and see the same content at once.
 //
 // The first access to data takes the lease, which is kept for some seconds after the last Close. If
@@ -152,8 +167,8 @@ type File interface {
 	Info(ctx context.Context) (Info, error)
 	// ReadAt reads up to len(p) bytes. Fewer, without an error, mean that the file ends there.
 	ReadAt(ctx context.Context, p []byte, offset int64) (int, error)
-	// WriteAt writes all of p. Writing nothing takes the lease, if the file is not a small one. What
-	// lies between the former end and offset reads as zeros.
+	// WriteAt writes all of p. Writing nothing makes this client the file's only writer. What lies
+	// between the former end and offset reads as zeros.
 	WriteAt(ctx context.Context, p []byte, offset int64) error
 	// Append writes all of p at the end of the file, and returns the offset at which it begins.
 	Append(ctx context.Context, p []byte) (int64, error)
@@ -167,10 +182,11 @@ type File interface {
 	// Seek returns where the next data, or the next hole, begins at or after offset. The end of the
 	// file counts as a hole. ENXIO: there is none, or offset is not before the end.
 	Seek(ctx context.Context, offset int64, data bool) (int64, error)
-	// Sync returns when everything that was written before is durable, the length too.
+	// Sync returns when everything that was written before is durable, the length too. If writes were
+	// lost, the next Sync of every File that was open fails.
 	Sync(ctx context.Context) error
 	// Commit returns when others see everything that was written before, the length too. It need not
-	// be durable.
+	// be durable. It reports lost writes until a Sync of this File has reported them.
 	Commit(ctx context.Context) error
 	// Close commits, and ends the use of the file.
 	Close() error

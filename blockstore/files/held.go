@@ -122,7 +122,7 @@ func (h *Held) Submit(batch []*block.Request) {
 	for _, r := range batch {
 		if r.Op != block.Read {
 			h.stamp()
-			h.v.unsynced.Store(true)
+			h.v.changes.Add(1)
 			break
 		}
 	}
@@ -158,7 +158,11 @@ func (h *Held) Sync() error {
 	if err := h.shared(func() error { return nil }); err != nil {
 		return err
 	}
-	return h.v.sync(context.Background(), h.n.ends)
+	return h.v.sync(context.Background(), func() (length, tainted int64) {
+		h.n.mu.RLock()
+		defer h.n.mu.RUnlock()
+		return h.v.length, h.v.tainted
+	})
 }
 
 // OnWanted has f called when another client asks for the file, until stop is called. f must not

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"syscall"
 	"testing"
@@ -57,12 +56,16 @@ func TestSmallFilesTakeChangesOfSeveralHosts(t *testing.T) {
 	i, err := a.Create(t.Context(), files.Root, "log", files.New{Mode: 0o600})
 	wants(t, "create", err, 0)
 	var hosts sync.WaitGroup
-	for n := range 3 {
-		f := k.mount(t).open(t, i.ID)
+	for range 3 {
+		h := k.mount(t)
 		hosts.Go(func() {
-			for line := range 10 {
-				_, err := f.Append(context.Background(), fmt.Appendf(nil, "%d.%d\n", n, line))
-				if err = errors.Join(err, f.Sync(context.Background())); err != nil {
+			for range 10 {
+				f, err := h.Open(context.Background(), i.ID)
+				if err == nil {
+					_, err = f.Append(context.Background(), []byte("the same line\n"))
+					err = errors.Join(err, f.Close())
+				}
+				if err != nil {
 					t.Error(err)
 				}
 			}

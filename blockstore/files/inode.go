@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -24,18 +23,23 @@ type inode struct {
 	removed  atomic.Bool  // it has no name any more
 	wanted   atomic.Int64 // when another client last asked for it; unix time in nanoseconds
 
-	ahead atomic.Pointer[ahead] // nil: the record has the length
+	ahead     atomic.Pointer[ahead]  // nil: the record has the length
+	leased    atomic.Pointer[volume] // volume, for those who must not wait for mu
+	lastSmall atomic.Pointer[Info]   // the file when it was last opened; nil: it is a volume
+	version   atomic.Uint64          // grows when the content is loaded, and others may have changed it
+	losses    losses
 
 	users    int           // Files; Client.mu
 	writers  int           // those of them that are open for writing; Client.mu
 	written  bool          // there was a writer; Client.mu
+	claimed  bool          // this client is the only writer of the small file; Client.mu
 	timer    *time.Timer   // releases it after the last Close; Client.mu
 	unnaming chan struct{} // closed when its name is gone, or stays; nil: nobody is taking it; Client.mu
 
-	mu     sync.RWMutex
-	small  *small
-	volume *volume
-	lost   error // writes were lost since the last Sync
+	mu          rwLock
+	small       *small
+	volume      *volume
+	commitArmed bool // commitLate is due or running
 	// dropped is the volume whose lease was lost while the file was open for writing, until a new
 	// lease shows whether others have changed the file.
 	dropped *volume
@@ -53,13 +57,14 @@ type ahead struct {
 // write may hold it for as long as the cluster is full.
 func (n *inode) unlock() {
 	switch s := n.small; {
-	case n.volume != nil || s != nil && len(s.changes) > 0:
+	case n.volume != nil || s != nil && s.dirty:
 		n.ahead.Store(&ahead{n.size(), math.MaxUint64})
 	case s != nil:
 		n.ahead.Store(&ahead{n.size(), s.revision})
 	default:
 		n.ahead.Store(nil)
 	}
+	n.leased.Store(n.volume)
 	n.mu.Unlock()
 }
 
@@ -76,11 +81,11 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 	// for: they have found no user.
 	n, unnaming := c.use(id, writer)
 	err := await(ctx, unnaming)
-	var i *metapb.Inode
+	var rep *metapb.OpenInodeReply
 	if err == nil {
-		i, err = c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(id)})
+		rep, err = n.register(ctx, c.opens.reading(id), !writer) // a writer gets the content with its claim
 	}
-	switch {
+	switch i := rep.GetInode(); {
 	case err != nil:
 	case i.Kind == metapb.InodeKind_FOLDER:
 		err = syscall.EISDIR
@@ -93,20 +98,42 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 		}
 		return nil, err
 	}
-	n.refresh(i)
-	return &file{inode: n, writer: writer}, nil
+	n.refresh(rep, !writer)
+	return &file{inode: n, writer: writer, seen: n.losses.cursor()}, nil
 }
 
-// refresh forgets a content that others have changed.
-func (n *inode) refresh(i *metapb.Inode) {
-	if a := n.ahead.Load(); a == nil || a.revision == math.MaxUint64 {
+// refresh replaces or forgets a content that others have changed.
+func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
+	i := rep.Inode
+	if i.Small {
+		n.lastSmall.Store(new(infoOf(i)))
+	} else {
+		n.lastSmall.Store(nil)
+	}
+	a := n.ahead.Load()
+	if outdated := a != nil && a.revision != math.MaxUint64 && a.revision != i.Revision; outdated {
+		n.mu.Lock()
+	} else if !i.Small || !n.mu.TryLock() {
 		return // there is nothing to forget, and so no need to wait for those who use the file
 	}
-	n.mu.Lock()
 	defer n.unlock()
-	if s := n.small; s != nil && len(s.changes) == 0 && s.revision != i.Revision {
+	s := n.small
+	switch {
+	case n.volume != nil || n.stale != nil || n.isClaimed(): // a writer finds changes by itself
+	case s != nil && (s.dirty || i.Small && s.revision >= i.Revision):
+	case i.Small && hasContent:
+		n.setSmall(rep)
+	default:
 		n.small = nil
 	}
+}
+
+// setSmall takes the content of a small file from the metadata servers. mu is held exclusively.
+func (n *inode) setSmall(rep *metapb.OpenInodeReply) {
+	if n.small == nil || n.small.revision != rep.Inode.Revision {
+		n.version.Add(1)
+	}
+	n.small = newSmall(rep)
 }
 
 // use returns the inode of a file, with one more user. If somebody is taking its name, who has not
@@ -119,6 +146,9 @@ func (c *Client) use(id ID, writer bool) (n *inode, unnaming <-chan struct{}) {
 		n.timer.Stop()
 		n.timer = nil
 	}
+	if n.users == 1 {
+		n.reportLocked(false)
+	}
 	if writer {
 		n.writers++
 		n.written = true
@@ -130,7 +160,7 @@ func (c *Client) use(id ID, writer bool) (n *inode, unnaming <-chan struct{}) {
 func (c *Client) inodeLocked(id ID) *inode {
 	n := c.inodes[id]
 	if n == nil {
-		n = &inode{c: c, id: id}
+		n = &inode{c: c, id: id, mu: newRWLock()}
 		c.inodes[id] = n
 	}
 	return n
@@ -191,6 +221,10 @@ func (n *inode) leave(writer bool) (last bool) {
 	if n.users--; writer {
 		n.writers--
 	}
+	if n.users == 0 || n.claimed && n.writers == 0 {
+		n.claimed = false
+		n.reportLocked(true)
+	}
 	if writer && n.users > 0 && !n.keepsLocked() {
 		go n.releaseIfUnused()
 	}
@@ -234,19 +268,16 @@ func (n *inode) inUse() bool {
 	return n.users > 0
 }
 
-// closeOne ends the use of one File.
-func (n *inode) closeOne(writer bool) (err error) {
-	if writer {
-		err = n.Commit(context.Background())
-	}
+// closeOne ends the use of one File. failure is the result of its last commit.
+func (n *inode) closeOne(writer bool, failure error) error {
 	last := n.leave(writer)
 	if writer {
-		n.forgetStale()
+		n.endWriting(failure)
 	}
 	if last && n.removed.Load() {
-		return errors.Join(err, n.release(false))
+		return n.release(false)
 	}
-	return err
+	return nil
 }
 
 func (n *inode) releaseIfUnused() {
@@ -258,19 +289,23 @@ func (n *inode) releaseIfUnused() {
 // release gives the lease back unless the users need it; with force, in any case. It forgets an
 // inode without users.
 func (n *inode) release(force bool) error {
+	if !force && n.keeps() { // before waiting for mu, which would hold up all users
+		return nil
+	}
 	n.mu.Lock()
 	defer n.unlock()
 	if !force && n.keeps() {
 		return nil
 	}
-	var err error
-	if n.small != nil {
-		err = n.commitSmall(context.Background())
-	}
+	err := n.commitSmall(n.c.alive)
 	if v := n.volume; v != nil {
-		err = v.close(context.Background(), n.removed.Load())
+		err = errors.Join(err, v.close(n.removed.Load()))
 	}
-	n.small, n.volume = nil, nil
+	n.discardSmall(err)
+	n.volume = nil
+	if n.losses.unreported() && !n.removed.Load() { // the next Sync reports it
+		return err
+	}
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	if n.users == 0 && n.unnaming == nil && n.c.inodes[n.id] == n {

@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/rules"
 )
 
 // heldPause is the pause before a file is asked for again that another client holds.
@@ -20,23 +21,49 @@ const heldPause = 200 * time.Millisecond
 // errBeside: another client holds the file, which can be read beside it.
 var errBeside = errors.New("another client holds the file")
 
-// load finds out which form the content has, and takes the lease of a volume. If another client has
-// that, writes wait for a while, and reads get errBeside. mu is held exclusively.
+// load finds out which form the content has. It takes the lease of a volume, or for a write the
+// claim on a small file. If another client has that, writes wait for a while, and reads get
+// errBeside. mu is held exclusively.
 func (n *inode) load(ctx context.Context, write bool) error {
 	if n.dropIfLost(); n.stale != nil {
 		return n.stale
 	}
-	if n.volume != nil || n.small != nil && !n.small.old() {
+	claimed := n.isClaimed()
+	if n.volume != nil || n.small != nil && !n.small.old() && (claimed || !write) {
 		return nil
 	}
-	rep, err := n.c.cfg.Meta.ReadContent(ctx, &metapb.ReadContentRequest{File: uint64(n.id)})
-	if err != nil {
+	fetch := n.fetch
+	if write && !claimed {
+		fetch = n.claim
+	}
+	rep, err := fetch(ctx)
+	s := n.small
+	switch {
+	case Errno(err) == syscall.ENOENT && (claimed || n.dropped != nil):
+		return n.becomeStale("it was removed")
+	case Errno(err) == syscall.ENOENT && s != nil && !write: // another host has removed it: its readers keep it
+		s.since = time.Now()
+		return nil
+	case err != nil:
 		return err
-	}
-	if n.small = nil; rep.Small {
-		n.small = &small{data: rep.Content, revision: rep.Revision, since: time.Now()}
+	case !rep.Inode.Small:
+		if !claimed {
+			n.discardSmall(syscall.ESTALE)
+		}
+		return n.loadVolume(ctx, write || claimed)
+	case s != nil && s.revision == rep.Inode.Revision:
+		s.since = time.Now()
 		return nil
+	case s != nil && claimed && !n.c.cfg.LeftOut.Has(rules.R18compare):
+		return n.becomeStale("another client has written it")
 	}
+	n.discardSmall(syscall.ESTALE)
+	n.setSmall(rep)
+	return nil
+}
+
+// loadVolume is load for a file that is not small.
+func (n *inode) loadVolume(ctx context.Context, write bool) error {
 	f, err := n.c.cfg.Meta.Lookup(ctx, &metapb.LookupRequest{Id: uint64(n.id)})
 	if err != nil {
 		return err
@@ -61,9 +88,7 @@ func (n *inode) dropIfLost() {
 	if v == nil || !block.IsDead(v.Volume) {
 		return
 	}
-	if v.unsynced.Load() {
-		n.lost = fmt.Errorf("file %d: %w: what was not synced", n.id, block.ErrLostLease)
-	}
+	v.abandon(block.ErrLostLease)
 	_ = v.Close()
 	n.volume = nil
 	if n.hasWriters() {
@@ -75,38 +100,76 @@ func (n *inode) dropIfLost() {
 // said, as QEMU remembers the tables of an image, and would ruin what it has become. mu is held
 // exclusively.
 func (n *inode) becomeStale(why string) error {
+	err := fmt.Errorf("file %d: %w: the lease was lost, and %s", n.id, syscall.ESTALE, why)
 	n.dropped = nil
-	n.stale = fmt.Errorf("file %d: %w: the lease was lost, and %s", n.id, syscall.ESTALE, why)
-	n.c.cfg.Logger.Error("programs that have the file open for writing must close it", "error", n.stale)
-	return n.stale
+	n.discardSmall(err)
+	n.setClaimed(false)
+	if n.hasWriters() {
+		n.stale = err
+		n.c.cfg.Logger.Error("programs that have the file open for writing must close it", "error", err)
+	}
+	return err
 }
 
-// forgetStale lets the file be used anew when the last writer has closed it.
-func (n *inode) forgetStale() {
+// endWriting lets the file be used anew when the last writer has closed it. Changes that the writer
+// could not commit are discarded: failure has told it so.
+func (n *inode) endWriting(failure error) {
 	if n.hasWriters() {
 		return
 	}
 	n.mu.Lock()
 	defer n.unlock()
-	if !n.hasWriters() {
-		n.dropped, n.stale = nil, nil
+	if n.hasWriters() {
+		return
+	}
+	n.dropped, n.stale = nil, nil
+	if failure != nil && n.small != nil && n.small.dirty {
+		n.discardSmall(failure)
 	}
 }
 
-// adopt makes a volume that was just opened the file's content. After a lost lease it checks that
-// the file is as this client has left it (R18). mu is held exclusively.
-func (n *inode) adopt(opened *blockstore.Volume) error {
-	v := newVolume(opened, &n.modified)
-	if n.dropped != nil && !v.resumes(n.dropped) {
-		n.modified.Store(0)
-		return errors.Join(n.becomeStale("it may not be as this host has left it"), opened.CloseUnchanged())
+// continues reports whether a volume that was just opened is the file as its writers here have left
+// it (R18). mu is held exclusively.
+func (n *inode) continues(ctx context.Context, v *volume) (bool, error) {
+	switch {
+	case n.c.cfg.LeftOut.Has(rules.R18compare):
+	case n.dropped != nil:
+		return v.resumes(n.dropped), nil
+	case n.small != nil && (n.small.dirty || n.isClaimed()):
+		return v.contains(ctx, n.small.committed)
 	}
+	return true, nil
+}
+
+// adopt makes a volume that was just opened the file's content. mu is held exclusively.
+func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
+	v := newVolume(n, opened)
+	if same, err := n.continues(ctx, v); err != nil || !same {
+		if err == nil {
+			n.modified.Store(0)
+			err = n.becomeStale("it may not be as this host has left it")
+		}
+		v.cancel()
+		return errors.Join(err, opened.CloseUnchanged())
+	}
+	s := n.small
 	n.small, n.volume, n.dropped = nil, v, nil
+	n.lastSmall.Store(nil)
+	n.version.Add(1)
+	n.setClaimed(false)
+	v.OnLoss(func() { v.lose(block.ErrLostWrites) })
 	v.OnWanted(func() {
 		n.wanted.Store(time.Now().UnixNano())
 		go n.releaseIfUnused()
 	})
-	return nil
+	if s == nil || !s.dirty {
+		return nil
+	}
+	err := v.replace(context.WithoutCancel(ctx), s.data)
+	if err != nil {
+		v.lose(err)
+	}
+	return err
 }
 
 // openVolume takes the lease, and waits for a while if another client has it. mu is held
@@ -116,12 +179,22 @@ func (n *inode) openVolume(ctx context.Context) error {
 	if n.dropped != nil {
 		options.Resumes = n.dropped.DataEpoch()
 	}
-	for end := time.Now().Add(n.c.cfg.Wait); ; {
-		v, err := n.c.cfg.Store.Open(ctx, fmt.Sprint("file ", n.id), options)
-		switch {
-		case err == nil:
-			return n.adopt(v)
-		case Errno(err) != syscall.EBUSY || time.Now().After(end):
+	var opened *blockstore.Volume
+	err := n.c.whileBusy(ctx, func() (err error) {
+		opened, err = n.c.cfg.Store.Open(ctx, fmt.Sprint("file ", n.id), options)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return n.adopt(ctx, opened)
+}
+
+// whileBusy repeats a call for up to Config.Wait while it fails with EBUSY.
+func (c *Client) whileBusy(ctx context.Context, call func() error) error {
+	for end := time.Now().Add(c.cfg.Wait); ; {
+		err := call()
+		if Errno(err) != syscall.EBUSY || time.Now().After(end) {
 			return err
 		}
 		t := time.NewTimer(heldPause)
@@ -136,7 +209,9 @@ func (n *inode) openVolume(ctx context.Context) error {
 
 // hold makes a volume of the file, and takes the lease.
 func (n *inode) hold(ctx context.Context) error {
-	n.mu.Lock()
+	if err := n.mu.LockContext(ctx); err != nil {
+		return err
+	}
 	defer n.unlock()
 	if err := n.load(ctx, true); err != nil || n.volume != nil {
 		return err

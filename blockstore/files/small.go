@@ -3,39 +3,35 @@ package files
 import (
 	"bytes"
 	"context"
-	"slices"
+	"errors"
+	"fmt"
 	"syscall"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
 )
 
-const (
-	// smallAge is how old the content of a small file may be that was not changed here.
-	smallAge = time.Second
-	// commitTries is how often a change is made again on a content that others have changed.
-	commitTries = 100
-	// maxChanges is how many changes are kept before they are committed.
-	maxChanges = 1000
-)
+// smallAge is how old the content of a small file may be that was not changed here.
+const smallAge = time.Second
 
-// small is the content of a small file.
+// small is the content of a small file. Its slices are replaced, never modified.
 type small struct {
-	data     []byte
-	revision uint64
-	since    time.Time // when it was read
-	changes  []change  // made since
+	data      []byte
+	committed []byte // the content that has the revision
+	revision  uint64
+	since     time.Time // when the revision was last known to be current
+	dirty     bool      // data has changes that are not committed
 }
 
-// change sets the length to cut, if that is not negative, and then writes data: at offset, or at
-// the end if offset is negative.
-type change struct {
-	cut, offset int64
-	data        []byte
+func newSmall(rep *metapb.OpenInodeReply) *small {
+	return &small{data: rep.Content, committed: rep.Content, revision: rep.Inode.Revision, since: time.Now()}
 }
 
 // old reports whether others may have changed the content a while ago.
-func (s *small) old() bool { return len(s.changes) == 0 && time.Since(s.since) > smallAge }
+func (s *small) old() bool { return !s.dirty && time.Since(s.since) > smallAge }
 
 func (s *small) readAt(p []byte, offset int64) int {
 	if offset >= int64(len(s.data)) {
@@ -44,124 +40,133 @@ func (s *small) readAt(p []byte, offset int64) int {
 	return copy(p, s.data[offset:])
 }
 
-// apply makes a change. It reports false, and changes nothing, if the file would be too long for a
-// small one.
-func (s *small) apply(c change) bool {
-	size := int64(len(s.data))
-	if c.cut >= 0 {
-		size = c.cut
-	}
-	end, offset := size, c.at(size)
-	if len(c.data) > 0 {
-		end = max(size, offset+int64(len(c.data)))
-	}
-	if end > MaxSmall {
-		return false
-	}
-	now := make([]byte, end)
-	copy(now[:size], s.data)
-	if len(c.data) > 0 {
-		copy(now[offset:], c.data)
-	}
-	s.data = now
-	return true
-}
-
-// at returns where the data go in a file of that length.
-func (c change) at(size int64) int64 {
-	if c.offset < 0 {
-		return size
-	}
-	return c.offset
-}
-
-// changeSmall changes the content, and remembers how. It returns false if the file has to become a
-// volume first.
-func (n *inode) changeSmall(ctx context.Context, c change) (bool, error) {
-	if len(n.small.changes) >= maxChanges {
-		if err := n.commitSmall(ctx); err != nil {
-			return false, err
-		}
-	}
-	if n.small == nil || !n.small.apply(c) {
-		return false, nil
-	}
-	c.data = slices.Clone(c.data)
-	if n.small.changes = append(n.small.changes, c); len(n.small.changes) == 1 {
-		time.AfterFunc(n.c.cfg.Idle, n.commitLate)
-	}
+// changeSmall sets the length, and writes p within it. mu is held exclusively.
+func (n *inode) changeSmall(size int64, p []byte, offset int64) {
+	data := make([]byte, size)
+	copy(data, n.small.data)
+	copy(data[offset:], p)
+	n.small.data, n.small.dirty = data, true
 	n.modified.Store(time.Now().UnixNano())
-	return true, nil
 }
 
-// commitSmall replaces the content on record. If others have changed that meanwhile, it makes the
-// changes again on top of theirs. The file is a volume afterwards if it had to become one. mu is
-// held exclusively.
-func (n *inode) commitSmall(ctx context.Context) error {
-	for try := 0; n.small != nil && len(n.small.changes) > 0; try++ {
-		s := n.small
-		i, err := n.c.cfg.Meta.WriteContent(ctx, &metapb.WriteContentRequest{Id: uint64(n.id), Revision: s.revision, Content: s.data, Modified: n.modified.Load()})
-		switch number := Errno(err); {
-		case err == nil:
-			s.revision, s.changes, s.since = i.Revision, nil, time.Now()
-			n.modified.Store(0)
-		case number == syscall.EFBIG: // all small files together are too many
-			return n.changesToVolume(ctx, s)
-		case number != syscall.ESTALE || try == commitTries:
-			return err
-		default:
-			if err := n.mergeSmall(ctx, s); err != nil {
-				return err
-			}
-		}
+// register tells the leader that the file is open here, and returns its description. An older leader
+// keeps no such list.
+func (n *inode) register(ctx context.Context, state *metapb.OpenState, content bool) (*metapb.OpenInodeReply, error) {
+	meta := n.c.cfg.Meta
+	rep, err := meta.OpenInode(ctx, &metapb.OpenInodeRequest{Client: n.c.me, State: state, Content: content})
+	if status.Code(err) != codes.Unimplemented {
+		return rep, err
 	}
-	return nil
-}
-
-// commitLate commits what nobody has committed for a while. If that fails, the next Commit says
-// why.
-func (n *inode) commitLate() {
-	n.mu.Lock()
-	defer n.unlock()
-	if n.small != nil {
-		_ = n.commitSmall(context.Background())
+	i, err := meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(n.id)})
+	if err != nil || !content || !i.Small {
+		return &metapb.OpenInodeReply{Inode: i}, err
 	}
+	read, err := meta.ReadContent(ctx, &metapb.ReadContentRequest{File: uint64(n.id)})
+	i.Small, i.Revision = read.GetSmall(), read.GetRevision()
+	return &metapb.OpenInodeReply{Inode: i, Content: read.GetContent()}, err
 }
 
-// mergeSmall makes the changes again on the content that is on record now.
-func (n *inode) mergeSmall(ctx context.Context, s *small) error {
-	rep, err := n.c.cfg.Meta.ReadContent(ctx, &metapb.ReadContentRequest{File: uint64(n.id)})
-	if err != nil {
+// fetch returns the file's description, and its content if it is small.
+func (n *inode) fetch(ctx context.Context) (*metapb.OpenInodeReply, error) {
+	return n.register(ctx, n.c.opens.reading(n.id), true)
+}
+
+// claim is fetch for the first write. If the file is small, this client is its only writer until the
+// last writer here has closed it. mu is held exclusively.
+func (n *inode) claim(ctx context.Context) (rep *metapb.OpenInodeReply, err error) {
+	state := n.c.opens.next(n.id, metapb.OpenState_WRITE)
+	err = n.c.whileBusy(ctx, func() (err error) {
+		rep, err = n.register(ctx, state, true)
 		return err
+	})
+	n.setClaimed(err == nil && rep.Inode.Small)
+	return rep, err
+}
+
+func (n *inode) setClaimed(claimed bool) {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	n.claimed = claimed && n.writers > 0
+	n.reportLocked(!n.claimed)
+}
+
+func (n *inode) isClaimed() bool {
+	n.c.mu.Lock()
+	defer n.c.mu.Unlock()
+	return n.claimed
+}
+
+// reportLocked passes the file's use on to the leader. Client.mu is held.
+func (n *inode) reportLocked(urgent bool) {
+	mode := metapb.OpenState_CLOSED
+	switch {
+	case n.claimed:
+		mode = metapb.OpenState_WRITE
+	case n.users > 0:
+		mode = metapb.OpenState_READ
 	}
-	now := &small{data: rep.Content, revision: rep.Revision, since: time.Now()}
-	if rep.Small && bytes.Equal(rep.Content, s.data) { // an earlier attempt has succeeded
-		n.small = now
+	n.c.opens.set(n.id, mode, urgent)
+}
+
+// commitSmall replaces the content on record. The file is a volume afterwards if it had to become
+// one, or has become one meanwhile. mu is held exclusively.
+//
+// ctx does not end the call, whose outcome would be unknown then. A conflict is never resolved by
+// writing again: without request IDs it may come from an earlier attempt of the same call.
+func (n *inode) commitSmall(ctx context.Context) error {
+	s := n.small
+	if s == nil || !s.dirty {
 		return nil
 	}
-	for _, c := range s.changes {
-		if !rep.Small || !now.apply(c) {
-			return n.changesToVolume(ctx, s)
+	at := n.modified.Load()
+	i, err := n.c.cfg.Meta.WriteContent(n.c.alive, &metapb.WriteContentRequest{
+		Client: n.c.me, Id: uint64(n.id), Revision: s.revision, Content: s.data, Modified: at})
+	switch Errno(err) {
+	case 0:
+		s.committed, s.revision, s.dirty, s.since = s.data, i.Revision, false, time.Now()
+		n.modified.CompareAndSwap(at, 0)
+	case syscall.EFBIG: // all small files together are too many
+		return n.openVolume(ctx)
+	case syscall.ENOENT:
+		return n.becomeStale("it was removed")
+	case syscall.ESTALE, syscall.EBUSY:
+		rep, fetchErr := n.fetch(ctx)
+		switch {
+		case fetchErr != nil:
+			return errors.Join(err, fetchErr)
+		case !rep.Inode.Small: // as a snapshot makes it
+			return n.openVolume(ctx)
+		case Errno(err) == syscall.ESTALE:
+			return n.becomeStale("it may not be as this host has left it")
 		}
 	}
-	now.changes, n.small = s.changes, now
-	return nil
+	return err
 }
 
-// changesToVolume makes the changes in the volume that the file becomes, or has become.
-func (n *inode) changesToVolume(ctx context.Context, s *small) error {
-	if err := n.openVolume(ctx); err != nil {
+// discardSmall forgets the content, and records the loss of changes that are not committed. mu is
+// held exclusively.
+func (n *inode) discardSmall(cause error) {
+	if s := n.small; s != nil && s.dirty {
+		n.losses.record(fmt.Errorf("file %d: changes were not committed: %w", n.id, cause))
+		n.modified.Store(0)
+	}
+	n.small = nil
+}
+
+// contains reports whether the volume has exactly this content. inode.mu is held.
+func (v *volume) contains(ctx context.Context, content []byte) (bool, error) {
+	if v.length != int64(len(content)) {
+		return false, nil
+	}
+	have := make([]byte, len(content))
+	_, err := v.readAt(ctx, have, 0)
+	return bytes.Equal(have, content), err
+}
+
+// replace sets the whole content of the volume. inode.mu is held exclusively.
+func (v *volume) replace(ctx context.Context, content []byte) error {
+	if err := v.writeExclusive(ctx, content, 0); err != nil {
 		return err
 	}
-	for _, c := range s.changes {
-		if c.cut >= 0 {
-			if err := n.volume.truncate(ctx, c.cut); err != nil {
-				return err
-			}
-		}
-		if err := n.volume.writeExclusive(ctx, c.data, c.at(n.volume.length)); err != nil {
-			return err
-		}
-	}
-	return nil
+	return v.truncate(ctx, int64(len(content)))
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -29,27 +28,61 @@ type volume struct {
 	length   int64
 	tainted  int64         // from length up to here, bytes may not be zeros
 	modified *atomic.Int64 // as inode.modified
-	unsynced atomic.Bool   // something was written since the last flush
+	losses   *losses
+	changes  atomic.Uint64 // counts the operations that have changed data
+	flushed  atomic.Uint64 // how many of them a flush has covered
+	aborts   atomic.Uint64 // counts the calls of StopWaitingForSpace
 	changed  atomic.Bool   // the user has changed the file under this lease
 	record   record
+
+	// alive bounds commits in place of the callers' contexts: the outcome of an abandoned commit is
+	// unknown, and it could overtake a later one.
+	alive  context.Context
+	cancel context.CancelFunc
 
 	transfers gatherer // of reads and writes
 }
 
 // record is what the metadata servers have of the length.
 type record struct {
-	mu             sync.Mutex
+	mu             rwLock
 	size, capacity int64
+	published      atomic.Int64 // size, for those who must not wait for mu
+	uncertain      bool         // the last commit has failed, and may have been carried out all the same
 
 	cuts    int   // counts truncations, and writes beyond the end that have failed
 	reverts int64 // if power fails, bytes from size up to here may be something else than zeros
 }
 
-func newVolume(v *blockstore.Volume, modified *atomic.Int64) *volume {
+// bounds returns length and tainted of a volume, for a caller that does not hold inode.mu.
+type bounds func() (length, tainted int64)
+
+func newVolume(n *inode, v *blockstore.Volume) *volume {
 	size, capacity := v.Length()
-	out := &volume{Volume: v, length: size, tainted: capacity, modified: modified}
-	out.record.size, out.record.capacity, out.record.reverts = size, capacity, capacity
+	out := &volume{Volume: v, length: size, tainted: capacity, modified: &n.modified, losses: &n.losses}
+	out.alive, out.cancel = context.WithCancel(n.c.alive)
+	r := &out.record
+	r.mu, r.size, r.capacity, r.reverts = newRWLock(), size, capacity, capacity
+	r.published.Store(size)
 	return out
+}
+
+// lengthPending reports whether the file is longer than on record. inode.mu is held.
+func (v *volume) lengthPending() bool { return v.length > v.record.published.Load() }
+
+// lose records that acknowledged writes are lost.
+func (v *volume) lose(cause error) {
+	file, _, _ := v.Lease()
+	v.losses.record(fmt.Errorf("file %d: writes that were not synced may be lost: %w", file, cause))
+}
+
+// abandon ends the use of the volume, and records a loss unless everything was synced. inode.mu is
+// held exclusively.
+func (v *volume) abandon(cause error) {
+	if v.changes.Load() > v.flushed.Load() || v.lengthPending() {
+		v.lose(cause)
+	}
+	v.cancel()
 }
 
 // resumes reports whether v goes on where an earlier volume of the file has lost its lease: nobody
@@ -66,26 +99,28 @@ func (v *volume) modify() {
 }
 
 // commitLocked puts the length on record. record.mu is held.
-func (v *volume) commitLocked(ctx context.Context, size, capacity int64) error {
+func (v *volume) commitLocked(size, capacity int64) error {
 	r, at := &v.record, v.modified.Load()
-	if size == r.size && capacity == r.capacity && at == 0 {
+	if size == r.size && capacity == r.capacity && at == 0 && !r.uncertain {
 		return nil
 	}
 	modified := time.Time{}
 	if at != 0 {
 		modified = time.Unix(0, at)
 	}
-	if err := v.SetLength(ctx, size, capacity, modified); err != nil {
+	err := v.SetLength(v.alive, size, capacity, modified)
+	if r.uncertain = err != nil; err != nil {
 		return err
 	}
 	v.modified.CompareAndSwap(at, 0)
 	r.size, r.capacity = size, capacity
+	r.published.Store(size)
 	return nil
 }
 
 // reserve raises the capacity before something is written there (R15reserve), in large steps as far
 // as quotas allow.
-func (v *volume) reserve(ctx context.Context, end int64) error {
+func (v *volume) reserve(end int64) error {
 	r := &v.record
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -93,9 +128,9 @@ func (v *volume) reserve(ctx context.Context, end int64) error {
 		return nil
 	}
 	step := min(max(end/8, leastStep), mostStep)
-	err := v.commitLocked(ctx, r.size, (end+step+block.Size-1)/block.Size*block.Size)
+	err := v.commitLocked(r.size, (end+step+block.Size-1)/block.Size*block.Size)
 	if number := Errno(err); number == syscall.EDQUOT || number == syscall.EINVAL {
-		err = v.commitLocked(ctx, r.size, end)
+		err = v.commitLocked(r.size, end)
 	}
 	if Errno(err) == syscall.EINVAL { // no volume is that long
 		return fmt.Errorf("%w: %w", syscall.EFBIG, err)
@@ -109,7 +144,7 @@ func (v *volume) extend(ctx context.Context, size int64) error {
 	if size <= v.length {
 		return nil
 	}
-	if err := v.reserve(ctx, size); err != nil {
+	if err := v.reserve(size); err != nil {
 		return err
 	}
 	if err := v.clear(ctx, v.length, min(size, v.tainted)); err != nil {
@@ -134,7 +169,7 @@ func (v *volume) truncate(ctx context.Context, size int64) error {
 	v.changed.Store(true) // a commit that fails may have been done
 	r := &v.record
 	r.mu.Lock()
-	err := v.commitLocked(ctx, min(r.size, size), max(r.capacity, v.length))
+	err := v.commitLocked(min(r.size, size), max(r.capacity, v.length))
 	if err == nil {
 		r.cuts++
 		r.reverts = max(r.reverts, v.length)
@@ -208,7 +243,7 @@ func (v *volume) writeExclusive(ctx context.Context, p []byte, offset int64) err
 	}
 	end := offset + int64(len(p))
 	if end > v.length {
-		if err := v.reserve(ctx, end); err != nil {
+		if err := v.reserve(end); err != nil {
 			return err
 		}
 		if err := v.clear(ctx, v.length, min(offset, v.tainted)); err != nil {
@@ -294,22 +329,20 @@ func (v *volume) padded(ctx context.Context, p []byte, offset, from, to int64) (
 
 // sync makes everything durable that was written before, and puts the length on record then
 // (R15flush, R15commit). ends reads length and tainted: inode.mu is not held, but by release.
-func (v *volume) sync(ctx context.Context, ends func() (length, tainted int64)) error {
+func (v *volume) sync(ctx context.Context, ends bounds) error {
 	r := &v.record
 	for {
 		r.mu.Lock()
 		cuts := r.cuts
 		r.mu.Unlock()
 		size, tainted := ends()
-		v.unsynced.Store(false)
-		if err := v.run(ctx, block.Flush, 0, 0, nil); err != nil {
-			v.unsynced.Store(true)
+		if err := v.flush(ctx); err != nil {
 			return err
 		}
 		r.mu.Lock()
 		if cuts == r.cuts {
 			r.reverts = tainted // what is not cleared there is durable now, and clearing it will not be at once
-			err := v.commitLocked(ctx, max(size, r.size), r.capacity)
+			err := v.commitLocked(max(size, r.size), r.capacity)
 			r.mu.Unlock()
 			return err
 		}
@@ -317,9 +350,21 @@ func (v *volume) sync(ctx context.Context, ends func() (length, tainted int64)) 
 	}
 }
 
+// flush makes the changes durable that are complete.
+func (v *volume) flush(ctx context.Context) error {
+	changes := v.changes.Load()
+	if err := v.run(ctx, block.Flush, 0, 0, nil); err != nil {
+		return err
+	}
+	for old := v.flushed.Load(); old < changes && !v.flushed.CompareAndSwap(old, changes); {
+		old = v.flushed.Load()
+	}
+	return nil
+}
+
 // publish puts the length on record for others to see. That needs no flush if power can bring back
 // nothing but zeros up to there (R15publish). ends is as for sync.
-func (v *volume) publish(ctx context.Context, ends func() (length, tainted int64)) error {
+func (v *volume) publish(ctx context.Context, ends bounds) error {
 	r := &v.record
 	r.mu.Lock()
 	cuts := r.cuts
@@ -328,7 +373,7 @@ func (v *volume) publish(ctx context.Context, ends func() (length, tainted int64
 	r.mu.Lock()
 	if cuts == r.cuts && r.reverts <= r.size {
 		defer r.mu.Unlock()
-		return v.commitLocked(ctx, max(size, r.size), r.capacity)
+		return v.commitLocked(max(size, r.size), r.capacity)
 	}
 	r.mu.Unlock()
 	return v.sync(ctx, ends)
@@ -336,20 +381,24 @@ func (v *volume) publish(ctx context.Context, ends func() (length, tainted int64
 
 // close puts the length on record, with nothing but zeros beyond it (R15trim), and gives the lease
 // back.
-func (v *volume) close(ctx context.Context, removed bool) error {
+func (v *volume) close(removed bool) error {
+	defer time.AfterFunc(closeLimit, v.cancel).Stop()
+	defer v.cancel()
 	if removed {
 		return v.Close()
 	}
-	ctx, cancel := context.WithTimeout(ctx, closeLimit)
-	defer cancel()
+	ctx := v.alive
 	err := v.sync(ctx, func() (int64, int64) { return v.length, v.tainted })
+	if err != nil {
+		v.abandon(err)
+	}
 	if err == nil && v.record.capacity > v.length {
 		if err = v.clear(ctx, v.length, v.tainted); err == nil {
-			err = v.run(ctx, block.Flush, 0, 0, nil)
+			err = v.flush(ctx)
 		}
 		if err == nil {
 			v.record.mu.Lock()
-			err = v.commitLocked(ctx, v.length, v.length)
+			err = v.commitLocked(v.length, v.length)
 			v.record.mu.Unlock()
 		}
 	}
@@ -364,18 +413,25 @@ func (v *volume) close(ctx context.Context, removed bool) error {
 func (v *volume) change(ctx context.Context, op block.Op, offset, length int64, p []byte) error {
 	err := v.run(ctx, op, offset, length, p)
 	if err == nil {
-		v.unsynced.Store(true)
+		v.changes.Add(1)
 	}
 	return err
 }
 
 // waiter takes the completed requests of one call.
-type waiter chan struct{}
+type waiter struct {
+	v    *volume
+	done chan struct{}
+}
 
-// Complete implements block.Completer.
-func (w waiter) Complete(batch []*block.Request) {
-	for range batch {
-		w <- struct{}{}
+// Complete implements block.Completer. The device reports lost writes to one flush only, whose
+// caller may have stopped waiting.
+func (w *waiter) Complete(batch []*block.Request) {
+	for _, r := range batch {
+		if r.Err != nil && errors.Is(r.Err, block.ErrLostWrites) {
+			w.v.lose(r.Err)
+		}
+		w.done <- struct{}{}
 	}
 }
 
@@ -394,7 +450,7 @@ func (v *volume) run(ctx context.Context, op block.Op, offset, length int64, p [
 		}
 		batch = append(batch, r)
 	}
-	w := make(waiter, len(batch))
+	w := &waiter{v, make(chan struct{}, len(batch))}
 	for _, r := range batch {
 		r.Done = w
 	}
@@ -406,14 +462,21 @@ func (v *volume) run(ctx context.Context, op block.Op, offset, length int64, p [
 		v.transfers.begin(batch, v.Submit)
 		defer v.transfers.end()
 	}
-	var err error
+	if op == block.Write {
+		v.awaitWrites(ctx, w, batch)
+		return errorsOf(batch)
+	}
 	for range batch {
 		select {
-		case <-w:
+		case <-w.done:
 		case <-end:
 			return ctx.Err()
 		}
 	}
+	return errorsOf(batch)
+}
+
+func errorsOf(batch []*block.Request) (err error) {
 	for _, r := range batch {
 		err = errors.Join(err, r.Err)
 	}
