@@ -27,7 +27,7 @@ func (s *system) GetXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string
 	defer c.finish()
 	all, err := s.names.Attributes(c, files.ID(in.NodeId))
 	if err != nil {
-		return 0, s.status(err)
+		return 0, s.nodeStatus(err)
 	}
 	value, ok := all[name]
 	if !ok {
@@ -42,7 +42,7 @@ func (s *system) ListXAttr(cancel <-chan struct{}, in *fuse.InHeader, buffer []b
 	defer c.finish()
 	all, err := s.names.Attributes(c, files.ID(in.NodeId))
 	if err != nil {
-		return 0, s.status(err)
+		return 0, s.nodeStatus(err)
 	}
 	names := make([]string, 0, len(all))
 	for name := range all {
@@ -79,12 +79,12 @@ func (s *system) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name stri
 	}
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	return s.status(s.names.SetAttribute(c, files.ID(in.NodeId), name, slices.Clone(value), mode))
+	return s.nodeStatus(s.names.SetAttribute(c, files.ID(in.NodeId), name, slices.Clone(value), mode))
 }
 
 // RemoveXAttr implements fuse.RawFileSystem.
 func (s *system) RemoveXAttr(cancel <-chan struct{}, in *fuse.InHeader, name string) fuse.Status {
 	c := newCall(cancel, in)
 	defer c.finish()
-	return s.status(s.names.RemoveAttribute(c, files.ID(in.NodeId), name))
+	return s.nodeStatus(s.names.RemoveAttribute(c, files.ID(in.NodeId), name))
 }

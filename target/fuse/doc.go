@@ -4,13 +4,15 @@
 // # DESIGN
 //
 // The server translates: each request of the kernel is one call of the namespace. The kernel's
-// number of a node is the cluster's own, which is never given again. So the server knows nothing of
-// nodes that are not open, and a file that another host renames or removes is still the one that
-// was meant.
+// number of a node is the cluster's own, which is never given again. So a file that another host
+// renames is still the one that was meant. If it is gone, ESTALE has the kernel resolve the path
+// again.
 //
 // Invariants:
 //   - The kernel caches no data. It passes every read and write on (direct I/O), so nobody reads
-//     what another host has replaced. Only memory maps have pages, which the next open drops.
+//     what another host has replaced. Only memory maps, sendfile and splice have pages, which are
+//     dropped when another host may have written (pagecache.go).
+//   - No error of the namespace reaches the kernel as ENOSYS.
 //   - Names and attributes may be as old as validity, but for the attributes of disks.
 //   - This process never uses its own mount: whoever does waits for it, and it would wait for
 //     itself for ever. Another process unmounts.

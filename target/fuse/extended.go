@@ -66,6 +66,19 @@ type extended struct {
 type shownSnapshot struct {
 	Snapshot
 	folder files.ID
+	volume files.Info // as it was last seen
+}
+
+// info describes the snapshot as a file that only the readers of its volume can read.
+func (s shownSnapshot) info(id files.ID) files.Info {
+	info := describe(id, s.Size, s.Created)
+	info.Mode, info.UID, info.GID = s.volume.Mode&0o444, s.volume.UID, s.volume.GID
+	return info
+}
+
+// volumeName returns the part of VOLUME@SNAPSHOT before the last @.
+func volumeName(snapshot string) string {
+	return snapshot[:max(strings.LastIndexByte(snapshot, '@'), 0)]
 }
 
 func extend(n files.Namespace, o Options) *extended {
@@ -81,15 +94,16 @@ func (x *extended) reserved(folder files.ID, name string) bool {
 }
 
 // number gives a snapshot its number.
-func (x *extended) number(folder files.ID, s Snapshot) files.ID {
+func (x *extended) number(s shownSnapshot) files.ID {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	id, known := x.numbers[s.ID]
 	if !known {
 		id = firstSnapshot + files.ID(len(x.shown))
 		x.numbers[s.ID] = id
-		x.shown = append(x.shown, shownSnapshot{s, folder})
+		x.shown = append(x.shown, s)
 	}
+	x.shown[id-firstSnapshot] = s
 	return id
 }
 
@@ -112,7 +126,7 @@ func (x *extended) Lookup(ctx context.Context, folder files.ID, name string) (fi
 	case !only(folder):
 		return x.Stat(ctx, snapshotsFolder|folder)
 	}
-	entries, err := x.entries(ctx, folder, name[:max(strings.LastIndexByte(name, '@'), 0)])
+	entries, err := x.entries(ctx, folder, volumeName(name))
 	if err != nil {
 		return files.Info{}, err
 	}
@@ -130,12 +144,28 @@ func (x *extended) Stat(ctx context.Context, id files.ID) (files.Info, error) {
 		return x.Namespace.Stat(ctx, id)
 	}
 	if s, ok := x.snapshot(id); ok {
-		return describe(id, s.Size, s.Created), nil
+		return x.statSnapshot(ctx, id, s)
+	}
+	if id&snapshotsFolder == snapshotsFolder { // it reveals no more than a listing of its directory
+		info, err := x.Namespace.Stat(ctx, id&^snapshotsFolder)
+		return files.Info{ID: id, Kind: files.Folder, Mode: info.Mode & 0o555, UID: info.UID, GID: info.GID, Links: 2}, err
 	}
 	if i := int(id - infoFolder - 1); id > infoFolder && i < len(x.texts) {
 		return describe(id, int64(len(x.texts[i].Read())), time.Now()), nil
 	}
 	return files.Info{ID: id, Kind: files.Folder, Mode: 0o555, Links: 2}, nil
+}
+
+// statSnapshot describes a snapshot with the current permissions of its volume. If the volume has
+// another number by now, the last known ones hold until the name is looked up again.
+func (x *extended) statSnapshot(ctx context.Context, id files.ID, s shownSnapshot) (files.Info, error) {
+	volume, err := x.Namespace.Stat(ctx, s.volume.ID)
+	if err == nil {
+		s.volume = volume
+	} else if files.Errno(err) != syscall.ENOENT {
+		return files.Info{}, err
+	}
+	return s.info(id), nil
 }
 
 // describe describes a file that only the mount has.
@@ -174,11 +204,29 @@ func (x *extended) entries(ctx context.Context, folder files.ID, volume string) 
 		}
 		return all, nil
 	}
+	return x.snapshotEntries(ctx, folder, volume)
+}
+
+// snapshotEntries is entries for a directory of snapshots.
+func (x *extended) snapshotEntries(ctx context.Context, folder files.ID, volume string) (all []files.Entry, err error) {
 	snapshots, err := x.snapshots.In(ctx, folder&^snapshotsFolder, volume)
-	for _, s := range snapshots {
-		all = append(all, files.Entry{Name: s.Name, Info: describe(x.number(folder, s), s.Size, s.Created)})
+	if err != nil {
+		return nil, err
 	}
-	return all, err
+	volumes := map[string]files.Info{}
+	for _, s := range snapshots {
+		name := volumeName(s.Name)
+		info, known := volumes[name]
+		if !known { // the snapshots of a volume that has just lost its name get mode 0
+			if info, err = x.Namespace.Lookup(ctx, folder&^snapshotsFolder, name); err != nil && files.Errno(err) != syscall.ENOENT {
+				return nil, err
+			}
+			volumes[name] = info
+		}
+		shown := shownSnapshot{s, folder, info}
+		all = append(all, files.Entry{Name: s.Name, Info: shown.info(x.number(shown))})
+	}
+	return all, nil
 }
 
 // Parent implements files.Namespace.

@@ -27,6 +27,7 @@ const (
 // openFile is a file that a program has opened. The kernel names it by a handle.
 type openFile struct {
 	files.File
+	node *node
 	// plain is system.modes at a time when the file let nobody run it with other rights.
 	plain atomic.Uint64
 }
@@ -44,10 +45,10 @@ func (s *system) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut
 	defer c.finish()
 	if in.Mode&openKill != 0 {
 		if err := s.dropRights(c, files.ID(in.NodeId)); err != nil {
-			return s.status(err)
+			return s.nodeStatus(err)
 		}
 	}
-	return s.status(s.openFor(c, files.ID(in.NodeId), in.Flags, out))
+	return s.nodeStatus(s.openFor(c, files.ID(in.NodeId), in.Flags, out))
 }
 
 // openFor opens a file with the flags of open(2), and gives it a handle.
@@ -67,10 +68,11 @@ func (s *system) openFor(c *call, id files.ID, flags uint32, out *fuse.OpenOut) 
 			return errors.Join(err, file.Close())
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.last++
-	s.open[s.last], out.Fh = &openFile{File: file}, s.last
+	handle, opened := s.addHandle(id, file)
+	if out.Fh = handle; flags&unix.O_TRUNC != 0 {
+		opened.node.appends.reset()
+		opened.node.appends.reported(0)
+	}
 	return nil
 }
 
@@ -108,10 +110,13 @@ func (s *system) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, 
 	if files.Errno(err) == unix.EEXIST && in.Flags&unix.O_EXCL == 0 {
 		return fuse.Status(unix.ESTALE)
 	}
-	if err == nil {
-		err = s.openFor(c, info.ID, in.Flags&^unix.O_TRUNC, &out.OpenOut)
+	if err != nil {
+		return s.status(err)
 	}
-	return s.entry(info, err, &out.EntryOut)
+	if err := s.openFor(c, info.ID, in.Flags&^unix.O_TRUNC, &out.OpenOut); err != nil {
+		return s.nodeStatus(err)
+	}
+	return s.entry(info, nil, &out.EntryOut)
 }
 
 // Release implements fuse.RawFileSystem. Nobody waits for its result: errors were told by Flush.
@@ -136,6 +141,10 @@ func (s *system) OnUnmount() {
 }
 
 func (s *system) close(open *openFile) {
+	s.mu.Lock()
+	delete(open.node.handles, open)
+	s.mu.Unlock()
+	open.node.appends.reset() // other hosts may write next
 	if err := open.Close(); err != nil {
 		s.log.Warn("a file was not closed as it should be", "error", err)
 	}
@@ -145,9 +154,17 @@ func (s *system) close(open *openFile) {
 func (s *system) Read(cancel <-chan struct{}, in *fuse.ReadIn, buffer []byte) (fuse.ReadResult, fuse.Status) {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	n, err := s.file(in.Fh).ReadAt(c, buffer, int64(in.Offset))
+	open := s.file(in.Fh)
+	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 { // only direct reads have an owner
+		end, err := s.beginPageRead(c, open)
+		if err != nil {
+			return nil, s.nodeStatus(err)
+		}
+		defer end()
+	}
+	n, err := open.ReadAt(c, buffer, int64(in.Offset))
 	if err != nil {
-		return nil, s.status(err)
+		return nil, s.nodeStatus(err)
 	}
 	return fuse.ReadResultData(buffer[:n]), fuse.OK
 }
@@ -164,18 +181,18 @@ func (s *system) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (u
 		open.plain.Store(modes)
 	}
 	if err := write(c, open, in, data); err != nil {
-		return 0, s.status(err)
+		return 0, s.nodeStatus(err)
 	}
 	return uint32(len(data)), fuse.OK
 }
 
 // write writes where the request says, or at the end of the file. What a memory map has changed
 // goes to its own place in any case.
-func write(c *call, file files.File, in *fuse.WriteIn, data []byte) (err error) {
+func write(c *call, file *openFile, in *fuse.WriteIn, data []byte) (err error) {
 	if in.Flags&unix.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0 {
-		_, err = file.Append(c, data)
-	} else {
-		err = file.WriteAt(c, data, int64(in.Offset))
+		err = appendInOrder(c, file, int64(in.Offset), data)
+	} else if err = file.WriteAt(c, data, int64(in.Offset)); err == nil {
+		file.node.appends.extended(int64(in.Offset) + int64(len(data)))
 	}
 	if err == nil && in.Flags&unix.O_DSYNC != 0 {
 		err = file.Sync(c)
@@ -195,6 +212,7 @@ func (s *system) truncate(c *call, id files.ID, size uint64, drop bool) error {
 	if err != nil {
 		return err
 	}
+	s.node(id).appends.reset()
 	return errors.Join(file.Truncate(c, int64(size)), file.Close())
 }
 
@@ -220,19 +238,23 @@ func (s *system) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.St
 	file := s.file(in.Fh)
 	offset, length := int64(in.Offset), int64(in.Length)
 	keep := in.Mode&unix.FALLOC_FL_KEEP_SIZE != 0
+	var err error
 	switch in.Mode &^ unix.FALLOC_FL_KEEP_SIZE {
 	case 0:
-		return s.status(file.Allocate(c, offset, length, keep))
+		err = file.Allocate(c, offset, length, keep)
 	case unix.FALLOC_FL_PUNCH_HOLE:
-		return s.status(file.Punch(c, offset, length))
+		err = file.Punch(c, offset, length)
 	case unix.FALLOC_FL_ZERO_RANGE:
-		err := file.Punch(c, offset, length)
-		if err == nil {
+		if err = file.Punch(c, offset, length); err == nil {
 			err = file.Allocate(c, offset, length, keep)
 		}
-		return s.status(err)
+	default:
+		err = unix.EOPNOTSUPP
 	}
-	return fuse.Status(unix.EOPNOTSUPP)
+	if err == nil && !keep {
+		file.node.appends.extended(offset + length)
+	}
+	return s.status(err)
 }
 
 // Lseek implements fuse.RawFileSystem, for holes and data. The kernel does the rest itself.

@@ -22,7 +22,14 @@ type openFolder struct {
 }
 
 // OpenDir implements fuse.RawFileSystem.
-func (s *system) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+func (s *system) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	if id := files.ID(in.NodeId); id != files.Root { // one that another host has replaced would look empty
+		c := newCall(cancel, &in.InHeader)
+		defer c.finish()
+		if _, err := s.names.Stat(c, id); err != nil {
+			return s.nodeStatus(err)
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last++
@@ -51,7 +58,8 @@ func (s *system) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.
 	return s.readFolder(cancel, in, func(e fuse.DirEntry, info *files.Info) bool {
 		entry := out.AddDirLookupEntry(e)
 		if entry != nil && info != nil {
-			fillEntry(*info, entry)
+			s.fillEntry(*info, entry)
+			s.yieldToRemoval(nil, *info, entry)
 		}
 		return entry != nil
 	})

@@ -158,8 +158,10 @@ func TestProgramsUseAMount(t *testing.T) {
 		{"a file without a name", "echo kept >n; exec 3<n; rm n; cat <&3; ls n 2>&1 || true", "kept\nls: cannot access 'n': No such file or directory\n"},
 		{"locks", "flock a flock -n a true || echo busy", "busy\n"},
 		{"many files", "mkdir o; seq -f o/%g 1100 | xargs touch; ls o | wc -l; ls -l o | grep -c root; rm -r o", "1100\n1100\n"},
-		{"snapshots", "cd .snapshots; ls; stat -c '%s %a' *; head -c 5 *; tail -c 5 * | tr '\\0' -; echo; wc -c <disk@monday; ls ../o/.snapshots 2>&1 || true",
-			"disk@monday\n10000 444\nfirst-last\n10000\nls: cannot access '../o/.snapshots': No such file or directory\n"},
+		{"snapshots", "touch disk; chown 12:13 disk; chmod 640 disk; cd .snapshots; ls; stat -c '%s %a %u %g' *; head -c 5 *; tail -c 5 * | tr '\\0' -; echo; wc -c <disk@monday; ls ../o/.snapshots 2>&1 || true",
+			"disk@monday\n10000 440 12 13\nfirst-last\n10000\nls: cannot access '../o/.snapshots': No such file or directory\n"},
+		{"a snapshot of another user", "exec setpriv --reuid 14 --regid 14 --clear-groups sh -c 'cat .snapshots/disk@monday 2>&1 || true'",
+			"cat: .snapshots/disk@monday: Permission denied\n"},
 		{"what can only be read", "rm -r .snapshots 2>&1; touch .snapshots/a 2>&1; mv a .snapshots 2>&1; mkdir .snapshots 2>&1; ls -A | grep -c '^[.]' || true",
 			"rm: cannot remove '.snapshots/disk@monday': Read-only file system\ntouch: cannot touch '.snapshots/a': Read-only file system\n" +
 				"mv: cannot move 'a' to '.snapshots/a': Read-only file system\nmkdir: cannot create directory '.snapshots': File exists\n0\n"},

@@ -45,7 +45,7 @@ func (s *system) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fu
 	defer c.finish()
 	target, err := s.names.Readlink(c, files.ID(in.NodeId))
 	if err != nil {
-		return nil, s.status(err)
+		return nil, s.nodeStatus(err)
 	}
 	return []byte(target), fuse.OK
 }

@@ -30,7 +30,7 @@ func validityOf(info files.Info) time.Duration {
 const longestName = 255
 
 // system answers the kernel's requests from a namespace. The kernel's number of a node is the
-// namespace's, so the system remembers nothing of nodes that are not open.
+// namespace's, so requests need no table of nodes.
 type system struct {
 	fuse.RawFileSystem // refuses what is not implemented
 	names              *extended
@@ -44,12 +44,13 @@ type system struct {
 	mu      sync.Mutex
 	open    map[uint64]*openFile   // by handle
 	folders map[uint64]*openFolder // by handle
-	last    uint64                 // the handle that was given last
+	nodes   map[files.ID]*node
+	last    uint64 // the handle that was given last
 }
 
 func newSystem(names *extended, log *slog.Logger) *system {
 	s := &system{RawFileSystem: fuse.NewDefaultRawFileSystem(), names: names, log: log,
-		open: map[uint64]*openFile{}, folders: map[uint64]*openFolder{}}
+		open: map[uint64]*openFile{}, folders: map[uint64]*openFolder{}, nodes: map[files.ID]*node{}}
 	s.modes.Add(1)
 	return s
 }
@@ -63,10 +64,25 @@ func (s *system) Init(kernel *fuse.Server) { s.kernel = kernel }
 // status returns the kernel's number for an error. It logs errors that say nothing to a user.
 func (s *system) status(err error) fuse.Status {
 	number := files.Errno(err)
+	switch {
+	case number == unix.ENOSYS: // the kernel would never send this kind of request again, and fsync would succeed unasked
+		number = unix.EIO
+	case number == unix.ENOENT && files.DirectoryGone(err):
+		number = unix.ESTALE
+	}
 	if number == unix.EIO {
 		s.log.Warn("a request has failed", "error", err)
 	}
 	return fuse.Status(number)
+}
+
+// nodeStatus is status for a request that names a node by its number. If another host has removed
+// or replaced the node, ESTALE makes the kernel resolve the path again.
+func (s *system) nodeStatus(err error) fuse.Status {
+	if files.Errno(err) == unix.ENOENT {
+		return fuse.Status(unix.ESTALE)
+	}
+	return s.status(err)
 }
 
 // Lookup implements fuse.RawFileSystem.
@@ -77,7 +93,11 @@ func (s *system) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	c := newCall(cancel, in)
 	defer c.finish()
 	info, err := s.names.Lookup(c, files.ID(in.NodeId), name)
-	return s.entry(info, err, out)
+	status := s.entry(info, err, out)
+	if status.Ok() {
+		s.yieldToRemoval(in, info, out)
+	}
+	return status
 }
 
 // entry describes a node that a name leads to, or tells why there is none.
@@ -85,11 +105,12 @@ func (s *system) entry(info files.Info, err error, out *fuse.EntryOut) fuse.Stat
 	if err != nil {
 		return s.status(err)
 	}
-	fillEntry(info, out)
+	s.fillEntry(info, out)
 	return fuse.OK
 }
 
-func fillEntry(info files.Info, out *fuse.EntryOut) {
+func (s *system) fillEntry(info files.Info, out *fuse.EntryOut) {
+	s.reportLength(info)
 	out.NodeId = uint64(info.ID)
 	out.SetEntryTimeout(validity)
 	out.SetAttrTimeout(validityOf(info))
@@ -110,8 +131,9 @@ func (s *system) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.A
 
 func (s *system) attributes(info files.Info, err error, out *fuse.AttrOut) fuse.Status {
 	if err != nil {
-		return s.status(err)
+		return s.nodeStatus(err)
 	}
+	s.reportLength(info)
 	out.SetTimeout(validityOf(info))
 	fillAttributes(info, &out.Attr)
 	return fuse.OK
@@ -124,15 +146,15 @@ func (s *system) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 	id := files.ID(in.NodeId)
 	if size, ok := in.GetSize(); ok {
 		if err := s.truncate(c, id, size, in.Valid&fuse.FATTR_KILL_SUIDGID != 0); err != nil {
-			return s.status(err)
+			return s.nodeStatus(err)
 		}
 	}
 	if changes, any := changesIn(in); any {
 		if err := s.ownerChanges(c, id, &changes); err != nil {
-			return s.status(err)
+			return s.nodeStatus(err)
 		}
 		if _, err := s.names.Change(c, id, changes); err != nil {
-			return s.status(err)
+			return s.nodeStatus(err)
 		}
 		s.modes.Add(1)
 	}
