@@ -62,6 +62,7 @@ var bugs = []planted{
 	{rules.R16begin, "a new leader takes every node for dead", cutOffNode(true)},
 	{rules.R17lifetime, "the kernel keeps an address longer than the node's lease lasts", hangingNode},
 	{rules.R17left, "a restarted daemon knows nothing of the address that is left", restartedNode},
+	{rules.R18compare, "a writer continues after another mount has written", overtakenWriter(volumeLength)},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,
@@ -75,7 +76,8 @@ var covered = map[rules.Set]string{
 
 // more are further situations, besides those of planted bugs, in which nothing may be found.
 var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll, "codes": zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false), "a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp, "the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
-	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone}
+	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone,
+	"a writer of a small file is overtaken": overtakenWriter(smallLength)}
 
 func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 	count := map[rules.Set]int{}

@@ -49,6 +49,9 @@ type clientHost struct {
 	ssd         *disk.Mem     // for its read cache; nil: none
 	turn        chan struct{} // held to start or end a process that several users share
 
+	losesReplies atomic.Int32 // faults that lose the replies to its mount
+	editing      sync.Map     // files.ID: a program of its mount has the file open for writing
+
 	mu   sync.Mutex
 	live *process
 }
@@ -78,6 +81,9 @@ func (a *asker) Open(ctx context.Context, in *metapb.OpenRequest, opts ...grpc.C
 	if err != nil {
 		return nil, err
 	}
+	if in.SetsLength { // a file of a mount, which has a model of its own
+		return rep, nil
+	}
 	v, err := a.p.host.s.opened(rep.File)
 	a.p.opened.Store(in.Path, v)
 	return rep, err
@@ -91,12 +97,11 @@ func (c *clientHost) begin() (*process, error) {
 		return nil, err
 	}
 	c.incarnation++
-	id := blockstore.Identity{ID: [16]byte{byte(c.number), 'c'}, Incarnation: c.incarnation}
 	p := &process{host: c, meta: m, done: make(chan struct{}), cleared: make(chan struct{})}
 	if p.cache, err = c.openCache(); err != nil {
 		return nil, errors.Join(err, m.Close())
 	}
-	p.store, err = blockstore.New(blockstore.Config{Meta: &asker{m, p}, Identity: id, Host: cmp.Or(c.near, c.name), Logger: c.s.trace.logger(c.name),
+	p.store, err = blockstore.New(blockstore.Config{Meta: &asker{m, p}, Identity: c.identity(), Host: cmp.Or(c.near, c.name), Logger: c.s.trace.logger(c.name),
 		LeftOut: c.s.options.LeftOut, Dial: c.s.storeDialer(c.name), Cache: p.cache})
 	if err != nil {
 		return nil, errors.Join(err, m.Close())

@@ -13,7 +13,8 @@
 // fleet.go removes and adds servers, and scripts (stage_test.go) do both on purpose. snapshots.go
 // takes and reads snapshots, clones.go clones them, and trees.go does all of that with volumes that
 // the seed chooses. history.go and losses.go check the answers that clients got, verify.go the data
-// on the disks, and differences.go the extents and changes that exports rely on.
+// on the disks, and differences.go the extents and changes that exports rely on. mounts.go and
+// filewriter.go use files as the programs on several mounts do, and filemodel.go checks the results.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its
@@ -70,6 +71,9 @@ type Options struct {
 	// Operations is the number of operations on a tree of volumes, snapshots and clones. They
 	// replace the clients' usual workload.
 	Operations int
+	// Mounts makes the clients use shared files through blockstore/files, in place of their usual
+	// workload.
+	Mounts bool
 	// Journals gives every other chunk server a write journal.
 	Journals bool
 	// Caches gives every client's machine a read cache.
@@ -117,21 +121,22 @@ type Result struct {
 
 // Sim is a run.
 type Sim struct {
-	options Options
-	dir     string
-	rand    *rand.Rand
-	net     *network
-	trace   *trace
-	history *history
-	losses  *losses
-	mds     []*mds
-	servers []*chunkServer
-	clients []*clientHost
-	stopped chan struct{}  // closed when the workload ends
-	done    map[string]int // number of operations that came about, by kind
-	faults  int
-	void    bool // more was broken than the system promises to survive
-	broken  broken
+	options   Options
+	dir       string
+	rand      *rand.Rand
+	net       *network
+	trace     *trace
+	history   *history
+	losses    *losses
+	fileModel fileModel
+	mds       []*mds
+	servers   []*chunkServer
+	clients   []*clientHost
+	stopped   chan struct{}  // closed when the workload ends
+	done      map[string]int // number of operations that came about, by kind
+	faults    int
+	void      bool // more was broken than the system promises to survive
+	broken    broken
 	// diskFaults: disks have failed or were full, so requests may fail.
 	diskFaults atomic.Bool
 	cacheHits  atomic.Int64
@@ -165,6 +170,7 @@ func Run(t *testing.T, o Options) (r Result) {
 		r.Virtual = time.Since(begin)
 	})
 	s.found = append(s.found, s.history.check()...)
+	s.found = append(s.found, s.fileModel.check()...)
 	r.Reads, r.Writes = s.history.size()
 	r.CacheHits = int(s.cacheHits.Load())
 	r.Wrong, r.Done, r.Faults, r.Void = s.found, s.done, s.faults, s.void
@@ -219,6 +225,9 @@ func (s *Sim) run() error {
 		s.workload()
 	}
 	s.trace.logf("sim", "the workload is over: everything heals")
+	if err := s.verifyFiles(); err != nil {
+		return err
+	}
 	return s.verify()
 }
 
@@ -237,7 +246,11 @@ func (s *Sim) workload() {
 	} else {
 		time.AfterFunc(s.options.Time, func() { close(over) })
 		for _, c := range s.clients {
-			clients.Go(c.run)
+			if s.options.Mounts {
+				clients.Go(c.runMounts)
+			} else {
+				clients.Go(c.run)
+			}
 		}
 	}
 	if s.options.Snapshots {
@@ -307,6 +320,9 @@ func (s *Sim) start() error {
 		if err := s.createVolume(ctx, admin, a); err != nil {
 			return err
 		}
+	}
+	if s.options.Mounts {
+		return s.createSharedFiles(ctx, admin)
 	}
 	return nil
 }
