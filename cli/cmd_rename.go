@@ -37,13 +37,18 @@ In another folder it inherits that folder's attributes.`,
 
 func (a *app) rename(ctx context.Context, meta *client.Client, from, to string) error {
 	file, err := meta.Lookup(ctx, &metapb.LookupRequest{Path: from})
+	if file.GetHolder() != "" { // a front end keeps a volume for some seconds after its last client
+		if _, err = meta.Recall(ctx, &metapb.RecallRequest{Id: file.GetId()}); err == nil || status.Code(err) == codes.Unimplemented {
+			file, err = meta.Lookup(ctx, &metapb.LookupRequest{Path: from})
+		}
+	}
 	switch {
 	case err != nil:
 		return a.explain(from[1:], err)
 	case file.GetDirectory():
 		return usagef("%s is a folder: rename is for volumes", from[1:])
 	case file.GetHolder() != "":
-		return coded(exitRefused, fmt.Errorf("%s is in use on %s: disconnect its clients, and try again some seconds later", from[1:], file.GetHolderHost()))
+		return coded(exitRefused, fmt.Errorf("%s is in use on %s: disconnect its clients first", from[1:], file.GetHolderHost()))
 	}
 	request := &metapb.RenameRequest{Id: file.GetId(), Name: path.Base(from), NewName: path.Base(to), How: metapb.RenameRequest_KEEP}
 	if request.Folder, err = folderNumber(ctx, meta, path.Dir(from)); err != nil {

@@ -48,3 +48,7 @@ func (r *filesRouter) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest
 func (r *filesRouter) RenewOpens(ctx context.Context, in *metapb.RenewOpensRequest) (*metapb.RenewOpensReply, error) {
 	return route(ctx, r.server, in, (*leader.Leader).RenewOpens)
 }
+
+func (r *filesRouter) Recall(ctx context.Context, in *metapb.RecallRequest) (*metapb.RecallReply, error) {
+	return route(ctx, r.server, in, (*leader.Leader).Recall)
+}

@@ -51,6 +51,7 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_SetLength_FullMethodName:             mayUse,
 	metapb.Meta_ReadContent_FullMethodName:           mayUse,
 	metapb.Files_OpenInode_FullMethodName:            mayUse,
+	metapb.Files_Recall_FullMethodName:               mayUse,
 	metapb.Files_RenewOpens_FullMethodName:           mayUse,
 	metapb.Files_MakeInode_FullMethodName:            mayUse,
 	metapb.Files_ChangeInode_FullMethodName:          mayUse,

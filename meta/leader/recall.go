@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 )
 
 const (
@@ -13,6 +14,16 @@ const (
 	recallTime = 3 * time.Second
 	recallLook = 10 * time.Millisecond
 )
+
+// Recall is recall for a client, which looks up afterwards whether the file is still held.
+func (l *Leader) Recall(ctx context.Context, in *metapb.RecallRequest) (*metapb.RecallReply, error) {
+	f, err := l.fileOf(in.Id)
+	if err != nil {
+		return nil, Status(err)
+	}
+	l.recall(ctx, f)
+	return &metapb.RecallReply{}, nil
+}
 
 // recall asks the holder of a file to close it if it has no users, and waits for that up to
 // recallTime. It tells whether the holder has changed.

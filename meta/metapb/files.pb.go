@@ -1419,6 +1419,87 @@ func (*RenewOpensReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_files_proto_rawDescGZIP(), []int{16}
 }
 
+// Recall asks the holder of a file to close it if it has no users, and waits briefly for that.
+type RecallRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallRequest) Reset() {
+	*x = RecallRequest{}
+	mi := &file_meta_metapb_files_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallRequest) ProtoMessage() {}
+
+func (x *RecallRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallRequest.ProtoReflect.Descriptor instead.
+func (*RecallRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RecallRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+type RecallReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallReply) Reset() {
+	*x = RecallReply{}
+	mi := &file_meta_metapb_files_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallReply) ProtoMessage() {}
+
+func (x *RecallReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_files_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallReply.ProtoReflect.Descriptor instead.
+func (*RecallReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_files_proto_rawDescGZIP(), []int{18}
+}
+
 var File_meta_metapb_files_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_files_proto_rawDesc = "" +
@@ -1534,7 +1615,10 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x11RenewOpensRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x123\n" +
 	"\x06states\x18\x02 \x03(\v2\x1b.pstorage.meta.v1.OpenStateR\x06states\"\x11\n" +
-	"\x0fRenewOpensReply*1\n" +
+	"\x0fRenewOpensReply\"\x1f\n" +
+	"\rRecallRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\"\r\n" +
+	"\vRecallReply*1\n" +
 	"\tInodeKind\x12\v\n" +
 	"\aREGULAR\x10\x00\x12\n" +
 	"\n" +
@@ -1547,7 +1631,7 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x06CREATE\x10\x02\x12\v\n" +
 	"\aREPLACE\x10\x03\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x042\xd8\x05\n" +
+	"\x06REMOVE\x10\x042\xa2\x06\n" +
 	"\x05Files\x12H\n" +
 	"\tFindInode\x12\".pstorage.meta.v1.FindInodeRequest\x1a\x17.pstorage.meta.v1.Inode\x12T\n" +
 	"\n" +
@@ -1560,7 +1644,8 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\fWriteContent\x12%.pstorage.meta.v1.WriteContentRequest\x1a\x17.pstorage.meta.v1.Inode\x12Q\n" +
 	"\tOpenInode\x12\".pstorage.meta.v1.OpenInodeRequest\x1a .pstorage.meta.v1.OpenInodeReply\x12T\n" +
 	"\n" +
-	"RenewOpens\x12#.pstorage.meta.v1.RenewOpensRequest\x1a!.pstorage.meta.v1.RenewOpensReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
+	"RenewOpens\x12#.pstorage.meta.v1.RenewOpensRequest\x1a!.pstorage.meta.v1.RenewOpensReply\x12H\n" +
+	"\x06Recall\x12\x1f.pstorage.meta.v1.RecallRequest\x1a\x1d.pstorage.meta.v1.RecallReplyB\x16Z\x14pstorage/meta/metapbb\x06proto3"
 
 var (
 	file_meta_metapb_files_proto_rawDescOnce sync.Once
@@ -1575,7 +1660,7 @@ func file_meta_metapb_files_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_files_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_meta_metapb_files_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_meta_metapb_files_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_meta_metapb_files_proto_goTypes = []any{
 	(InodeKind)(0),              // 0: pstorage.meta.v1.InodeKind
 	(AttributeChange)(0),        // 1: pstorage.meta.v1.AttributeChange
@@ -1598,24 +1683,26 @@ var file_meta_metapb_files_proto_goTypes = []any{
 	(*OpenInodeReply)(nil),      // 18: pstorage.meta.v1.OpenInodeReply
 	(*RenewOpensRequest)(nil),   // 19: pstorage.meta.v1.RenewOpensRequest
 	(*RenewOpensReply)(nil),     // 20: pstorage.meta.v1.RenewOpensReply
-	nil,                         // 21: pstorage.meta.v1.Inode.AttributesEntry
-	(*Client)(nil),              // 22: pstorage.meta.v1.Client
+	(*RecallRequest)(nil),       // 21: pstorage.meta.v1.RecallRequest
+	(*RecallReply)(nil),         // 22: pstorage.meta.v1.RecallReply
+	nil,                         // 23: pstorage.meta.v1.Inode.AttributesEntry
+	(*Client)(nil),              // 24: pstorage.meta.v1.Client
 }
 var file_meta_metapb_files_proto_depIdxs = []int32{
 	0,  // 0: pstorage.meta.v1.Inode.kind:type_name -> pstorage.meta.v1.InodeKind
-	21, // 1: pstorage.meta.v1.Inode.attributes:type_name -> pstorage.meta.v1.Inode.AttributesEntry
+	23, // 1: pstorage.meta.v1.Inode.attributes:type_name -> pstorage.meta.v1.Inode.AttributesEntry
 	5,  // 2: pstorage.meta.v1.ListInodesReply.inodes:type_name -> pstorage.meta.v1.Inode
 	0,  // 3: pstorage.meta.v1.MakeInodeRequest.kind:type_name -> pstorage.meta.v1.InodeKind
 	1,  // 4: pstorage.meta.v1.ChangeInodeRequest.how:type_name -> pstorage.meta.v1.AttributeChange
-	22, // 5: pstorage.meta.v1.RemoveNameRequest.client:type_name -> pstorage.meta.v1.Client
+	24, // 5: pstorage.meta.v1.RemoveNameRequest.client:type_name -> pstorage.meta.v1.Client
 	2,  // 6: pstorage.meta.v1.RenameRequest.how:type_name -> pstorage.meta.v1.RenameRequest.How
-	22, // 7: pstorage.meta.v1.RenameRequest.client:type_name -> pstorage.meta.v1.Client
-	22, // 8: pstorage.meta.v1.WriteContentRequest.client:type_name -> pstorage.meta.v1.Client
+	24, // 7: pstorage.meta.v1.RenameRequest.client:type_name -> pstorage.meta.v1.Client
+	24, // 8: pstorage.meta.v1.WriteContentRequest.client:type_name -> pstorage.meta.v1.Client
 	3,  // 9: pstorage.meta.v1.OpenState.mode:type_name -> pstorage.meta.v1.OpenState.Mode
-	22, // 10: pstorage.meta.v1.OpenInodeRequest.client:type_name -> pstorage.meta.v1.Client
+	24, // 10: pstorage.meta.v1.OpenInodeRequest.client:type_name -> pstorage.meta.v1.Client
 	16, // 11: pstorage.meta.v1.OpenInodeRequest.state:type_name -> pstorage.meta.v1.OpenState
 	5,  // 12: pstorage.meta.v1.OpenInodeReply.inode:type_name -> pstorage.meta.v1.Inode
-	22, // 13: pstorage.meta.v1.RenewOpensRequest.client:type_name -> pstorage.meta.v1.Client
+	24, // 13: pstorage.meta.v1.RenewOpensRequest.client:type_name -> pstorage.meta.v1.Client
 	16, // 14: pstorage.meta.v1.RenewOpensRequest.states:type_name -> pstorage.meta.v1.OpenState
 	6,  // 15: pstorage.meta.v1.Files.FindInode:input_type -> pstorage.meta.v1.FindInodeRequest
 	7,  // 16: pstorage.meta.v1.Files.ListInodes:input_type -> pstorage.meta.v1.ListInodesRequest
@@ -1626,17 +1713,19 @@ var file_meta_metapb_files_proto_depIdxs = []int32{
 	15, // 21: pstorage.meta.v1.Files.WriteContent:input_type -> pstorage.meta.v1.WriteContentRequest
 	17, // 22: pstorage.meta.v1.Files.OpenInode:input_type -> pstorage.meta.v1.OpenInodeRequest
 	19, // 23: pstorage.meta.v1.Files.RenewOpens:input_type -> pstorage.meta.v1.RenewOpensRequest
-	5,  // 24: pstorage.meta.v1.Files.FindInode:output_type -> pstorage.meta.v1.Inode
-	8,  // 25: pstorage.meta.v1.Files.ListInodes:output_type -> pstorage.meta.v1.ListInodesReply
-	5,  // 26: pstorage.meta.v1.Files.MakeInode:output_type -> pstorage.meta.v1.Inode
-	5,  // 27: pstorage.meta.v1.Files.ChangeInode:output_type -> pstorage.meta.v1.Inode
-	12, // 28: pstorage.meta.v1.Files.RemoveName:output_type -> pstorage.meta.v1.RemoveNameReply
-	14, // 29: pstorage.meta.v1.Files.Rename:output_type -> pstorage.meta.v1.RenameReply
-	5,  // 30: pstorage.meta.v1.Files.WriteContent:output_type -> pstorage.meta.v1.Inode
-	18, // 31: pstorage.meta.v1.Files.OpenInode:output_type -> pstorage.meta.v1.OpenInodeReply
-	20, // 32: pstorage.meta.v1.Files.RenewOpens:output_type -> pstorage.meta.v1.RenewOpensReply
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
+	21, // 24: pstorage.meta.v1.Files.Recall:input_type -> pstorage.meta.v1.RecallRequest
+	5,  // 25: pstorage.meta.v1.Files.FindInode:output_type -> pstorage.meta.v1.Inode
+	8,  // 26: pstorage.meta.v1.Files.ListInodes:output_type -> pstorage.meta.v1.ListInodesReply
+	5,  // 27: pstorage.meta.v1.Files.MakeInode:output_type -> pstorage.meta.v1.Inode
+	5,  // 28: pstorage.meta.v1.Files.ChangeInode:output_type -> pstorage.meta.v1.Inode
+	12, // 29: pstorage.meta.v1.Files.RemoveName:output_type -> pstorage.meta.v1.RemoveNameReply
+	14, // 30: pstorage.meta.v1.Files.Rename:output_type -> pstorage.meta.v1.RenameReply
+	5,  // 31: pstorage.meta.v1.Files.WriteContent:output_type -> pstorage.meta.v1.Inode
+	18, // 32: pstorage.meta.v1.Files.OpenInode:output_type -> pstorage.meta.v1.OpenInodeReply
+	20, // 33: pstorage.meta.v1.Files.RenewOpens:output_type -> pstorage.meta.v1.RenewOpensReply
+	22, // 34: pstorage.meta.v1.Files.Recall:output_type -> pstorage.meta.v1.RecallReply
+	25, // [25:35] is the sub-list for method output_type
+	15, // [15:25] is the sub-list for method input_type
 	15, // [15:15] is the sub-list for extension type_name
 	15, // [15:15] is the sub-list for extension extendee
 	0,  // [0:15] is the sub-list for field type_name
@@ -1655,7 +1744,7 @@ func file_meta_metapb_files_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_files_proto_rawDesc), len(file_meta_metapb_files_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

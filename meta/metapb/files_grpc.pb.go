@@ -30,6 +30,7 @@ const (
 	Files_WriteContent_FullMethodName = "/pstorage.meta.v1.Files/WriteContent"
 	Files_OpenInode_FullMethodName    = "/pstorage.meta.v1.Files/OpenInode"
 	Files_RenewOpens_FullMethodName   = "/pstorage.meta.v1.Files/RenewOpens"
+	Files_Recall_FullMethodName       = "/pstorage.meta.v1.Files/Recall"
 )
 
 // FilesClient is the client API for Files service.
@@ -47,6 +48,7 @@ type FilesClient interface {
 	WriteContent(ctx context.Context, in *WriteContentRequest, opts ...grpc.CallOption) (*Inode, error)
 	OpenInode(ctx context.Context, in *OpenInodeRequest, opts ...grpc.CallOption) (*OpenInodeReply, error)
 	RenewOpens(ctx context.Context, in *RenewOpensRequest, opts ...grpc.CallOption) (*RenewOpensReply, error)
+	Recall(ctx context.Context, in *RecallRequest, opts ...grpc.CallOption) (*RecallReply, error)
 }
 
 type filesClient struct {
@@ -147,6 +149,16 @@ func (c *filesClient) RenewOpens(ctx context.Context, in *RenewOpensRequest, opt
 	return out, nil
 }
 
+func (c *filesClient) Recall(ctx context.Context, in *RecallRequest, opts ...grpc.CallOption) (*RecallReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RecallReply)
+	err := c.cc.Invoke(ctx, Files_Recall_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // FilesServer is the server API for Files service.
 // All implementations must embed UnimplementedFilesServer
 // for forward compatibility.
@@ -162,6 +174,7 @@ type FilesServer interface {
 	WriteContent(context.Context, *WriteContentRequest) (*Inode, error)
 	OpenInode(context.Context, *OpenInodeRequest) (*OpenInodeReply, error)
 	RenewOpens(context.Context, *RenewOpensRequest) (*RenewOpensReply, error)
+	Recall(context.Context, *RecallRequest) (*RecallReply, error)
 	mustEmbedUnimplementedFilesServer()
 }
 
@@ -198,6 +211,9 @@ func (UnimplementedFilesServer) OpenInode(context.Context, *OpenInodeRequest) (*
 }
 func (UnimplementedFilesServer) RenewOpens(context.Context, *RenewOpensRequest) (*RenewOpensReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method RenewOpens not implemented")
+}
+func (UnimplementedFilesServer) Recall(context.Context, *RecallRequest) (*RecallReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Recall not implemented")
 }
 func (UnimplementedFilesServer) mustEmbedUnimplementedFilesServer() {}
 func (UnimplementedFilesServer) testEmbeddedByValue()               {}
@@ -382,6 +398,24 @@ func _Files_RenewOpens_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Files_Recall_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RecallRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FilesServer).Recall(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Files_Recall_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FilesServer).Recall(ctx, req.(*RecallRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Files_ServiceDesc is the grpc.ServiceDesc for Files service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -424,6 +458,10 @@ var Files_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RenewOpens",
 			Handler:    _Files_RenewOpens_Handler,
+		},
+		{
+			MethodName: "Recall",
+			Handler:    _Files_Recall_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
