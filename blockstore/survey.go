@@ -57,12 +57,32 @@ func (c *Client) survey(ctx context.Context, path string) (sum Survey, err error
 	}
 	defer now.Close()
 	sum.Size = now.size
-	for at, part := int64(0), min(wire.MaxSums*block.Size, int64(1)<<now.shift); at < now.size; at += part {
+	part := min(wire.MaxSums*block.Size, int64(1)<<now.shift)
+	for _, at := range now.partsWithChunks(part) {
 		if err := now.count(ctx, layers, at, min(part, now.size-at), &sum); err != nil {
 			return sum, err
 		}
 	}
 	return sum, nil
+}
+
+// partsWithChunks divides the snapshot into parts of a size, and returns the sorted offsets of those
+// in which it or one of its parents has a chunk.
+func (s *Snapshot) partsWithChunks(part int64) (offsets []int64) {
+	for of := s; ; of = of.parent.s {
+		of.mu.Lock()
+		for index := range of.chunks {
+			from := int64(index) << of.shift
+			for at := from - from%part; at < min(from+1<<of.shift, s.size); at += part {
+				offsets = append(offsets, at)
+			}
+		}
+		of.mu.Unlock()
+		if of.parent == nil {
+			slices.Sort(offsets)
+			return slices.Compact(offsets)
+		}
+	}
 }
 
 // count adds a range within a chunk. layers are the file's layers that have blocks. Blocks of the

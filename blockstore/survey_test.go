@@ -2,6 +2,7 @@ package blockstore
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 
@@ -43,4 +44,12 @@ func TestASurveyCountsNothingTwiceAndNothingBeyondTheEnd(t *testing.T) {
 			t.Errorf("%+v, want %+v", got, want)
 		}
 	})
+}
+
+func TestASurveyVisitsOnlyPartsWithChunks(t *testing.T) {
+	base := &Snapshot{shift: 21, chunks: map[uint32]*snapshotChunk{1: {}, 1 << 30: {}}}
+	clone := &Snapshot{shift: 20, size: 1 << 50, chunks: map[uint32]*snapshotChunk{3: {}, 7: {}}, parent: &parent{s: base}}
+	if got, want := clone.partsWithChunks(1<<20), []int64{2 << 20, 3 << 20, 7 << 20}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
 }
