@@ -149,12 +149,12 @@ func unusedJournal(ssd, cluster string, number *int) string {
 }
 
 func (p *proposal) addMount(cluster, mount string) {
-	command, options := fmt.Sprintf("pstorage-mount -c %s %s", cluster, shellWord(mount)), "defaults"
+	command, options := fmt.Sprintf("pstorage-mount -c %s %s", cluster, shellWord(mount)), fstabOptions
 	if i := slices.IndexFunc(p.SSDs, func(s advice.Share) bool { return s.Cache > 0 }); i >= 0 {
 		ssd := p.SSDs[i]
 		file := filepath.Join(ssd.Dir, "pstorage-"+cluster+"-cache")
 		command += fmt.Sprintf(" -C %s -R %d", shellWord(file), ssd.Cache/megabyte)
-		options = fmt.Sprintf("cache=%s,cachesize=%d,x-systemd.requires-mounts-for=%s", drive.FstabField(file), ssd.Cache/megabyte, drive.FstabField(ssd.Dir))
+		options += fmt.Sprintf(",cache=%s,cachesize=%d,x-systemd.requires-mounts-for=%s", drive.FstabField(file), ssd.Cache/megabyte, drive.FstabField(ssd.Dir))
 		if strings.Contains(file, ",") {
 			p.Warnings = append(p.Warnings, ssd.Dir+" has a comma, which an option of /etc/fstab cannot have: mount the SSD elsewhere")
 		}

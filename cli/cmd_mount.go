@@ -44,7 +44,7 @@ func (a *app) mountCommand() *cobra.Command {
 is in /var/log/pstorage/CLUSTER.
 
 For a mount at every boot, put a line like the first example into /etc/fstab, or use the unit pstorage-mount@.service.`,
-		Example: `  pstorage://pcs1 /pstorage/pcs1 fuse.pstorage rw,nosuid,nodev,_netdev 0 0
+		Example: `  pstorage://pcs1 /pstorage/pcs1 fuse.pstorage ` + fstabOptions + ` 0 0
   pstorage-mount -c pcs1 /pstorage/pcs1
   pstorage-mount -c pcs1 /pstorage/pcs1 -C /mnt/ssd/pcs1.cache -R 64000
   umount /pstorage/pcs1`,
@@ -97,6 +97,9 @@ func (a *app) mount(cmd *cobra.Command, f *mountCommandFlags, args []string) err
 	if err := f.cache.check(); err != nil {
 		return err
 	}
+	if f.remount {
+		return f.remountOn(args[len(args)-1])
+	}
 	if len(args) == 2 {
 		if f.source = args[0]; !a.use(strings.TrimPrefix(f.source, sourcePrefix)) {
 			return usagef("%s and -c name different clusters", f.source)
@@ -123,6 +126,29 @@ func (a *app) mount(cmd *cobra.Command, f *mountCommandFlags, args []string) err
 	defer a.repeatNoCache(log)()
 	_, _, err = a.startInBackground(cmd.Context(), log, "--foreground")
 	return err
+}
+
+// remountOn changes the flags of an existing mount. The options of its process stay as they are.
+func (f *mountCommandFlags) remountOn(dir string) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil || f.fake {
+		return err
+	}
+	all, err := mountinfo.GetMounts(nil)
+	if err != nil {
+		return err
+	}
+	if m := mountAt(all, dir); m.Mountpoint != dir || m.FSType != fuse.TypeName {
+		return usagef("cannot remount %s: no cluster is mounted there", dir)
+	}
+	err = unix.Mount("", dir, "", f.flags|unix.MS_REMOUNT, "")
+	if errors.Is(err, unix.EBUSY) {
+		return coded(exitRefused, fmt.Errorf("cannot remount %s read-only: files are open for writing; close them first", dir))
+	}
+	if err != nil {
+		return fmt.Errorf("remount %s: %w", dir, err)
+	}
+	return nil
 }
 
 // clearDir makes sure that a folder can be mounted on. It takes away a mount of this program whose

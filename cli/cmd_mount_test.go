@@ -19,8 +19,10 @@ func TestMountOptionsAreThoseOfFstab(t *testing.T) {
 		"rw,nosuid,nodev":                       {usual, -1, cacheOptions{}},
 		"defaults,_netdev,x-systemd.automount,": {usual, -1, cacheOptions{}},
 		"ro,noexec,suid,dev":                    {unix.MS_RDONLY | unix.MS_NOEXEC, -1, cacheOptions{}},
-		"ro,rw,fail-on-nospace":                 {usual, 0, cacheOptions{}},
-		"fail-on-nospace=5m":                    {usual, 5 * time.Minute, cacheOptions{}},
+		"allow_other,lazytime,dirsync":          {usual | unix.MS_LAZYTIME | unix.MS_DIRSYNC, -1, cacheOptions{}},
+		"remount,ro,user_id=0,group_id=0,default_permissions,max_read=1048576": {usual | unix.MS_RDONLY, -1, cacheOptions{}},
+		"ro,rw,fail-on-nospace": {usual, 0, cacheOptions{}},
+		"fail-on-nospace=5m":    {usual, 5 * time.Minute, cacheOptions{}},
 		"cache=/mnt/ssd/pstorage-cache-for-cluster-pcs1,cachesize=64000,cachechksum=n": {usual, -1, cacheOptions{path: "/mnt/ssd/pstorage-cache-for-cluster-pcs1", megabytes: "64000", noChecksums: true}},
 	} {
 		o := mountOptions{flags: usual}
@@ -58,7 +60,8 @@ func TestMountIsFoundByItsNames(t *testing.T) {
 func TestMountRefusesWhatCannotBeMounted(t *testing.T) {
 	s := newSession(t)
 	for line, want := range map[string]int{
-		"mount": exitUsage,
+		"mount":                         exitUsage,
+		"mount -o remount,ro " + s.root: exitUsage,
 		"mount -c pcs1 -b 127.0.0.1 " + s.root + "/nowhere":                         exitUsage,
 		"mount -b 127.0.0.1 -o colour=red " + s.root:                                exitUsage,
 		"mount -b 127.0.0.1 -R 64 " + s.root:                                        exitUsage,

@@ -8,9 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// fstabOptions belong in every line of /etc/fstab. systemd then mounts after the network and this
+// host's servers have started, and unmounts before they stop.
+const fstabOptions = "_netdev,x-systemd.after=pstorage-servers.target"
+
 // mountOptions are the options of a mount, as /etc/fstab has them.
 type mountOptions struct {
 	flags   uintptr // of mount(2)
+	remount bool
 	noSpace *time.Duration
 	cache   cacheOptions
 }
@@ -25,7 +30,16 @@ var mountFlags = map[string]struct{ set, clear uintptr }{
 	"nodiratime": {set: unix.MS_NODIRATIME}, "diratime": {clear: unix.MS_NODIRATIME},
 	"relatime": {set: unix.MS_RELATIME}, "norelatime": {clear: unix.MS_RELATIME},
 	"sync": {set: unix.MS_SYNCHRONOUS}, "async": {clear: unix.MS_SYNCHRONOUS},
+	"strictatime": {set: unix.MS_STRICTATIME}, "nostrictatime": {clear: unix.MS_STRICTATIME},
+	"lazytime": {set: unix.MS_LAZYTIME}, "nolazytime": {clear: unix.MS_LAZYTIME},
+	"nosymfollow": {set: unix.MS_NOSYMFOLLOW}, "symfollow": {clear: unix.MS_NOSYMFOLLOW},
+	"iversion": {set: unix.MS_I_VERSION}, "noiversion": {clear: unix.MS_I_VERSION},
+	"silent": {set: unix.MS_SILENT}, "loud": {clear: unix.MS_SILENT},
+	"dirsync": {set: unix.MS_DIRSYNC}, "nomand": {clear: unix.MS_MANDLOCK},
 }
+
+// alwaysOn are the options of FUSE that every mount has. mount(8) repeats them in a remount.
+var alwaysOn = []string{"allow_other", "default_permissions", "nonempty", "user_id=0", "group_id=0", "seclabel"}
 
 // forMount are the options of /etc/fstab that concern mount(8) and systemd alone.
 var forMount = []string{"defaults", "auto", "noauto", "nofail", "_netdev", "user", "nouser", "users", "owner", "group"}
@@ -50,6 +64,9 @@ func (o *mountOptions) parseOne(option string) error {
 	case isFlag:
 		o.flags = o.flags&^bits.clear | bits.set
 	case option == "", slices.Contains(forMount, name), strings.HasPrefix(name, "x-"), name == "comment":
+	case slices.Contains(alwaysOn, option), name == "max_read", strings.HasPrefix(name, "X-"):
+	case option == "remount":
+		o.remount = true
 	case name == "fail-on-nospace":
 		return o.parseNoSpace(value)
 	default:
