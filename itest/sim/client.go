@@ -15,6 +15,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/cache"
+	"pstorage/blockstore/files"
 	"pstorage/cs/disk"
 	"pstorage/cs/wire"
 	"pstorage/meta/client"
@@ -81,7 +82,7 @@ func (a *asker) Open(ctx context.Context, in *metapb.OpenRequest, opts ...grpc.C
 	if err != nil {
 		return nil, err
 	}
-	if in.SetsLength { // a file of a mount, which has a model of its own
+	if a.p.host.s.fileModel.has(files.ID(rep.File.Id)) { // a file of a mount, which has a model of its own
 		return rep, nil
 	}
 	v, err := a.p.host.s.opened(rep.File)

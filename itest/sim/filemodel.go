@@ -73,6 +73,12 @@ func (m *fileModel) update(id files.ID, change func(*fileHistory)) {
 	change(m.files[id])
 }
 
+func (m *fileModel) has(id files.ID) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.files[id] != nil
+}
+
 func (m *fileModel) ids() []files.ID {
 	m.mu.Lock()
 	defer m.mu.Unlock()

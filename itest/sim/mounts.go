@@ -11,6 +11,8 @@ import (
 
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
@@ -171,7 +173,7 @@ func (m *mount) work(r *rand.Rand) {
 			err = m.edit(r, f)
 		case n < 16:
 			err = m.follow(r, f)
-		case n < 17 && !f.replaced:
+		case n < 17 && !f.replaced && f.name != "log": // that one stays small
 			m.snapshot(f)
 		case f.replaced:
 			err = m.replace(r, f)
@@ -304,10 +306,27 @@ func (m *mount) snapshot(f sharedFile) {
 	ctx, cancel := context.WithTimeout(context.Background(), openTimeout)
 	defer cancel()
 	id := uuid.New()
-	_, err := m.process.meta.Snapshot(ctx, &metapb.SnapshotRequest{Paths: []string{"/" + f.name}, Ids: [][]byte{id[:]}})
+	request := &metapb.SnapshotRequest{Paths: []string{"/" + f.name}, Ids: [][]byte{id[:]}}
+	_, err := m.process.meta.Snapshot(ctx, request)
+	if status.Code(err) == codes.FailedPrecondition {
+		err = m.s.snapshotUnheld(ctx, request)
+	}
 	if m.s.trace.logf(m.host.name, "snapshot of %s: %v", f.name, err); err == nil {
 		m.s.count("snapshot")
 	}
+}
+
+// snapshotUnheld opens a file that no client holds, as the command does, and takes its snapshot.
+func (s *Sim) snapshotUnheld(ctx context.Context, request *metapb.SnapshotRequest) error {
+	p, err := s.newClientHost(100 + s.next(&s.snapshotIDs)%100).begin()
+	if err != nil {
+		return err
+	}
+	defer p.end()
+	if _, err = p.store.Open(ctx, request.Paths[0], blockstore.OpenOptions{ReadOnly: true, Now: true}); err == nil {
+		_, err = p.meta.Snapshot(ctx, request)
+	}
+	return err
 }
 
 // verifyFiles reads every file after all faults are healed. All must be writable again.

@@ -33,7 +33,11 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client %x: recovery's own name", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
-		return errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.opens.checkWriter(f, in.Client, errHeld))
+		err := errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths))
+		if err == nil && !in.ReadOnly { // a snapshot moves a small file to chunks, and its writer continues there
+			err = l.opens.checkWriter(f, in.Client, errHeld)
+		}
+		return err
 	})
 }
 
