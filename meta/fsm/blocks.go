@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
-
-	bolt "go.etcd.io/bbolt"
 )
 
 // BlockSpan is the number of chunks that one entry of "replicas" or "garbage" covers. Part of the
@@ -83,7 +81,7 @@ func fileKey(server uint32, file uint64) []byte {
 
 // blockID names an entry of one of the two buckets.
 type blockID struct {
-	bucket *bolt.Bucket
+	bucket *bucket
 	server uint32
 	file   uint64
 	number uint32
@@ -91,7 +89,7 @@ type blockID struct {
 
 // block returns an entry, empty if there is none. storeBlocks stores the changes later, since a
 // batch often changes the same entry several times.
-func (tx *txn) block(b *bolt.Bucket, server uint32, k ChunkKey) *Block {
+func (tx *txn) block(b *bucket, server uint32, k ChunkKey) *Block {
 	id := blockID{b, server, k.File, k.Index / BlockSpan}
 	if blk := tx.blocks[id]; blk != nil {
 		return blk
@@ -106,9 +104,9 @@ func (tx *txn) block(b *bolt.Bucket, server uint32, k ChunkKey) *Block {
 	return blk
 }
 
-func (tx *txn) setBit(b *bolt.Bucket, server uint32, k ChunkKey) { tx.block(b, server, k).Set(k.Index) }
+func (tx *txn) setBit(b *bucket, server uint32, k ChunkKey) { tx.block(b, server, k).Set(k.Index) }
 
-func (tx *txn) clearBit(b *bolt.Bucket, server uint32, k ChunkKey) {
+func (tx *txn) clearBit(b *bucket, server uint32, k ChunkKey) {
 	tx.block(b, server, k).Clear(k.Index)
 }
 
@@ -128,7 +126,7 @@ func (tx *txn) storeBlocks() {
 
 // eachBlock calls yield for the blocks whose keys begin with prefix and are not before from (nil:
 // all), until it returns false.
-func (tx *txn) eachBlock(b *bolt.Bucket, prefix, from []byte, yield func(server uint32, blk *Block) bool) {
+func (tx *txn) eachBlock(b *bucket, prefix, from []byte, yield func(server uint32, blk *Block) bool) {
 	if from == nil {
 		from = prefix
 	}
@@ -147,7 +145,7 @@ func (tx *txn) eachBlock(b *bolt.Bucket, prefix, from []byte, yield func(server 
 }
 
 // keysWith returns the keys that begin with prefix.
-func keysWith(b *bolt.Bucket, prefix []byte) (keys [][]byte) {
+func keysWith(b *bucket, prefix []byte) (keys [][]byte) {
 	c := b.Cursor()
 	for k, _ := c.Seek(prefix); k != nil && bytes.HasPrefix(k, prefix); k, _ = c.Next() {
 		keys = append(keys, slices.Clone(k))

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	bolt "go.etcd.io/bbolt"
 )
 
 // Check reads the whole state and returns the first contradiction. Buckets that are derived from
@@ -96,7 +94,7 @@ func (v *View) checkCounts(d *derived) error {
 	return compareBucket("counts", v.counts, want)
 }
 
-func compareBucket(name string, b *bolt.Bucket, want map[string][]byte) error {
+func compareBucket(name string, b *bucket, want map[string][]byte) error {
 	have := 0
 	err := b.ForEach(func(k, v []byte) error {
 		have++
@@ -117,7 +115,7 @@ func (v *View) Dump() map[string]map[string]string {
 	out := map[string]map[string]string{}
 	for _, b := range []struct {
 		name   []byte
-		bucket *bolt.Bucket
+		bucket *bucket
 	}{
 		{clusterBucket, v.cluster}, {configBucket, v.config}, {serversBucket, v.servers}, {membersBucket, v.members}, {nodesBucket, v.nodes},
 		{namesBucket, v.names}, {chunksBucket, v.chunks}, {countsBucket, v.counts}, {replicasBucket, v.replicas}, {garbageBucket, v.garbage},

@@ -165,7 +165,7 @@ func (d *indexDelta) values() map[string]uint64 {
 }
 
 // reindex is called before a record is replaced by value, or deleted if that is nil.
-func (tx *txn) reindex(b *bolt.Bucket, key, value []byte) {
+func (tx *txn) reindex(b *bucket, key, value []byte) {
 	if b == tx.nodes || b == tx.counts || b == tx.replicas {
 		tx.addRecord(&tx.delta, b, key, b.Get(key), minus)
 		tx.addRecord(&tx.delta, b, key, value, plus)
@@ -173,7 +173,7 @@ func (tx *txn) reindex(b *bolt.Bucket, key, value []byte) {
 }
 
 // addRecord adds a record to the index, or takes it out.
-func (tx *txn) addRecord(d *indexDelta, b *bolt.Bucket, key, value []byte, sign uint64) {
+func (tx *txn) addRecord(d *indexDelta, b *bucket, key, value []byte, sign uint64) {
 	if value == nil {
 		return
 	}
@@ -226,7 +226,7 @@ func (tx *txn) stamp() []byte { return append(nodeKey(indexVersion), tx.cluster.
 
 // computeIndex reads all records, and returns the difference from an empty index.
 func (tx *txn) computeIndex() (d indexDelta) {
-	for _, b := range []*bolt.Bucket{tx.nodes, tx.counts, tx.replicas} {
+	for _, b := range []*bucket{tx.nodes, tx.counts, tx.replicas} {
 		c := b.Cursor()
 		for key, value := c.First(); key != nil && tx.err == nil; key, value = c.Next() {
 			tx.addRecord(&d, b, key, value, plus)
@@ -244,7 +244,7 @@ func restoreIndex(btx *bolt.Tx) (err error) {
 	if err := btx.DeleteBucket(indexBucket); err != nil {
 		return err
 	}
-	if tx.index, err = btx.CreateBucket(indexBucket); err != nil {
+	if tx.index.opened, err = btx.CreateBucket(indexBucket); err != nil {
 		return err
 	}
 	tx.delta = tx.computeIndex()

@@ -190,10 +190,10 @@ func (v *View) checkSnapshots() error {
 		err = v.checkLayers(id, n, all)
 		return err == nil
 	})
-	if have := v.snapshots.Stats().KeyN; err == nil && have != records {
+	if have := v.snapshots.open().Stats().KeyN; err == nil && have != records {
 		err = fmt.Errorf("%d snapshots, of files %d: %w", have, records, ErrCorrupt)
 	}
-	if have := v.layers.Stats().KeyN; err == nil && have != records {
+	if have := v.layers.open().Stats().KeyN; err == nil && have != records {
 		err = fmt.Errorf("%d layers of snapshots, of files %d: %w", have, records, ErrCorrupt)
 	}
 	return err

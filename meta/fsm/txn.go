@@ -18,12 +18,12 @@ type txn struct {
 	err  error
 	left rules.Set // rules switched off by tests
 
-	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bolt.Bucket
-	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bolt.Bucket
-	certified, tokens, contents, serving, resources, events, standing, delivered, samples     *bolt.Bucket
-	requests, requestOrder                                                                    *bolt.Bucket
+	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bucket
+	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bucket
+	certified, tokens, contents, serving, resources, events, standing, delivered, samples     *bucket
+	requests, requestOrder                                                                    *bucket
 
-	index *bolt.Bucket
+	index *bucket
 	delta indexDelta // not yet stored
 
 	directories map[uint64]*fsmpb.Node // as far as read; nil: they are not cached
@@ -33,19 +33,24 @@ type txn struct {
 }
 
 func open(tx *bolt.Tx) *txn {
+	buckets := make([]bucket, 0, len(allBuckets)) // one allocation for all
+	lazy := func(name []byte) *bucket {
+		buckets = append(buckets, bucket{tx: tx, name: name})
+		return &buckets[len(buckets)-1]
+	}
 	return &txn{
-		cluster: tx.Bucket(clusterBucket), config: tx.Bucket(configBucket), servers: tx.Bucket(serversBucket),
-		members: tx.Bucket(membersBucket), nodes: tx.Bucket(nodesBucket), names: tx.Bucket(namesBucket),
-		chunks: tx.Bucket(chunksBucket), counts: tx.Bucket(countsBucket), replicas: tx.Bucket(replicasBucket),
-		garbage: tx.Bucket(garbageBucket), watch: tx.Bucket(watchBucket),
-		targets: tx.Bucket(targetsBucket), accounts: tx.Bucket(accountsBucket), reservations: tx.Bucket(reservationsBucket),
-		snapshots: tx.Bucket(snapshotsBucket), layers: tx.Bucket(layersBucket), children: tx.Bucket(childrenBucket), retired: tx.Bucket(retiredBucket),
-		exports: tx.Bucket(exportsBucket), hosts: tx.Bucket(hostsBucket),
-		certified: tx.Bucket(certifiedBucket), tokens: tx.Bucket(tokensBucket), contents: tx.Bucket(contentsBucket),
-		serving: tx.Bucket(servingBucket), resources: tx.Bucket(resourcesBucket),
-		events: tx.Bucket(eventsBucket), standing: tx.Bucket(standingBucket), delivered: tx.Bucket(deliveredBucket), samples: tx.Bucket(samplesBucket),
-		requests: tx.Bucket(requestsBucket), requestOrder: tx.Bucket(requestOrderBucket),
-		index:    tx.Bucket(indexBucket),
+		cluster: lazy(clusterBucket), config: lazy(configBucket), servers: lazy(serversBucket),
+		members: lazy(membersBucket), nodes: lazy(nodesBucket), names: lazy(namesBucket),
+		chunks: lazy(chunksBucket), counts: lazy(countsBucket), replicas: lazy(replicasBucket),
+		garbage: lazy(garbageBucket), watch: lazy(watchBucket),
+		targets: lazy(targetsBucket), accounts: lazy(accountsBucket), reservations: lazy(reservationsBucket),
+		snapshots: lazy(snapshotsBucket), layers: lazy(layersBucket), children: lazy(childrenBucket), retired: lazy(retiredBucket),
+		exports: lazy(exportsBucket), hosts: lazy(hostsBucket),
+		certified: lazy(certifiedBucket), tokens: lazy(tokensBucket), contents: lazy(contentsBucket),
+		serving: lazy(servingBucket), resources: lazy(resourcesBucket),
+		events: lazy(eventsBucket), standing: lazy(standingBucket), delivered: lazy(deliveredBucket), samples: lazy(samplesBucket),
+		requests: lazy(requestsBucket), requestOrder: lazy(requestOrderBucket),
+		index:    lazy(indexBucket),
 		policies: map[uint64]Policy{}, changed: map[uint64]Counts{}, blocks: map[blockID]*Block{},
 	}
 }
@@ -61,21 +66,21 @@ func (tx *txn) fail(err error) {
 	}
 }
 
-func (tx *txn) put(b *bolt.Bucket, key, value []byte) {
+func (tx *txn) put(b *bucket, key, value []byte) {
 	tx.reindex(b, key, value)
-	if err := b.Put(key, value); err != nil {
+	if err := b.open().Put(key, value); err != nil {
 		tx.fail(fmt.Errorf("put %x: %w", key, err))
 	}
 }
 
-func (tx *txn) delete(b *bolt.Bucket, key []byte) {
+func (tx *txn) delete(b *bucket, key []byte) {
 	tx.reindex(b, key, nil)
-	if err := b.Delete(key); err != nil {
+	if err := b.open().Delete(key); err != nil {
 		tx.fail(fmt.Errorf("delete %x: %w", key, err))
 	}
 }
 
-func (tx *txn) putMessage(b *bolt.Bucket, key []byte, m proto.Message) {
+func (tx *txn) putMessage(b *bucket, key []byte, m proto.Message) {
 	v, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		tx.fail(fmt.Errorf("record %x: %w", key, err))
@@ -85,7 +90,7 @@ func (tx *txn) putMessage(b *bolt.Bucket, key []byte, m proto.Message) {
 }
 
 // getMessage reads a record into m, and tells whether there is one.
-func (tx *txn) getMessage(b *bolt.Bucket, key []byte, m proto.Message) bool {
+func (tx *txn) getMessage(b *bucket, key []byte, m proto.Message) bool {
 	v := b.Get(key)
 	if v == nil {
 		return false
