@@ -32,6 +32,8 @@ const (
 	// otherFiles is how many files a server needs besides connections.
 	otherFiles    = 512
 	connectionBuf = 4 << 10 // for reading; nearly all requests are shorter
+	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every call to size it.
+	receiveWindow = 256 << 10
 	handshakeTime = 5 * time.Second
 
 	keepaliveEvery   = 10 * time.Second
@@ -45,6 +47,7 @@ func (s *Server) serve() {
 		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(maxReply), grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ConnectionTimeout(handshakeTime), grpc.Creds(s.protection.endpoint.GRPC(trust.Metadata)),
 		grpc.ReadBufferSize(connectionBuf),
+		grpc.StaticStreamWindowSize(receiveWindow), grpc.StaticConnWindowSize(receiveWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.record),

@@ -61,6 +61,8 @@ const (
 	connectTime = 10 * time.Second
 	// bufferSize is how much is read at a time; most replies are shorter.
 	bufferSize = 4 << 10
+	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every reply to size it.
+	receiveWindow = 4 << 20
 
 	keepaliveEvery   = 10 * time.Second
 	keepaliveTimeout = 3 * time.Second
@@ -187,6 +189,7 @@ func defaultOptions() []grpc.DialOption {
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithReadBufferSize(bufferSize),
+		grpc.WithStaticStreamWindowSize(receiveWindow), grpc.WithStaticConnWindowSize(receiveWindow),
 		grpc.WithContextDialer(dialTCP),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 500 * time.Millisecond},
