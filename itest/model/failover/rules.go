@@ -12,6 +12,7 @@ const (
 	R16sent
 	R16verify
 	R16begin
+	R16voters
 	R16proof
 	R16stopped
 	R16orders
@@ -32,6 +33,7 @@ var about = [ruleCount]struct{ name, without string }{
 	R16sent:     {"R16sent", "a node's lease counts from when the leader's confirmation came"},
 	R16verify:   {"R16verify", "a leader confirms a lease without a proof that it still leads"},
 	R16begin:    {"R16begin", "a new leader takes nodes that it has not heard of for dead"},
+	R16voters:   {"R16voters", "a new leader counts leases from its own last contact with the one before, not from that of its voters"},
 	R16proof:    {"R16proof", "a leader that cannot prove that it leads has a node go on that was to stop"},
 	R16stopped:  {"R16stopped", "a resource is moved as soon as its node was told to stop it"},
 	R16orders:   {"R16orders", "a report that nothing is served counts, although the node had older orders"},
@@ -67,7 +69,7 @@ type Case struct {
 func Cases() []Case {
 	return []Case{
 		{"a node falls silent", Bounds{Moves: 1, Streams: 1, Hangs: 1}, []Rule{R16hold, R16sent, R16first, R17lifetime}},
-		{"the leader changes", Bounds{Moves: 1, Plans: 1, Streams: 2, Elections: 1}, []Rule{R16verify, R16begin, R16proof}},
+		{"the leader changes", Bounds{Moves: 1, Plans: 1, Streams: 2, Elections: 1}, []Rule{R16verify, R16begin, R16voters, R16proof}},
 		{"a planned move", Bounds{Moves: 1, Streams: 2, Plans: 2}, []Rule{R16stopped, R16orders, R16stream}},
 		{"a daemon is restarted", Bounds{Moves: 1, Plans: 1, Streams: 2, Restarts: 1}, []Rule{R17left}},
 		{"a volume", Bounds{Streams: 1, Grants: 1}, []Rule{R1node, R1revived, R1taken}},

@@ -100,6 +100,10 @@ type state struct {
 
 	proposed bool // an entry that changes that is not committed yet
 	before   bool // other, as the leader before the last election knows it
+
+	// How long a lease lasts that began when a metadata server last had contact with the leader: for
+	// the one of any quorum that had it last, and for one that is cut off from the start.
+	contact, cutOff uint8
 	volume
 
 	moves, plans, hangs, restarts, elections, grants uint8 // that may still happen
@@ -127,6 +131,12 @@ func (m *Model) Start() (s state) {
 	s.term = 1
 	s.node = node{lease: hold, addr: hold, stream: 1, term: 1, taken: 1, serves: true}
 	s.view = view{heard: lease, stream: 1, number: 1, taken: 1, serve: true}
+	if m.Elections > 0 {
+		s.contact = lease
+	}
+	if m.Without == R16voters {
+		s.cutOff = lease
+	}
 	if m.Grants > 0 {
 		s.volume = volume{held: volumeHold, left: volumeLife}
 	}
@@ -172,7 +182,7 @@ func (m *Model) Decode(k search.Key) (s state) {
 func (s *state) pack(p *search.Packer) {
 	s.node.pack(p)
 	s.view.pack(p)
-	for _, f := range []*uint8{&s.term, &s.moves, &s.plans, &s.hangs, &s.restarts, &s.elections, &s.grants, &s.renewal.is} {
+	for _, f := range []*uint8{&s.term, &s.moves, &s.plans, &s.hangs, &s.restarts, &s.elections, &s.grants, &s.renewal.is, &s.contact, &s.cutOff} {
 		p.Num(f, 2)
 	}
 	for _, f := range []*uint8{&s.held, &s.left, &s.renewal.age} {

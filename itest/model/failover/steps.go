@@ -50,6 +50,8 @@ func (m *Model) tick(s *state, out steps) steps {
 		n.answer.age = min(n.answer.age+1, hold)
 	}
 	less(&next.view.heard)
+	less(&next.contact)
+	less(&next.cutOff)
 	less(&next.held)
 	less(&next.left)
 	if next.renewal.is != none {
@@ -65,8 +67,8 @@ func (m *Model) give(n *node) {
 	}
 }
 
-// elect: another metadata server leads. It knows the log, and nothing else. An entry that was not
-// committed yet is lost, or not.
+// elect: another metadata server leads. It knows the log, and when its voters last had contact with
+// the leader before. An entry that was not committed yet is lost, or not.
 func (m *Model) elect(s *state, out steps) steps {
 	if s.elections == 0 {
 		return out
@@ -74,9 +76,13 @@ func (m *Model) elect(s *state, out steps) steps {
 	next := *s
 	next.elections--
 	next.term++
-	next.view, next.proposed, next.before = view{heard: lease}, false, s.other
-	if m.Without == R16begin {
+	next.view, next.proposed, next.before = view{heard: s.contact}, false, s.other
+	next.contact, next.cutOff = 0, 0
+	switch m.Without {
+	case R16begin:
 		next.view.heard = 0
+	case R16voters:
+		next.view.heard = s.cutOff
 	}
 	out = step(next, out, "another metadata server leads")
 	if s.proposed {
@@ -158,6 +164,9 @@ func (m *Model) receive(s *state, out steps) steps {
 			m.hear(&next, a)
 			if present {
 				n.answer = confirmation{stream: a.stream, age: a.age, after: v.number}
+				if s.elections > 0 { // the proof that it leads is a contact with a quorum
+					next.contact = lease
+				}
 			}
 			out = step(next, out, "the leader hears of the node")
 		}
