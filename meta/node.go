@@ -22,8 +22,8 @@ import (
 
 // Times and sizes for Raft.
 const (
-	// If a leader is killed, another one replaces it after one to two heartbeatTimeouts. A leader that
-	// cannot reach a majority for leaderLease steps down.
+	// If a leader is killed, another one replaces it soon after heartbeatTimeout (watchLeader). A
+	// leader that cannot reach a majority for leaderLease steps down.
 	heartbeatTimeout = time.Second
 	electionTimeout  = time.Second
 	leaderLease      = 500 * time.Millisecond
@@ -157,6 +157,7 @@ func (n *node) start(servers []raft.Server, snapshots raft.SnapshotStore, log hc
 	n.history = &history{store: n.store, machine: n.machine, raft: n.raft}
 	n.transport.floor.begin(n.history)
 	n.started.Store(true)
+	go n.watchLeader()
 	if n.transport.floor != nil {
 		return nil
 	}

@@ -1,0 +1,42 @@
+package meta
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// timeoutJitter keeps followers from standing for election at the same moment.
+const timeoutJitter = 200 * time.Millisecond
+
+// watchLeader has a follower miss its leader soon after heartbeatTimeout. Raft by itself checks only
+// every one to two timeouts, so an election could begin three timeouts after the last heartbeat,
+// when the leases of all nodes have run out. It returns when the transport is shut.
+func (n *node) watchLeader() {
+	for {
+		wait := time.Until(n.raft.LastContact().Add(heartbeatTimeout))
+		if wait <= 0 {
+			n.checkLeader()
+			wait = heartbeatTimeout
+		}
+		select {
+		case <-time.After(wait + rand.N(timeoutJitter)):
+		case <-n.transport.closed:
+			return
+		}
+	}
+}
+
+// checkLeader has Raft check its heartbeat timeout now, which it does whenever that is shortened.
+func (n *node) checkLeader() {
+	config := n.raft.ReloadableConfig()
+	if _, id := n.raft.LeaderWithID(); id == "" || n.raft.State() != raft.Follower || config.HeartbeatTimeout != heartbeatTimeout {
+		return
+	}
+	shorter := config
+	shorter.HeartbeatTimeout--
+	if n.raft.ReloadConfig(shorter) == nil {
+		_ = n.raft.ReloadConfig(config) // it was valid a moment ago
+	}
+}
