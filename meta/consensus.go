@@ -105,20 +105,6 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 // Key returns the key that the secrets of accounts are encrypted with.
 func (t *term) Key() ([]byte, error) { return t.key.get(t.keyMark()) }
 
-// Verify returns nil if this server led in this term at some moment after the call. Callers that
-// come at the same time share an answer.
-func (t *term) Verify(ctx context.Context) error {
-	return t.verify.do(ctx, func() error {
-		if err := t.node.raft.VerifyLeader().Error(); err != nil {
-			return fmt.Errorf("%w: %w", leader.ErrDeposed, err)
-		}
-		if now := t.node.raft.CurrentTerm(); now != t.number {
-			return fmt.Errorf("%w: term %d, now %d", leader.ErrDeposed, t.number, now)
-		}
-		return nil
-	})
-}
-
 // Barrier returns nil when the state machine has applied, in this term, every entry proposed before
 // the call. Callers that come at the same time share an answer.
 func (t *term) Barrier(ctx context.Context) error {
@@ -150,17 +136,22 @@ type verdict struct {
 	err  error
 }
 
-func (v *verifier) do(ctx context.Context, ask func() error) error {
+// start has a question asked after the call, and returns where its answer will be.
+func (v *verifier) start(ask func() error) *verdict {
 	v.mu.Lock()
+	defer v.mu.Unlock()
 	if v.next == nil {
 		v.next = &verdict{done: make(chan struct{})}
 	}
-	mine := v.next
 	if !v.running {
 		v.running = true
 		v.asking.Go(func() { v.run(ask) })
 	}
-	v.mu.Unlock()
+	return v.next
+}
+
+func (v *verifier) do(ctx context.Context, ask func() error) error {
+	mine := v.start(ask)
 	select {
 	case <-mine.done:
 		return mine.err

@@ -37,7 +37,7 @@ func (g *raftTransport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 			continue
 		}
 		select {
-		case out <- rpc:
+		case out <- g.observe(rpc):
 		case <-g.ended:
 			return
 		}

@@ -39,7 +39,8 @@ type raftTransport struct {
 	led          atomic.Pointer[mark] // the last leader's term, and how much it had committed
 	withheld     atomic.Bool          // this server must not lead: it sends no heartbeats, entries or snapshots
 
-	resyncs atomic.Pointer[func(raft.ServerID)] // is told of each server that has got the whole state
+	contacts contacts
+	resyncs  atomic.Pointer[func(raft.ServerID)] // is told of each server that has got the whole state
 
 	mu        sync.Mutex
 	pipelines map[*raftPipeline]bool
@@ -108,7 +109,11 @@ func (g *raftTransport) AppendEntries(id raft.ServerID, at raft.ServerAddress, i
 	if g.withheld.Load() {
 		return errWithheld
 	}
+	sent := answer{in.Term, g.contacts.send(in.Term)}
 	err := pass(g, out, func(out *raft.AppendEntriesResponse) error { return g.Transport.AppendEntries(id, at, in, out) })
+	if err == nil && out.Success && out.Term <= sent.term {
+		g.contacts.accept(id, sent)
+	}
 	if err == nil && out.Term > in.Term && g.floor != nil {
 		go g.raiseTerm(raft.ServerID(in.ID), out.Term) // Raft may be waiting for this goroutine
 	}
@@ -150,9 +155,13 @@ func (g *raftTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, in 
 	if err := g.mayStand(); err != nil {
 		return err
 	}
-	return pass(g, out, func(out *raft.RequestVoteResponse) error {
+	err := pass(g, out, func(out *raft.RequestVoteResponse) error {
 		return onLiveConnection(func() error { return g.Transport.RequestVote(id, at, in, out) })
 	})
+	if err == nil && out.Granted {
+		g.contacts.count(in.Term, out)
+	}
+	return err
 }
 
 // RequestPreVote is the transport's.

@@ -143,6 +143,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.opens = newOpenFiles(lastNode(c))
 	l.leases.forgetful = l.LeftOut().Has(rules.R1leader)
 	l.leases.nodes.forgetful = l.LeftOut().Has(rules.R16begin)
+	l.leases.nodes.first = firstNodeDeadline(c, l.leases.since)
 	l.BindClients()
 	l.health = health.NewBoard(l.sources()...)
 	l.health.Explain(l.explain)

@@ -13,6 +13,8 @@ import (
 const (
 	NodeHold  = 3 * time.Second
 	NodeLease = 3500 * time.Millisecond
+	// attendTimeout is how long nodes have to find a new leader, even if their leases are over.
+	attendTimeout = 1500 * time.Millisecond
 )
 
 // boundClient is a process whose leases on files end with the lease of its node (R1node).
@@ -27,6 +29,7 @@ type boundClient struct {
 type nodeLeases struct {
 	until map[string]time.Time   // by node
 	bound map[string]boundClient // by the client's id
+	first time.Time              // for nodes that this leader has not heard
 
 	forgetful bool // a test leaves out R16begin
 }
@@ -36,7 +39,17 @@ func (l *leases) nodeDeadline(node string) time.Time {
 	if t, ok := l.nodes.until[node]; ok || l.nodes.forgetful {
 		return t
 	}
-	return l.since.Add(NodeLease)
+	return l.nodes.first
+}
+
+// firstNodeDeadline is when others may take over from a node that a leader has not heard. Earlier
+// leaders have confirmed its lease only with a proof that they led (R16begin, R16voters).
+func firstNodeDeadline(c Consensus, began time.Time) time.Time {
+	p, ok := c.(interface{ LastProof() time.Time })
+	if !ok {
+		return began.Add(NodeLease)
+	}
+	return began.Add(max(attendTimeout, p.LastProof().Add(NodeLease).Sub(began)))
 }
 
 // endOf is when a holder's lease on a file is over: when it has not been renewed, or with the lease
