@@ -79,15 +79,20 @@ func (m *movingExports) join(joined bool) {
 	m.joined = joined
 }
 
+// listenAddress returns an export's address as IP:PORT.
+func listenAddress(e *metapb.Export) string {
+	if _, _, err := net.SplitHostPort(e.Address); err != nil {
+		return net.JoinHostPort(e.Address, defaultNBDPort)
+	}
+	return e.Address
+}
+
 // begin listens at the export's address.
 func (m *movingExports) begin(ctx context.Context, e *metapb.Export) error {
 	if m.serves(e.Name) {
 		return nil
 	}
-	at := e.Address
-	if _, _, err := net.SplitHostPort(at); err != nil {
-		at = net.JoinHostPort(at, defaultNBDPort)
-	}
+	at := listenAddress(e)
 	l, err := m.listen(ctx, at)
 	if err != nil {
 		return err

@@ -52,6 +52,9 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reader.Close()
+	if _, _, err := nbd.Dial(t.Context(), address, "b", nbd.Session{}); err == nil {
+		t.Error("a volume without an export is served at the address of an export")
+	}
 	leader.order(t, hapb.Order_HAND_OVER, "nbd:moves", part, hapb.Serving_STOPPED)
 	c.mu.Lock()
 	closed := c.devices[0].isClosed()

@@ -61,7 +61,7 @@ func (x *NBDExports) list(ctx context.Context, shown func(*metapb.Export) bool) 
 			out = append(out, info)
 		}
 	}
-	if !x.Only {
+	if !x.onlyExports(ctx, records) {
 		for _, v := range volumes {
 			if !slices.ContainsFunc(records, func(e *metapb.Export) bool { return e.Name == v.Name || isOf(e, v.Name) }) {
 				out = append(out, v)
@@ -150,10 +150,20 @@ func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, 
 			return x.admitted(ctx, e, exportedVolume{strings.TrimPrefix(e.Path, "/") + name[at:], true})
 		}
 	}
-	if x.Only || slices.ContainsFunc(records, func(e *metapb.Export) bool { return isOf(e, name) }) {
+	if x.onlyExports(ctx, records) || slices.ContainsFunc(records, func(e *metapb.Export) bool { return isOf(e, name) }) {
 		return exportedVolume{}, block.ErrNotFound
 	}
 	return exportedVolume{volume: name}, nil
+}
+
+// onlyExports reports whether the client gets no volumes without an export. The address of an export
+// is open to the network without --insecure-network, and must not lead to every volume.
+func (x *NBDExports) onlyExports(ctx context.Context, records []*metapb.Export) bool {
+	local := nbd.LocalAddress(ctx)
+	return x.Only || local.IsValid() && slices.ContainsFunc(records, func(e *metapb.Export) bool {
+		at, err := netip.ParseAddrPort(listenAddress(e))
+		return err == nil && at == local && x.moving != nil && x.moving.decides()
+	})
 }
 
 func (x *NBDExports) admitted(ctx context.Context, e *metapb.Export, t exportedVolume) (exportedVolume, error) {

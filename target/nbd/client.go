@@ -19,6 +19,18 @@ func WithClient(ctx context.Context, c Client) context.Context {
 	return context.WithValue(ctx, clientKey{}, c)
 }
 
+type localKey struct{}
+
+// LocalAddress returns the server's address that the client of a call has connected to. It is not
+// valid for a unix socket.
+func LocalAddress(ctx context.Context) netip.AddrPort {
+	tcp, ok := ctx.Value(localKey{}).(*net.TCPAddr)
+	if !ok {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(tcp.AddrPort().Addr().Unmap(), tcp.AddrPort().Port())
+}
+
 // ClientOf returns the client on whose behalf a catalog is called. The server names it in each of
 // its calls.
 func ClientOf(ctx context.Context) (c Client, ok bool) {

@@ -215,11 +215,11 @@ func (s *Server) handle(nc net.Conn, mine *negotiatingConn) {
 // negotiate performs the handshake, with a time limit for each option.
 func (s *Server) negotiate(nc net.Conn, mine *negotiatingConn) (*handshakeResult, error) {
 	defer s.negotiated(mine)
-	client := clientAt(nc)
+	client, at := clientAt(nc), context.WithValue(s.ctx, localKey{}, nc.LocalAddr())
 	n := &negotiation{catalog: s.catalog, stream: nc, own: mine, quickAck: func() { acknowledgeNow(nc) }}
 	n.begin = func() (context.Context, context.CancelFunc, error) {
 		s.markActive(mine)
-		ctx, cancel := context.WithTimeout(WithClient(s.ctx, client), s.limits.Negotiation)
+		ctx, cancel := context.WithTimeout(WithClient(at, client), s.limits.Negotiation)
 		return ctx, cancel, nc.SetDeadline(time.Now().Add(s.limits.Negotiation))
 	}
 	var secure *tlsLink
