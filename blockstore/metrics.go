@@ -94,17 +94,24 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
+// manyVolumes is how many volumes may be open before empty histograms are left out, of 28 lines each.
+const manyVolumes = 32
+
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(out chan<- prometheus.Metric) {
-	for _, v := range (*Client)(c).open() {
+	open := (*Client)(c).open()
+	for _, v := range open {
 		m, name := &v.metrics, strings.TrimPrefix(v.path, "/")
 		for op, n := range map[string]*counters{"read": &m.reads, "write": &m.writes, "zero": &m.zeroes} {
 			count, sum, buckets := n.histogram()
-			out <- prometheus.MustNewConstHistogram(descLatency, count, sum, buckets, name, op)
+			if count > 0 || len(open) <= manyVolumes {
+				out <- prometheus.MustNewConstHistogram(descLatency, count, sum, buckets, name, op)
+			}
 			out <- prometheus.MustNewConstMetric(descBytes, prometheus.CounterValue, float64(n.bytes.Load()), name, op)
 		}
-		count, sum, buckets := m.pauses.histogram()
-		out <- prometheus.MustNewConstHistogram(descPauses, count, sum, buckets, name)
+		if count, sum, buckets := m.pauses.histogram(); count > 0 || len(open) <= manyVolumes {
+			out <- prometheus.MustNewConstHistogram(descPauses, count, sum, buckets, name)
+		}
 		out <- prometheus.MustNewConstMetric(descInRepair, prometheus.GaugeValue, float64(v.inRepair.len()), name)
 		out <- prometheus.MustNewConstMetric(descWaitingForSpace, prometheus.GaugeValue, float64(v.spaceWaits.count()), name)
 		for d, n := range map[*prometheus.Desc]int64{descFlushes: m.flushes.Load(), descAhead: m.ahead.Load(), descErrors: m.errors.Load(), descDropped: m.dropped.Load(),

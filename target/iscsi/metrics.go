@@ -11,8 +11,9 @@ import (
 
 const classes = int(scsi.UnmapData) + 1
 
-// latencyBuckets reach from 20 microseconds to 10 seconds.
-var latencyBuckets = prometheus.ExponentialBuckets(20e-6, 2, 20)
+// latencyBuckets reach from 40 microseconds to 10 seconds. They are few, as a host may have hundreds
+// of volumes.
+var latencyBuckets = prometheus.ExponentialBuckets(40e-6, 4, 10)
 
 // metrics of a server.
 type metrics struct {
@@ -65,7 +66,7 @@ type meter struct {
 	refs   int
 	class  [classes]struct {
 		errors, bytes prometheus.Counter
-		latency       prometheus.Observer
+		latency       func() prometheus.Observer // creates the series with the first command
 	}
 }
 
@@ -81,7 +82,7 @@ func (m *metrics) meter(volume string) *meter {
 			name := scsi.Class(i).String()
 			x.class[i].errors = m.errors.WithLabelValues(volume, name)
 			x.class[i].bytes = m.bytes.WithLabelValues(volume, name)
-			x.class[i].latency = m.latency.WithLabelValues(volume, name)
+			x.class[i].latency = sync.OnceValue(func() prometheus.Observer { return m.latency.WithLabelValues(volume, name) })
 		}
 		m.meters[volume] = x
 	}
@@ -106,7 +107,7 @@ func (m *metrics) release(x *meter) {
 func (x *meter) finished(t *task, now time.Time) {
 	x.m.byName[t.Number()].Inc()
 	c := &x.class[t.Class()]
-	c.latency.Observe(now.Sub(t.began).Seconds())
+	c.latency().Observe(now.Sub(t.began).Seconds())
 	if t.Status != scsi.Good {
 		c.errors.Inc()
 		return

@@ -18,6 +18,14 @@ const (
 	firstBucketNS  = 1000
 )
 
+// A host may have hundreds of exports, each with a histogram for each command. So only every second
+// bucket is published, from 64 us on. With more than manyExports, the series of a command appear
+// with its first request.
+const (
+	firstPublished = 6
+	manyExports    = 32
+)
+
 // keepIdle is how long the counters of an unused export remain, so that the last values can be
 // collected.
 const keepIdle = time.Hour
@@ -170,7 +178,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		gauge(m.connections, int(t.connections), volume)
 		ch <- prometheus.MustNewConstMetric(m.unknown, prometheus.CounterValue, float64(t.unknown), volume)
 		for cmd, name := range commands {
-			if name != "" {
+			if name != "" && (t.commands[cmd].count > 0 || len(totals) <= manyExports) {
 				m.collect(ch, &t.commands[cmd], volume, name)
 			}
 		}
@@ -184,7 +192,9 @@ func (m *metrics) collect(ch chan<- prometheus.Metric, c *commandCounters, volum
 	var below uint64
 	for k := range latencyBuckets {
 		below += c.buckets[k]
-		buckets[firstBucket*float64(uint64(1)<<k)] = below
+		if k >= firstPublished && k%2 == 0 {
+			buckets[firstBucket*float64(uint64(1)<<k)] = below
+		}
 	}
 	ch <- prometheus.MustNewConstHistogram(m.latency, c.count, float64(c.nanoseconds)/1e9, buckets, volume, command)
 	ch <- prometheus.MustNewConstMetric(m.bytes, prometheus.CounterValue, float64(c.bytes), volume, command)
