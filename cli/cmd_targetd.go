@@ -148,7 +148,7 @@ func (a *app) startTargets(ctx context.Context, h serviceEnv, meta *client.Clien
 	closers = append(closers, names.Close)
 	catalog.ServeDisks(namespace.New(names))
 	config.Catalog, config.Logger, config.Registry = catalog, h.logger, h.registry
-	config.NBDExports.Volumes = catalog
+	config.NBDExports.Volumes, config.Busy = catalog, volumes.WaitsForDisks
 	config.Registered.Follow(meta, identity, catalog)
 	config.Registered.HA = a.highAvailability(meta, volumes, identity, config.Registered)
 	config.Reservations = config.Registered.Reservations
@@ -157,7 +157,7 @@ func (a *app) startTargets(ctx context.Context, h serviceEnv, meta *client.Clien
 		return nil, err
 	}
 	closers = append(closers, func() error { return server.Close(context.Background()) })
-	return &running{urls: frontEnds(server.NBD(), server.ISCSI(), config.NBDTLS), close: closeAll}, nil
+	return &running{urls: frontEnds(server.NBD(), server.ISCSI(), config.NBDTLS), close: closeAll, busy: volumes.WaitsForDisks}, nil
 }
 
 // frontEnds returns the addresses of the front ends, one per line.

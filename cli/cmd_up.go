@@ -84,7 +84,7 @@ func (a *app) up(cmd *cobra.Command, flags upFlags) error {
 		if err != nil {
 			return nil, err
 		}
-		r := &running{urls: ways, close: cluster.Close}
+		r := &running{urls: ways, close: cluster.Close, busy: cluster.WaitsForDisks}
 		a.serveConsole(upConsole(flags.console, config, cluster), h.logger, r)
 		return r, nil
 	})

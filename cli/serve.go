@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -17,10 +18,11 @@ import (
 	"pstorage/cli/report"
 	"pstorage/cs/smart"
 	"pstorage/meta/lockfile"
+	"pstorage/target"
 )
 
 // closeTime is how long a daemon may take to end. systemd, or a script that stops it, expects that
-// within 5 s.
+// within 5 s. A daemon whose flush waits for slow disks takes longer, and notifies systemd.
 const closeTime = 4500 * time.Millisecond
 
 // serviceEnv is what a service gets from its process.
@@ -37,6 +39,7 @@ type running struct {
 	urls    []string // one line for each address
 	console string   // address of the web console; empty: there is none
 	close   func() error
+	busy    func() bool     // reports whether close waits for disks that are slow, but work; nil: never
 	failed  <-chan struct{} // closed when the service cannot continue; close returns the reason. nil: it never is
 	moved   <-chan struct{} // closed when it has to be started again (readdressed). nil: it never is
 }
@@ -127,7 +130,23 @@ func (d daemonCommand) untilSignal(ctx context.Context, h serviceEnv, service *r
 	h.notify(daemon.Stopping)
 	h.logger.Info("stopping")
 	h.self.Leave(ctx.Err() != nil)
-	return errors.Join(reason, closeWithin(closeTime, service.close))
+	return errors.Join(reason, closeWithin(closeTime, service.close, h.extending(service.busy)))
+}
+
+// extending returns busy, which also has the service manager wait longer while it reports true.
+func (h serviceEnv) extending(busy func() bool) func() bool {
+	if busy == nil {
+		return nil
+	}
+	logOnce := sync.OnceFunc(func() { h.logger.Info("waiting for chunk servers to write data to disk") })
+	return func() bool {
+		if !busy() {
+			return false
+		}
+		logOnce()
+		h.notify(daemon.Flushing)
+		return true
+	}
 }
 
 // printURLs prints the addresses of the service, and then that it is ready.
@@ -149,16 +168,17 @@ func (a *app) printReady(ways []string, console string) {
 
 // closeWithin gives up if closing hangs. The process is about to end, and no acknowledged write
 // depends on an orderly end.
-func closeWithin(limit time.Duration, closeAll func() error) error {
+func closeWithin(limit time.Duration, closeAll func() error, busy func() bool) error {
+	began := time.Now()
 	done := make(chan error, 1)
 	go func() { done <- closeAll() }()
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
+	ctx, cancel := target.WhileBusy(context.Background(), limit, busy)
+	defer cancel()
 	select {
 	case err := <-done:
 		return err
-	case <-timer.C:
-		return fmt.Errorf("not everything had stopped after %v; it will recover at the next start", limit)
+	case <-ctx.Done():
+		return fmt.Errorf("not everything had stopped after %v; it will recover at the next start", time.Since(began).Round(100*time.Millisecond))
 	}
 }
 

@@ -49,7 +49,11 @@ func (a *app) serveMapped(cmd *cobra.Command, host *attach.Host, m attach.Mappin
 		if err := s.serveNBD(ctx, h, &c, m.Servers); err != nil {
 			return nil, err
 		}
-		return startMapping(ctx, host, m, &c)
+		r, err := startMapping(ctx, host, m, &c)
+		if err == nil {
+			r.busy = s.store.WaitsForDisks
+		}
+		return r, err
 	})
 }
 

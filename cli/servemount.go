@@ -51,7 +51,7 @@ func (a *app) startMount(ctx context.Context, h serviceEnv, f *mountCommandFlags
 		return nil, err
 	}
 	go unmountAtSignal(server, dir, h.logger)
-	return &running{urls: []string{dir}, close: c.close, failed: server.Done()}, nil
+	return &running{urls: []string{dir}, close: c.close, busy: s.store.WaitsForDisks, failed: server.Done()}, nil
 }
 
 // clusterStore is a daemon's access to the volumes of a cluster.

@@ -45,6 +45,8 @@ type Config struct {
 	Registry   prometheus.Registerer // nil: no metrics
 	// InsecureNetwork allows addresses other than loopback.
 	InsecureNetwork bool
+	// Busy reports whether requests wait for slow disks. Close waits for those; nil: it does not.
+	Busy func() bool
 }
 
 // Daemon serves a catalog over NBD and iSCSI.
@@ -55,6 +57,7 @@ type Daemon struct {
 	nbd        protocolServer
 	iscsi      protocolServer
 	registered *registeredServer // nil: no registered targets
+	busy       func() bool
 	serving    sync.WaitGroup
 }
 
@@ -72,7 +75,7 @@ type server interface {
 
 // Start listens on all addresses and serves. ctx limits only the start.
 func Start(ctx context.Context, cfg Config) (*Daemon, error) {
-	d := &Daemon{log: cfg.Logger, catalog: cfg.Catalog, open: cfg.openVolumes()}
+	d := &Daemon{log: cfg.Logger, catalog: cfg.Catalog, open: cfg.openVolumes(), busy: cfg.Busy}
 	if d.log == nil {
 		d.log = slog.New(slog.DiscardHandler)
 	}
@@ -170,10 +173,10 @@ func (d *Daemon) ISCSIVolumes(ctx context.Context) ([]block.VolumeInfo, error) {
 }
 
 // Close stops accepting connections, waits a few seconds for the requests under way (less if ctx
-// ends), disconnects the clients, and closes the catalog. If the time was too short for some
-// requests, Close returns an error; they are not lost by that.
+// ends, more while disks are busy), disconnects the clients, and closes the catalog. If the time was
+// too short for some requests, Close returns an error; they are not lost by that.
 func (d *Daemon) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, drainTime)
+	ctx, cancel := WhileBusy(ctx, drainTime, d.busy)
 	defer cancel()
 	errs := make(chan error, 3)
 	var group sync.WaitGroup

@@ -35,6 +35,7 @@ type Cluster struct {
 	servers []*cs.Server
 	targets *target.Daemon
 	exports *target.NBDExports // the exports that NBD serves
+	volumes *blockstore.Client // of the front ends
 	closers []func() error     // in the order of starting
 }
 
@@ -187,6 +188,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 		return err
 	}
 	c.onClose(volumes.Close)
+	c.volumes = volumes
 	catalog := target.NewVolumes(volumes, c.meta, c.config.RoomWait)
 	names := files.NewClient(files.Config{Meta: c.meta, Store: volumes, Identity: identity, Logger: c.config.Logger.With("service", "client"), RoomWait: c.config.RoomWait})
 	c.onClose(names.Close)
@@ -195,6 +197,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	c.targets, err = target.Start(ctx, target.Config{
 		Catalog: catalog, NBD: c.config.NBD, NBDTLS: c.config.NBDTLS, NBDExports: c.exports, ISCSI: c.config.ISCSI, LikeLUN: c.config.LikeLUN,
 		Registered:   c.registered(identity, catalog),
+		Busy:         volumes.WaitsForDisks,
 		Reservations: reservations.New(c.meta, catalog),
 		Logger:       c.config.Logger.With("service", "target"), Registry: c.registry("target"), InsecureNetwork: c.config.InsecureNetwork,
 	})
@@ -233,6 +236,9 @@ func (c *Cluster) registered(identity blockstore.Identity, catalog *target.Volum
 	r.Follow(c.meta, identity, catalog)
 	return r
 }
+
+// WaitsForDisks reports whether requests of the front ends wait for slow disks.
+func (c *Cluster) WaitsForDisks() bool { return c.volumes.WaitsForDisks() }
 
 // Close closes all parts, the front ends first.
 func (c *Cluster) Close() error {
