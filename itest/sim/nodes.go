@@ -36,8 +36,8 @@ type daemon struct {
 	serving atomic.Bool
 }
 
-// kernelLate is how long after its lifetime the kernel removes an address.
-const kernelLate = 50 * time.Millisecond
+// kernelLate is how long after its lifetime the kernel removes an address, at worst.
+const kernelLate = 1200 * time.Millisecond
 
 func (s *Sim) newNode(number int) *node {
 	host := s.newClientHost(number)
