@@ -208,9 +208,14 @@ func (c *Client) newStream(ctx context.Context, address string, open func(contex
 }
 
 // watchOver keeps the list of servers up to date while a stream is open, and ends the stream when
-// another server leads.
+// another server leads. It asks more often at first: a stream is often opened again because its
+// server has just died.
 func (c *Client) watchOver(ctx context.Context, address string, cancel context.CancelCauseFunc) {
-	for pause(ctx, streamAskEvery) == nil {
+	opened := time.Now()
+	for interval := askAfter; pause(ctx, interval) == nil; {
+		if time.Since(opened) >= streamAskEvery {
+			interval = streamAskEvery
+		}
 		c.refresh(address)
 		if l := c.askOne(ctx, address); l != "" && l != address {
 			c.missed(address, l)
