@@ -94,7 +94,8 @@ func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	}
 }
 
-// manyVolumes is how many volumes may be open before empty histograms are left out, of 28 lines each.
+// manyVolumes is how many volumes may be open before empty histograms are left out, of 28 lines
+// each.
 const manyVolumes = 32
 
 // Collect implements prometheus.Collector.

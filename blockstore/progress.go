@@ -2,9 +2,9 @@ package blockstore
 
 import "time"
 
-// WaitsForDisks reports whether a volume has requests at a chunk server that still answers pings, so
-// that only its disk is slow. Each such request ends within slowDeadline. A process that shuts down
-// should wait for them: otherwise the next holder has to compare the replicas.
+// WaitsForDisks reports whether a volume has requests at a chunk server that still answers pings,
+// so that only its disk is slow. Each such request ends within slowDeadline. A process that shuts
+// down should wait for them: otherwise the next holder has to compare the replicas.
 func (c *Client) WaitsForDisks() bool {
 	for _, v := range c.open() {
 		if v.inflight.Load() == 0 && !v.closed.Load() {

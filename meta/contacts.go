@@ -10,8 +10,8 @@ import (
 
 // contacts records this server's Raft contacts, for two purposes.
 //
-// A leader proves that it leads by the answers to its heartbeats (R16verify). Raft sends and answers
-// those without its main loop, so a proof does not wait for a busy disk.
+// A leader proves that it leads by the answers to its heartbeats (R16verify). Raft sends and
+// answers those without its main loop, so a proof does not wait for a busy disk.
 //
 // A new leader learns when an earlier one can have had its last proof (R16voters). The quorum of
 // that proof shares a server with the quorum that has elected the new leader. So the proof began no
@@ -141,8 +141,8 @@ func (c *contacts) stamp(vote *raft.RequestVoteResponse) {
 	vote.Peers = binary.BigEndian.AppendUint64(nil, uint64(time.Since(c.lastBefore(vote.Term))))
 }
 
-// count records a vote for this server, before Raft counts it. A voter of an earlier version sends no
-// age, and may have had contact just now.
+// count records a vote for this server, before Raft counts it. A voter of an earlier version sends
+// no age, and may have had contact just now.
 func (c *contacts) count(term uint64, vote *raft.RequestVoteResponse) {
 	at := time.Now()
 	if len(vote.Peers) == ageSize {

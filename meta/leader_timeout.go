@@ -10,9 +10,9 @@ import (
 // timeoutJitter keeps followers from standing for election at the same moment.
 const timeoutJitter = 200 * time.Millisecond
 
-// watchLeader has a follower miss its leader soon after heartbeatTimeout. Raft by itself checks only
-// every one to two timeouts, so an election could begin three timeouts after the last heartbeat,
-// when the leases of all nodes have run out. It returns when the transport is shut.
+// watchLeader has a follower miss its leader soon after heartbeatTimeout. Raft by itself checks
+// only every one to two timeouts, so an election could begin three timeouts after the last
+// heartbeat, when the leases of all nodes have run out. It returns when the transport is shut.
 func (n *node) watchLeader() {
 	for {
 		wait := time.Until(n.raft.LastContact().Add(heartbeatTimeout))

@@ -173,8 +173,8 @@ func (d *Daemon) ISCSIVolumes(ctx context.Context) ([]block.VolumeInfo, error) {
 }
 
 // Close stops accepting connections, waits a few seconds for the requests under way (less if ctx
-// ends, more while disks are busy), disconnects the clients, and closes the catalog. If the time was
-// too short for some requests, Close returns an error; they are not lost by that.
+// ends, more while disks are busy), disconnects the clients, and closes the catalog. If the time
+// was too short for some requests, Close returns an error; they are not lost by that.
 func (d *Daemon) Close(ctx context.Context) error {
 	ctx, cancel := WhileBusy(ctx, drainTime, d.busy)
 	defer cancel()

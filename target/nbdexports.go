@@ -156,8 +156,8 @@ func (x *NBDExports) resolve(ctx context.Context, name string) (exportedVolume, 
 	return exportedVolume{volume: name}, nil
 }
 
-// onlyExports reports whether the client gets no volumes without an export. The address of an export
-// is open to the network without --insecure-network, and must not lead to every volume.
+// onlyExports reports whether the client gets no volumes without an export. The address of an
+// export is open to the network without --insecure-network, and must not lead to every volume.
 func (x *NBDExports) onlyExports(ctx context.Context, records []*metapb.Export) bool {
 	local := nbd.LocalAddress(ctx)
 	return x.Only || local.IsValid() && slices.ContainsFunc(records, func(e *metapb.Export) bool {
@@ -243,7 +243,8 @@ func (x *NBDExports) servedHere(e *metapb.Export) bool {
 }
 
 // followsHere reports false for an export without an address whose volume moves with another
-// export, unless that one is served here. A client of it would lock out the node that has the volume.
+// export, unless that one is served here. A client of it would lock out the node that has the
+// volume.
 func (x *NBDExports) followsHere(records []*metapb.Export, e *metapb.Export) bool {
 	if e.Address != "" || e.Snapshot != "" || x.moving == nil || !x.moving.decides() {
 		return true

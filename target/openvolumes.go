@@ -15,9 +15,9 @@ import (
 )
 
 // openVolumes is the catalog of the volumes that are iSCSI targets by themselves. Any initiator may
-// log in to those, so it leaves out the volumes, and their snapshots, that exports restrict. It also
-// leaves out a volume whose iSCSI name is that of a registered target: initiators would take the two
-// for one disk. While the metadata servers do not answer, nothing is served.
+// log in to those, so it leaves out the volumes, and their snapshots, that exports restrict. It
+// also leaves out a volume whose iSCSI name is that of a registered target: initiators would take
+// the two for one disk. While the metadata servers do not answer, nothing is served.
 type openVolumes struct {
 	topLevel
 	exports  *NBDExports            // nil: there are none

@@ -12,9 +12,9 @@ const (
 	maxBusy = 2 * time.Minute
 )
 
-// WhileBusy returns a context that ends after a timeout, unless busy reports then that slow disks are
-// making progress. In that case the timeout begins again when they have finished, up to two minutes
-// in all. busy may be nil.
+// WhileBusy returns a context that ends after a timeout, unless busy reports then that slow disks
+// are making progress. In that case the timeout begins again when they have finished, up to two
+// minutes in all. busy may be nil.
 func WhileBusy(ctx context.Context, timeout time.Duration, busy func() bool) (context.Context, context.CancelFunc) {
 	if busy == nil {
 		return context.WithTimeout(ctx, timeout)

@@ -114,7 +114,8 @@ func (h *Held) hold() error {
 // Done is closed when the address was removed: after Release, or when the right to it had ended.
 func (h *Held) Done() <-chan struct{} { return h.done }
 
-// Err returns why the last attempt to give the address to its interface has failed; nil: it has not.
+// Err returns why the last attempt to give the address to its interface has failed; nil: it has
+// not.
 func (h *Held) Err() error {
 	if err := h.failure.Load(); err != nil {
 		return *err
@@ -160,8 +161,8 @@ func (h *Held) keep() {
 	}
 }
 
-// worthRefreshing reports false if a refresh would shorten the address's lifetime, or cannot give it
-// any. Then the kernel removes it in time, unless the right is renewed before.
+// worthRefreshing reports false if a refresh would shorten the address's lifetime, or cannot give
+// it any. Then the kernel removes it in time, unless the right is renewed before.
 func (h *Held) worthRefreshing() bool {
 	seconds := lifetime(h.cfg.Left())
 	return seconds > 0 && time.Until(h.expires) <= time.Duration(seconds)*time.Second

@@ -9,8 +9,8 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// exclusiveLevel: a volume belongs to one resource at most, and a target does not take the iSCSI name
-// of a volume. Members of lower levels accept both, and all members must decide alike.
+// exclusiveLevel: a volume belongs to one resource at most, and a target does not take the iSCSI
+// name of a volume. Members of lower levels accept both, and all members must decide alike.
 const exclusiveLevel = 12
 
 // volumesOf returns the paths of the volumes among a resource's parts.
@@ -26,7 +26,8 @@ func volumesOf(s *fsmpb.ResourceSettings) (paths []string) {
 // movesVolume reports whether an export takes its volume's lease from node to node.
 func movesVolume(e *fsmpb.Export) bool { return e.GetAddress() != "" && e.GetSnapshot() == "" }
 
-// volumeOwner names the resource that has a volume or a ploop disk, besides one; empty: none has it.
+// volumeOwner names the resource that has a volume or a ploop disk, besides one; empty: none has
+// it.
 func (tx *txn) volumeOwner(volume, besides string) string {
 	for _, key := range keysWith(tx.exports, nil) {
 		if e := tx.export(string(key)); movesVolume(e) && e.Path == volume && ExportResource+e.Name != besides {

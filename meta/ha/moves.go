@@ -70,8 +70,8 @@ type move struct {
 
 func (m *move) enter(p phase) { m.phase, m.began = p, time.Now() }
 
-// busy reports whether a move is taking the resource from its node right now. Between two tries, and
-// while the new node starts it, the resource fails over like any other. m may be nil.
+// busy reports whether a move is taking the resource from its node right now. Between two tries,
+// and while the new node starts it, the resource fails over like any other. m may be nil.
 func (m *move) busy() bool { return m != nil && m.phase != arriving && !m.resting() }
 
 func (m *move) resting() bool { return time.Now().Before(m.notBefore) }

@@ -11,8 +11,8 @@ import (
 
 const classes = int(scsi.UnmapData) + 1
 
-// latencyBuckets reach from 40 microseconds to 10 seconds. They are few, as a host may have hundreds
-// of volumes.
+// latencyBuckets reach from 40 microseconds to 10 seconds. They are few, as a host may have
+// hundreds of volumes.
 var latencyBuckets = prometheus.ExponentialBuckets(40e-6, 4, 10)
 
 // metrics of a server.

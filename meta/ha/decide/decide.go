@@ -318,8 +318,8 @@ func Choose(s State, r Resource, to string) (node, excuse string) {
 }
 
 // choose returns the best of some nodes for a resource. Nodes that nobody answers, unstable ones,
-// and those of a lower priority are taken only if there are no others; in the mode Spare, those that
-// serve nothing come first.
+// and those of a lower priority are taken only if there are no others; in the mode Spare, those
+// that serve nothing come first.
 func (d *decider) choose(fit []Node, r *Resource) Node {
 	if better := connected(fit, r); len(better) > 0 {
 		fit = better
