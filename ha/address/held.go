@@ -174,6 +174,8 @@ func untilRefresh(left time.Duration) time.Duration {
 	switch seconds := lifetime(left); seconds {
 	case 0:
 		return max(0, min(refreshMargin, left))
+	case 1: // a renewal allows a longer one only for a moment
+		return 2 * refreshMargin
 	case longestLifetime:
 		return refreshEvery
 	}
