@@ -1,6 +1,9 @@
 package meta
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"strconv"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +19,41 @@ const (
 	lowSpace   = 4 << 30
 	spaceShare = 10
 )
+
+// spareFile reserves spareSize bytes in a metadata server's directory.
+const (
+	spareFile = "spare"
+	spareSize = 4 << 20
+)
+
+// keepSpare deletes the spare file when the disk is full, so that the server can still commit the
+// event that says so, and creates it when space is plentiful. It returns the space as it would be
+// with the file: deleting that must not end the condition.
+func keepSpare(dir string, space *metapb.DiskSpace) *metapb.DiskSpace {
+	if space == nil {
+		return nil
+	}
+	path := filepath.Join(dir, spareFile)
+	if _, err := os.Stat(path); err == nil {
+		if spaceSeverity(space) == health.Degraded {
+			_ = os.Remove(path) // tried again with the next measurement
+		}
+		return space
+	}
+	space.Free -= min(space.Free, spareSize)
+	if spaceSeverity(space) == health.Healthy && allocate(path, spareSize) != nil {
+		_ = os.Remove(path) // the server works without it
+	}
+	return space
+}
+
+func allocate(path string, size int64) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Fallocate(int(file.Fd()), 0, 0, size), file.Close())
+}
 
 // diskSpace measures the file system of a directory; nil if that fails.
 func diskSpace(dir string) *metapb.DiskSpace {
@@ -41,7 +79,7 @@ func spaceSeverity(space *metapb.DiskSpace) health.Severity {
 	return health.Healthy
 }
 
-// DiskIsFull reports whether the file system of a metadata server's directory is full or almost so.
+// DiskIsFull reports whether the disk of a metadata server's directory is full or almost so.
 func DiskIsFull(dir string) bool { return spaceSeverity(diskSpace(dir)) == health.Degraded }
 
 // fullDisks is a health.Source. The last report of a server that is down still counts, since a full

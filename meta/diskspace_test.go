@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -37,4 +39,18 @@ func TestTheLeaderKnowsTheDisksOfAllMetadataServers(t *testing.T) {
 		_ = leads.View(func(v *fsm.View) error { m.fullDisks(v, func(c health.Condition) { all = append(all, c) }); return nil })
 		return slices.ContainsFunc(all, func(c health.Condition) bool { return c.Object == numbered(id)[0] && c.Severity == health.Degraded })
 	})
+}
+
+func TestTheSpareFileIsSpentOnAFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	for i, step := range []struct {
+		free  uint64
+		spare bool
+		want  health.Severity
+	}{{30 << 20, true, health.Healthy}, {0, false, health.Degraded}, {spareSize, false, health.Degraded}, {30 << 20, true, health.Healthy}} {
+		got := spaceSeverity(keepSpare(dir, &metapb.DiskSpace{Free: step.free, Total: 40 << 20}))
+		if _, err := os.Stat(filepath.Join(dir, spareFile)); got != step.want || (err == nil) != step.spare {
+			t.Errorf("step %d: %v, and the file: %v", i, got, err)
+		}
+	}
 }

@@ -52,7 +52,7 @@ func (s *Server) presence(ctx context.Context) {
 		if err := s.remember(); err != nil {
 			s.log.Warn("what is committed cannot be kept", "error", err)
 		}
-		s.disk.Store(diskSpace(s.config.Dir))
+		s.disk.Store(keepSpare(s.config.Dir, diskSpace(s.config.Dir)))
 		if c != nil && !s.Leading() {
 			s.present(ctx, c)
 		}

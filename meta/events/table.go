@@ -63,7 +63,7 @@ var Kinds = []Kind{
 	{Code: "leader-changed", System: Journal, Object: health.MetadataServer},
 	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "heard of again"},
 	{Code: "metadata-server-lagging", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "does not lag any more"},
-	{Code: "metadata-disk-full", System: Journal, Severity: Warning, Object: health.MetadataServer, Ended: "has enough free space again"},
+	{Code: "metadata-disk-full", System: Journal, Severity: Warning, Object: health.MetadataServer, Settles: restart, Ended: "has enough free space again"},
 	{Code: "metadata-server-resync", System: Journal, Object: health.MetadataServer},
 	{Code: "metadata-server-added", System: Journal, Object: health.MetadataServer},
 	{Code: "metadata-server-removed", System: Journal, Object: health.MetadataServer},
