@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
@@ -83,7 +85,11 @@ func (a *app) revokeTokenCommand() *cobra.Command {
 				return err
 			}
 			return a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				if _, err := meta.RevokeToken(ctx, &metapb.RevokeTokenRequest{Id: id}); err != nil {
+				_, err := meta.RevokeToken(ctx, &metapb.RevokeTokenRequest{Id: id})
+				if status.Code(err) == codes.NotFound {
+					return coded(exitNotFound, fmt.Errorf("token %s is unknown, used or already revoked: list-tokens shows the unused ones", join.TokenID(id)))
+				}
+				if err != nil {
 					return a.explain("token "+join.TokenID(id), err)
 				}
 				return a.show(map[string]string{"id": join.TokenID(id)}, func(w io.Writer) error {

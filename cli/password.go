@@ -22,7 +22,7 @@ const (
 // passwords are the readings of one password that a user gave. The first is for a new cluster.
 type passwords []string
 
-// try calls attempt with one reading after the other, for as long as wrong says that it was refused.
+// try calls attempt with each reading in turn, until one is not refused as wrong.
 func (p passwords) try(attempt func(password string) error, wrong func(error) bool) (err error) {
 	for _, password := range p {
 		if err = attempt(password); !wrong(err) {

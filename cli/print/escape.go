@@ -67,8 +67,8 @@ func (e *escaper) escape(p []byte) []byte {
 	return out
 }
 
-// OneLine returns a copy of a view whose strings have spaces in place of control characters, so that
-// a newline in a description cannot forge a line of output. It follows exported fields, slices,
+// OneLine returns a copy of a view whose strings have spaces in place of control characters, so
+// that a newline in a description cannot forge a line. It follows exported fields, slices,
 // pointers and interfaces.
 func OneLine[T any](view T) T {
 	flatten(reflect.ValueOf(&view).Elem())

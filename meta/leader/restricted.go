@@ -10,8 +10,8 @@ import (
 )
 
 // proposeAsCaller commits a RemoveName or a Rename with the rights of the caller's machine. Without
-// the role admin, it must not destroy snapshots or quotas. The state machine checks that in the same
-// step. While older metadata servers are members, only the check here applies.
+// the role admin, it must not destroy snapshots or quotas. The state machine checks that in the
+// same step. While older metadata servers are members, only the check here applies.
 func (l *Leader) proposeAsCaller(ctx context.Context, c *fsmpb.Command) (any, error) {
 	if peer, proven := transport.PeerOf(ctx); !proven || peer.Roles.Any(trust.Admin) {
 		return l.consensus.Propose(ctx, c)

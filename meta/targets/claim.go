@@ -15,8 +15,8 @@ import (
 // Claim is the host that a machine says it is. Name and Place may be empty.
 //
 // A host's identity and name belong to the machine that has last served as that host (admit). Until
-// one has, as right after an upgrade, the names in the machines' certificates decide. A machine with
-// the role admin may claim any host, since it can move every target anyway.
+// one has, as right after an upgrade, the names in the machines' certificates decide. A machine
+// with the role admin may claim any host, since it can move every target anyway.
 type Claim struct{ ID, Name, Place string }
 
 // Check fails with PERMISSION_DENIED if the host belongs to another machine than peer.
