@@ -44,9 +44,13 @@ func (t *term) Verify(ctx context.Context) error {
 }
 
 // sendHeartbeats has Raft send heartbeats at once. While its main loop waits for the disk, the
-// regular ones have to do, five to ten a second.
+// regular ones have to do, five to ten a second. Raft's answer is not needed, and never comes if
+// it shuts down first.
 func (t *term) sendHeartbeats() {
-	t.verify.start(func() error { return t.node.raft.VerifyLeader().Error() })
+	t.verify.start(func() error {
+		t.node.raft.VerifyLeader()
+		return nil
+	})
 }
 
 // deposed returns an error if Raft knows that this term is over, or this server has failed.
