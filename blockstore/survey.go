@@ -66,8 +66,8 @@ func (c *Client) survey(ctx context.Context, path string) (sum Survey, err error
 	return sum, nil
 }
 
-// partsWithChunks divides the snapshot into parts of a size, and returns the sorted offsets of those
-// in which it or one of its parents has a chunk.
+// partsWithChunks divides the snapshot into parts of a size, and returns the sorted offsets of
+// those in which it or one of its parents has a chunk.
 func (s *Snapshot) partsWithChunks(part int64) (offsets []int64) {
 	for of := s; ; of = of.parent.s {
 		of.mu.Lock()

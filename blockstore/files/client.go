@@ -222,15 +222,7 @@ func (c *Client) Rename(ctx context.Context, folder ID, name string, newFolder I
 	}
 	gone := func(bool) {}
 	if mode == Replace {
-		old, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(newFolder), Name: newName})
-		switch {
-		case err == nil && old.Id == i.Id:
-			return nil
-		case err == nil:
-			if gone, err = c.keepOpen(ctx, old); err != nil {
-				return err
-			}
-		case Errno(err) != syscall.ENOENT:
+		if gone, err = c.keepReplaced(ctx, i.Id, newFolder, newName); err != nil {
 			return err
 		}
 	}
@@ -238,6 +230,34 @@ func (c *Client) Rename(ctx context.Context, folder ID, name string, newFolder I
 		How: metapb.RenameRequest_How(mode), Client: c.me, Id: i.Id})
 	gone(err == nil)
 	return err
+}
+
+// keepReplaced is keepOpen for whatever has a name now, unless that is the file which is to get it.
+func (c *Client) keepReplaced(ctx context.Context, renamed uint64, folder ID, name string) (gone func(bool), err error) {
+	for {
+		old, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: uint64(folder), Name: name})
+		if Errno(err) == syscall.ENOENT || err == nil && old.Id == renamed {
+			return func(bool) {}, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		named, err := c.keepOpen(ctx, old)
+		if Errno(err) == syscall.ENOENT { // another host has just replaced it
+			continue
+		}
+		return func(gone bool) { named(gone && c.isUnlinked(ctx, ID(old.Id))) }, err
+	}
+}
+
+// isUnlinked reports whether a file that was to be replaced has no name. Another host may have
+// renamed it just before, and a lease that is held here must then end with a flush.
+func (c *Client) isUnlinked(ctx context.Context, id ID) bool {
+	if n := c.inodeOf(id); n == nil || n.leased.Load() == nil && !n.inUse() {
+		return true
+	}
+	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(id)})
+	return err == nil && i.Links == 0 || Errno(err) == syscall.ENOENT
 }
 
 // Change implements Namespace.

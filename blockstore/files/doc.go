@@ -39,7 +39,7 @@ package files
 //
 // # Locks
 //
-// In the order in which they are taken: inode.mu, record.mu, Client.mu, opens.mu. inode.mu is held shared by
-// reads and writes within the length, and exclusively by whatever changes the length or the form.
-// Client.mu is never held during a call. Whoever only describes a file waits for none of them but
-// Client.mu.
+// In the order in which they are taken: inode.mu, record.mu, Client.mu, opens.mu. inode.mu is held
+// shared by reads and writes within the length, and exclusively by whatever changes the length or
+// the form. Client.mu is never held during a call. Whoever only describes a file waits for none of
+// them but Client.mu.

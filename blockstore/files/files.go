@@ -160,6 +160,8 @@ type Versioned interface {
 // another client has the lease, writes fail with EBUSY. Reads then return the data as the chunk
 // servers have them: never older than what that client had flushed when the read began.
 //
+// A small file has no lease, but its first write keeps other writers out in the same way.
+//
 // If the lease was lost while the file was open for writing, and the file is not as this client has
 // left it, everything fails with ESTALE until all Files that are open for writing are closed.
 type File interface {

@@ -26,6 +26,7 @@ type inode struct {
 	ahead     atomic.Pointer[ahead]  // nil: the record has the length
 	leased    atomic.Pointer[volume] // volume, for those who must not wait for mu
 	lastSmall atomic.Pointer[Info]   // the file when it was last opened; nil: it is a volume
+	retained  atomic.Pointer[small]  // the content that the last reader found; read-only
 	version   atomic.Uint64          // grows when the content is loaded, and others may have changed it
 	losses    losses
 
@@ -110,6 +111,9 @@ func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 	} else {
 		n.lastSmall.Store(nil)
 	}
+	if i.Small && hasContent {
+		n.retained.Store(newSmall(rep))
+	}
 	a := n.ahead.Load()
 	if outdated := a != nil && a.revision != math.MaxUint64 && a.revision != i.Revision; outdated {
 		n.mu.Lock()
@@ -123,6 +127,8 @@ func (n *inode) refresh(rep *metapb.OpenInodeReply, hasContent bool) {
 	case s != nil && (s.dirty || i.Small && s.revision >= i.Revision):
 	case i.Small && hasContent:
 		n.setSmall(rep)
+	case i.Small && s != nil:
+		s.since = time.Time{} // readers keep it if the file is removed before it is fetched again
 	default:
 		n.small = nil
 	}

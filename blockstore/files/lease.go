@@ -41,8 +41,7 @@ func (n *inode) load(ctx context.Context, write bool) error {
 	switch {
 	case Errno(err) == syscall.ENOENT && (claimed || n.dropped != nil):
 		return n.becomeStale("it was removed")
-	case Errno(err) == syscall.ENOENT && s != nil && !write: // another host has removed it: its readers keep it
-		s.since = time.Now()
+	case Errno(err) == syscall.ENOENT && !write && n.keepRemoved():
 		return nil
 	case err != nil:
 		return err
@@ -50,7 +49,7 @@ func (n *inode) load(ctx context.Context, write bool) error {
 		if !claimed {
 			n.discardSmall(syscall.ESTALE)
 		}
-		return n.loadVolume(ctx, write || claimed)
+		return n.loadVolume(ctx, write || claimed || n.dropped != nil) // a writer does not read beside its successor
 	case s != nil && s.revision == rep.Inode.Revision:
 		s.since = time.Now()
 		return nil
@@ -71,6 +70,12 @@ func (n *inode) loadVolume(ctx context.Context, write bool) error {
 	held := f.Holder != "" && f.Holder != uuid.UUID(n.c.cfg.Identity.ID).String()
 	if !write && (held || n.isWanted() && !n.hasWriters()) { // a reader does not take back what it has handed over
 		return errBeside
+	}
+	if !write {
+		if err = n.openVolumeWithin(ctx, 0); Errno(err) == syscall.EBUSY {
+			return errBeside
+		}
+		return err
 	}
 	err = n.openVolume(ctx)
 	if err != nil && held && (Errno(err) == syscall.ETIMEDOUT || errors.Is(ctx.Err(), context.DeadlineExceeded)) { // the holder was waited for
@@ -174,13 +179,15 @@ func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
 
 // openVolume takes the lease, and waits for a while if another client has it. mu is held
 // exclusively.
-func (n *inode) openVolume(ctx context.Context) error {
+func (n *inode) openVolume(ctx context.Context) error { return n.openVolumeWithin(ctx, n.c.cfg.Wait) }
+
+func (n *inode) openVolumeWithin(ctx context.Context, wait time.Duration) error {
 	options := blockstore.OpenOptions{File: uint64(n.id), SetsLength: true, Now: true, RoomWait: n.c.cfg.RoomWait}
 	if n.dropped != nil {
 		options.Resumes = n.dropped.DataEpoch()
 	}
 	var opened *blockstore.Volume
-	err := n.c.whileBusy(ctx, func() (err error) {
+	err := whileBusy(ctx, wait, func() (err error) {
 		opened, err = n.c.cfg.Store.Open(ctx, fmt.Sprint("file ", n.id), options)
 		return err
 	})
@@ -190,11 +197,11 @@ func (n *inode) openVolume(ctx context.Context) error {
 	return n.adopt(ctx, opened)
 }
 
-// whileBusy repeats a call for up to Config.Wait while it fails with EBUSY.
-func (c *Client) whileBusy(ctx context.Context, call func() error) error {
-	for end := time.Now().Add(c.cfg.Wait); ; {
+// whileBusy repeats a call for up to wait while it fails with EBUSY.
+func whileBusy(ctx context.Context, wait time.Duration, call func() error) error {
+	for end := time.Now().Add(wait); ; {
 		err := call()
-		if Errno(err) != syscall.EBUSY || time.Now().After(end) {
+		if Errno(err) != syscall.EBUSY || !time.Now().Before(end) {
 			return err
 		}
 		t := time.NewTimer(heldPause)

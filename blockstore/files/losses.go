@@ -2,8 +2,8 @@ package files
 
 import "sync"
 
-// losses records that acknowledged writes to a file were lost. Like errseq_t in Linux, it lets every
-// open File report a loss, whichever of them notices it first.
+// losses records that acknowledged writes to a file were lost. Like errseq_t in Linux, it lets
+// every open File report a loss, whichever of them notices it first.
 type losses struct {
 	mu       sync.Mutex
 	count    uint64

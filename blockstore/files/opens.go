@@ -64,7 +64,8 @@ func (o *opens) wakeLoop() {
 	}
 }
 
-// reading returns a state that registers a file as open, and does not supersede a claim to write it.
+// reading returns a state that registers a file as open, and does not supersede a claim to write
+// it.
 func (o *opens) reading(id ID) *metapb.OpenState {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -49,8 +49,8 @@ func (n *inode) changeSmall(size int64, p []byte, offset int64) {
 	n.modified.Store(time.Now().UnixNano())
 }
 
-// register tells the leader that the file is open here, and returns its description. An older leader
-// keeps no such list.
+// register tells the leader that the file is open here, and returns its description. An older
+// leader keeps no such list.
 func (n *inode) register(ctx context.Context, state *metapb.OpenState, content bool) (*metapb.OpenInodeReply, error) {
 	meta := n.c.cfg.Meta
 	rep, err := meta.OpenInode(ctx, &metapb.OpenInodeRequest{Client: n.c.me, State: state, Content: content})
@@ -71,11 +71,11 @@ func (n *inode) fetch(ctx context.Context) (*metapb.OpenInodeReply, error) {
 	return n.register(ctx, n.c.opens.reading(n.id), true)
 }
 
-// claim is fetch for the first write. If the file is small, this client is its only writer until the
-// last writer here has closed it. mu is held exclusively.
+// claim is fetch for the first write. If the file is small, this client is its only writer until
+// the last writer here has closed it. mu is held exclusively.
 func (n *inode) claim(ctx context.Context) (rep *metapb.OpenInodeReply, err error) {
 	state := n.c.opens.next(n.id, metapb.OpenState_WRITE)
-	err = n.c.whileBusy(ctx, func() (err error) {
+	err = whileBusy(ctx, n.c.cfg.Wait, func() (err error) {
 		rep, err = n.register(ctx, state, true)
 		return err
 	})
@@ -141,6 +141,18 @@ func (n *inode) commitSmall(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+// keepRemoved gives the readers of a small file that another host has removed the newest content
+// that is known here. It reports whether there is one. mu is held exclusively.
+func (n *inode) keepRemoved() bool {
+	if r := n.retained.Load(); r != nil && n.lastSmall.Load() != nil && (n.small == nil || n.small.revision < r.revision) {
+		n.small = new(*r)
+	}
+	if n.small != nil {
+		n.small.since = time.Now()
+	}
+	return n.small != nil
 }
 
 // discardSmall forgets the content, and records the loss of changes that are not committed. mu is

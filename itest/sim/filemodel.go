@@ -13,9 +13,10 @@ import (
 
 // fileModel records what the mounts were told about their files, and checks it after the run.
 //
-// A commit is a Sync or Close that has succeeded. The commits of a file must form one chain, in which
-// each writer begins with the content of the commit before, and no writer continues after another has
-// committed (R18). A change that no commit covers may or may not have happened, byte by byte.
+// A commit is a Sync or Close that has succeeded. The commits of a file must form one chain, in
+// which each writer begins with the content of the commit before, and no writer continues after
+// another has committed (R18). A change that no commit covers may or may not have happened, byte by
+// byte.
 type fileModel struct {
 	mu    sync.Mutex
 	clock int64
@@ -30,7 +31,8 @@ type fileHistory struct {
 	mayBeGone, gone bool
 }
 
-// fileChange sets the bytes from one offset to another to a value, and leaves the file with a length.
+// fileChange sets the bytes from one offset to another to a value, and leaves the file with a
+// length.
 type fileChange struct {
 	begin            int64
 	from, to, length int

@@ -274,8 +274,8 @@ func (m *mount) follow(r *rand.Rand, shared sharedFile) error {
 	return errors.Join(err, f.Close())
 }
 
-// replace writes a new file and renames it over a shared one. If that is refused, it removes the new
-// file.
+// replace writes a new file and renames it over a shared one. If that is refused, it removes the
+// new file.
 func (m *mount) replace(r *rand.Rand, f sharedFile) error {
 	ctx, temporary := context.Background(), fmt.Sprintf("new%d", m.s.next(&m.s.pathNumber))
 	i, err := m.Create(ctx, files.Root, temporary, files.New{Mode: 0o600})

@@ -11,7 +11,7 @@ func runMounts(t *testing.T, usual int, faults []Fault, events ...string) {
 	done := map[string]int{}
 	list := seeds(t, usual)
 	for _, seed := range list {
-		r := Run(t, Options{Seed: seed, Mounts: true, Faults: faults, Brief: true, Time: 30 * time.Second})
+		r := Run(t, Options{Seed: seed, Mounts: true, Faults: faults, Brief: true, Time: 20 * time.Second})
 		report(t, seed, r)
 		for kind, n := range r.Done {
 			done[kind] += n

@@ -154,7 +154,10 @@ func removedUnderReader(s *stage, a, b *mount, id files.ID) {
 func snapshotUnderWriter(s *stage, a, b *mount, id files.ID) {
 	w := s.writer(a, id)
 	s.need(w.append(7))
+	s.need(w.sync(0))
 	b.snapshot(sharedFile{name: "config"})
+	_, err := b.openWriter(id)
+	s.expect("the second writer", err, syscall.EBUSY)
 	s.expect("append", w.append(7), 0)
 	s.expect("close", w.close(), 0)
 	s.expect("rename", a.Rename(context.Background(), files.Root, "log", files.Root, "config", files.Replace), syscall.EBUSY)

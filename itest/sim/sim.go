@@ -14,7 +14,8 @@
 // takes and reads snapshots, clones.go clones them, and trees.go does all of that with volumes that
 // the seed chooses. history.go and losses.go check the answers that clients got, verify.go the data
 // on the disks, and differences.go the extents and changes that exports rely on. mounts.go and
-// filewriter.go use files as the programs on several mounts do, and filemodel.go checks the results.
+// filewriter.go use files as the programs on several mounts do, and filemodel.go checks the
+// results.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its

@@ -14,8 +14,8 @@ const (
 	renameExchange
 )
 
-// keepSnapshotsLevel: Rename refuses to replace a file that has snapshots. Below it, only the leader
-// checks that, before it proposes.
+// keepSnapshotsLevel: Rename refuses to replace a file that has snapshots. Below it, only the
+// leader checks that, before it proposes.
 const keepSnapshotsLevel = 12
 
 // renaming is a Rename that is being checked.

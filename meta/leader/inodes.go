@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -230,6 +231,9 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 			return nil, posixStatus(err)
 		}
 		replaced, end, err := l.unnaming(ctx, old, in.Client)
+		if errors.Is(err, fsm.ErrNotFound) { // the client repeats the call, for whatever has the name now
+			err = fmt.Errorf("%s was replaced meanwhile: %w", old.Path, fsm.ErrConflict)
+		}
 		if err != nil {
 			return nil, posixStatus(err)
 		}

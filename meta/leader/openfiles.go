@@ -73,7 +73,8 @@ func (o *openFiles) other(file uint64, caller *metapb.Client, writersOnly bool) 
 	return fileUser{}, false
 }
 
-// checkWriter returns an error that wraps kind if another client has a small file open for writing.
+// checkWriter returns an error that wraps kind if another client is the writer of a small file.
+// It remains that when a snapshot makes a volume of the file, until it takes the lease.
 func (o *openFiles) checkWriter(f *fsm.File, caller *metapb.Client, kind error) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -81,7 +82,7 @@ func (o *openFiles) checkWriter(f *fsm.File, caller *metapb.Client, kind error) 
 }
 
 func (o *openFiles) checkWriterLocked(f *fsm.File, caller *metapb.Client, kind error) error {
-	if u, found := o.other(f.ID, caller, true); found && f.Node.Small != 0 {
+	if u, found := o.other(f.ID, caller, true); found {
 		return fmt.Errorf("%s: %w: it is open for writing on host %s", f.Path, kind, u.host)
 	}
 	return nil
@@ -163,6 +164,9 @@ func (o *openFiles) open(ctx context.Context, f *fsm.File, c *metapb.Client, s *
 	if err := o.checkKnown(f); err != nil && exclusive {
 		return err
 	}
+	if !exclusive { // the writer of a volume takes the lease instead
+		s = &metapb.OpenState{Id: s.Id, Mode: metapb.OpenState_READ, Sequence: s.Sequence}
+	}
 	return o.await(ctx, writerWait, func() error {
 		if o.removing[f.ID] > 0 {
 			return fmt.Errorf("%s is being removed: %w", f.Path, ErrNotYet)
@@ -175,8 +179,8 @@ func (o *openFiles) open(ctx context.Context, f *fsm.File, c *metapb.Client, s *
 	})
 }
 
-// beginRemoval waits up to recallTime for other clients to close a file, and keeps them from opening
-// it until end is called. The readers of a small file do not count: they keep its content.
+// beginRemoval waits up to recallTime for other clients to close a file, and keeps them from
+// opening it until end is called. The readers of a small file do not count: they keep its content.
 func (o *openFiles) beginRemoval(ctx context.Context, f *fsm.File, caller *metapb.Client) (end func(), err error) {
 	err = o.await(ctx, recallTime, func() error {
 		if u, found := o.other(f.ID, caller, f.Node.Small != 0); found {
