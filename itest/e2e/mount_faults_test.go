@@ -81,3 +81,32 @@ func TestAMountCanFailWritesThatFindTheClusterFull(t *testing.T) {
 	must(t, errors.Join(f.Close(), os.Remove(h.File("filler"))))
 	eventually.Succeeds(t, time.Minute, func() error { return os.WriteFile(h.File("again"), data, 0o600) })
 }
+
+// The kernel holds a file's lock during a write, and unlink waits for it with the directory locked.
+func TestAFileCanBeRemovedWhileItsWriterWaitsForSpace(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("mounting small disks needs root")
+	}
+	c := newCluster(t, cluster.Options{CSDirs: smallDisks(t, 3, 96)})
+	command(t, c, "set-attr", "/", "chunk-size=1M")
+	h := addMountHost(t, c)
+	f, failed := syncedDisk(t, h, "filler"), make(chan error, 1)
+	go func() {
+		var err error
+		for n := 0; err == nil && n < 200; n++ {
+			_, err = f.Write(bytes.Repeat([]byte{1}, mib))
+		}
+		failed <- err
+	}()
+	eventually.Succeeds(t, time.Minute, func() error {
+		if log, err := os.ReadFile(h.Server.Log()); err != nil || !bytes.Contains(log, []byte("writes wait")) {
+			return errors.Join(errors.New("no write waits"), err)
+		}
+		return nil
+	})
+	_, err := os.ReadDir(h.File(".")) // replaces a name that the kernel has cached within the last second
+	must(t, errors.Join(err, os.Remove(h.File("filler"))))
+	if err := <-failed; !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("the write that waited: %v", err)
+	}
+}

@@ -2,14 +2,18 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/mounts"
 )
 
@@ -86,6 +90,11 @@ func TestMountOutlivesItsProcess(t *testing.T) {
 	h.wants("cksum <a | cmp - sum && ls .snapshots && : >a && cksum <.snapshots/a@monday | cmp - sum && echo same", "a@monday\nsame")
 	h.wants("cd / && umount "+h.dir+" && ls -A "+h.dir, "")
 	h.mount()
+	for _, step := range [][2]string{{"remount,ro,lazytime", "refused"}, {"remount,rw,allow_other", "created"}} {
+		_, err := c.RunAt(newContext(t), cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}, "mount", "-o", step[0], h.dir)
+		must(t, err)
+		h.wants("touch b 2>/dev/null && echo created || echo refused", step[1])
+	}
 	// Whoever waits for a process that hangs is released.
 	h.wants("p=$(cat .pstorage.info/process); kill -STOP $p; (cat a >/dev/null 2>&1; echo $?) & cd /; umount -f "+h.dir+" 2>/dev/null;"+
 		" wait; umount "+h.dir+" 2>/dev/null; kill -CONT $p; ls -A "+h.dir, "1")
@@ -140,4 +149,50 @@ func TestAMountTellsAboutItsCluster(t *testing.T) {
 	// Its host can shut down while the cluster is away.
 	c.MDS[0].Kill()
 	h.wants("cd / && umount "+h.dir+" && ls -A "+h.dir+" && echo done", "done")
+}
+
+// The kernel caches names, and pages for sendfile. Neither may hide what another host has done.
+func TestTheKernelsCachesFollowAnotherHost(t *testing.T) {
+	c := newCluster(t, cluster.Options{Servers: 2})
+	one, other := newMountHost(t, c), newMountHost(t, c)
+	here := func(name string) string { return filepath.Join(one.ns.Path(one.dir), name) }
+	there := func(name string) string { return filepath.Join(other.ns.Path(other.dir), name) }
+	for _, version := range []string{"1", "2", "3"} {
+		must(t, errors.Join(os.WriteFile(here("new"), []byte(version), 0o600), os.Rename(here("new"), here("config"))))
+		if got, err := os.ReadFile(there("config")); err != nil || string(got) != version {
+			t.Errorf("version %s: %q, %v", version, got, err)
+		}
+	}
+	must(t, errors.Join(os.Remove(here("config")), os.WriteFile(there("config"), []byte("created again"), 0o600)))
+
+	writer, err := os.Create(here("disk"))
+	must(t, err)
+	defer writer.Close()
+	must(t, errors.Join(writer.Truncate(mib), writer.Sync()))
+	reader, err := os.Open(there("disk"))
+	must(t, err)
+	defer reader.Close()
+	for _, want := range []string{"old", "new"} {
+		_, err = writer.WriteAt([]byte(want), 0)
+		must(t, errors.Join(err, writer.Sync()))
+		eventually.Succeeds(t, time.Minute, func() error {
+			if got := sendfile(t, reader, len(want)); got != want {
+				return fmt.Errorf("sendfile gives %q, want %q", got, want)
+			}
+			return nil
+		})
+	}
+}
+
+// sendfile returns the beginning of a file as sendfile(2) delivers it.
+func sendfile(t *testing.T, f *os.File, length int) string {
+	t.Helper()
+	r, w, err := os.Pipe()
+	must(t, err)
+	defer r.Close()
+	_, err = unix.Sendfile(int(w.Fd()), int(f.Fd()), new(int64), length)
+	must(t, errors.Join(err, w.Close()))
+	data, err := io.ReadAll(r)
+	must(t, err)
+	return string(data)
 }

@@ -55,8 +55,8 @@ func (o *appendOrder) extended(end int64) {
 	}
 }
 
-// do calls appendData when it is the turn of the request at offset. appendData returns where the data
-// went.
+// do calls appendData when it is the turn of the request at offset. appendData returns where the
+// data went.
 func (o *appendOrder) do(offset, length int64, appendData func() (int64, error)) error {
 	if err := o.await(offset); err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 // pageCheckInterval is how often a file with cached pages is checked for changes by other hosts.
 const pageCheckInterval = 250 * time.Millisecond
 
-// pageCache tracks the pages that the kernel has of a file. sendfile, splice and memory maps use the
-// page cache despite direct I/O, and the kernel never asks whether those pages are current.
+// pageCache tracks the pages that the kernel has of a file. sendfile, splice and memory maps use
+// the page cache despite direct I/O, and the kernel never asks whether those pages are current.
 type pageCache struct {
 	mu      sync.Mutex
 	watched bool   // the kernel has pages, and a goroutine runs watchPages

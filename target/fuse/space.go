@@ -15,10 +15,10 @@ import (
 
 // yieldToRemoval lets a file be removed while a write to it waits for space.
 //
-// The kernel holds the file's lock during the write. unlink(2) waits for that lock while it holds the
-// directory's, so nobody could free space there. The server sees nothing of it but the lookup before.
-// So the name of such a file is not cached, and the write fails with ENOSPC when root or the owner
-// looks it up in order to remove it.
+// The kernel holds the file's lock during the write. unlink(2) waits for that lock while it holds
+// the directory's, so nobody could free space there. The server sees nothing of it but the lookup
+// before. So the name of such a file is not cached, and the write fails with ENOSPC when root or
+// the owner looks it up in order to remove it.
 func (s *system) yieldToRemoval(in *fuse.InHeader, info files.Info, out *fuse.EntryOut) {
 	waiter, ok := s.names.Namespace.(files.SpaceWaiter)
 	if !ok || !waiter.WaitsForSpace(info.ID) {
