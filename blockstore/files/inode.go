@@ -309,6 +309,7 @@ func (n *inode) release(force bool) error {
 	}
 	n.discardSmall(err)
 	n.volume = nil
+	n.modified.Store(0)
 	if n.losses.unreported() && !n.removed.Load() { // the next Sync reports it
 		return err
 	}
