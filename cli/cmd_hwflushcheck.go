@@ -173,7 +173,7 @@ func (a *app) dialFlushCheck(ctx context.Context, o flushCheckOptions) (*flushch
 		return nil, coded(exitRefused, fmt.Errorf("%w; put the code that the server shows into %s", err, a.codePath(o)))
 	}
 	fmt.Fprint(a.err, "The code that the server shows: ")
-	typed, _ := bufio.NewReader(a.in).ReadString('\n') // what is cut off is no code
+	typed, _ := bufio.NewReader(io.LimitReader(a.in, maxAnswer)).ReadString('\n') // what is cut off is no code
 	if code, err = flushcheck.ParseCode(typed); err != nil {
 		return nil, coded(exitUsage, err)
 	}

@@ -22,13 +22,16 @@ func (a *app) confirm(question, flags string) error {
 	return err
 }
 
+// maxAnswer bounds a line that the user types, in bytes.
+const maxAnswer = 4096
+
 // answer asks the user a question.
 func (a *app) answer(question string) (yes bool, err error) {
 	if a.ask != nil {
 		return a.ask(question), nil
 	}
 	fmt.Fprintf(a.err, "%s [y/N] ", question)
-	answer, err := bufio.NewReader(a.in).ReadString('\n')
+	answer, err := bufio.NewReader(io.LimitReader(a.in, maxAnswer)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
 	}

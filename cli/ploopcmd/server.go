@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"pstorage/meta/smallfile"
 	"pstorage/target/loop"
 	"pstorage/target/nbd/attach"
 )
@@ -211,7 +212,7 @@ func (c *command) records() (all []*record, err error) {
 	}
 	for _, entry := range entries {
 		r := &record{folder: filepath.Join(c.runFolder(), entry.Name())}
-		b, err := os.ReadFile(filepath.Join(r.folder, recordFile))
+		b, err := smallfile.Read(filepath.Join(r.folder, recordFile), smallfile.DefaultLimit)
 		if err != nil || json.Unmarshal(b, r) != nil {
 			continue // it is being attached
 		}

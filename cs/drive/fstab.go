@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"pstorage/meta/smallfile"
 )
 
 var fstabEscapes = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)
@@ -28,7 +30,7 @@ type Fstab string
 
 // lines returns the lines of the table, which need not exist.
 func (f Fstab) lines() ([]string, error) {
-	text, err := os.ReadFile(string(f))
+	text, err := smallfile.Read(string(f), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && len(text) == 0 {
 		return nil, nil
 	}
