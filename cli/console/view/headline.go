@@ -68,6 +68,8 @@ func verdict(s *print.Status) string {
 		return "Writes have to wait."
 	case s.Health == "blocked":
 		return "Some users have to wait."
+	case s.Health == "degraded" && has(s, "metadata-disk-full"):
+		return "A metadata server needs disk space."
 	case s.Lost > 0:
 		return fmt.Sprintf("The cluster works, but %s of 4 KB had to be given up.", Count(s.Lost, "block"))
 	case s.Chunks.Degraded > 0:

@@ -37,6 +37,8 @@ func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
 			Health: "degraded", Chunks: print.Chunks{Degraded: 1}, Conditions: []print.Condition{away}, Recovery: print.Recovery{Rebuilding: 1, ETA: 720}},
 		"bad: Some data cannot be read now. Chunk server 1027 on host b3 has been away since 14:02.": {
 			Health: "failure", Chunks: print.Chunks{Degraded: 1, Offline: 1}, Conditions: []print.Condition{{Condition: "chunks-offline"}, away}},
+		"warn: A metadata server needs disk space. Disk is full.": {
+			Health: "degraded", Conditions: []print.Condition{{Condition: "metadata-disk-full", Severity: "degraded", What: "disk is full"}}},
 		"bad: The cluster is full. Room is scarce.": {Health: "blocked", Conditions: []print.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, away}},
 		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Lost: 2, Chunks: print.Chunks{Total: 1}},
 	} {
