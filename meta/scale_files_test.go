@@ -51,7 +51,6 @@ func BenchmarkManyFiles(b *testing.B) {
 		b.ReportMetric(float64(after-min(after, anonymous))/1e6, "MB-memory")
 		b.ReportMetric(float64(mapped)/1e6, "MB-mapped")
 		b.ReportMetric(float64(diskUse(b, dir))/1e6, "MB-disk")
-		measure(b, "check", 1, func() error { return s.node.machine.View((*fsm.View).Check) })
 		if err := s.Close(); err != nil {
 			b.Fatal(err)
 		}

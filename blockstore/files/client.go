@@ -58,8 +58,9 @@ type Client struct {
 	alive context.Context // ends with Close
 	end   context.CancelFunc
 
-	mu     sync.Mutex
-	inodes map[ID]*inode
+	mu      sync.Mutex
+	inodes  map[ID]*inode
+	created map[ID]created
 }
 
 // NewClient returns the namespace of a cluster. Close it before its Store.
@@ -176,8 +177,17 @@ func (c *Client) Parent(ctx context.Context, folder ID) (ID, error) {
 
 // Create implements Namespace.
 func (c *Client) Create(ctx context.Context, folder ID, name string, n New) (Info, error) {
-	return c.described(c.cfg.Meta.MakeInode(ctx, &metapb.MakeInodeRequest{Folder: uint64(folder), Name: name, Kind: metapb.InodeKind(n.Kind),
-		Mode: n.Mode, Uid: n.UID, Gid: n.GID, Target: n.Target, Token: rand.Uint64() | 1}))
+	in := &metapb.MakeInodeRequest{Folder: uint64(folder), Name: name, Kind: metapb.InodeKind(n.Kind),
+		Mode: n.Mode, Uid: n.UID, Gid: n.GID, Target: n.Target, Token: rand.Uint64() | 1}
+	if n.Writing {
+		in.Client, in.Claim = c.me, c.opens.next(0, metapb.OpenState_WRITE).Sequence
+	}
+	asked := time.Now()
+	i, err := c.cfg.Meta.MakeInode(ctx, in)
+	if i.GetClaimed() {
+		c.noteCreated(i, asked)
+	}
+	return c.described(i, err)
 }
 
 // Remove implements Namespace.

@@ -68,6 +68,9 @@ type New struct {
 	Mode     uint32
 	UID, GID uint32
 	Target   string // of a symbolic link
+	// Writing says that the caller opens the file for writing next. It keeps other writers out from
+	// the start.
+	Writing bool
 }
 
 // Changes has the attributes that Change sets. Those that are nil stay.

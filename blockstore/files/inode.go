@@ -78,12 +78,12 @@ func (c *Client) OpenForReading(ctx context.Context, id ID) (File, error) {
 }
 
 func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
+	rep := &metapb.OpenInodeReply{Inode: c.takeCreated(id, writer)}
 	// Whoever begins to take the name after use keeps the file for this user. Others are waited
 	// for: they have found no user.
 	n, unnaming := c.use(id, writer)
 	err := await(ctx, unnaming)
-	var rep *metapb.OpenInodeReply
-	if err == nil {
+	if err == nil && (rep.Inode == nil || unnaming != nil) {
 		rep, err = n.register(ctx, c.opens.reading(id), !writer) // a writer gets the content with its claim
 	}
 	switch i := rep.GetInode(); {

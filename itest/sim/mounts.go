@@ -278,7 +278,7 @@ func (m *mount) follow(r *rand.Rand, shared sharedFile) error {
 // new file.
 func (m *mount) replace(r *rand.Rand, f sharedFile) error {
 	ctx, temporary := context.Background(), fmt.Sprintf("new%d", m.s.next(&m.s.pathNumber))
-	i, err := m.Create(ctx, files.Root, temporary, files.New{Mode: 0o600})
+	i, err := m.Create(ctx, files.Root, temporary, files.New{Mode: 0o600, Writing: true})
 	if err != nil {
 		return err
 	}

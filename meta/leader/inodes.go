@@ -131,9 +131,21 @@ func (l *Leader) MakeInode(ctx context.Context, in *metapb.MakeInodeRequest) (*m
 		return nil, posixStatus(invalid("%s: a link to %q", in.Name, in.Target))
 	}
 	now := time.Now().UnixNano()
-	return l.proposeInode(ctx, &fsmpb.Command{Command: &fsmpb.Command_MakeInode{MakeInode: &fsmpb.MakeInode{
+	made, err := l.proposeInode(ctx, &fsmpb.Command{Command: &fsmpb.Command_MakeInode{MakeInode: &fsmpb.MakeInode{
 		Folder: in.Folder, Name: in.Name, Directory: in.Kind == metapb.InodeKind_FOLDER, Link: in.Target, Token: in.Token,
 		Posix: &fsmpb.Posix{Mode: in.Mode, Uid: in.Uid, Gid: in.Gid, Accessed: now, Modified: now, Changed: now}}}})
+	if err == nil && made.Small && in.Claim != 0 {
+		made.Claimed = l.claimNew(ctx, made, in)
+	}
+	return made, err
+}
+
+// claimNew registers the creator of a file as its writer, which saves it two calls. It fails if
+// another client was faster; the creator then opens the file as any other.
+func (l *Leader) claimNew(ctx context.Context, made *metapb.Inode, in *metapb.MakeInodeRequest) bool {
+	state := &metapb.OpenState{Id: made.Id, Mode: metapb.OpenState_WRITE, Sequence: in.Claim}
+	opened, err := l.OpenInode(ctx, &metapb.OpenInodeRequest{Client: in.Client, State: state})
+	return err == nil && opened.Inode.Small && opened.Inode.Revision == made.Revision && made.Size == 0
 }
 
 func (l *Leader) proposeInode(ctx context.Context, c *fsmpb.Command) (*metapb.Inode, error) {

@@ -293,6 +293,7 @@ type Inode struct {
 	Changed       int64                  `protobuf:"varint,12,opt,name=changed,proto3" json:"changed,omitempty"`                                                                                // unix time in nanoseconds
 	Target        string                 `protobuf:"bytes,13,opt,name=target,proto3" json:"target,omitempty"`                                                                                   // of a symbolic link
 	Attributes    map[string][]byte      `protobuf:"bytes,14,rep,name=attributes,proto3" json:"attributes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // extended ones
+	Claimed       bool                   `protobuf:"varint,40,opt,name=claimed,proto3" json:"claimed,omitempty"`                                                                                // only in the reply to MakeInode: the file is empty, and its claim was registered
 	Small         bool                   `protobuf:"varint,15,opt,name=small,proto3" json:"small,omitempty"`                                                                                    // its content is kept with the metadata
 	Revision      uint64                 `protobuf:"varint,16,opt,name=revision,proto3" json:"revision,omitempty"`                                                                              // of a small file: of the content
 	Capacity      uint64                 `protobuf:"varint,17,opt,name=capacity,proto3" json:"capacity,omitempty"`                                                                              // how far the holder may write; what lies beyond size may not be zeros there
@@ -428,6 +429,13 @@ func (x *Inode) GetAttributes() map[string][]byte {
 		return x.Attributes
 	}
 	return nil
+}
+
+func (x *Inode) GetClaimed() bool {
+	if x != nil {
+		return x.Claimed
+	}
+	return false
 }
 
 func (x *Inode) GetSmall() bool {
@@ -640,6 +648,8 @@ type MakeInodeRequest struct {
 	Gid           uint32                 `protobuf:"varint,6,opt,name=gid,proto3" json:"gid,omitempty"`
 	Target        string                 `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
 	Token         uint64                 `protobuf:"fixed64,8,opt,name=token,proto3" json:"token,omitempty"`
+	Client        *Client                `protobuf:"bytes,9,opt,name=client,proto3" json:"client,omitempty"`
+	Claim         uint64                 `protobuf:"varint,10,opt,name=claim,proto3" json:"claim,omitempty"` // claim: if not 0, the client opens the new file for writing, with this OpenState.sequence
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -726,6 +736,20 @@ func (x *MakeInodeRequest) GetTarget() string {
 func (x *MakeInodeRequest) GetToken() uint64 {
 	if x != nil {
 		return x.Token
+	}
+	return 0
+}
+
+func (x *MakeInodeRequest) GetClient() *Client {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+func (x *MakeInodeRequest) GetClaim() uint64 {
+	if x != nil {
+		return x.Claim
 	}
 	return 0
 }
@@ -1508,7 +1532,7 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\n" +
 	"PosixError\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\x0edirectory_gone\x18\x02 \x01(\bR\rdirectoryGone\"\xc0\x04\n" +
+	"\x0edirectory_gone\x18\x02 \x01(\bR\rdirectoryGone\"\xda\x04\n" +
 	"\x05Inode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1b.pstorage.meta.v1.InodeKindR\x04kind\x12\x16\n" +
@@ -1526,7 +1550,8 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x06target\x18\r \x01(\tR\x06target\x12G\n" +
 	"\n" +
 	"attributes\x18\x0e \x03(\v2'.pstorage.meta.v1.Inode.AttributesEntryR\n" +
-	"attributes\x12\x14\n" +
+	"attributes\x12\x18\n" +
+	"\aclaimed\x18( \x01(\bR\aclaimed\x12\x14\n" +
 	"\x05small\x18\x0f \x01(\bR\x05small\x12\x1a\n" +
 	"\brevision\x18\x10 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bcapacity\x18\x11 \x01(\x04R\bcapacity\x12\x12\n" +
@@ -1544,7 +1569,7 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"B\n" +
 	"\x0fListInodesReply\x12/\n" +
-	"\x06inodes\x18\x01 \x03(\v2\x17.pstorage.meta.v1.InodeR\x06inodes\"\xd5\x01\n" +
+	"\x06inodes\x18\x01 \x03(\v2\x17.pstorage.meta.v1.InodeR\x06inodes\"\x9d\x02\n" +
 	"\x10MakeInodeRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\x04R\x06folder\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12/\n" +
@@ -1553,7 +1578,10 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\x03uid\x18\x05 \x01(\rR\x03uid\x12\x10\n" +
 	"\x03gid\x18\x06 \x01(\rR\x03gid\x12\x16\n" +
 	"\x06target\x18\a \x01(\tR\x06target\x12\x14\n" +
-	"\x05token\x18\b \x01(\x06R\x05token\"\xc9\x02\n" +
+	"\x05token\x18\b \x01(\x06R\x05token\x120\n" +
+	"\x06client\x18\t \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x14\n" +
+	"\x05claim\x18\n" +
+	" \x01(\x04R\x05claim\"\xc9\x02\n" +
 	"\x12ChangeInodeRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\x04mode\x18\x02 \x01(\rH\x00R\x04mode\x88\x01\x01\x12\x15\n" +
@@ -1693,42 +1721,43 @@ var file_meta_metapb_files_proto_depIdxs = []int32{
 	23, // 1: pstorage.meta.v1.Inode.attributes:type_name -> pstorage.meta.v1.Inode.AttributesEntry
 	5,  // 2: pstorage.meta.v1.ListInodesReply.inodes:type_name -> pstorage.meta.v1.Inode
 	0,  // 3: pstorage.meta.v1.MakeInodeRequest.kind:type_name -> pstorage.meta.v1.InodeKind
-	1,  // 4: pstorage.meta.v1.ChangeInodeRequest.how:type_name -> pstorage.meta.v1.AttributeChange
-	24, // 5: pstorage.meta.v1.RemoveNameRequest.client:type_name -> pstorage.meta.v1.Client
-	2,  // 6: pstorage.meta.v1.RenameRequest.how:type_name -> pstorage.meta.v1.RenameRequest.How
-	24, // 7: pstorage.meta.v1.RenameRequest.client:type_name -> pstorage.meta.v1.Client
-	24, // 8: pstorage.meta.v1.WriteContentRequest.client:type_name -> pstorage.meta.v1.Client
-	3,  // 9: pstorage.meta.v1.OpenState.mode:type_name -> pstorage.meta.v1.OpenState.Mode
-	24, // 10: pstorage.meta.v1.OpenInodeRequest.client:type_name -> pstorage.meta.v1.Client
-	16, // 11: pstorage.meta.v1.OpenInodeRequest.state:type_name -> pstorage.meta.v1.OpenState
-	5,  // 12: pstorage.meta.v1.OpenInodeReply.inode:type_name -> pstorage.meta.v1.Inode
-	24, // 13: pstorage.meta.v1.RenewOpensRequest.client:type_name -> pstorage.meta.v1.Client
-	16, // 14: pstorage.meta.v1.RenewOpensRequest.states:type_name -> pstorage.meta.v1.OpenState
-	6,  // 15: pstorage.meta.v1.Files.FindInode:input_type -> pstorage.meta.v1.FindInodeRequest
-	7,  // 16: pstorage.meta.v1.Files.ListInodes:input_type -> pstorage.meta.v1.ListInodesRequest
-	9,  // 17: pstorage.meta.v1.Files.MakeInode:input_type -> pstorage.meta.v1.MakeInodeRequest
-	10, // 18: pstorage.meta.v1.Files.ChangeInode:input_type -> pstorage.meta.v1.ChangeInodeRequest
-	11, // 19: pstorage.meta.v1.Files.RemoveName:input_type -> pstorage.meta.v1.RemoveNameRequest
-	13, // 20: pstorage.meta.v1.Files.Rename:input_type -> pstorage.meta.v1.RenameRequest
-	15, // 21: pstorage.meta.v1.Files.WriteContent:input_type -> pstorage.meta.v1.WriteContentRequest
-	17, // 22: pstorage.meta.v1.Files.OpenInode:input_type -> pstorage.meta.v1.OpenInodeRequest
-	19, // 23: pstorage.meta.v1.Files.RenewOpens:input_type -> pstorage.meta.v1.RenewOpensRequest
-	21, // 24: pstorage.meta.v1.Files.Recall:input_type -> pstorage.meta.v1.RecallRequest
-	5,  // 25: pstorage.meta.v1.Files.FindInode:output_type -> pstorage.meta.v1.Inode
-	8,  // 26: pstorage.meta.v1.Files.ListInodes:output_type -> pstorage.meta.v1.ListInodesReply
-	5,  // 27: pstorage.meta.v1.Files.MakeInode:output_type -> pstorage.meta.v1.Inode
-	5,  // 28: pstorage.meta.v1.Files.ChangeInode:output_type -> pstorage.meta.v1.Inode
-	12, // 29: pstorage.meta.v1.Files.RemoveName:output_type -> pstorage.meta.v1.RemoveNameReply
-	14, // 30: pstorage.meta.v1.Files.Rename:output_type -> pstorage.meta.v1.RenameReply
-	5,  // 31: pstorage.meta.v1.Files.WriteContent:output_type -> pstorage.meta.v1.Inode
-	18, // 32: pstorage.meta.v1.Files.OpenInode:output_type -> pstorage.meta.v1.OpenInodeReply
-	20, // 33: pstorage.meta.v1.Files.RenewOpens:output_type -> pstorage.meta.v1.RenewOpensReply
-	22, // 34: pstorage.meta.v1.Files.Recall:output_type -> pstorage.meta.v1.RecallReply
-	25, // [25:35] is the sub-list for method output_type
-	15, // [15:25] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	24, // 4: pstorage.meta.v1.MakeInodeRequest.client:type_name -> pstorage.meta.v1.Client
+	1,  // 5: pstorage.meta.v1.ChangeInodeRequest.how:type_name -> pstorage.meta.v1.AttributeChange
+	24, // 6: pstorage.meta.v1.RemoveNameRequest.client:type_name -> pstorage.meta.v1.Client
+	2,  // 7: pstorage.meta.v1.RenameRequest.how:type_name -> pstorage.meta.v1.RenameRequest.How
+	24, // 8: pstorage.meta.v1.RenameRequest.client:type_name -> pstorage.meta.v1.Client
+	24, // 9: pstorage.meta.v1.WriteContentRequest.client:type_name -> pstorage.meta.v1.Client
+	3,  // 10: pstorage.meta.v1.OpenState.mode:type_name -> pstorage.meta.v1.OpenState.Mode
+	24, // 11: pstorage.meta.v1.OpenInodeRequest.client:type_name -> pstorage.meta.v1.Client
+	16, // 12: pstorage.meta.v1.OpenInodeRequest.state:type_name -> pstorage.meta.v1.OpenState
+	5,  // 13: pstorage.meta.v1.OpenInodeReply.inode:type_name -> pstorage.meta.v1.Inode
+	24, // 14: pstorage.meta.v1.RenewOpensRequest.client:type_name -> pstorage.meta.v1.Client
+	16, // 15: pstorage.meta.v1.RenewOpensRequest.states:type_name -> pstorage.meta.v1.OpenState
+	6,  // 16: pstorage.meta.v1.Files.FindInode:input_type -> pstorage.meta.v1.FindInodeRequest
+	7,  // 17: pstorage.meta.v1.Files.ListInodes:input_type -> pstorage.meta.v1.ListInodesRequest
+	9,  // 18: pstorage.meta.v1.Files.MakeInode:input_type -> pstorage.meta.v1.MakeInodeRequest
+	10, // 19: pstorage.meta.v1.Files.ChangeInode:input_type -> pstorage.meta.v1.ChangeInodeRequest
+	11, // 20: pstorage.meta.v1.Files.RemoveName:input_type -> pstorage.meta.v1.RemoveNameRequest
+	13, // 21: pstorage.meta.v1.Files.Rename:input_type -> pstorage.meta.v1.RenameRequest
+	15, // 22: pstorage.meta.v1.Files.WriteContent:input_type -> pstorage.meta.v1.WriteContentRequest
+	17, // 23: pstorage.meta.v1.Files.OpenInode:input_type -> pstorage.meta.v1.OpenInodeRequest
+	19, // 24: pstorage.meta.v1.Files.RenewOpens:input_type -> pstorage.meta.v1.RenewOpensRequest
+	21, // 25: pstorage.meta.v1.Files.Recall:input_type -> pstorage.meta.v1.RecallRequest
+	5,  // 26: pstorage.meta.v1.Files.FindInode:output_type -> pstorage.meta.v1.Inode
+	8,  // 27: pstorage.meta.v1.Files.ListInodes:output_type -> pstorage.meta.v1.ListInodesReply
+	5,  // 28: pstorage.meta.v1.Files.MakeInode:output_type -> pstorage.meta.v1.Inode
+	5,  // 29: pstorage.meta.v1.Files.ChangeInode:output_type -> pstorage.meta.v1.Inode
+	12, // 30: pstorage.meta.v1.Files.RemoveName:output_type -> pstorage.meta.v1.RemoveNameReply
+	14, // 31: pstorage.meta.v1.Files.Rename:output_type -> pstorage.meta.v1.RenameReply
+	5,  // 32: pstorage.meta.v1.Files.WriteContent:output_type -> pstorage.meta.v1.Inode
+	18, // 33: pstorage.meta.v1.Files.OpenInode:output_type -> pstorage.meta.v1.OpenInodeReply
+	20, // 34: pstorage.meta.v1.Files.RenewOpens:output_type -> pstorage.meta.v1.RenewOpensReply
+	22, // 35: pstorage.meta.v1.Files.Recall:output_type -> pstorage.meta.v1.RecallReply
+	26, // [26:36] is the sub-list for method output_type
+	16, // [16:26] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_files_proto_init() }

@@ -106,7 +106,7 @@ func migratesTo(process uint32) bool {
 func (s *system) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	info, err := s.make(c, &in.InHeader, name, files.New{Mode: in.Mode})
+	info, err := s.make(c, &in.InHeader, name, files.New{Mode: in.Mode, Writing: in.Flags&unix.O_ACCMODE != unix.O_RDONLY})
 	if files.Errno(err) == unix.EEXIST && in.Flags&unix.O_EXCL == 0 {
 		return fuse.Status(unix.ESTALE)
 	}
