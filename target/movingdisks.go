@@ -117,7 +117,10 @@ func (d *movingDisk) Unmap(ctx context.Context, force bool) error {
 	if err := d.awaitServer(ctx); err != nil {
 		return err
 	}
-	return d.of.volumes.release(ctx, d.volume, false)
+	if force { // the disk of a later generation may have the volume
+		return d.of.volumes.release(ctx, d.volume, false)
+	}
+	return d.of.volumes.handOver(ctx, d.volume)
 }
 
 // lastRequestsTime is how long requests of a disk that is removed by force may take.

@@ -443,3 +443,18 @@ func TestUsersOfAVolumeAreToldOfItsLosses(t *testing.T) {
 		}
 	})
 }
+
+func TestAVolumeThatIsInUseIsNotHandedOver(t *testing.T) {
+	_, x := newChosen()
+	defer x.Volumes.Close()
+	d, _, err := x.Volumes.Open(t.Context(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := x.Volumes.handOver(t.Context(), "a"); !errors.Is(err, errInUse) {
+		t.Errorf("in use: %v", err)
+	}
+	if err := errors.Join(d.Close(), x.Volumes.handOver(t.Context(), "a")); err != nil {
+		t.Error(err)
+	}
+}

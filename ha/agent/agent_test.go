@@ -183,3 +183,15 @@ func TestANodeThatLeavesStopsWhatItServes(t *testing.T) {
 		}
 	})
 }
+
+// The leader moves only what has failed without a break, so a slow retry must not hide the failure.
+func TestAResourceStaysFailedWhileItsStartIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newAgent(t)
+		l.fail["a:start"] = true
+		l.order(serve, 0, "one:a")
+		l.expect(firstRetry/2, "a:start", "one=FAILED(script a: broken)")
+		l.set(func() { l.hang["a:start"] = true })
+		l.expect(10*time.Second, "a:start", "one=FAILED(script a: broken)")
+	})
+}
