@@ -48,7 +48,7 @@ func (s *system) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut
 			return s.nodeStatus(err)
 		}
 	}
-	return s.nodeStatus(s.openFor(c, files.ID(in.NodeId), in.Flags, out))
+	return s.pathStatus(c, s.openFor(c, files.ID(in.NodeId), in.Flags, out))
 }
 
 // openFor opens a file with the flags of open(2), and gives it a handle.
@@ -77,6 +77,9 @@ func (s *system) openFor(c *call, id files.ID, flags uint32, out *fuse.OpenOut) 
 }
 
 func (s *system) openForReading(c *call, id files.ID) (files.File, error) {
+	if file := s.retries.take(c.process, id); file != nil {
+		return file, nil
+	}
 	return s.names.OpenForReading(c, id)
 }
 

@@ -37,9 +37,10 @@ type system struct {
 	log                *slog.Logger
 	kernel             *fuse.Server // set by Init
 
-	root  lastKnown[files.Info]
-	space lastKnown[files.Space]
-	modes atomic.Uint64 // grows with each change of permissions on this host; never 0
+	retries retries
+	root    lastKnown[files.Info]
+	space   lastKnown[files.Space]
+	modes   atomic.Uint64 // grows with each change of permissions on this host; never 0
 
 	mu      sync.Mutex
 	open    map[uint64]*openFile   // by handle
@@ -92,7 +93,7 @@ func (s *system) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	}
 	c := newCall(cancel, in)
 	defer c.finish()
-	info, err := s.names.Lookup(c, files.ID(in.NodeId), name)
+	info, err := s.lookup(c, files.ID(in.NodeId), name)
 	status := s.entry(info, err, out)
 	if status.Ok() {
 		s.yieldToRemoval(in, info, out)
@@ -126,6 +127,9 @@ func (s *system) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.A
 		return s.attributes(info, err, out)
 	}
 	info, err := s.names.Stat(c, files.ID(in.NodeId))
+	if err != nil {
+		return s.pathStatus(c, err)
+	}
 	return s.attributes(info, err, out)
 }
 
