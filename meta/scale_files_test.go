@@ -20,8 +20,8 @@ import (
 
 const scaleVolumes = 10_000
 
-// BenchmarkManyFiles measures a metadata server that has scaleVolumes volumes and many small files in
-// one directory: 50,000, or as many as PSTORAGE_BENCH_FILES says.
+// BenchmarkManyFiles measures a metadata server that has scaleVolumes volumes and many small files
+// in one directory: 50,000, or as many as PSTORAGE_BENCH_FILES says.
 func BenchmarkManyFiles(b *testing.B) {
 	files, err := strconv.Atoi(os.Getenv("PSTORAGE_BENCH_FILES"))
 	if err != nil {

@@ -103,7 +103,7 @@ func (t *Tree) save(d *descriptor.Descriptor) error {
 	return t.files.Sync()
 }
 
-// removeLeftover removes the temporary file of an interrupted command, unless an image has its name.
+// removeLeftover removes the temporary file of an interrupted command, unless it is an image.
 func (t *Tree) removeLeftover(name string) error {
 	if slices.ContainsFunc(t.States, func(s descriptor.State) bool { return s.File == name }) {
 		return fmt.Errorf("%w: the image %s has the name of a temporary file; rename it", ErrNotNow, name)

@@ -228,7 +228,7 @@ func (c *command) check(path string, o checkOptions) error {
 	})
 }
 
-// checkImages checks images in the directory of a disk. Of a plain one it checks only that it opens.
+// checkImages checks images in the directory of a disk. A plain one only has to open.
 func (c *command) checkImages(dir string, images []descriptor.Image, o checkOptions) error {
 	folder, err := c.folder(dir)
 	if err != nil {

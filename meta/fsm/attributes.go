@@ -131,7 +131,7 @@ func (tx *txn) setAttributes(c *fsmpb.SetAttributes) (*File, error) {
 	return tx.file(id, n), nil
 }
 
-// maxWalk is the most entries that filesUnder visits before it looks at the files with chunks instead.
+// maxWalk is the most entries that filesUnder visits before it turns to the files with chunks.
 const maxWalk = 1000
 
 // filesUnder returns at least those files of a subtree that have chunks, retired states among them.

@@ -20,8 +20,8 @@ import (
 //	set u8, node u64               -> u64: 1, or for Chunked the bytes of the file's chunks
 //	255                            -> indexVersion u64, applied u64
 //
-// It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date, so
-// commands need not know it, and no command's result depends on it.
+// It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date,
+// so commands need not know it, and no command's result depends on it.
 //
 // Earlier releases carry the bucket along in their snapshots without updating it. The last key
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
