@@ -5,15 +5,18 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"pstorage/target/scsi"
 )
 
 const classes = int(scsi.UnmapData) + 1
 
-// latencyBuckets reach from 40 microseconds to 10 seconds. They are few, as a host may have
-// hundreds of volumes.
-var latencyBuckets = prometheus.ExponentialBuckets(40e-6, 4, 10)
+// latencyBuckets reach from 20 microseconds to 10 seconds.
+var latencyBuckets = prometheus.ExponentialBuckets(20e-6, 2, 20)
+
+// maxDetailed is how many volumes may be in use before their histograms are published in short form.
+const maxDetailed = 32
 
 // metrics of a server.
 type metrics struct {
@@ -54,9 +57,37 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		m.byName = append(m.byName, m.commands.WithLabelValues(scsi.CommandName(i)))
 	}
 	if r != nil {
-		r.MustRegister(m.sessions, m.refused, m.loginFailures, m.rejects, m.commands, m.errors, m.bytes, m.latency)
+		r.MustRegister(m.sessions, m.refused, m.loginFailures, m.rejects, m.commands, m.errors, m.bytes, latencies{m})
 	}
 	return m
+}
+
+// latencies publishes the histograms. With more than maxDetailed, it omits the empty ones and every
+// second bucket of the others.
+type latencies struct{ m *metrics }
+
+// Describe implements prometheus.Collector.
+func (l latencies) Describe(out chan<- *prometheus.Desc) { l.m.latency.Describe(out) }
+
+// Collect implements prometheus.Collector.
+func (l latencies) Collect(out chan<- prometheus.Metric) {
+	l.m.mu.Lock()
+	defer l.m.mu.Unlock()
+	for _, x := range l.m.meters {
+		for i, c := range x.class {
+			histogram := c.latency.(prometheus.Metric)
+			var full dto.Metric
+			if len(l.m.meters) <= maxDetailed || histogram.Write(&full) != nil {
+				out <- histogram
+			} else if h := full.Histogram; h.GetSampleCount() > 0 {
+				buckets := map[float64]uint64{}
+				for k := 1; k < len(h.Bucket); k += 2 {
+					buckets[h.Bucket[k].GetUpperBound()] = h.Bucket[k].GetCumulativeCount()
+				}
+				out <- prometheus.MustNewConstHistogram(histogram.Desc(), h.GetSampleCount(), h.GetSampleSum(), buckets, x.volume, scsi.Class(i).String())
+			}
+		}
+	}
 }
 
 // meter has the metrics of one volume, looked up once.
@@ -66,7 +97,7 @@ type meter struct {
 	refs   int
 	class  [classes]struct {
 		errors, bytes prometheus.Counter
-		latency       func() prometheus.Observer // creates the series with the first command
+		latency       prometheus.Observer
 	}
 }
 
@@ -82,7 +113,7 @@ func (m *metrics) meter(volume string) *meter {
 			name := scsi.Class(i).String()
 			x.class[i].errors = m.errors.WithLabelValues(volume, name)
 			x.class[i].bytes = m.bytes.WithLabelValues(volume, name)
-			x.class[i].latency = sync.OnceValue(func() prometheus.Observer { return m.latency.WithLabelValues(volume, name) })
+			x.class[i].latency = m.latency.WithLabelValues(volume, name)
 		}
 		m.meters[volume] = x
 	}
@@ -107,7 +138,7 @@ func (m *metrics) release(x *meter) {
 func (x *meter) finished(t *task, now time.Time) {
 	x.m.byName[t.Number()].Inc()
 	c := &x.class[t.Class()]
-	c.latency().Observe(now.Sub(t.began).Seconds())
+	c.latency.Observe(now.Sub(t.began).Seconds())
 	if t.Status != scsi.Good {
 		c.errors.Inc()
 		return

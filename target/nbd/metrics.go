@@ -18,9 +18,9 @@ const (
 	firstBucketNS  = 1000
 )
 
-// A host may have hundreds of exports, each with a histogram for each command. So only every second
-// bucket is published, from 64 us on. With more than manyExports, the series of a command appear
-// with its first request.
+// A host may have hundreds of exports, each with a histogram for each command. With more than
+// manyExports, the series of a command appear with its first request, and only every second bucket
+// from 64 us on is published.
 const (
 	firstPublished = 6
 	manyExports    = 32
@@ -174,12 +174,13 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
 	gauge(m.negotiating, negotiating)
+	full := len(totals) <= manyExports
 	for volume, t := range totals {
 		gauge(m.connections, int(t.connections), volume)
 		ch <- prometheus.MustNewConstMetric(m.unknown, prometheus.CounterValue, float64(t.unknown), volume)
 		for cmd, name := range commands {
-			if name != "" && (t.commands[cmd].count > 0 || len(totals) <= manyExports) {
-				m.collect(ch, &t.commands[cmd], volume, name)
+			if name != "" && (t.commands[cmd].count > 0 || full) {
+				m.collect(ch, &t.commands[cmd], volume, name, full)
 			}
 		}
 	}
@@ -187,12 +188,12 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	m.negotiations.Collect(ch)
 }
 
-func (m *metrics) collect(ch chan<- prometheus.Metric, c *commandCounters, volume, command string) {
+func (m *metrics) collect(ch chan<- prometheus.Metric, c *commandCounters, volume, command string, full bool) {
 	buckets := make(map[float64]uint64, latencyBuckets)
 	var below uint64
 	for k := range latencyBuckets {
 		below += c.buckets[k]
-		if k >= firstPublished && k%2 == 0 {
+		if full || k >= firstPublished && k%2 == 0 {
 			buckets[firstBucket*float64(uint64(1)<<k)] = below
 		}
 	}
