@@ -242,5 +242,6 @@ func (a *app) startCS(ctx context.Context, h serviceEnv, config cs.Config) (*run
 	if err != nil {
 		return nil, fmt.Errorf("chunk server in %s: %w", config.Dir, explainJournal(config.Dir, err))
 	}
-	return &running{urls: []string{fmt.Sprintf("cs %d %s", server.ID(), server.Addr())}, close: server.Close, failed: server.Failed()}, nil
+	return &running{urls: []string{fmt.Sprintf("cs %d %s", server.ID(), server.Addr())}, close: server.Close,
+		busy: whileSyncing(server.Failed()), failed: server.Failed()}, nil
 }

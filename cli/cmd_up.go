@@ -84,7 +84,8 @@ func (a *app) up(cmd *cobra.Command, flags upFlags) error {
 		if err != nil {
 			return nil, err
 		}
-		r := &running{urls: ways, close: cluster.Close, busy: cluster.WaitsForDisks}
+		syncing := whileSyncing(nil)
+		r := &running{urls: ways, close: cluster.Close, busy: func() bool { return cluster.WaitsForDisks() || syncing() }}
 		a.serveConsole(upConsole(flags.console, config, cluster), h.logger, r)
 		return r, nil
 	})

@@ -149,6 +149,23 @@ func (h serviceEnv) extending(busy func() bool) func() bool {
 	}
 }
 
+// syncTimeout is how much longer than closeTime a chunk server may take to sync its dirty data.
+const syncTimeout = 30 * time.Second
+
+// whileSyncing is running.busy for chunk servers. A sync shows no progress, so it reports true for
+// syncTimeout from its first call, unless the server has failed.
+func whileSyncing(failed <-chan struct{}) func() bool {
+	began := sync.OnceValue(time.Now)
+	return func() bool {
+		select {
+		case <-failed:
+			return false
+		default:
+			return time.Since(began()) < syncTimeout
+		}
+	}
+}
+
 // printURLs prints the addresses of the service, and then that it is ready.
 func (a *app) printURLs(ways []string) { a.printReady(ways, "") }
 

@@ -32,7 +32,7 @@ const (
 	readyTime = 60 * time.Second
 	// stopTime is how long a daemon may take to end after SIGTERM. Then Stop kills it and returns
 	// an error.
-	stopTime = 10 * time.Second
+	stopTime = time.Minute
 )
 
 // Process is a running daemon.
