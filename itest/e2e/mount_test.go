@@ -74,6 +74,7 @@ func TestDisksAreFilesOfAMount(t *testing.T) {
 	h.wants("echo '<domain/>' >vm/a.xml && mv vm/a.xml vm/b.xml && cat vm/b.xml && ls vm", "<domain/>\na.qcow2\nb.raw\nb.xml")
 	disk := filepath.Join(t.TempDir(), "disk")
 	h.wants("cp vm/b.raw "+disk+" && qemu-img compare -f raw -F raw "+disk+" "+c.NBD("vm/b.raw"), "Images are identical.")
+	command(t, c, "rename", "vm/b.raw", "vm/c.raw") // the front end still holds it
 }
 
 // What was synced outlives the process that serves a mount, and a snapshot shows it as it was.

@@ -184,6 +184,23 @@ func removedWhileFull(s *stage, a, _ *mount, id files.ID) {
 	_ = w.close()
 }
 
+// lostWithPower: the device reports the loss to one flush, and every descriptor must learn of it.
+func lostWithPower(s *stage, a, _ *mount, id files.ID) {
+	w := s.writer(a, id)
+	s.need(w.write(0, 4096, 2))
+	for _, c := range s.servers {
+		c.stop(true)
+	}
+	for _, c := range s.servers {
+		s.need(c.back())
+	}
+	s.expect("sync", w.sync(0), syscall.EIO)
+	s.expect("the child's close", w.descriptors[1].Commit(context.Background()), syscall.EIO)
+	s.expect("sync of the other descriptor", w.sync(1), syscall.EIO)
+	s.expect("the next sync", w.sync(1), 0)
+	_ = w.close()
+}
+
 func TestMountsInScriptedSituations(t *testing.T) {
 	for _, length := range []int{smallLength, volumeLength} {
 		for name, script := range map[string]func(*stage, *mount, *mount, files.ID){
@@ -193,5 +210,6 @@ func TestMountsInScriptedSituations(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, %d bytes", name, length), func(t *testing.T) { playWithoutFindings(t, 1, onMounts(length, script)) })
 		}
 	}
+	t.Run("lost with power", func(t *testing.T) { playWithoutFindings(t, 1, onMounts(volumeLength, lostWithPower)) })
 	t.Run("removed while full", func(t *testing.T) { playWithoutFindings(t, 1, onMounts(volumeLength, removedWhileFull)) })
 }
