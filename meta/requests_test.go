@@ -32,6 +32,8 @@ var withoutRequestID = slices.Concat(
 		Daemons/Report Daemons/Attend Disks/ReportDisks Console/MakeLink ChunkServers/Attach ChunkServers/Starting Meta/PresentMds`),
 	// These name a lease's epoch or a chunk's version, and a repeat must be judged by the present ones.
 	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed`),
+	// These change only what the leader has in memory.
+	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall`),
 	// This has a nonce of its own, and its reply contains the cluster's key.
 	strings.Fields(`Meta/JoinMds`))
 
