@@ -19,8 +19,9 @@ const (
 // opens tells the leading metadata server which files are open here. The leader forgets what is not
 // renewed, so a message that is lost only delays other hosts.
 type opens struct {
-	c    *Client
-	wake chan struct{} // holds one: a state has changed
+	c       *Client
+	wake    chan struct{} // holds one: a state has changed
+	sending rwLock        // held from taking states until they are sent, so that closeAll waits for that
 
 	mu       sync.Mutex
 	sequence uint64
@@ -30,7 +31,7 @@ type opens struct {
 }
 
 func newOpens(c *Client) *opens {
-	return &opens{c: c, wake: make(chan struct{}, 1), states: map[ID]*metapb.OpenState{}, changed: map[ID]bool{}}
+	return &opens{c: c, sending: newRWLock(), wake: make(chan struct{}, 1), states: map[ID]*metapb.OpenState{}, changed: map[ID]bool{}}
 }
 
 // next returns a state that supersedes all earlier ones, without storing it.
@@ -88,8 +89,10 @@ func (o *opens) loop() {
 			all = true
 		}
 		var states []*metapb.OpenState
+		o.sending.Lock()
 		states, more = o.take(all)
 		o.send(states)
+		o.sending.Unlock()
 	}
 }
 
@@ -124,8 +127,10 @@ func (o *opens) send(states []*metapb.OpenState) {
 	}
 }
 
-// closeAll reports all files as closed.
+// closeAll reports all files as closed. The process may end afterwards.
 func (o *opens) closeAll() {
+	o.sending.Lock()
+	defer o.sending.Unlock()
 	o.mu.Lock()
 	var states []*metapb.OpenState
 	for id := range o.states {
