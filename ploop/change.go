@@ -76,7 +76,7 @@ func (t *Tree) one(s descriptor.State) (*image.Disk, error) {
 func (t *Tree) copyInto(s descriptor.State, to string, format Format) error {
 	preallocated := format.Preallocated
 	format.Preallocated = false // later, as zeros are left out here
-	f, err := t.files.Create(to)
+	f, err := t.files.Create(to, s.File)
 	if err != nil {
 		return err
 	}

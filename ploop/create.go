@@ -56,7 +56,7 @@ func createWhole(files Files, file string, write func(image.File) error) error {
 			return err
 		}
 	}
-	f, err := files.Create(unfinished)
+	f, err := files.Create(unfinished, "")
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func describeNew(files Files, name string, do func(*Tree) error) error {
 		return err
 	}
 	defer unlock()
-	t := &Tree{files: files, name: name, unlock: unlock}
+	t := &Tree{files: files, name: name, isNew: true, unlock: unlock}
 	if err := t.absent(name); err != nil {
 		return err
 	}

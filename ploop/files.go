@@ -17,8 +17,9 @@ import (
 // Files is the directory of a disk. Names are relative to it, and cannot lead out of it.
 type Files interface {
 	Open(name string, write bool) (image.File, error)
-	// Create creates a file that must not exist, and opens it for writing.
-	Create(name string) (image.File, error)
+	// Create creates a file that must not exist, and opens it for writing. It gets the owner, group
+	// and permissions of the file like. If like is empty or does not exist, the mode is 0600.
+	Create(name, like string) (image.File, error)
 	// Rename renames a file, and replaces the one that has the new name.
 	Rename(from, to string) error
 	Remove(name string) error
@@ -104,8 +105,28 @@ func (f Folder) Open(name string, write bool) (image.File, error) {
 }
 
 // Create implements Files.
-func (f Folder) Create(name string) (image.File, error) {
-	return f.openImage(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
+func (f Folder) Create(name, like string) (image.File, error) {
+	access, err := f.accessOf(like)
+	if err != nil {
+		return nil, err
+	}
+	file, err := f.create(name, access)
+	if err != nil {
+		return nil, err
+	}
+	return image.LockFile(file, true)
+}
+
+// create creates a file that must not exist. If access is nil, the file is private.
+func (f Folder) create(name string, access *access) (*os.File, error) {
+	file, err := f.open(name, os.O_RDWR|os.O_CREATE|os.O_EXCL)
+	if err != nil || access == nil {
+		return file, err
+	}
+	if err := access.apply(file); err != nil {
+		return nil, errors.Join(err, file.Close(), f.Remove(name))
+	}
+	return file, nil
 }
 
 // Header reads the header of an image, which may be in use.
@@ -140,7 +161,7 @@ func (f Folder) Sync() error {
 
 // Lock implements Files.
 func (f Folder) Lock() (unlock func(), err error) {
-	lock, err := f.open(descriptor.Name+".lck", os.O_CREATE|os.O_RDWR)
+	lock, err := f.openLock()
 	if errors.Is(err, unix.EROFS) {
 		return func() {}, nil // nobody can change it here
 	}
@@ -155,4 +176,25 @@ func (f Folder) Lock() (unlock func(), err error) {
 		return nil, err
 	}
 	return func() { lock.Close() }, nil
+}
+
+// openLock opens the lock file. A new one is accessible like the descriptor or, without that, to
+// the directory's owner, so that a command by root does not lock the disk's user out.
+func (f Folder) openLock() (*os.File, error) {
+	const name = descriptor.Name + ".lck"
+	if lock, err := f.open(name, os.O_RDWR); !errors.Is(err, fs.ErrNotExist) {
+		return lock, err
+	}
+	like, _ := f.accessOf(descriptor.Name) // reading the descriptor reports what is wrong with it
+	if like != nil {
+		like.mode |= 0o600
+	} else if dir, err := os.Stat(filepath.Clean(string(f))); err == nil {
+		like = newAccess(dir)
+		like.mode = 0o600
+	}
+	lock, err := f.create(name, like)
+	if errors.Is(err, fs.ErrExist) {
+		return f.open(name, os.O_RDWR)
+	}
+	return lock, err
 }

@@ -34,7 +34,7 @@ func (t *Tree) SnapshotLive(top *image.Disk, id descriptor.GUID) error {
 	if err := next.Check(); err != nil {
 		return err
 	}
-	f, err := t.files.Create(file)
+	f, err := t.createTop(file)
 	if err != nil {
 		return err
 	}

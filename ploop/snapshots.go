@@ -61,9 +61,14 @@ func (t *Tree) newTop(next *descriptor.Descriptor, file string, below *image.Dis
 	return t.save(next)
 }
 
+// createTop creates the file of the next top, for the users of the present one.
+func (t *Tree) createTop(file string) (image.File, error) {
+	return t.files.Create(file, t.Find(descriptor.Top).File)
+}
+
 // create makes an empty image that takes over the bitmaps of another disk, unless that is nil.
 func (t *Tree) create(file string, g image.Geometry, from *image.Disk) error {
-	f, err := t.files.Create(file)
+	f, err := t.createTop(file)
 	if err != nil {
 		return err
 	}

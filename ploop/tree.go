@@ -24,6 +24,7 @@ type Tree struct {
 
 	files  Files
 	name   string // of the descriptor
+	isNew  bool   // the descriptor does not exist yet
 	unlock func()
 }
 
@@ -85,7 +86,11 @@ func (t *Tree) save(d *descriptor.Descriptor) error {
 	if err := t.removeLeftover(temporary); err != nil {
 		return err
 	}
-	f, err := t.files.Create(temporary)
+	like := t.name
+	if t.isNew {
+		like = d.Find(descriptor.Top).File
+	}
+	f, err := t.files.Create(temporary, like)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func (m memory) Open(name string, _ bool) (image.File, error) {
 	return imagetest.File{File: f}, err
 }
 
-func (m memory) Create(name string) (image.File, error) {
+func (m memory) Create(name, _ string) (image.File, error) {
 	f, err := m.Mem.Create(name)
 	return imagetest.File{File: f}, err
 }

@@ -72,16 +72,34 @@ func (f *Folder) open(name string, id files.ID, write bool) (image.File, error) 
 }
 
 // Create implements ploop.Files.
-func (f *Folder) Create(name string) (image.File, error) {
+func (f *Folder) Create(name, like string) (image.File, error) {
 	in, base, err := f.parent(name)
 	if err != nil {
 		return nil, named(name, err)
 	}
-	info, err := f.disks.names.Create(f.ctx, in, base, files.New{Mode: 0o600})
+	attributes, err := f.attributesOf(like)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.disks.names.Create(f.ctx, in, base, attributes)
 	if err != nil {
 		return nil, named(name, err)
 	}
 	return f.open(name, info.ID, true)
+}
+
+// attributesOf returns the owner, group and permissions of a file, or those of a private file if
+// there is no such file.
+func (f *Folder) attributesOf(name string) (files.New, error) {
+	private := files.New{Mode: 0o600}
+	if name == "" {
+		return private, nil
+	}
+	info, err := f.disks.find(f.ctx, f.id, name)
+	if files.Errno(err) == syscall.ENOENT {
+		return private, nil
+	}
+	return files.New{Mode: info.Mode & 0o777, UID: info.UID, GID: info.GID}, named(name, err)
 }
 
 // Rename implements ploop.Files.
@@ -114,7 +132,7 @@ const lockName = "." + descriptor.Name + ".lock"
 
 // Lock implements ploop.Files.
 func (f *Folder) Lock() (unlock func(), err error) {
-	lock, err := f.Create(lockName)
+	lock, err := f.Create(lockName, descriptor.Name)
 	if errors.Is(err, fs.ErrExist) {
 		lock, err = f.Open(lockName, true)
 	}

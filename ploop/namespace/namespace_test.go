@@ -174,3 +174,32 @@ func TestFlushesOfOverwritesLeaveTheMetadataServersAlone(t *testing.T) {
 		t.Errorf("%d flushes have recorded %d times", flushes, len(recorded))
 	}
 }
+
+func TestASnapshotKeepsOwnerAndMode(t *testing.T) {
+	t.Parallel()
+	h := start(t)(1)
+	h.create(t)
+	lookup := func(name string) (info files.Info) {
+		info.ID = files.Root
+		for _, part := range []string{"guests", "one", name} {
+			var err error
+			info, err = h.names.Lookup(t.Context(), info.ID, part)
+			must(t, err)
+		}
+		return info
+	}
+	uid, gid, mode := uint32(1234), uint32(5678), uint32(0o660)
+	for _, name := range []string{descriptor.Name, "root.hds"} {
+		_, err := h.names.Change(t.Context(), lookup(name).ID, files.Changes{UID: &uid, GID: &gid, Mode: &mode})
+		must(t, err)
+	}
+	h.change(t, func(tree *ploop.Tree) error {
+		must(t, tree.Snapshot(monday))
+		for _, name := range []string{descriptor.Name, tree.Find(descriptor.Top).File} {
+			if got := lookup(name); got.UID != uid || got.GID != gid || got.Mode != mode {
+				t.Errorf("%s: %d:%d, mode %o", name, got.UID, got.GID, got.Mode)
+			}
+		}
+		return nil
+	})
+}
