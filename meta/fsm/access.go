@@ -75,6 +75,10 @@ func (tx *txn) clientMayMove(id uint64, n *fsmpb.Node) error {
 		return fmt.Errorf("renaming %s would move its quota: %w", tx.pathOf(id), ErrRestricted)
 	case n.Removed:
 		return fmt.Errorf("renaming the removed file %s: %w", tx.pathOf(id), ErrRestricted)
+	case n.Directory:
+		if below := tx.quotaBelow(id); below != 0 {
+			return fmt.Errorf("renaming %s would move the quota of %s: %w", tx.pathOf(id), tx.pathOf(below), ErrRestricted)
+		}
 	}
 	return nil
 }

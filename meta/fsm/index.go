@@ -21,7 +21,8 @@ import (
 //	255                            -> indexVersion u64, applied u64
 //
 // It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date,
-// so commands need not know it, and no command's result depends on it.
+// so commands need not know it. A command that reads it must use txn.currentIDs, or its result
+// would depend on how entries are batched.
 //
 // Earlier releases carry the bucket along in their snapshots without updating it. The last key
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
@@ -220,6 +221,22 @@ func (tx *txn) storeIndex() {
 	}
 	tx.delta = indexDelta{}
 	tx.put(tx.index, stampKey, tx.stamp())
+}
+
+// currentIDs returns the members of a set in ascending order, with the changes that this
+// transaction has not stored yet.
+func (tx *txn) currentIDs(set Set) []uint64 {
+	values := map[uint64]uint64{}
+	for _, key := range keysWith(tx.index, []byte{byte(set)}) {
+		values[number(key[1:])] = number(tx.index.Get(key))
+	}
+	for m, change := range tx.delta.members {
+		if m.set == set {
+			values[m.id] += change
+		}
+	}
+	maps.DeleteFunc(values, func(_, value uint64) bool { return value == 0 })
+	return slices.Sorted(maps.Keys(values))
 }
 
 func (tx *txn) stamp() []byte { return append(nodeKey(indexVersion), tx.cluster.Get(appliedKey)...) }

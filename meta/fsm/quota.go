@@ -44,6 +44,21 @@ func (tx *txn) limits(directory uint64, yield func(id uint64, n *fsmpb.Node) boo
 	}
 }
 
+// quotaBelow returns a directory with a quota in the subtree of a directory, or 0. It walks up from
+// each quota, so its cost does not depend on the number of files.
+func (tx *txn) quotaBelow(directory uint64) uint64 {
+	visited := map[uint64]bool{}
+	for _, limited := range tx.currentIDs(Limited) {
+		for id := limited; id != 0 && !visited[id]; id = tx.node(id).GetParent() {
+			if id == directory {
+				return limited
+			}
+			visited[id] = true
+		}
+	}
+	return 0
+}
+
 // quotas returns the quotas that hold for a file or directory.
 func (tx *txn) quotas(id uint64, n *fsmpb.Node) (out []Quota) {
 	if !n.Directory {
