@@ -196,6 +196,14 @@ func (a *app) setConsoleAccount(cmd *cobra.Command, name string, request *metapb
 // consolePassword asks twice for a new password. Without a terminal it reads a line of standard
 // input.
 func (a *app) consolePassword() (string, error) {
+	password, err := a.readConsolePassword()
+	if err != nil {
+		return "", err
+	}
+	return password, refuseBlank(password)
+}
+
+func (a *app) readConsolePassword() (string, error) {
 	if !a.interactive {
 		return a.secretLine(signin.MaxPassword)
 	}

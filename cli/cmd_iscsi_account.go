@@ -61,7 +61,7 @@ func checkSecret(secret []byte) ([]byte, error) {
 	if len(secret) < minSecret || len(secret) > maxSecret {
 		return nil, usagef("a CHAP password has %d to %d bytes (Windows takes 16 at most)", minSecret, maxSecret)
 	}
-	return secret, nil
+	return secret, refuseBlank(string(secret))
 }
 
 func (a *app) accountCreateCommand() *cobra.Command {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"pstorage/meta/smallfile"
 )
@@ -34,13 +35,35 @@ func (p passwords) try(attempt func(password string) error, wrong func(error) bo
 
 // password reads a password from a file or, if ask is set, from the terminal, twice for a new one.
 // Otherwise it returns the empty one.
-func (a *app) password(ask bool, file string, isNew bool) (passwords, error) {
+func (a *app) password(ask bool, file string, isNew bool) (p passwords, err error) {
 	switch {
 	case file != "":
-		return readPasswordFile(file)
-	case !ask:
+		p, err = readPasswordFile(file)
+	case ask:
+		p, err = a.typedPassword(isNew)
+	default:
 		return passwords{""}, nil
-	case !a.interactive:
+	}
+	if err == nil && isNew { // an existing cluster may have a blank password
+		err = refuseBlank(p[0])
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// refuseBlank fails if a new secret has no visible character.
+func refuseBlank(secret string) error {
+	visible := func(r rune) bool { return !unicode.In(r, unicode.White_Space, unicode.Cc, unicode.Cf) }
+	if !strings.ContainsFunc(smallfile.Decode([]byte(secret)), visible) {
+		return usagef("the password is blank: choose one with visible characters")
+	}
+	return nil
+}
+
+func (a *app) typedPassword(isNew bool) (passwords, error) {
+	if !a.interactive {
 		return nil, usagef("-p asks for the password, but there is no terminal: give --password-file")
 	}
 	first, err := a.prompt("Please enter password for cluster: ")

@@ -41,3 +41,38 @@ func TestAnAddressIsAddedToAListInUTF16(t *testing.T) {
 		t.Errorf("%q, %v", text, err)
 	}
 }
+
+func TestABlankPasswordJoinsButCreatesNoCluster(t *testing.T) {
+	for _, saved := range []string{"   \n", "\t", "\ufeff\r\n", "\ufeff \n", "\u00a0\n", "\xff\xfe", "\xff\xfe \x00"} {
+		path := filepath.Join(t.TempDir(), "password")
+		if err := os.WriteFile(path, []byte(saved), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := new(app).password(false, path, true); exitCode(err) != exitUsage {
+			t.Errorf("%q for a new cluster: %q, %v", saved, got, err)
+		}
+		if got, err := new(app).password(false, path, false); !slices.Contains(got, strings.TrimRight(saved, "\r\n")) {
+			t.Errorf("%q for joining: %q, %v", saved, got, err)
+		}
+	}
+}
+
+func TestNoNewSecretIsBlank(t *testing.T) {
+	for secret, want := range map[string]int{strings.Repeat(" ", 14): exitUsage, " correct horse ": 0} {
+		for _, interactive := range []bool{false, true} {
+			given := func() *app {
+				return &app{interactive: interactive, in: strings.NewReader(secret + "\n"), err: io.Discard,
+					readPassword: func() ([]byte, error) { return []byte(secret), nil }}
+			}
+			if _, err := given().secret(); exitCode(err) != want {
+				t.Errorf("CHAP secret %q: %v", secret, err)
+			}
+			if _, err := given().consolePassword(); exitCode(err) != want {
+				t.Errorf("console password %q: %v", secret, err)
+			}
+			if _, err := given().password(true, "", true); interactive && exitCode(err) != want {
+				t.Errorf("cluster password %q: %v", secret, err)
+			}
+		}
+	}
+}
