@@ -22,7 +22,7 @@ type Format struct {
 // not nil, fills the disk. The image gets its name, and then its descriptor, when that is done. If
 // something fails, nothing is left.
 func Create(files Files, name, file string, format Format, contents func(*image.Disk) error) error {
-	return describeNew(files, name, func(t *Tree) error {
+	return describeNew(files, name, file, func(t *Tree) error {
 		if err := CreateImage(files, file, format, contents); err != nil {
 			return err
 		}
@@ -92,11 +92,14 @@ func (t *Tree) exists(file string) (bool, error) {
 // Restore makes a descriptor for an image that has lost its own. raw: the image has the plain
 // contents of a disk, in clusters of the given size.
 func Restore(files Files, name, file string, raw bool, cluster int64) error {
-	return describeNew(files, name, func(t *Tree) error { return t.describe(file, raw, cluster, false) })
+	return describeNew(files, name, file, func(t *Tree) error { return t.describe(file, raw, cluster, false) })
 }
 
-// describeNew calls do for a disk that has no descriptor yet.
-func describeNew(files Files, name string, do func(*Tree) error) error {
+// describeNew calls do for a disk that has no descriptor yet, and whose image is file.
+func describeNew(files Files, name, file string, do func(*Tree) error) error {
+	if err := descriptor.CheckFile(file); err != nil {
+		return err
+	}
 	unlock, err := files.Lock()
 	if err != nil {
 		return err

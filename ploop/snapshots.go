@@ -252,6 +252,9 @@ func (t *Tree) mergeUp(lower descriptor.State, into string) error {
 	file := lower.File
 	if into != "" {
 		file = into
+		if err := descriptor.CheckFile(into); err != nil {
+			return err
+		}
 		if err := t.copy(lower, into, 0); err != nil {
 			return err
 		}

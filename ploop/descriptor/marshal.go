@@ -1,5 +1,7 @@
 package descriptor
 
+import "fmt"
+
 // skeleton is what a new descriptor is made from.
 const skeleton = `<?xml version="1.0"?><Virtuozzo_disk_image><Disk_Parameters/><StorageData><Storage/></StorageData>` +
 	`<Snapshots><TopGUID/></Snapshots></Virtuozzo_disk_image>`
@@ -20,6 +22,22 @@ func (d *Descriptor) Marshal() []byte {
 	d.writeStorage(root.child("StorageData").child("Storage"))
 	d.writeShots(root.child("Snapshots"))
 	return document.encode()
+}
+
+// CheckFile fails if a descriptor cannot name an image: Parse would refuse the name, or read
+// another one.
+func CheckFile(name string) error {
+	if _, err := local(name, ""); err != nil {
+		return err
+	}
+	e := newElement("Image")
+	e.set("File", name)
+	document := element{content: []any{e}}
+	if parsed, err := parseXML(document.encode()); err != nil || parsed.child("").text("File") != name {
+		return fmt.Errorf("a descriptor cannot name the image %q: use a UTF-8 name without control characters "+
+			"or surrounding white space", name)
+	}
+	return nil
 }
 
 // writeSize keeps the geometry unless the size has changed, since guests may depend on it.
