@@ -111,3 +111,19 @@ func TestAnAddressIsProbedUntilItWasServed(t *testing.T) {
 		}
 	})
 }
+
+func TestTheStatusNamesAnAddressThatCannotMove(t *testing.T) {
+	inLab(t, func(l *lab) {
+		for name, last := range map[string]int{"moves": 1, "pinned": 201} {
+			l.resource(name, last)
+			l.served(name, time.Second)
+		}
+		time.Sleep(time.Second)
+		if r := l.status("pinned"); r.Status != hapb.Resource_ACTIVE || !strings.Contains(r.Reason, "10.0.0.201 is host node-b's own") {
+			t.Errorf("on a host's address: %v", r)
+		}
+		if r := l.status("moves"); r.Reason != "" {
+			t.Errorf("on an address of its own: %v", r)
+		}
+	})
+}

@@ -128,7 +128,7 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 	case serves && s.unreachable(r) != "":
 		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.unreachable(r))
 	case serves:
-		return hapb.Resource_ACTIVE, s.waiting[r.Name]
+		return hapb.Resource_ACTIVE, cmp.Or(s.waiting[r.Name], s.pinned(r))
 	case s.waiting[r.Name] != "":
 		return hapb.Resource_WAITING, s.waiting[r.Name]
 	}
@@ -136,6 +136,19 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_STARTING, "it gets a node soon"
 	}
 	return hapb.Resource_STARTING, cmp.Or(last.GetFailure(), "node "+s.nameOf(r.Node)+" has not started it yet")
+}
+
+// pinned says why a resource that its node serves cannot fail over: one of its addresses is in the
+// host's own network configuration. It is empty if none is. s.mu is held.
+func (s *Service) pinned(r *fsmpb.Resource) string {
+	own := s.own(s.sessions[r.Node])
+	for _, ip := range addressesOf(r) {
+		if slices.Contains(own, ip) {
+			return fmt.Sprintf("it cannot fail over: address %s is host %s's own; use an address that no host has",
+				ip, s.nameOf(r.Node))
+		}
+	}
+	return ""
 }
 
 // unreachable says why no client can reach a resource whose node serves it; empty: nothing is known
