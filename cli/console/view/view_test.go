@@ -100,6 +100,32 @@ func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 	}
 }
 
+func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
+	front := []FrontEnd{{Host: "h1", URLs: []string{"iscsi://192.0.2.1:3260"}}, {Host: "h2", URLs: []string{"iscsi://192.0.2.2:3260"}}}
+	type exports = []print.NBDExport
+	for name, c := range map[string]struct {
+		Serving
+		want string
+	}{
+		"open":       {Serving{Exports: exports{{Volume: "db"}}}, "h1h2"},
+		"clients":    {Serving{Exports: exports{{Volume: "db", Clients: []string{"unix"}}}}, ""},
+		"read-only":  {Serving{Exports: exports{{Volume: "db", ReadOnly: true}}}, ""},
+		"one open":   {Serving{Exports: exports{{Volume: "db", ReadOnly: true}, {Volume: "db"}}}, "h1h2"},
+		"address":    {Serving{Exports: exports{{Volume: "db"}, {Volume: "db", Address: "192.0.2.9"}}}, ""},
+		"host":       {Serving{Exports: exports{{Volume: "db", Hosts: []string{"h2"}}}}, "h2"},
+		"snapshot":   {Serving{Exports: exports{{Volume: "db", Snapshot: "s", ReadOnly: true}}}, "h1h2"},
+		"name taken": {Serving{Targets: []print.Target{{IQN: "iqn.2014-04.com.pstorage:db"}}}, ""},
+	} {
+		c.FrontEnds = front
+		_, ways := c.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/db"}}, &print.Status{})[0])
+		got := ""
+		for _, way := range ways {
+			got += way.Host
+		}
+		expect(t, name+": "+got, name+": "+c.want)
+	}
+}
+
 func TestNamesStayTextInTheCommandsThatAttachAVolume(t *testing.T) {
 	nbd := nbdWay("h", url.URL{Scheme: "nbd", Host: "h:1"}, print.NBDExport{Name: "-a,b $(c)"})
 	iscsi := Way{Addresses: []string{"h:1"}, Name: "iqn.t:x", LUN: 2, Account: "o'n,e"}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"pstorage/cli/print"
+	"pstorage/target/iscsi"
 )
 
 // Default ports, for addresses without one.
@@ -88,7 +89,7 @@ func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 		for _, at := range nbd {
 			overNBD = append(overNBD, f.exported(at, v.Name, exports)...)
 		}
-		if len(portals) > 0 && v.target != "" {
+		if len(portals) > 0 && s.isOwnTarget(v) && !f.restricts(exports) {
 			overISCSI = append(overISCSI, Way{Host: f.Host, Addresses: portals, Name: v.target, LUN: 1})
 		}
 	}
@@ -99,6 +100,30 @@ func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 		slices.SortStableFunc(ways, func(a, b Way) int { return rank(a) - rank(b) })
 	}
 	return overNBD, overISCSI
+}
+
+// isOwnTarget reports whether a volume has an iSCSI name that no registered target has taken.
+func (s Serving) isOwnTarget(v *Volume) bool {
+	folded := iscsi.TargetName(v.Name)
+	return v.target != "" && !slices.ContainsFunc(s.Targets, func(t print.Target) bool { return t.IQN == folded })
+}
+
+// restricts reports whether a volume's exports keep the front end from serving it over iSCSI. The
+// rule is that of openVolumes in package target.
+func (f FrontEnd) restricts(exports []print.NBDExport) bool {
+	open := len(exports) == 0
+	for _, e := range exports {
+		if e.Address != "" {
+			return true
+		}
+		open = open || len(e.Clients) == 0 && !e.ReadOnly && f.serves(e)
+	}
+	return !open
+}
+
+// serves reports whether an export is for the front end's host.
+func (f FrontEnd) serves(e print.NBDExport) bool {
+	return len(e.Hosts) == 0 || slices.Contains(e.Hosts, f.Host)
 }
 
 // addresses returns where the front end listens. Its host's name stands for all of its addresses.
@@ -126,7 +151,7 @@ func (f FrontEnd) exported(at url.URL, volume string, exports []print.NBDExport)
 		return []Way{nbdWay(f.Host, at, print.NBDExport{Name: volume})}
 	}
 	for _, e := range exports {
-		if e.Address == "" && (len(e.Hosts) == 0 || slices.Contains(e.Hosts, f.Host)) {
+		if e.Address == "" && f.serves(e) {
 			ways = append(ways, nbdWay(f.Host, at, e))
 		}
 	}
