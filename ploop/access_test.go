@@ -13,7 +13,7 @@ import (
 	"pstorage/ploop/image"
 )
 
-// readerACL is user::rw-, user:4242:r--, group::---, mask::r--, other::--- in the kernel's encoding.
+// readerACL is user::rw-, user:4242:r--, group::---, mask::r--, other::--- as an attribute.
 const readerACL = "\x02\x00\x00\x00" + "\x01\x00\x06\x00\xff\xff\xff\xff" + "\x02\x00\x04\x00\x92\x10\x00\x00" +
 	"\x04\x00\x00\x00\xff\xff\xff\xff" + "\x10\x00\x04\x00\xff\xff\xff\xff" + "\x20\x00\x00\x00\xff\xff\xff\xff"
 
