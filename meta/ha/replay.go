@@ -9,8 +9,8 @@ import (
 )
 
 // Replay builds the reply to a call that was already executed. Like the first reply, it describes a
-// node or a resource in its present state. It returns nil, nil for the requests of other services and
-// for empty replies.
+// node or a resource in its present state. It returns nil, nil for the requests of other services
+// and for empty replies.
 func (s *Service) Replay(_ context.Context, req, _ any) (proto.Message, error) {
 	switch in := req.(type) {
 	case *hapb.JoinRequest:

@@ -15,7 +15,8 @@ const classes = int(scsi.UnmapData) + 1
 // latencyBuckets reach from 20 microseconds to 10 seconds.
 var latencyBuckets = prometheus.ExponentialBuckets(20e-6, 2, 20)
 
-// maxDetailed is how many volumes may be in use before their histograms are published in short form.
+// maxDetailed is how many volumes may be in use before their histograms are published in short
+// form.
 const maxDetailed = 32
 
 // metrics of a server.
