@@ -175,6 +175,12 @@ func (c *Client) Parent(ctx context.Context, folder ID) (ID, error) {
 	return ID(i.Parent), nil
 }
 
+// Locate implements Locator.
+func (c *Client) Locate(ctx context.Context, id ID) (Location, error) {
+	i, err := c.cfg.Meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(id)})
+	return Location{Parent: ID(i.GetParent()), Name: i.GetName(), Path: i.GetPath(), Target: i.GetTarget()}, err
+}
+
 // Create implements Namespace.
 func (c *Client) Create(ctx context.Context, folder ID, name string, n New) (Info, error) {
 	in := &metapb.MakeInodeRequest{Folder: uint64(folder), Name: name, Kind: metapb.InodeKind(n.Kind),
@@ -322,4 +328,7 @@ func (c *Client) Space(ctx context.Context) (Space, error) {
 	return Space{Total: int64(a.GetCapacity()), Free: int64(a.GetAvailable()), Files: s.GetFiles()}, err
 }
 
-var _ Namespace = (*Client)(nil)
+var (
+	_ Namespace = (*Client)(nil)
+	_ Locator   = (*Client)(nil)
+)

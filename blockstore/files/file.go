@@ -157,7 +157,7 @@ func (n *inode) write(ctx context.Context, p []byte, offset int64) error {
 			n.changeSmall(max(n.size(), offset+int64(len(p))), p, offset)
 			return nil
 		}
-		if err := n.grow(ctx); err != nil {
+		if err := n.growWhenSpace(ctx); err != nil {
 			return err
 		}
 	}
@@ -195,7 +195,7 @@ func (n *inode) truncate(ctx context.Context, size int64) error {
 			n.changeSmall(size, nil, 0)
 			return nil
 		}
-		if err := n.grow(ctx); err != nil {
+		if err := n.growWhenSpace(ctx); err != nil {
 			return err
 		}
 	}
@@ -229,7 +229,14 @@ func (n *inode) Punch(ctx context.Context, offset, length int64) error {
 		if n.small != nil || from >= to {
 			return n.write(ctx, make([]byte, end-offset), offset)
 		}
-		return errors.Join(n.write(ctx, make([]byte, from-offset), offset), n.volume.punch(ctx, from, to-from), n.write(ctx, make([]byte, end-to), to))
+		// The partial sectors may need space, so they come before anything is discarded.
+		if err := n.write(ctx, make([]byte, from-offset), offset); err != nil {
+			return err
+		}
+		if err := n.write(ctx, make([]byte, end-to), to); err != nil {
+			return err
+		}
+		return n.volume.punch(ctx, from, to-from)
 	})
 }
 

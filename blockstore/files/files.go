@@ -143,6 +143,20 @@ type ReadOpener interface {
 	OpenForReading(ctx context.Context, id ID) (File, error)
 }
 
+// Location is where a file, a directory or a symbolic link is now.
+type Location struct {
+	Parent ID
+	Name   string
+	Path   string // from Root, with a leading slash
+	Target string // of a symbolic link
+}
+
+// Locator is a Namespace in which other clients rename files.
+type Locator interface {
+	// Locate returns the current name of a file, a directory or a symbolic link.
+	Locate(ctx context.Context, id ID) (Location, error)
+}
+
 // SpaceWaiter is a Namespace whose writes can wait for space in a full cluster.
 type SpaceWaiter interface {
 	// WaitsForSpace reports whether a write to the file waits for space.

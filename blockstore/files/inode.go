@@ -30,6 +30,9 @@ type inode struct {
 	version   atomic.Uint64          // grows when the content is loaded, and others may have changed it
 	losses    losses
 
+	growing atomic.Bool   // a small file waits for space to become a volume
+	aborts  atomic.Uint64 // counts the calls of StopWaitingForSpace
+
 	users    int           // Files; Client.mu
 	writers  int           // those of them that are open for writing; Client.mu
 	written  bool          // there was a writer; Client.mu

@@ -159,6 +159,7 @@ func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
 	}
 	s := n.small
 	n.small, n.volume, n.dropped = nil, v, nil
+	n.leased.Store(v) // the write that has opened it may wait for space before it releases mu
 	n.lastSmall.Store(nil)
 	n.version.Add(1)
 	n.setClaimed(false)

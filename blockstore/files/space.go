@@ -2,6 +2,7 @@ package files
 
 import (
 	"context"
+	"syscall"
 	"time"
 
 	"pstorage/blockstore/block"
@@ -10,25 +11,48 @@ import (
 // spaceCheckInterval is how often a slow write checks whether it should stop waiting for space.
 const spaceCheckInterval = 250 * time.Millisecond
 
+// growRetryInterval is the pause between attempts to move a small file to chunks in a full cluster.
+// Each attempt costs several entries of the metadata log.
+const growRetryInterval = time.Second
+
 // WaitsForSpace implements SpaceWaiter.
 func (c *Client) WaitsForSpace(id ID) bool {
-	v := c.volumeOf(id)
-	return v != nil && v.WaitsForSpace()
+	n := c.inodeOf(id)
+	if n == nil {
+		return false
+	}
+	v := n.leased.Load()
+	return n.growing.Load() || v != nil && v.WaitsForSpace()
 }
 
 // StopWaitingForSpace implements SpaceWaiter.
 func (c *Client) StopWaitingForSpace(id ID) {
-	if v := c.volumeOf(id); v != nil {
-		v.aborts.Add(1)
+	if n := c.inodeOf(id); n != nil {
+		n.aborts.Add(1)
 	}
 }
 
-// volumeOf returns the volume of a file whose lease is held here, or nil.
-func (c *Client) volumeOf(id ID) *volume {
-	if n := c.inodeOf(id); n != nil {
-		return n.leased.Load()
+// growWhenSpace is grow that waits for space as a write does. The content stays in the metadata
+// between the attempts. mu is held exclusively.
+func (n *inode) growWhenSpace(ctx context.Context) error {
+	defer n.growing.Store(false)
+	began, aborts := time.Now(), n.aborts.Load()
+	for {
+		err := n.grow(ctx)
+		left := n.c.cfg.RoomWait - time.Since(began)
+		if Errno(err) != syscall.ENOSPC || n.small == nil || left <= 0 {
+			return err
+		}
+		n.growing.Store(true)
+		select {
+		case <-time.After(min(left, growRetryInterval)):
+		case <-ctx.Done():
+		case <-n.c.alive.Done():
+		}
+		if ended(ctx) || ended(n.c.alive) || n.aborts.Load() != aborts {
+			return err
+		}
 	}
-	return nil
 }
 
 // awaitWrites waits for writes to complete. Those that wait for space fail with ENOSPC once ctx has

@@ -29,10 +29,10 @@ type volume struct {
 	tainted  int64         // from length up to here, bytes may not be zeros
 	modified *atomic.Int64 // as inode.modified
 	losses   *losses
-	changes  atomic.Uint64 // counts the operations that have changed data
-	flushed  atomic.Uint64 // how many of them a flush has covered
-	aborts   atomic.Uint64 // counts the calls of StopWaitingForSpace
-	changed  atomic.Bool   // the user has changed the file under this lease
+	aborts   *atomic.Uint64 // as inode.aborts
+	changes  atomic.Uint64  // counts the operations that have changed data
+	flushed  atomic.Uint64  // how many of them a flush has covered
+	changed  atomic.Bool    // the user has changed the file under this lease
 	record   record
 
 	// alive bounds commits in place of the callers' contexts: the outcome of an abandoned commit is
@@ -59,7 +59,7 @@ type bounds func() (length, tainted int64)
 
 func newVolume(n *inode, v *blockstore.Volume) *volume {
 	size, capacity := v.Length()
-	out := &volume{Volume: v, length: size, tainted: capacity, modified: &n.modified, losses: &n.losses}
+	out := &volume{Volume: v, length: size, tainted: capacity, modified: &n.modified, losses: &n.losses, aborts: &n.aborts}
 	out.alive, out.cancel = context.WithCancel(n.c.alive)
 	r := &out.record
 	r.mu, r.size, r.capacity, r.reverts = newRWLock(), size, capacity, capacity

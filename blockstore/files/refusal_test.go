@@ -1,0 +1,86 @@
+package files_test
+
+import (
+	"bytes"
+	"context"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/blockstore"
+	"pstorage/blockstore/files"
+	"pstorage/meta/client"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+func TestALUNKeepsItsLengthAndData(t *testing.T) {
+	t.Parallel()
+	k, ctx := start(t), t.Context()
+	h := k.mount(t)
+	const size = 1 << 20
+	_, err := h.meta.CreateTarget(ctx, &targetpb.CreateTargetRequest{Name: "t", Portals: []*targetpb.Portal{{Address: "127.0.0.1"}}})
+	wants(t, "target", err, 0)
+	_, err = h.meta.AddLun(ctx, &targetpb.AddLunRequest{Name: "t", Number: 1, Size: size})
+	wants(t, "LUN", err, 0)
+	lun, err := h.meta.Lookup(ctx, &metapb.LookupRequest{Path: "/iscsi/t/1"})
+	wants(t, "lookup", err, 0)
+	f, want := h.open(t, files.ID(lun.Id)), bytes.Repeat([]byte{7}, size)
+	wants(t, "write", f.WriteAt(ctx, want, 0), 0)
+	for _, length := range []int64{0, size - 1, size + 512} {
+		wants(t, "truncate", f.Truncate(ctx, length), syscall.EBUSY)
+	}
+	wants(t, "write across the end", f.WriteAt(ctx, make([]byte, 1024), size-512), syscall.EBUSY)
+	wants(t, "close", f.Close(), 0)
+	wants(t, "unmount", h.Close(), 0)
+	wantContent(t, k.mount(t).open(t, files.ID(lun.Id)), want)
+}
+
+// noChunks are metadata servers that allocate no chunks while full is set.
+type noChunks struct {
+	*client.Client
+	full *atomic.Bool
+}
+
+func (m noChunks) Allocate(ctx context.Context, in *metapb.AllocateRequest, o ...grpc.CallOption) (*metapb.AllocateReply, error) {
+	if m.full.Load() {
+		return nil, status.Error(codes.ResourceExhausted, "the cluster is full")
+	}
+	return m.Client.Allocate(ctx, in, o...)
+}
+
+func TestASmallFileWaitsForSpaceToGrow(t *testing.T) {
+	t.Parallel()
+	k, ctx := start(t), t.Context()
+	meta, id := noChunks{k.mount(t).meta, new(atomic.Bool)}, blockstore.Identity{ID: [16]byte{99}, Incarnation: 1}
+	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: id})
+	wants(t, "store", err, 0)
+	defer store.Close()
+	h := &host{Client: files.NewClient(files.Config{Meta: meta, Store: store, Identity: id, RoomWait: time.Hour})}
+	defer h.Close()
+	f, small, more := h.create(t, "f"), []byte("small"), make([]byte, files.MaxSmall)
+	wants(t, "write", f.WriteAt(ctx, small, 0), 0)
+	info, err := f.Info(ctx)
+	wants(t, "info", err, 0)
+	appendAnd := func(then func()) error {
+		done := make(chan error, 1)
+		go func() { done <- f.WriteAt(ctx, more, int64(len(small))) }()
+		for !h.WaitsForSpace(info.ID) {
+			if time.Sleep(time.Millisecond); len(done) > 0 {
+				t.Fatalf("the write did not wait: %v", <-done)
+			}
+		}
+		then()
+		return <-done
+	}
+	meta.full.Store(true)
+	wants(t, "write that is stopped", appendAnd(func() { h.StopWaitingForSpace(info.ID) }), syscall.ENOSPC)
+	wantContent(t, f, small)
+	wants(t, "write that finds space", appendAnd(func() { meta.full.Store(false) }), 0)
+	wantContent(t, f, append(small, more...))
+}
