@@ -43,37 +43,48 @@ func (s *system) file(handle uint64) *openFile {
 func (s *system) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	if in.Mode&openKill != 0 {
-		if err := s.dropRights(c, files.ID(in.NodeId)); err != nil {
-			return s.nodeStatus(err)
-		}
-	}
-	return s.pathStatus(c, s.openFor(c, files.ID(in.NodeId), in.Flags, out))
-}
-
-// openFor opens a file with the flags of open(2), and gives it a handle.
-func (s *system) openFor(c *call, id files.ID, flags uint32, out *fuse.OpenOut) error {
-	out.OpenFlags = direct
-	open := s.openForWriting
-	if flags&unix.O_ACCMODE == unix.O_RDONLY && flags&unix.O_TRUNC == 0 {
-		out.OpenFlags |= fuse.FOPEN_NOFLUSH
-		open = s.openForReading
-	}
-	file, err := open(c, id)
+	id := files.ID(in.NodeId)
+	file, err := s.openExisting(c, id, in)
 	if err != nil {
-		return err
+		return s.pathStatus(c, err)
 	}
-	if flags&unix.O_TRUNC != 0 {
-		if err := file.Truncate(c, 0); err != nil {
-			return errors.Join(err, file.Close())
-		}
-	}
-	handle, opened := s.addHandle(id, file)
-	if out.Fh = handle; flags&unix.O_TRUNC != 0 {
+	if opened := s.reply(id, file, in.Flags, out); in.Flags&unix.O_TRUNC != 0 {
 		opened.node.appends.reset()
 		opened.node.appends.reported(0)
 	}
-	return nil
+	return fuse.OK
+}
+
+// opener opens a file.
+type opener func(*call, files.ID) (files.File, error)
+
+// onlyReads reports whether the flags of open(2) leave the file unchanged.
+func onlyReads(flags uint32) bool {
+	return flags&unix.O_ACCMODE == unix.O_RDONLY && flags&unix.O_TRUNC == 0
+}
+
+// openExisting opens a file that the kernel has found by a name.
+func (s *system) openExisting(c *call, id files.ID, in *fuse.OpenIn) (files.File, error) {
+	if onlyReads(in.Flags) {
+		return s.openForReading(c, id)
+	}
+	file, err := s.openByName(c, id, s.openForWriting)
+	if err != nil || in.Flags&unix.O_TRUNC == 0 {
+		return file, err
+	}
+	if err := s.resize(c, id, file, 0, in.Mode&openKill != 0); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return file, nil
+}
+
+// reply gives a file a handle, and describes it to the kernel. flags are those of open(2).
+func (s *system) reply(id files.ID, file files.File, flags uint32, out *fuse.OpenOut) (opened *openFile) {
+	if out.OpenFlags = direct; onlyReads(flags) {
+		out.OpenFlags |= fuse.FOPEN_NOFLUSH
+	}
+	out.Fh, opened = s.addHandle(id, file)
+	return opened
 }
 
 func (s *system) openForReading(c *call, id files.ID) (files.File, error) {
@@ -116,10 +127,16 @@ func (s *system) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, 
 	if err != nil {
 		return s.status(err)
 	}
-	if err := s.openFor(c, info.ID, in.Flags&^unix.O_TRUNC, &out.OpenOut); err != nil {
+	flags, open := in.Flags&^unix.O_TRUNC, s.openForWriting
+	if onlyReads(flags) {
+		open = s.openForReading
+	}
+	file, err := open(c, info.ID)
+	if err != nil {
 		return s.nodeStatus(err)
 	}
-	return s.entry(info, nil, &out.EntryOut)
+	s.reply(info.ID, file, flags, &out.OpenOut)
+	return s.entry(entryName{files.ID(in.NodeId), name}, info, nil, &out.EntryOut)
 }
 
 // Release implements fuse.RawFileSystem. Nobody waits for its result: errors were told by Flush.
@@ -203,20 +220,31 @@ func write(c *call, file *openFile, in *fuse.WriteIn, data []byte) (err error) {
 	return err
 }
 
-// truncate sets the length of a file, which need not be open. drop: the caller could not set the
-// file's rights.
-func (s *system) truncate(c *call, id files.ID, size uint64, drop bool) error {
+// truncate sets the length of a file, by its descriptor or by its path.
+func (s *system) truncate(c *call, in *fuse.SetAttrIn, size uint64) (err error) {
+	id := files.ID(in.NodeId)
+	var file files.File
+	if _, byDescriptor := in.GetFh(); byDescriptor {
+		file, err = s.names.Open(c, id)
+	} else {
+		file, err = s.openByName(c, id, s.openForWriting)
+	}
+	if err != nil {
+		return err
+	}
+	s.node(id).appends.reset()
+	return errors.Join(s.resize(c, id, file, int64(size), in.Valid&fuse.FATTR_KILL_SUIDGID != 0), file.Close())
+}
+
+// resize sets the length of an open file. drop: the caller could not set the file's setuid and
+// setgid bits. They are cleared first, so that a changed program never has them.
+func (s *system) resize(c *call, id files.ID, file files.File, size int64, drop bool) error {
 	if drop {
 		if err := s.dropRights(c, id); err != nil {
 			return err
 		}
 	}
-	file, err := s.names.Open(c, id)
-	if err != nil {
-		return err
-	}
-	s.node(id).appends.reset()
-	return errors.Join(file.Truncate(c, int64(size)), file.Close())
+	return file.Truncate(c, size)
 }
 
 // Flush implements fuse.RawFileSystem: a program closes the file, and waits for what became of its
@@ -247,9 +275,9 @@ func (s *system) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.St
 		err = file.Allocate(c, offset, length, keep)
 	case unix.FALLOC_FL_PUNCH_HOLE:
 		err = file.Punch(c, offset, length)
-	case unix.FALLOC_FL_ZERO_RANGE:
-		if err = file.Punch(c, offset, length); err == nil {
-			err = file.Allocate(c, offset, length, keep)
+	case unix.FALLOC_FL_ZERO_RANGE: // the new length may be refused, so it comes first
+		if err = file.Allocate(c, offset, length, keep); err == nil {
+			err = file.Punch(c, offset, length)
 		}
 	default:
 		err = unix.EOPNOTSUPP

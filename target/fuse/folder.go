@@ -58,7 +58,7 @@ func (s *system) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.
 	return s.readFolder(cancel, in, func(e fuse.DirEntry, info *files.Info) bool {
 		entry := out.AddDirLookupEntry(e)
 		if entry != nil && info != nil {
-			s.fillEntry(*info, entry)
+			s.fillEntry(entryName{files.ID(in.NodeId), e.Name}, *info, entry)
 			s.yieldToRemoval(nil, *info, entry)
 		}
 		return entry != nil

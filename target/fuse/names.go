@@ -30,7 +30,7 @@ func (s *system) create(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	c := newCall(cancel, in)
 	defer c.finish()
 	info, err := s.make(c, in, name, n)
-	return s.entry(info, err, out)
+	return s.entry(entryName{files.ID(in.NodeId), name}, info, err, out)
 }
 
 func (s *system) make(c *call, in *fuse.InHeader, name string, n files.New) (files.Info, error) {
@@ -43,7 +43,7 @@ func (s *system) make(c *call, in *fuse.InHeader, name string, n files.New) (fil
 func (s *system) Readlink(cancel <-chan struct{}, in *fuse.InHeader) ([]byte, fuse.Status) {
 	c := newCall(cancel, in)
 	defer c.finish()
-	target, err := s.names.Readlink(c, files.ID(in.NodeId))
+	target, err := s.readlink(c, files.ID(in.NodeId))
 	if err != nil {
 		return nil, s.nodeStatus(err)
 	}
@@ -68,7 +68,15 @@ func (s *system) Rmdir(cancel <-chan struct{}, in *fuse.InHeader, name string) f
 func (s *system) remove(cancel <-chan struct{}, in *fuse.InHeader, name string, kind files.Kind) fuse.Status {
 	c := newCall(cancel, in)
 	defer c.finish()
-	return s.status(s.names.Remove(c, files.ID(in.NodeId), name, kind))
+	parent := files.ID(in.NodeId)
+	if err := s.revalidate(c, parent); err != nil {
+		return s.status(err)
+	}
+	if err := s.names.Remove(c, parent, name, kind); err != nil {
+		return s.status(err)
+	}
+	s.dentries.remove(entryName{parent, name})
+	return fuse.OK
 }
 
 // Rename implements fuse.RawFileSystem.
@@ -85,5 +93,13 @@ func (s *system) Rename(cancel <-chan struct{}, in *fuse.RenameIn, name, newName
 	}
 	c := newCall(cancel, &in.InHeader)
 	defer c.finish()
-	return s.status(s.names.Rename(c, files.ID(in.NodeId), name, files.ID(in.Newdir), newName, mode))
+	from, to := entryName{files.ID(in.NodeId), name}, entryName{files.ID(in.Newdir), newName}
+	if err := s.revalidate(c, from.parent, to.parent); err != nil {
+		return s.status(err)
+	}
+	if err := s.names.Rename(c, from.parent, from.name, to.parent, to.name, mode); err != nil {
+		return s.status(err)
+	}
+	s.dentries.rename(from, to, mode == files.Exchange)
+	return fuse.OK
 }

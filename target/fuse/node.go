@@ -49,9 +49,10 @@ func (s *system) anyHandle(n *node) *openFile {
 	return nil
 }
 
-// Forget implements fuse.RawFileSystem. Lookups are not counted: a node that is forgotten too early
-// only delays an append.
-func (s *system) Forget(id, _ uint64) {
+// Forget implements fuse.RawFileSystem. Only dentries counts lookups: a node that is forgotten too
+// early merely delays an append.
+func (s *system) Forget(id, lookups uint64) {
+	s.dentries.forget(files.ID(id), lookups)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := s.nodes[files.ID(id)]; n != nil && len(n.handles) == 0 {

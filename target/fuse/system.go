@@ -37,10 +37,11 @@ type system struct {
 	log                *slog.Logger
 	kernel             *fuse.Server // set by Init
 
-	retries retries
-	root    lastKnown[files.Info]
-	space   lastKnown[files.Space]
-	modes   atomic.Uint64 // grows with each change of permissions on this host; never 0
+	retries  retries
+	dentries *dentries
+	root     lastKnown[files.Info]
+	space    lastKnown[files.Space]
+	modes    atomic.Uint64 // grows with each change of permissions on this host; never 0
 
 	mu      sync.Mutex
 	open    map[uint64]*openFile   // by handle
@@ -50,7 +51,7 @@ type system struct {
 }
 
 func newSystem(names *extended, log *slog.Logger) *system {
-	s := &system{RawFileSystem: fuse.NewDefaultRawFileSystem(), names: names, log: log,
+	s := &system{RawFileSystem: fuse.NewDefaultRawFileSystem(), names: names, log: log, dentries: newDentries(),
 		open: map[uint64]*openFile{}, folders: map[uint64]*openFolder{}, nodes: map[files.ID]*node{}}
 	s.modes.Add(1)
 	return s
@@ -94,7 +95,7 @@ func (s *system) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	c := newCall(cancel, in)
 	defer c.finish()
 	info, err := s.lookup(c, files.ID(in.NodeId), name)
-	status := s.entry(info, err, out)
+	status := s.entry(entryName{files.ID(in.NodeId), name}, info, err, out)
 	if status.Ok() {
 		s.yieldToRemoval(in, info, out)
 	}
@@ -102,15 +103,16 @@ func (s *system) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 }
 
 // entry describes a node that a name leads to, or tells why there is none.
-func (s *system) entry(info files.Info, err error, out *fuse.EntryOut) fuse.Status {
+func (s *system) entry(name entryName, info files.Info, err error, out *fuse.EntryOut) fuse.Status {
 	if err != nil {
 		return s.status(err)
 	}
-	s.fillEntry(info, out)
+	s.fillEntry(name, info, out)
 	return fuse.OK
 }
 
-func (s *system) fillEntry(info files.Info, out *fuse.EntryOut) {
+func (s *system) fillEntry(name entryName, info files.Info, out *fuse.EntryOut) {
+	s.dentries.add(name, info.ID)
 	s.reportLength(info)
 	out.NodeId = uint64(info.ID)
 	out.SetEntryTimeout(validity)
@@ -149,7 +151,7 @@ func (s *system) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.A
 	defer c.finish()
 	id := files.ID(in.NodeId)
 	if size, ok := in.GetSize(); ok {
-		if err := s.truncate(c, id, size, in.Valid&fuse.FATTR_KILL_SUIDGID != 0); err != nil {
+		if err := s.truncate(c, in, size); err != nil {
 			return s.nodeStatus(err)
 		}
 	}
