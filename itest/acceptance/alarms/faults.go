@@ -166,7 +166,7 @@ func shiftClock(ctx context.Context, s *Site) (string, func() error, error) {
 		return "", nil, err
 	}
 	dial := func(ctx context.Context, address string) (c net.Conn, err error) {
-		err = s.late.Do(func() (err error) { c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address); return err })
+		err = s.host("late").Do(func() (err error) { c, err = (&net.Dialer{}).DialContext(ctx, "tcp", address); return err })
 		return c, err
 	}
 	meta, err := client.New(addresses, client.WithNode(paths), client.WithCluster(cluster.Name), client.WithDialOptions(grpc.WithContextDialer(dial)))

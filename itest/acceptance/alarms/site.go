@@ -37,7 +37,6 @@ type Site struct {
 	*cluster.Cluster
 	net  *hosts.Net
 	dir  string
-	late *hosts.Thread // on the host late
 	disk smartDisk
 	undo []func() error
 }
@@ -53,8 +52,7 @@ func NewSite(ctx context.Context, binary, dir string) (_ *Site, err error) {
 	if s.net, err = hosts.New(len(hostNames)); err != nil {
 		return nil, err
 	}
-	s.late = s.host("late").Thread() // before there are processes, which would end with it
-	s.undo = append(s.undo, func() error { s.net.Close(); return nil }, s.late.Close)
+	s.undo = append(s.undo, func() error { s.net.Close(); return nil })
 	if err := errors.Join(s.mountSmallDisk(), s.setUpSmartctl()); err != nil {
 		return nil, err
 	}

@@ -160,8 +160,7 @@ func (s *Site) checkData(ctx context.Context) error {
 // withLUN calls f while an initiator writes to the LUN and compares. It returns the longest time
 // that a request took.
 func (s *Site) withLUN(ctx context.Context, f func() error) (time.Duration, error) {
-	client := s.net.Host(3).Thread()
-	defer client.Close()
+	client := s.net.Host(3)
 	user, err := failover.StartUser(func(initiator string) (session *iscsi.Session, err error) {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()

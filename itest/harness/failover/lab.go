@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"pstorage/cli/print"
@@ -45,8 +44,7 @@ type Lab struct {
 	front   *hosts.Switch
 	servers string
 
-	mu     sync.Mutex // one socket is opened after the other
-	client *hosts.Thread
+	client *hosts.Host
 }
 
 // New starts a cluster in a folder, all of whose hosts have joined.
@@ -55,7 +53,7 @@ func New(ctx context.Context, binary, dir string, nodes int) (_ *Lab, err error)
 	if l.net, err = hosts.New(nodes + 2); err != nil {
 		return nil, err
 	}
-	l.client = l.net.Host(nodes).Thread()
+	l.client = l.net.Host(nodes)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.Close())
@@ -240,8 +238,6 @@ func (l *Lab) Tap(n int) (enter []string, card string, err error) {
 
 // connect calls f in the initiators' network.
 func (l *Lab) connect(f func() error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	return l.client.Do(f)
 }
 
@@ -263,7 +259,6 @@ func (l *Lab) Close() error {
 	if l.Cluster != nil {
 		err = errors.Join(err, l.Stop())
 	}
-	err = errors.Join(err, l.client.Close())
 	l.net.Close()
 	return err
 }

@@ -85,18 +85,42 @@ func New(n int) (_ *Net, err error) {
 	return net, nil
 }
 
-// newSpace creates a namespace on a thread that ends afterwards. The open file keeps the namespace.
+// threadNamespace is the network namespace of the calling thread.
+const threadNamespace = "/proc/thread-self/ns/net"
+
+// newSpace creates a namespace. The open file keeps it.
 func newSpace() (s space, err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked, so that no other goroutine gets this thread
+	err = onThread(func() (err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
-			s.file, err = os.Open(fmt.Sprintf("/proc/self/task/%d/ns/net", unix.Gettid()))
+			s.file, err = os.Open(threadNamespace)
 		}
-	}()
-	<-done
+		return err
+	})
 	return s, err
+}
+
+// onThread calls f on a thread whose network namespace it may change, and restores that afterwards.
+// The thread must not end instead: the kernel would kill every daemon that any test has started
+// from it (Pdeathsig).
+func onThread(f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread()
+		home, err := os.Open(threadNamespace)
+		if err != nil {
+			runtime.UnlockOSThread()
+			done <- err
+			return
+		}
+		defer home.Close()
+		err = f()
+		// Without the privilege to return, f had none to leave either.
+		if back := unix.Setns(int(home.Fd()), unix.CLONE_NEWNET); back == nil || back == unix.EPERM {
+			runtime.UnlockOSThread()
+		}
+		done <- err
+	}()
+	return <-done
 }
 
 // path returns a path of the namespace for other programs.
@@ -106,20 +130,14 @@ func (s space) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(),
 func (s space) Enter() []string { return []string{"nsenter", "--net=" + s.path(), "--"} }
 
 // Do calls f on a thread that is in the namespace. Sockets that f opens belong to the namespace and
-// stay there, unless f opens them on goroutines of its own. The thread ends with f, and the kernel
-// ends the processes with it that it has started (package cluster): call Do before there are any,
-// or let f run until they have ended.
-func (s space) Do(f func() error) (err error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread()
-		if err = unix.Setns(int(s.file.Fd()), unix.CLONE_NEWNET); err == nil {
-			err = f()
+// stay there, unless f opens them on goroutines of its own.
+func (s space) Do(f func() error) error {
+	return onThread(func() error {
+		if err := unix.Setns(int(s.file.Fd()), unix.CLONE_NEWNET); err != nil {
+			return err
 		}
-	}()
-	<-done
-	return err
+		return f()
+	})
 }
 
 // run runs a command in the namespace.

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"os/exec"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -134,5 +136,19 @@ func TestOneAddressOfAHostIsCutAndNotTheOther(t *testing.T) {
 	}
 	if !arrives(t, other, second, true) {
 		t.Error("a healed address is not heard")
+	}
+}
+
+// The kernel kills a daemon when the thread ends that started it.
+func TestAProcessOutlivesTheCallThatUsedItsThread(t *testing.T) {
+	cat := exec.Command("cat")
+	cat.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	input, err := cat.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := newNet(t, 1).Host(0)
+	if err := errors.Join(h.Do(cat.Start), h.run("true"), input.Close(), cat.Wait()); err != nil {
+		t.Error(err)
 	}
 }
