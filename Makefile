@@ -1,5 +1,6 @@
 # make run     a whole cluster in one process, data in ./.data (DATA=DIR for another folder)
-# make test    everything that fits in half an hour; installs the tools it needs by apt
+# make quick   lint and short unit tests; needs no root, apt or network
+# make test    what CI runs; installs the tools it needs by apt
 # make help    the rest
 
 GO         ?= go
@@ -9,18 +10,23 @@ DATA       ?= .data
 SEEDS      ?= 20
 FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOTESTSUM  ?= gotest.tools/gotestsum@v1.13.0
 NFPM       ?= v2.48.0
 PACKAGES   ?= bin
 PROGRAM    := bin/pstorage
 
 export CGO_ENABLED ?= 0
+# With the same flags, the program, the tests and the linters share their compiled packages.
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+
+PRODUCT = $$($(GO) list ./... | grep -v /itest)
 
 LDFLAGS = -s -w -X main.version=$(VERSION)
 # The program installs its own files. One that is built for another processor cannot run here.
 INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
-.PHONY: help build run test race fuzz sim sim-bugs model bench judge interop lint proto install uninstall packages clean
+.PHONY: help build run quick test race fuzz sim sim-bugs model bench judge interop lint proto install uninstall packages clean
 
 help:
 	@sed -n '/^##/s/^## //p' Makefile
@@ -33,13 +39,21 @@ build:
 run: build
 	$(PROGRAM) up --data $(DATA) $(ARGS)
 
-## test       lint, unit tests, tests with real clients and processes
+## quick      lint and short unit tests, without root, apt or network
+quick:
+	@GOPROXY=file://$$($(GO) env GOMODCACHE)/cache/download GOSUMDB=off $(MAKE) -s .cache/staticcheck 2>/dev/null || \
+		echo "staticcheck is skipped: make lint downloads it"
+	@itest/run-lint $$(ls .cache/staticcheck 2>/dev/null) & lint=$$!; \
+		out=$$($(GO) test -short -vet=off -p 4 $(PRODUCT) 2>&1); unit=$$?; \
+		echo "$$out" | grep -v '^ok \|no test files'; wait $$lint && [ $$unit = 0 ] && echo "lint and unit tests passed"
+
+## test       lint, unit tests, the race detector, the simulator, tests with real clients and processes
 test:
 	itest/run-tests
 
 ## race       unit tests with the race detector (needs a C compiler)
 race:
-	CGO_ENABLED=1 $(GO) test -race -short ./blockstore/... ./cs/... ./meta/... ./target/... ./cli/...
+	CGO_ENABLED=1 $(GO) test -race -short $(PRODUCT)
 
 ## fuzz       every fuzz target for FUZZTIME (10s)
 fuzz:
@@ -69,9 +83,15 @@ judge: build
 interop:
 	cd itest/interop && $(GO) test -count=1 $(value INTEROP) .
 
-## lint       gofmt, go vet, directions of imports, sizes, staticcheck where it can be had
-lint:
-	itest/run-lint $(STATICCHECK)
+## lint       gofmt, go vet, directions of imports, sizes, staticcheck
+lint: .cache/staticcheck
+	itest/run-lint $<
+
+.cache/staticcheck:
+	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install $(STATICCHECK)
+
+.cache/gotestsum:
+	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install $(GOTESTSUM)
 
 ## proto      the generated code of *.proto (needs protoc, protoc-gen-go, protoc-gen-go-grpc)
 proto:
