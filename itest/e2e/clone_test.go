@@ -11,6 +11,7 @@ import (
 // their parent, while chunk servers die and return. Then the second clone is flattened, and all the
 // others are removed.
 func TestClonesLiveBesideWhatTheyStandOver(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	ctx := newContext(t)
 	command(t, c, "create", "golden", "-s", "64M", "--chunk-size", "1M")
@@ -55,6 +56,7 @@ func TestClonesLiveBesideWhatTheyStandOver(t *testing.T) {
 // With real processes: a volume is switched to a snapshot, written to, and switched to another one,
 // older or newer. Each snapshot keeps its data.
 func TestAVolumeSwitchedToASnapshotIsWhatItWas(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	now := expected.New(64*mib, 31)

@@ -19,6 +19,7 @@ import (
 )
 
 func TestClusterOfProcessesEndToEnd(t *testing.T) {
+	t.Parallel()
 	need(t, "nbdcopy", "qemu-img")
 	c := newCluster(t, cluster.Options{Metrics: true})
 	ctx := newContext(t)
@@ -55,6 +56,7 @@ func command(t *testing.T, c *cluster.Cluster, args ...string) string {
 }
 
 func TestWholeClusterKeepsDataOverARestart(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	ctx := newContext(t)
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
@@ -89,6 +91,7 @@ func TestWholeClusterKeepsDataOverARestart(t *testing.T) {
 }
 
 func TestVolumesInFoldersAreServedOverNBD(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "mkdir", "logs", "--replicas", "2:1")
 	command(t, c, "create", "logs/web", "-s", "64M", "--chunk-size", "1M")
@@ -108,6 +111,7 @@ func TestVolumesInFoldersAreServedOverNBD(t *testing.T) {
 // The client of a removed volume may learn of the removal with its next renewal, with a write, or
 // only when it closes.
 func TestVolumeRemovedWhileInUseLetsTheTargetEndCleanly(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	for _, wait := range []time.Duration{0, 1500 * time.Millisecond} {
 		command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
@@ -128,6 +132,7 @@ func TestVolumeRemovedWhileInUseLetsTheTargetEndCleanly(t *testing.T) {
 }
 
 func TestDeadChunkServerStopsNeitherReadsNorWrites(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(64*mib, 3)
@@ -153,6 +158,7 @@ func TestDeadChunkServerStopsNeitherReadsNorWrites(t *testing.T) {
 }
 
 func TestReturningChunkServerIsRebuilt(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	ctx := newContext(t)
 	command(t, c, "create", "v", "-s", "32M", "--chunk-size", "1M")
@@ -184,6 +190,7 @@ func awaitHealthy(t *testing.T, c *cluster.Cluster) {
 }
 
 func TestOfflineCheckFindsDamageAndOnlyThat(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "16M", "--chunk-size", "1M")
 	client := connect(t, c.NBD("v"))
@@ -242,6 +249,7 @@ func damage(t *testing.T, dir string, block []byte) {
 }
 
 func TestKilledFrontEndsComeBackWithAllData(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "32M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 13)
@@ -265,6 +273,7 @@ func TestKilledFrontEndsComeBackWithAllData(t *testing.T) {
 }
 
 func TestFioVerifiesMixedRequestsWithTrims(t *testing.T) {
+	t.Parallel()
 	need(t, "fio")
 	c := newCluster(t, cluster.Options{})
 	bytes := int64(fullOrShort(512, 64)) * mib
@@ -278,6 +287,7 @@ func TestFioVerifiesMixedRequestsWithTrims(t *testing.T) {
 }
 
 func TestFioSeesNoErrorWhenAChunkServerDies(t *testing.T) {
+	t.Parallel()
 	need(t, "fio")
 	c := newCluster(t, cluster.Options{})
 	bytes := int64(fullOrShort(512, 64)) * mib
@@ -293,6 +303,7 @@ func TestFioSeesNoErrorWhenAChunkServerDies(t *testing.T) {
 }
 
 func TestFullClusterSaysSoAndWorksAgainWithRoom(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("mounting small disks needs root")
 	}

@@ -34,6 +34,7 @@ func invoke(t *testing.T, root string, args ...string) answer {
 }
 
 func TestBadInputIsAUsageErrorThatSaysWhy(t *testing.T) {
+	t.Parallel()
 	root := t.TempDir()
 	file := filepath.Join(root, "file")
 	if err := os.WriteFile(file, []byte("x"), 0o600); err != nil {
@@ -92,6 +93,7 @@ func TestBadInputIsAUsageErrorThatSaysWhy(t *testing.T) {
 }
 
 func TestClusterOutOfReachHasItsOwnExitCode(t *testing.T) {
+	t.Parallel()
 	got := invoke(t, t.TempDir(), "-b", "127.0.0.1:1", "--timeout", "300ms", "stat")
 	if got.code != 4 || !strings.Contains(got.err, "mdsd") {
 		t.Errorf("exit %d, %q", got.code, got.err)
@@ -99,6 +101,7 @@ func TestClusterOutOfReachHasItsOwnExitCode(t *testing.T) {
 }
 
 func TestWhatIsNoChunkServerIsNotChecked(t *testing.T) {
+	t.Parallel()
 	for _, command := range []string{"cs-check", "cs-dump"} {
 		if got := invoke(t, t.TempDir(), command, t.TempDir()); got.code == 0 || got.err == "" {
 			t.Errorf("%s of an empty folder: exit %d, %q", command, got.code, got.err)
@@ -107,6 +110,7 @@ func TestWhatIsNoChunkServerIsNotChecked(t *testing.T) {
 }
 
 func TestVersionAndHelpNeedNothing(t *testing.T) {
+	t.Parallel()
 	for _, line := range []string{"version", "version --json", "--help", "help up", "completion bash", "up --help"} {
 		if got := invoke(t, t.TempDir(), strings.Fields(line)...); got.code != 0 || got.out == "" || got.err != "" {
 			t.Errorf("pstorage %s: exit %d, %q", line, got.code, got.err)

@@ -16,6 +16,7 @@ import (
 // With real processes: a volume is converted to an image file and back. A conversion that fails
 // leaves nothing behind.
 func TestVolumesAreConvertedToImagesAndBack(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-img")
 	l := newExportLab(t)
 	l.change(200)
@@ -72,6 +73,7 @@ exec cat <&3 > /dev/null
 // With real processes: a conversion is killed. Its temporary volumes and snapshots disappear soon,
 // without another command.
 func TestAConversionThatIsKilledLeavesNothing(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-img")
 	l := newExportLab(t)
 	l.change(20)

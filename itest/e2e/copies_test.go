@@ -45,6 +45,7 @@ func awaitCS(t *testing.T, c *cluster.Cluster, i int, what string, good func(pri
 // The copy that is started first is the chunk server. The metadata servers refuse the other one,
 // which changes nothing, and report it.
 func TestACopyOfAChunkServerIsRefused(t *testing.T) {
+	t.Parallel()
 	for _, first := range []string{"original", "copy"} {
 		t.Run(first+" first", func(t *testing.T) {
 			c := newCluster(t, cluster.Options{Replicas: "3:2"})
@@ -114,6 +115,7 @@ func TestACopyOfAChunkServerIsRefused(t *testing.T) {
 // the administrator confirms that there is no newer copy, the chunk server gets the missing data
 // from others.
 func TestARestoredChunkServerServesNothingOld(t *testing.T) {
+	t.Parallel()
 	t.Run("copied while it was stopped", func(t *testing.T) { restoredServesNothingOld(t, false) })
 	t.Run("copied while it ran", func(t *testing.T) { restoredServesNothingOld(t, true) })
 }
@@ -209,6 +211,7 @@ func untilHeard(t *testing.T, c *cluster.Cluster, i int, write func()) {
 
 // Some chunks exist only in the old copy. It is served only if the administrator accepts that.
 func TestWhatOnlyAnOldCopyHasIsServedWhenThatIsAccepted(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 1, Replicas: "1"})
 	ctx := newContext(t)
 	command(t, c, "create", "v", "-s", "4M", "--chunk-size", "1M")

@@ -53,6 +53,7 @@ func session(ctx context.Context, c *cluster.Cluster, as *trust.Node, rules acce
 // A volume is written while the cluster is closed, its data are encrypted or not, and a machine is
 // revoked. Nobody gets anything from a chunk server who has not the right to it.
 func TestDataAreProtectedWhileTheyAreUsed(t *testing.T) {
+	t.Parallel()
 	ctx := newContext(t)
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")

@@ -125,6 +125,7 @@ END`)
 // A host whose configuration has nothing but a name server finds the cluster, through the records
 // of the manual.
 func TestAClusterIsFoundByDNS(t *testing.T) {
+	t.Parallel()
 	named := server(t, "named")
 	ctx := newContext(t)
 	network, all := newNamedHosts(t, ctx, 3)
@@ -156,6 +157,7 @@ func TestAClusterIsFoundByDNS(t *testing.T) {
 
 // Hosts without any configuration find a cluster that announces itself, or that avahi announces.
 func TestAClusterIsFoundByZeroconf(t *testing.T) {
+	t.Parallel()
 	avahi := server(t, "avahi-daemon")
 	ctx := newContext(t)
 	_, all := newNamedHosts(t, ctx, 3)

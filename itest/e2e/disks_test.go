@@ -18,6 +18,7 @@ import (
 )
 
 func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
+	t.Parallel()
 	smartctl := atadisk.New(t)
 	smartctl.Answer(atadisk.Disk{Reallocated: 8})
 	cache := []string{"-C", filepath.Join(t.TempDir(), "cache"), "-R", "8"}

@@ -18,6 +18,7 @@ import (
 )
 
 func TestEventsReachTheAdministratorsReceivers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 1, Closed: true})
 	var posts atomic.Int32
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

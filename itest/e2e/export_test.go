@@ -85,6 +85,7 @@ func (l *exportLab) importOf(volume string) (out *struct{ Upto int64 }) {
 // With real processes: a full export and increments are imported into another volume, which then
 // equals the exported snapshots.
 func TestImportedVolumesEqualTheExportedSnapshots(t *testing.T) {
+	t.Parallel()
 	l := newExportLab(t)
 	l.change(400)
 	command(t, l.c, "export", "v", "--keep", "one", "-o", l.file("one"))
@@ -114,6 +115,7 @@ func TestImportedVolumesEqualTheExportedSnapshots(t *testing.T) {
 // With real processes: an export reports a broken pipe, as when "ssh there import" has failed, and
 // deletes the snapshot that it has taken for itself.
 func TestAnExportIntoABrokenPipeLeavesNoSnapshot(t *testing.T) {
+	t.Parallel()
 	l := newExportLab(t)
 	l.change(100)
 	r, w, err := os.Pipe()
@@ -135,6 +137,7 @@ func TestAnExportIntoABrokenPipeLeavesNoSnapshot(t *testing.T) {
 // A killed export leaves its snapshot and a part of the file. The same command continues with both,
 // and leaves only the whole file.
 func TestAnExportOfAVolumeGoesOnAfterItWasKilled(t *testing.T) {
+	t.Parallel()
 	l := newExportLab(t)
 	l.change(100)
 	command(t, l.c, "snapshot", "create", "v", "--description", "taken by export")
@@ -163,6 +166,7 @@ func TestAnExportOfAVolumeGoesOnAfterItWasKilled(t *testing.T) {
 // With real processes: a volume is switched to an older snapshot. An increment since its newest
 // snapshot leads to its new contents.
 func TestIncrementsGoOnAfterASwitch(t *testing.T) {
+	t.Parallel()
 	l := newExportLab(t)
 	l.change(200)
 	command(t, l.c, "export", "v", "--keep", "one", "-o", l.file("one"))
@@ -186,6 +190,7 @@ func TestIncrementsGoOnAfterASwitch(t *testing.T) {
 // An import is killed while it compares the volume with its base. It leaves the snapshot that it
 // has taken for the comparison.
 func TestAnImportThatWasKilledEarlyIsDoneAgain(t *testing.T) {
+	t.Parallel()
 	l := newExportLab(t)
 	l.change(100)
 	command(t, l.c, "export", "v", "--keep", "one", "-o", l.file("one"))
@@ -203,6 +208,7 @@ func TestAnImportThatWasKilledEarlyIsDoneAgain(t *testing.T) {
 // Nobody can open a volume with an unfinished import, whatever interrupted it. The same command
 // continues the import.
 func TestABrokenImportIsClosedUntilItHasGoneOn(t *testing.T) {
+	t.Parallel()
 	l := newExportLab(t)
 	l.change(400)
 	command(t, l.c, "export", "v", "--keep", "one", "-o", l.file("one"))

@@ -10,6 +10,7 @@ import (
 // An NBD client gets the volumes that are exported to it, with the recorded names and rights, and
 // no others.
 func TestExportsDecideWhoGetsWhat(t *testing.T) {
+	t.Parallel()
 	need(t, "nbdinfo")
 	socket := filepath.Join(t.TempDir(), "nbd.sock")
 	u := newUp(t, "--volume", "a=64M", "--volume", "b=32M", "--nbd", "127.0.0.1:0,unix:"+socket)
@@ -57,6 +58,7 @@ func TestExportsDecideWhoGetsWhat(t *testing.T) {
 }
 
 func TestOnlyWhatIsExportedIsServed(t *testing.T) {
+	t.Parallel()
 	need(t, "nbdinfo")
 	socket := filepath.Join(t.TempDir(), "nbd.sock")
 	u := newUp(t, "--volume", "a=64M", "--volume", "b=64M", "--nbd-only-exports", "--nbd", "unix:"+socket)

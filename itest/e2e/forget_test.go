@@ -92,6 +92,7 @@ func forgetVolume(t *testing.T) *runbook {
 // TestRunbookForgetfulMajority: two metadata servers that do not know a volume wait for the one
 // that does.
 func TestRunbookForgetfulMajority(t *testing.T) {
+	t.Parallel()
 	b := forgetVolume(t)
 	b.refuses()
 	time.Sleep(2 * time.Second) // longer than an election takes
@@ -103,6 +104,7 @@ func TestRunbookForgetfulMajority(t *testing.T) {
 
 // TestRunbookForgetfulMajorityAlone: the metadata server that knows the volume never comes back.
 func TestRunbookForgetfulMajorityAlone(t *testing.T) {
+	t.Parallel()
 	b := forgetVolume(t)
 	b.refuses()
 	b.MDS[1].Kill()
@@ -115,6 +117,7 @@ func TestRunbookForgetfulMajorityAlone(t *testing.T) {
 // TestRunbookRestoredMetadataServer: the cluster's only metadata server has an old copy of its
 // folder.
 func TestRunbookRestoredMetadataServer(t *testing.T) {
+	t.Parallel()
 	b := &runbook{Cluster: newCluster(t, cluster.Options{}), t: t, ctx: newContext(t)}
 	b.knowsServers(0)
 	b.MDS[0].Kill()

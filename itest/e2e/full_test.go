@@ -69,6 +69,7 @@ const (
 )
 
 func TestInitiatorsAreToldThatTheClusterFillsUp(t *testing.T) {
+	t.Parallel()
 	c := fullCluster(t, "--fail-on-nospace")
 	s, err := initiator.Login(newContext(t), strings.SplitN(strings.TrimPrefix(c.ISCSI("v"), "iscsi://"), "/", 2)[0],
 		initiator.Options{Initiator: "iqn.2026-01.org.test:host", Target: "iqn.2014-04.com.pstorage:v"})
@@ -132,6 +133,7 @@ func leaveReserve(t *testing.T, c *cluster.Cluster) (free func()) {
 }
 
 func TestWritesGoOnWhenThereIsRoomAgain(t *testing.T) {
+	t.Parallel()
 	c := fullCluster(t, "--fail-on-nospace=5m")
 	client := connect(t, c.NBD("v"))
 	defer client.Close()

@@ -56,6 +56,7 @@ func (h *iscsiHost) untilWarned(want string) {
 // A machine is cloned with all files below /var/lib/pstorage, and the clone started while the
 // original runs.
 func TestAClonedHostTakesNothingFromTheOriginal(t *testing.T) {
+	t.Parallel()
 	_, here, r := registerTarget(t)
 	here.must("lun-add", "-t", iqnMoved, "-l", "1", "-s", "64M")
 	here.start(iqnMoved)
@@ -91,6 +92,7 @@ func TestAClonedHostTakesNothingFromTheOriginal(t *testing.T) {
 }
 
 func TestARenamedHostServesItsTargets(t *testing.T) {
+	t.Parallel()
 	c, here, r := registerTarget(t)
 	here.must("lun-add", "-t", iqnMoved, "-l", "1", "-s", "64M")
 	here.start(iqnMoved)

@@ -94,6 +94,7 @@ func (b *incremental) write(commands ...string) {
 // A full backup of one snapshot, and incremental ones of the next, restore the newest snapshot byte
 // for byte. Each increment copies only what was written, even if snapshots in between were deleted.
 func TestIncrementalBackupsByQEMURestoreByteForByte(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-img", "qemu-io", "nbdinfo")
 	c := newCluster(t, cluster.Options{})
 	b := &incremental{t, c, t.TempDir()}

@@ -11,6 +11,7 @@ import (
 // Units that make install has installed can start: they name the program's path, and the file that
 // they read exists. An existing file is not replaced.
 func TestInstalledUnitsFindWhatTheyNeed(t *testing.T) {
+	t.Parallel()
 	need(t, "make")
 	root := t.TempDir()
 	install := func() {

@@ -154,6 +154,7 @@ func mustDo(t *testing.T, s *initiator.Session, lun int, cdb, out []byte, room i
 }
 
 func TestISCSIToolsProveWhoTheyAreAndSeeWhatTheyMay(t *testing.T) {
+	t.Parallel()
 	need(t, "iscsi-inq", "iscsi-ls")
 	x := newStock().serve(t)
 	inquire := func(user, query string) error {
@@ -191,6 +192,7 @@ func TestISCSIToolsProveWhoTheyAreAndSeeWhatTheyMay(t *testing.T) {
 }
 
 func TestISCSIDataKeepWithDigestsAndCHAP(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, o := range []initiator.Options{{HeaderDigest: true}, {DataDigest: true}, {HeaderDigest: true, DataDigest: true}, {}} {
@@ -242,6 +244,7 @@ func (x *servedTarget) setStates(states ...scsi.AccessState) {
 }
 
 func TestISCSIFailsOverBetweenPortals(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	first, second := x.loginAt(0, initiator.Options{Target: iqnPlain, ISID: 1}), x.loginAt(1, initiator.Options{Target: iqnPlain, ISID: 2})
 	data := bytes.Repeat([]byte{7}, 512)
@@ -259,6 +262,7 @@ func TestISCSIFailsOverBetweenPortals(t *testing.T) {
 }
 
 func TestISCSIReservationsOutliveTheTarget(t *testing.T) {
+	t.Parallel()
 	s := newStock()
 	x := s.serve(t)
 	a := x.login(initiator.Options{Target: iqnPlain})
@@ -289,6 +293,7 @@ func TestISCSIReservationsOutliveTheTarget(t *testing.T) {
 }
 
 func TestISCSINewSessionTakesThePlaceOfTheOld(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	old := x.login(initiator.Options{Target: iqnPlain, ISID: 1})
 	other := x.login(initiator.Options{Target: iqnPlain, ISID: 2})
@@ -302,6 +307,7 @@ func TestISCSINewSessionTakesThePlaceOfTheOld(t *testing.T) {
 }
 
 func TestISCSICompareAndWriteIsAtomicAcrossSessions(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	workers, rounds := 4, fullOrShort(200, 50)
 	var group sync.WaitGroup
@@ -355,6 +361,7 @@ func (s *slow) Submit(batch []*block.Request) {
 }
 
 func TestISCSIAbortedWritesTouchNothingAfterTheAnswer(t *testing.T) {
+	t.Parallel()
 	stock := newStock()
 	stock.volumes["a"] = &slow{Device: stock.volumes["a"], delay: func() time.Duration { return rand.N(20 * time.Millisecond) }}
 	x := stock.serve(t)
@@ -419,6 +426,7 @@ func (s *stuck) Submit(batch []*block.Request) {
 }
 
 func TestISCSIVolumeThatHangsLeavesTheOthersAlone(t *testing.T) {
+	t.Parallel()
 	stock := newStock()
 	gate := make(chan struct{})
 	stock.volumes["a"] = &stuck{stock.volumes["a"], gate}
@@ -485,6 +493,7 @@ func settled(t *testing.T, what string, before int, count func() int) {
 }
 
 func TestISCSILoginsThatComeAndGoLeaveNothing(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	x.login(initiator.Options{Target: iqnPlain, ISID: 9})
 	goroutines, files := runtime.NumGoroutine(), descriptors(t)
@@ -520,6 +529,7 @@ func heap() int64 {
 }
 
 func TestISCSIThousandIdleSessionsCostLittle(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	n := fullOrShort(1000, 200)
 	before := heap()
@@ -537,6 +547,7 @@ func TestISCSIThousandIdleSessionsCostLittle(t *testing.T) {
 }
 
 func TestISCSISurvivesGarbageAndHalfOpenLogins(t *testing.T) {
+	t.Parallel()
 	x := newStock().serve(t)
 	random := rand.New(rand.NewPCG(3, 4))
 	var open []net.Conn

@@ -55,6 +55,7 @@ func startCS(t *testing.T, c *cluster.Cluster, i int) {
 }
 
 func TestKilledChunkServersReplayTheirJournals(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Journal: journalMB, Metrics: true})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 11)
@@ -102,6 +103,7 @@ func identical(t *testing.T, c *cluster.Cluster) {
 }
 
 func TestJournalsAreAddedResizedMovedAndRemoved(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 12)
@@ -134,6 +136,7 @@ func TestJournalsAreAddedResizedMovedAndRemoved(t *testing.T) {
 }
 
 func TestALostJournalIsRefusedAndItsReplicasAreRebuilt(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Journal: journalMB})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 13)

@@ -17,6 +17,7 @@ import (
 
 // A provider signs a license, puts it on a web server, and renews it there.
 func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
+	t.Parallel()
 	c, site := newCluster(t, cluster.Options{}), t.TempDir()
 	must(t, os.Mkdir(filepath.Join(site, "licenses"), 0o755))
 	provider := httptest.NewServer(http.FileServer(http.Dir(site)))

@@ -69,6 +69,7 @@ func whileChanging(t *testing.T, model *expected.Volume, client *nbd.Client, do 
 }
 
 func TestReleasedServerIsEmptiedUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 5})
 	ctx := newContext(t)
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
@@ -122,6 +123,7 @@ func awaitEnd(t *testing.T, p *cluster.Process) {
 }
 
 func TestNewServerGetsItsShare(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Replicas: "2"})
 	ctx := newContext(t)
 	command(t, c, "create", "v", "-s", "96M", "--chunk-size", "1M")
@@ -149,6 +151,7 @@ func TestNewServerGetsItsShare(t *testing.T) {
 
 // When a server comes back, only blocks that were written while it was away are copied to it.
 func TestResyncMovesOnlyWhatDiffers(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "4M")
 	client := connect(t, c.NBD("v"))

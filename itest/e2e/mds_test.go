@@ -75,6 +75,7 @@ func leading(t *testing.T, ctx context.Context, c *cluster.Cluster) int {
 }
 
 func TestKilledLeaderStopsNoWriter(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	ctx := newContext(t)
 	l := startLoad(t, c)
@@ -97,6 +98,7 @@ func TestKilledLeaderStopsNoWriter(t *testing.T) {
 
 // A stopped leader answers nothing, while its connections stay open.
 func TestStoppedLeaderStopsNoWriter(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	ctx := newContext(t)
 	l := startLoad(t, c)
@@ -118,6 +120,7 @@ func TestStoppedLeaderStopsNoWriter(t *testing.T) {
 }
 
 func TestMetadataServersAreReplacedUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	ctx := newContext(t)
 	l := startLoad(t, c)
@@ -144,6 +147,7 @@ func TestMetadataServersAreReplacedUnderLoad(t *testing.T) {
 }
 
 func TestAllMetadataServersRestartInAnyOrder(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	ctx := newContext(t)
 	l := startLoad(t, c)
@@ -167,6 +171,7 @@ func TestAllMetadataServersRestartInAnyOrder(t *testing.T) {
 }
 
 func TestJoiningTakesThePassword(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	good, bad := filepath.Join(dir, "good"), filepath.Join(dir, "bad")
 	for path, word := range map[string]string{good: "secret", bad: "guess"} {
@@ -218,6 +223,7 @@ func freePort(t *testing.T) string {
 }
 
 func TestOneMetadataServerGoesOnWhenTwoAreLost(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	ctx := newContext(t)
 	l := startLoad(t, c)
@@ -270,6 +276,7 @@ func TestOneMetadataServerGoesOnWhenTwoAreLost(t *testing.T) {
 // server may return before the recovery or after it. The volume has also grown, and has more chunks
 // than the metadata say.
 func TestVolumesGoOnWithAMetadataServerThatWasBehind(t *testing.T) {
+	t.Parallel()
 	t.Run("rebuilt before", func(t *testing.T) { recoverBehind(t, false, false) })
 	t.Run("dropped until then", func(t *testing.T) { recoverBehind(t, true, false) })
 	t.Run("dropped, and there before the others", func(t *testing.T) { recoverBehind(t, true, true) })
@@ -362,6 +369,7 @@ func recoverBehind(t *testing.T, late, first bool) {
 // TestSnapshotsThatTheMetadataLackHideNothing: writes since a snapshot go to layers that an older
 // copy of the metadata does not know. They must not be lost with a recovery from that copy.
 func TestSnapshotsThatTheMetadataLackHideNothing(t *testing.T) {
+	t.Parallel()
 	for _, held := range []bool{false, true} {
 		t.Run(fmt.Sprintf("held %v", held), func(t *testing.T) { recoverFromBeforeASnapshot(t, held) })
 	}

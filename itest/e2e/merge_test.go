@@ -60,6 +60,7 @@ func readInto(t *testing.T, client *nbd.Client, p []byte) {
 
 // Deleting snapshots frees the space of overwritten blocks, and no more.
 func TestDeletedSnapshotsGiveSpaceBack(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "32M", "--chunk-size", "4M")
 	client := connect(t, c.NBD("v"))
@@ -114,6 +115,7 @@ func TestDeletedSnapshotsGiveSpaceBack(t *testing.T) {
 
 // Snapshots are created and deleted under load, while chunk servers are killed.
 func TestSnapshotsAreMergedUnderLoadWhileServersDie(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "32M", "--chunk-size", "1M")
 	model := expected.New(32*mib, 17)

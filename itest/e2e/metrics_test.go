@@ -13,6 +13,7 @@ import (
 )
 
 func TestMetricsTellOfVolumesAndChunkServers(t *testing.T) {
+	t.Parallel()
 	port, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)

@@ -40,6 +40,7 @@ func syncedDisk(t *testing.T, h *mounts.Host, name string) *os.File {
 // meanwhile, and is free again when the host goes on. No process may be started in between: it
 // would close its copies of the open files, and wait for the mount.
 func TestAHostThatWasAwayGoesOnOnlyWithDisksThatNobodyHasWritten(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := addMountHost(t, c)
 	left, taken := syncedDisk(t, h, "left"), syncedDisk(t, h, "taken")
@@ -59,6 +60,7 @@ func TestAHostThatWasAwayGoesOnOnlyWithDisksThatNobodyHasWritten(t *testing.T) {
 }
 
 func TestAMountCanFailWritesThatFindTheClusterFull(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("mounting small disks needs root")
 	}
@@ -84,6 +86,7 @@ func TestAMountCanFailWritesThatFindTheClusterFull(t *testing.T) {
 
 // The kernel holds a file's lock during a write, and unlink waits for it with the directory locked.
 func TestAFileCanBeRemovedWhileItsWriterWaitsForSpace(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("mounting small disks needs root")
 	}

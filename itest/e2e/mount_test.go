@@ -65,6 +65,7 @@ func (h *mountHost) wants(script, want string) {
 
 // Hypervisors keep disks as files of a mount. The same disks are volumes for everybody else.
 func TestDisksAreFilesOfAMount(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-img", "qemu-io")
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := newMountHost(t, c)
@@ -79,6 +80,7 @@ func TestDisksAreFilesOfAMount(t *testing.T) {
 
 // What was synced outlives the process that serves a mount, and a snapshot shows it as it was.
 func TestMountOutlivesItsProcess(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := newMountHost(t, c)
 	h.wants("head -c 300000 /dev/urandom >a && cksum <a >sum && sync a sum && echo done", "done")
@@ -103,6 +105,7 @@ func TestMountOutlivesItsProcess(t *testing.T) {
 
 // A disk that one host uses is refused to others, until that host has closed it.
 func TestSecondHostIsRefusedADiskInUse(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	one, other := newMountHost(t, c), newMountHost(t, c)
 	one.wants("mkdir vm && truncate -s 1M vm/disk && echo done", "done")
@@ -127,6 +130,7 @@ func TestSecondHostIsRefusedADiskInUse(t *testing.T) {
 
 // Attributes are set by paths in a mount, and df tells what the cluster can still take.
 func TestAMountTellsAboutItsCluster(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := newMountHost(t, c)
 	link := filepath.Join(t.TempDir(), "private")
@@ -154,6 +158,7 @@ func TestAMountTellsAboutItsCluster(t *testing.T) {
 
 // The kernel caches names, and pages for sendfile. Neither may hide what another host has done.
 func TestTheKernelsCachesFollowAnotherHost(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	one, other := newMountHost(t, c), newMountHost(t, c)
 	here := func(name string) string { return filepath.Join(one.ns.Path(one.dir), name) }

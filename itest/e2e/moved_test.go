@@ -18,6 +18,7 @@ import (
 // When a disk is moved to another machine, or a machine is renamed, its chunk servers count as
 // being on the new machine. No machine then keeps two copies of a chunk.
 func TestCopiesMoveWhenAChunkServerStandsElsewhere(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Replicas: "2:1"})
 	ctx := newContext(t)
 	id := filepath.Join(c.Dir, "etc/pstorage/host_id")
@@ -59,6 +60,7 @@ func TestCopiesMoveWhenAChunkServerStandsElsewhere(t *testing.T) {
 }
 
 func TestADiskThatIsNotMountedIsAskedFor(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Replicas: "2:1"})
 	ctx := newContext(t)
 	dir := c.CSDir(0)
@@ -96,6 +98,7 @@ func TestADiskThatIsNotMountedIsAskedFor(t *testing.T) {
 
 // A chunk server's machine has a new address, and the old one is gone.
 func TestAChunkServerFollowsItsMachinesAddress(t *testing.T) {
+	t.Parallel()
 	net, err := hosts.New(2)
 	if errors.Is(err, hosts.ErrUnable) {
 		t.Skip(err)

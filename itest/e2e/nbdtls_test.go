@@ -12,6 +12,7 @@ import (
 
 // TestEncryptionAsDocumented creates certificates as docs/clients.md says, and uses them.
 func TestEncryptionAsDocumented(t *testing.T) {
+	t.Parallel()
 	need(t, "openssl", "nbdinfo")
 	text, err := os.ReadFile("../../docs/clients.md")
 	if err != nil {

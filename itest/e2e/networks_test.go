@@ -152,6 +152,7 @@ func TestEachDaemonStaysOnItsNetwork(t *testing.T) {
 // A cluster moves to another network while a volume is written to, as the manual says: by restarts,
 // one at a time.
 func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
+	t.Parallel()
 	network, err := hosts.New(3)
 	if errors.Is(err, hosts.ErrUnable) {
 		t.Skip(err)

@@ -92,6 +92,7 @@ func (l *ploopLab) run(script string) string {
 // With real processes and the host's kernel: the file system of a disk in a file is used, while
 // snapshots are taken and the disk grows.
 func TestDisksInFilesAreMounted(t *testing.T) {
+	t.Parallel()
 	l := newPloopLab(t)
 	for _, kind := range []string{"ext4", "xfs"} {
 		got := l.run(`
@@ -134,6 +135,7 @@ func TestDisksInFilesAreMounted(t *testing.T) {
 
 // With real processes: the server of a mounted disk is killed. What was synced is there afterwards.
 func TestAMountedDiskSurvivesItsServer(t *testing.T) {
+	t.Parallel()
 	l := newPloopLab(t)
 	l.run(`
 		./ploop init -s 400m disk/root.hds
@@ -165,6 +167,7 @@ func TestAMountedDiskSurvivesItsServer(t *testing.T) {
 // A ploop disk in a mount of a cluster is served over NBD and iSCSI too, with its snapshots, by one
 // process at a time.
 func TestFrontEndsServeDisksInACluster(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	h := newMountHost(t, c)
 	at := cluster.Place{IP: "127.0.0.1", Enter: h.ns.Enter()}

@@ -25,6 +25,7 @@ func (h *mountHost) remount(args ...string) {
 // A mount's cache shows what the cluster has, whoever has changed it and however. Without
 // checksums, nothing hides a wrong block.
 func TestAMountWithACacheShowsNoOldByte(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2})
 	one, other := newMountHost(t, c), newMountHost(t, c)
 	file := filepath.Join(t.TempDir(), "cache")
@@ -54,6 +55,7 @@ func TestAMountWithACacheShowsNoOldByte(t *testing.T) {
 
 // The cache of targetd outlives a stop, and neither a crash nor a switch to a snapshot.
 func TestTargetdKeepsItsCacheOverACleanStop(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-io")
 	ctx := newContext(t)
 	c := newCluster(t, cluster.Options{Servers: 2, Metrics: true, Targets: []string{"-C", filepath.Join(t.TempDir(), "cache"), "-R", "64"}})

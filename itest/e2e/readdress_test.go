@@ -23,6 +23,7 @@ func newAddress(t *testing.T, ip string) string {
 // The addresses of the metadata servers change while a volume is written to: first one, then all at
 // once. Chunk servers and front ends keep running, and find them.
 func TestMetadataServersMoveUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	ctx := newContext(t)
 	l := startLoad(t, c)

@@ -160,6 +160,7 @@ func follow(t *testing.T, ctx context.Context, steps []recipe.Step, all []*recip
 
 // The recipe for three hosts works exactly as the documentation has it.
 func TestTheRecipeForThreeHostsWorks(t *testing.T) {
+	t.Parallel()
 	ctx := newContext(t)
 	_, all := newRecipeHosts(t, ctx)
 	follow(t, ctx, recipeSteps(t), all)
@@ -179,6 +180,7 @@ func byNameAlone(steps []recipe.Step) []recipe.Step {
 
 // It works without that address as well, where the hosts find the cluster by DNS.
 func TestTheRecipeWorksByDNSAlone(t *testing.T) {
+	t.Parallel()
 	named := server(t, "named")
 	ctx := newContext(t)
 	network, all := newRecipeHosts(t, ctx)
@@ -188,6 +190,7 @@ func TestTheRecipeWorksByDNSAlone(t *testing.T) {
 
 // And where they find it by zeroconf.
 func TestTheRecipeWorksByZeroconfAlone(t *testing.T) {
+	t.Parallel()
 	ctx := newContext(t)
 	_, all := newRecipeHosts(t, ctx)
 	steps := byNameAlone(recipeSteps(t))
@@ -198,6 +201,7 @@ func TestTheRecipeWorksByZeroconfAlone(t *testing.T) {
 // So does what it says about two networks: no address is given any more, and a target is served on
 // the front network.
 func TestTheRecipeForTwoNetworksWorks(t *testing.T) {
+	t.Parallel()
 	ctx := newContext(t)
 	network, all := newRecipeHosts(t, ctx)
 	front, err := network.Switch("front")

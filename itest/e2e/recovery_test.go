@@ -91,6 +91,7 @@ func (b *runbook) lose(i int) {
 }
 
 func TestRunbookLostDisk(t *testing.T) {
+	t.Parallel()
 	b := newRunbook(t, cluster.Options{})
 	id := b.id(1)
 	b.lose(1)
@@ -123,6 +124,7 @@ func (b *runbook) awaitWhole(ctx context.Context) error {
 }
 
 func TestRunbookAllCopiesLost(t *testing.T) {
+	t.Parallel()
 	b := newRunbook(t, cluster.Options{Servers: 4})
 	command(t, b.Cluster, "create", "single", "-s", "64M", "--chunk-size", "1M", "--replicas", "1:1")
 	single := connect(t, b.NBD("single"))
@@ -170,6 +172,7 @@ func (b *runbook) readLossy(volume string, want []byte) {
 }
 
 func TestRunbookLastCopyDamaged(t *testing.T) {
+	t.Parallel()
 	b := &runbook{Cluster: newCluster(t, cluster.Options{}), t: t, ctx: newContext(t)}
 	command(t, b.Cluster, "create", "single", "-s", "1M", "--chunk-size", "1M", "--replicas", "1:1")
 	good := bytes.Repeat([]byte{7}, mib)
@@ -216,6 +219,7 @@ func (b *runbook) restart() {
 }
 
 func TestRunbookColdStartInAnyOrder(t *testing.T) {
+	t.Parallel()
 	b := newRunbook(t, cluster.Options{MDS: 3})
 	starts := map[string]func() error{
 		"mds1": func() error { return b.StartMDS(b.ctx, 0) }, "mds2": func() error { return b.StartMDS(b.ctx, 1) }, "mds3": func() error { return b.StartMDS(b.ctx, 2) },
@@ -241,6 +245,7 @@ func TestRunbookColdStartInAnyOrder(t *testing.T) {
 }
 
 func TestRunbookSplitNetwork(t *testing.T) {
+	t.Parallel()
 	b := newRunbook(t, cluster.Options{MDS: 3})
 	for _, i := range []int{0, 1} { // only a minority is left on this side
 		must(t, b.MDS[i].Pause())
@@ -258,6 +263,7 @@ func TestRunbookSplitNetwork(t *testing.T) {
 }
 
 func TestRunbookFullDisk(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("mounting small disks needs root")
 	}
@@ -281,6 +287,7 @@ func (b *runbook) useWithout(dir string, writes int) {
 
 // Other programs fill each disk in turn, and free it again.
 func TestDisksFillInTurn(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("mounting small disks needs root")
 	}
@@ -292,6 +299,7 @@ func TestDisksFillInTurn(t *testing.T) {
 }
 
 func TestRunbookFullCluster(t *testing.T) {
+	t.Parallel()
 	if os.Getuid() != 0 {
 		t.Skip("mounting small disks needs root")
 	}
@@ -318,6 +326,7 @@ func TestRunbookFullCluster(t *testing.T) {
 
 // A runbook that names a command, an option or a test that does not exist is worse than none.
 func TestRunbookNamesWhatExists(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../../docs/recovery.md")
 	must(t, err)
 	sources, err := filepath.Glob("*_test.go")

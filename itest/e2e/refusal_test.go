@@ -145,6 +145,7 @@ func visit(ctx context.Context, address, protocol string, as *trust.Credentials)
 
 // Whoever has no right to an answer gets the refusal, and nothing else. The log says who it was.
 func TestOthersGetNothingButARefusal(t *testing.T) {
+	t.Parallel()
 	ctx := newContext(t)
 	network, all := newNamedHosts(t, ctx, 3)
 	closedCluster(t, ctx, all)
@@ -297,6 +298,7 @@ func plainGetsNothing(t *testing.T, from *hosts.Host) {
 
 // Nobody on the network reads the password, data, or what a volume is called.
 func TestNothingCanBeReadOnTheWire(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-img")
 	const volume, data, size = "payroll-2026", "what everybody earns", 4 << 20
 	ctx := newContext(t)

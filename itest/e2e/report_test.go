@@ -17,6 +17,7 @@ import (
 )
 
 func TestReportHasAllDaemonsAndNoSecrets(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 2, Replicas: "1", Closed: true})
 	data, chap := "data of a user", "chap-secret-of-a-user"
 	command(t, c, "create", "v", "-s", "16M")

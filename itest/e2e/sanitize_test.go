@@ -8,6 +8,7 @@ import (
 // A disk is being overwritten, which takes minutes. Its data stay inaccessible when the daemon that
 // does it is killed, and when the target moves to another host.
 func TestSanitizeGoesOnWhereverTheTargetIs(t *testing.T) {
+	t.Parallel()
 	c, here, r := registerTarget(t)
 	here.must("lun-add", "-t", iqnMoved, "-l", "1", "-s", "2G")
 	here.start(iqnMoved)

@@ -13,6 +13,7 @@ import (
 // With real processes: the first snapshots of a schedule are due at once, for a volume in use and
 // for one that is not open.
 func TestSchedulesAreKeptByTheLeader(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	models := map[string]*expected.Volume{}
 	for i, volume := range []string{"used", "idle"} {

@@ -81,6 +81,7 @@ func healed(chunks uint64) func(print.Status) bool {
 // Scrubbing finds damage in blocks that nobody reads, and repairs it while clients work, without an
 // error for them.
 func TestScrubbingRepairsWhatRotsOnDisk(t *testing.T) {
+	t.Parallel()
 	c, model := idle(t)
 	files := chunkFiles(t, c, 0)
 	command(t, c, "create", "busy", "-s", "64M", "--chunk-size", "1M")
@@ -129,6 +130,7 @@ func TestScrubbingRepairsWhatRotsOnDisk(t *testing.T) {
 // Every replica has a bad block, each another one. None of them can be dropped, and all are
 // repaired from each other.
 func TestReplicasThatAreAllBadMendEachOther(t *testing.T) {
+	t.Parallel()
 	c, model := idle(t)
 	name, err := filepath.Rel(c.CSDir(0), chunkFiles(t, c, 0)[0])
 	if err != nil {
@@ -191,6 +193,7 @@ func csCheck(t *testing.T, c *cluster.Cluster, server int, args ...string) (stri
 }
 
 func TestStoppedServerIsCheckedRepairedAndHealed(t *testing.T) {
+	t.Parallel()
 	c, model := idle(t)
 	files := chunkFiles(t, c, 0)
 	if _, code := csCheck(t, c, 0); code == 0 {

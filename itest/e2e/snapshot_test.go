@@ -31,6 +31,7 @@ func snapshotsOf(t *testing.T, c *cluster.Cluster, volume string) (out []snapsho
 // With real processes: snapshots of a volume under load, and of one that is not open, with a
 // restart of the metadata server in between.
 func TestSnapshotsAreTakenWhileVolumesAreUsed(t *testing.T) {
+	t.Parallel()
 	const rounds = 5
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "used", "-s", "64M", "--chunk-size", "1M")
@@ -72,6 +73,7 @@ func TestSnapshotsAreTakenWhileVolumesAreUsed(t *testing.T) {
 }
 
 func TestSnapshotsOfLUNsAreThoseOfTheirVolumes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "iscsi", "create", "-n", "shots", "-a", "127.0.0.9")
 	command(t, c, "iscsi", "lun-add", "-t", "shots", "-l", "0", "-s", "64M")
@@ -119,6 +121,7 @@ func awaitLayers(t *testing.T, c *cluster.Cluster, volume string, want uint64) {
 // In the end no layer of the deleted snapshots is left, the volume has its data, and its replicas
 // are identical.
 func TestDeletedSnapshotsAreMergedWhileTheVolumeIsUsed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{})
 	command(t, c, "create", "v", "-s", "64M", "--chunk-size", "1M")
 	model := expected.New(64*mib, 5)

@@ -16,6 +16,7 @@ import (
 // With real processes: qemu-img copies a snapshot over NBD while the volume is written to. The copy
 // equals the volume at the moment of the snapshot.
 func TestABackupOfASnapshotIsWhatTheVolumeHad(t *testing.T) {
+	t.Parallel()
 	need(t, "qemu-img")
 	c := newCluster(t, cluster.Options{})
 	ctx := newContext(t)

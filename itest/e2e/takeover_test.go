@@ -34,6 +34,7 @@ func volumeOf(t *testing.T, c *cluster.Cluster, name string) print.Volume {
 // cluster still reconciles and rebuilds the replicas of its chunks, and a server with copies of it
 // can be emptied.
 func TestWhatAFrontEndLeavesIsMadeWholeWithoutOne(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{Servers: 5, Closed: true})
 	ctx := newContext(t)
 	if err := c.Configure(ctx, map[string]string{"mds.wd.offline_tout": "10s", "mds.wd.takeover_tout": "10s"}); err != nil {

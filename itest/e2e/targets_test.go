@@ -218,6 +218,7 @@ func registerTarget(t *testing.T) (*cluster.Cluster, *iscsiHost, *registeredTarg
 }
 
 func TestRegisteredTargetLivesThroughItsHosts(t *testing.T) {
+	t.Parallel()
 	c, here, r := registerTarget(t)
 	here.must("lun-add", "-t", iqnMoved, "-l", "1", "-s", "64M")
 	if _, err := r.try(hostName); err == nil {
@@ -309,6 +310,7 @@ func TestRegisteredTargetLivesThroughItsHosts(t *testing.T) {
 }
 
 func TestISCSIToolsUseRegisteredTargets(t *testing.T) {
+	t.Parallel()
 	need(t, "iscsi-ls", "qemu-img", "qemu-io")
 	u := newUp(t)
 	address := portal(t, "127.0.0.8")
@@ -336,6 +338,7 @@ func TestISCSIToolsUseRegisteredTargets(t *testing.T) {
 // snapshot's LUN refuses writes, and keeps its data while the volume is written to. The snapshot
 // cannot be deleted while it is a LUN.
 func TestASnapshotIsALUN(t *testing.T) {
+	t.Parallel()
 	_, here, r := registerTarget(t)
 	here.must("lun-add", "-t", iqnMoved, "-l", "1", "-s", "64M")
 	here.start(iqnMoved)

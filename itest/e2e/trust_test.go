@@ -14,6 +14,7 @@ import (
 // An administrator creates a cluster of several hosts. Without its password, nobody can read or
 // change anything there.
 func TestOnlyMachinesThatHaveJoinedAreAnswered(t *testing.T) {
+	t.Parallel()
 	ctx := newContext(t)
 	_, all := newNamedHosts(t, ctx, 3)
 	for i, h := range all {
@@ -63,6 +64,7 @@ func TestOnlyMachinesThatHaveJoinedAreAnswered(t *testing.T) {
 
 // A cluster that everybody could use is closed under load. Its daemons are not restarted.
 func TestARunningClusterIsClosed(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, cluster.Options{MDS: 3})
 	l := startLoad(t, c)
 	if out, err := c.Run(newContext(t), "require-auth", "on"); err == nil || !strings.Contains(out, "auth-node") {

@@ -19,6 +19,7 @@ import (
 const mib = 1 << 20
 
 func TestUpPrintsOneLineForEachWayIn(t *testing.T) {
+	t.Parallel()
 	u := newUp(t)
 	if len(u.Ways) != 2 || u.NBD("demo") == "" || !strings.Contains(u.ISCSI("demo"), "/iqn.2014-04.com.pstorage:demo/1") {
 		t.Fatalf("printed %q", u.Ways)
@@ -34,6 +35,7 @@ func TestUpPrintsOneLineForEachWayIn(t *testing.T) {
 }
 
 func TestUpKeepsVolumesAndDataOverARestart(t *testing.T) {
+	t.Parallel()
 	u := newUp(t, "--volume", "a=64M", "--volume", "b=32M", "--chunk-size", "1M")
 	model := expected.New(16*mib, 7)
 	client := connect(t, u.NBD("a"))
@@ -73,6 +75,7 @@ func connect(t *testing.T, uri string) *nbd.Client {
 }
 
 func TestUpGoesOnWithoutAChunkServerThatWasRemoved(t *testing.T) {
+	t.Parallel()
 	u := newUp(t, "--cs", "5")
 	if _, err := u.Run(newContext(t), "", "rm-cs", "--wait", "1026"); err != nil {
 		t.Fatal(err)
@@ -96,6 +99,7 @@ func TestUpGoesOnWithoutAChunkServerThatWasRemoved(t *testing.T) {
 }
 
 func TestInterruptEndsUpInOrder(t *testing.T) {
+	t.Parallel()
 	u := newUp(t, "--volume", "v=16M")
 	client := connect(t, u.NBD("v"))
 	defer client.Close()
@@ -111,6 +115,7 @@ func TestInterruptEndsUpInOrder(t *testing.T) {
 }
 
 func TestFolderInUseIsRefused(t *testing.T) {
+	t.Parallel()
 	u := newUp(t, "--volume", "v=16M")
 	second := exec.Command(binary, "up", "--data", u.Dir, "--mds", "127.0.0.1:0", "--nbd", "127.0.0.1:0", "--iscsi", "127.0.0.1:0")
 	out, err := second.CombinedOutput()
@@ -120,6 +125,7 @@ func TestFolderInUseIsRefused(t *testing.T) {
 }
 
 func TestUpServesUnixSocketsToo(t *testing.T) {
+	t.Parallel()
 	socket := filepath.Join(t.TempDir(), "nbd.sock")
 	u := newUp(t, "--volume", "v=16M", "--nbd", "unix:"+socket, "--iscsi", "")
 	if len(u.Ways) != 2 || !strings.HasPrefix(u.Ways[0], "nbd://127.0.0.1:") || !strings.HasPrefix(u.Ways[1], "nbd+unix:///v?socket=") {
@@ -133,6 +139,7 @@ func TestUpServesUnixSocketsToo(t *testing.T) {
 }
 
 func TestKilledClusterHasEveryAcknowledgedWrite(t *testing.T) {
+	t.Parallel()
 	u := newUp(t, "--volume", "v=128M", "--chunk-size", "4M")
 	rounds := fullOrShort(3, 1)
 	if err := workload.CrashUp(newContext(t), u, "v", rounds, 11, func(line string) { t.Log(line) }); err != nil {
@@ -141,6 +148,7 @@ func TestKilledClusterHasEveryAcknowledgedWrite(t *testing.T) {
 }
 
 func TestBytesComeBackThroughEveryClient(t *testing.T) {
+	t.Parallel()
 	need(t, "nbdcopy", "qemu-img")
 	bytes := int64(fullOrShort(1024, 64)) * mib
 	u := newUp(t, "--volume", "v="+itoa(bytes))
@@ -148,6 +156,7 @@ func TestBytesComeBackThroughEveryClient(t *testing.T) {
 }
 
 func TestUpCutOffWhileMakingStartsAgain(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
 	if err := os.MkdirAll(filepath.Join(dir, "cs1.new", "left"), 0o700); err != nil {
 		t.Fatal(err)

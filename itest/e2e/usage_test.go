@@ -28,6 +28,7 @@ func changedSinceSnapshot(t *testing.T) (*cluster.Cluster, *nbd.Client) {
 // With real processes: 8 MiB are written. After a snapshot 2 of them are overwritten, 1 is
 // discarded, and 1 new one is written. A clone changes 1.
 func TestStatOfVolumesIsExact(t *testing.T) {
+	t.Parallel()
 	c, client := changedSinceSnapshot(t)
 	defer client.Close()
 	must(t, client.Write(bytes.Repeat([]byte{3}, mib), 20*mib))
@@ -51,6 +52,7 @@ func TestStatOfVolumesIsExact(t *testing.T) {
 // With real processes: 8 MiB are written, of which 2 are overwritten and 1 discarded after a
 // snapshot.
 func TestUsageOfSnapshotsIsExact(t *testing.T) {
+	t.Parallel()
 	c, client := changedSinceSnapshot(t)
 	defer client.Close()
 	command(t, c, "snapshot", "create", "v", "--name", "two")

@@ -56,6 +56,7 @@ func diskLab(t *testing.T, first string) (*faults.Lab, context.Context) {
 // TestAFullDiskIsNoErrorToUsers fills a chunk server's disk from outside, while its replicas do not
 // have their space yet.
 func TestAFullDiskIsNoErrorToUsers(t *testing.T) {
+	t.Parallel()
 	disk := t.TempDir()
 	mount(t, "-t", "tmpfs", "-o", "size=256m", "tmpfs", disk)
 	lab, ctx := diskLab(t, filepath.Join(disk, "cs"))
@@ -103,6 +104,7 @@ func brokenDisk(t *testing.T, room string) string {
 
 // TestADiskThatFailsIsNoErrorToUsers makes a chunk server's disk fail writes and syncs.
 func TestADiskThatFailsIsNoErrorToUsers(t *testing.T) {
+	t.Parallel()
 	lab, ctx := diskLab(t, filepath.Join(brokenDisk(t, "32m"), "cs"))
 	if err := workload.FillVolume(ctx, lab.NBD("v"), diskVolume); err != nil {
 		t.Fatal(err)

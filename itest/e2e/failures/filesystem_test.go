@@ -22,6 +22,7 @@ import (
 // when the disk has the checksums but not the data. Then each block must have either its old or its
 // new data.
 func TestFirstWritesLoseNothingOnAnyFileSystem(t *testing.T) {
+	t.Parallel()
 	for _, made := range []string{
 		"mkfs.ext4 -q -F", "mkfs.ext4 -q -F -b 1024", "mkfs.ext4 -q -F -O bigalloc -C 65536",
 		"mkfs.btrfs -q -f", "mkfs.xfs -q -f", "mkfs.xfs -q -f -b size=1024", "mkfs.xfs -q -f -b size=16384",
@@ -40,6 +41,7 @@ func TestFirstWritesLoseNothingOnAnyFileSystem(t *testing.T) {
 }
 
 func TestAFileSystemWithoutAJournalIsFoundOut(t *testing.T) {
+	t.Parallel()
 	for made, want := range map[string]bool{"mkfs.ext4 -q -F": false, "mkfs.ext4 -q -F -O ^has_journal": true, "mkfs.xfs -q -f": false} {
 		image, dir := madeFileSystem(t, strings.Fields(made))
 		mount(t, "-o", "loop", image, dir)

@@ -46,14 +46,14 @@ func newLab(t *testing.T, o cluster.Options) (*faults.Lab, context.Context) {
 // TestUsersSeeNoErrorThroughFaultsOfServers injects each kind of fault once. How long users wait is
 // measured by the acceptance trials.
 func TestUsersSeeNoErrorThroughFaultsOfServers(t *testing.T) {
+	t.Parallel()
 	if err := workload.Need("fio"); err != nil {
 		t.Skip(err)
 	}
 	lab, ctx := newLab(t, cluster.Options{Servers: 5, Replicas: "3:2"})
 	kinds := faults.Kinds(1)
-	plan := faults.Plan{Kinds: kinds, For: 35 * time.Second, Every: 6 * time.Second, Hold: 4500 * time.Millisecond, Seed: uint64(time.Now().UnixNano())}
+	plan := faults.Plan{Kinds: kinds, For: 35 * time.Second, Every: 6 * time.Second, Hold: 4500 * time.Millisecond, Seed: 1}
 	plan.Log = func(line string) { t.Log(line) }
-	t.Logf("seed %d", plan.Seed)
 	outcome, err := lab.RunUnderFaults(ctx, plan, 64<<20)
 	if err != nil {
 		t.Fatal(err)

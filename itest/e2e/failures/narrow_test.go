@@ -39,6 +39,7 @@ func dropped(t *testing.T, l *faults.Lab) int {
 // The link of a host passes only small frames. So the host's heartbeats arrive, but no data. Users
 // are held up once, not again and again, and the administrator is told.
 func TestAServerBehindANarrowLinkIsKeptAway(t *testing.T) {
+	t.Parallel()
 	keepsAway(t, func(l *faults.Lab) error { return l.Host("cs2").Narrow(smallFrames) })
 }
 

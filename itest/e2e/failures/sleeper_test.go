@@ -73,6 +73,7 @@ func keepWriting(client *nbd.Client, value byte) <-chan *nbd.Op {
 // TestAFrontEndThatSleptThroughItsLeaseWritesNothing stops a target daemon that still has writes to
 // handle when it wakes up. Meanwhile another client writes to the volume.
 func TestAFrontEndThatSleptThroughItsLeaseWritesNothing(t *testing.T) {
+	t.Parallel()
 	lab, ctx := newLab(t, cluster.Options{Servers: 3})
 	if _, err := lab.Run(ctx, "create", "v", "-s", "64M", "--chunk-size", "1M"); err != nil {
 		t.Fatal(err)

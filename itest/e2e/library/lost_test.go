@@ -45,6 +45,7 @@ func (k *real) lose(id uint32, file uint64) {
 // A lost block must be reported as changed. Otherwise an incremental backup would keep the older
 // data, and count as equal to the volume.
 func TestWhatIsLostHasChanged(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 2)
 	c := k.newClient(1)
 	defer c.Close()

@@ -87,6 +87,7 @@ func (k *real) openFile(c *blockstore.Client, path string) *blockstore.Volume {
 }
 
 func TestVolumeOnARealClusterIsABlockDevice(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 3)
 	c := k.newClient(1)
 	defer c.Close()
@@ -103,6 +104,7 @@ func work(t *testing.T, v *blockstore.Volume, m blocktest.Model, batches int) {
 }
 
 func TestAVolumeOutlivesARealChunkServer(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 3)
 	c := k.newClient(1)
 	defer c.Close()
@@ -119,6 +121,7 @@ func TestAVolumeOutlivesARealChunkServer(t *testing.T) {
 }
 
 func TestAHolderThatVanishedLeavesNothingTorn(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 3)
 	path := k.create(6<<20, 3, 2)
 	m := make(blocktest.Model, 6<<20)
@@ -135,6 +138,7 @@ func TestAHolderThatVanishedLeavesNothingTorn(t *testing.T) {
 }
 
 func TestAKilledChunkServerStopsNothing(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 3)
 	k.stop(1)
 	kill := k.spawn(1)
@@ -153,6 +157,7 @@ func TestAKilledChunkServerStopsNothing(t *testing.T) {
 }
 
 func TestAllChunkServersKilledLoseNothingAcknowledged(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 3)
 	kill := make([]func(), 3)
 	for i := range kill {
@@ -181,6 +186,7 @@ func TestAllChunkServersKilledLoseNothingAcknowledged(t *testing.T) {
 }
 
 func TestEverythingKilledLosesNothingAcknowledged(t *testing.T) {
+	t.Parallel()
 	k := startReal(t, 3)
 	kill := make([]func(), 3)
 	for i := range kill {

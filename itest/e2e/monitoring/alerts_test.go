@@ -65,6 +65,7 @@ func alerts(t *testing.T) map[string]string {
 }
 
 func TestEachAlertHasItsSectionInTheRunbook(t *testing.T) {
+	t.Parallel()
 	sections := map[string]string{}
 	for _, section := range strings.Split(read(t, docs+"recovery.md"), "\n## ")[1:] {
 		title, text, _ := strings.Cut(section, "\n")
@@ -88,6 +89,7 @@ func TestEachAlertHasItsSectionInTheRunbook(t *testing.T) {
 }
 
 func TestAlertsNameConditionsThatExist(t *testing.T) {
+	t.Parallel()
 	for _, list := range matches(`condition[=!]~?"([^"]+)"`, read(t, alertsFile)) {
 		for code := range strings.SplitSeq(list, "|") {
 			if !slices.ContainsFunc(events.Kinds, func(k events.Kind) bool { return k.Code == code }) {
