@@ -64,8 +64,8 @@ func (t *term) Committed() *metapb.Position {
 	return toMessage(p)
 }
 
-// Propose commits a command in this term. If the command completes the call that ctx belongs to, the
-// state remembers its result.
+// Propose commits a command in this term. If the command completes the call that ctx belongs to,
+// the state remembers its result.
 func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	call := completedBy(ctx, c)
 	if call != nil {

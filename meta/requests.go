@@ -94,8 +94,8 @@ func (a *activeCalls) enter(ctx context.Context, key requestKey) (leave func(), 
 	}
 }
 
-// deduplicate executes a call that has a request ID at most once, and answers a repeat with the first
-// result.
+// deduplicate executes a call that has a request ID at most once, and answers a repeat with the
+// first result.
 func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	attempt, identified := requestid.Incoming(ctx)
 	if !identified || !requestid.Covers(info.FullMethod) {

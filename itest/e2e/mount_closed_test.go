@@ -8,8 +8,8 @@ import (
 	"pstorage/itest/harness/cluster"
 )
 
-// The destination of a live migration first reads a disk that the source holds. It has no lease yet,
-// and must still learn that chunk servers require certificates.
+// The destination of a live migration first reads a disk that the source holds. It has no lease
+// yet, and must still learn that chunk servers require certificates.
 func TestANewMountOfAClosedClusterReadsAFileThatIsHeld(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, cluster.Options{Closed: true})

@@ -19,8 +19,8 @@
 //
 // A repeated call may have been executed the first time. So every call that changes the metadata
 // carries a request ID, and the cluster answers a repeat with the first result (package requestid).
-// If the cluster cannot tell whether an unanswered attempt took effect, the call fails with UNKNOWN.
-// A call whose context ends may have taken effect, too.
+// If the cluster cannot tell whether an unanswered attempt took effect, the call fails with
+// UNKNOWN. A call whose context ends may have taken effect, too.
 //
 // The client gets the list of servers from the leader: with the first call, after each change of
 // leader, and at intervals.

@@ -14,7 +14,8 @@
 //	trailer pstorage-request-known  on an error: the server looked for an earlier result
 //
 // The leader attaches the request to the log entry that completes the call, so the change and its
-// record commit together (meta/fsm/requests.go). A refused call changes nothing and is not recorded.
+// record commit together (meta/fsm/requests.go). A refused call changes nothing and is not
+// recorded.
 package requestid
 
 import (
