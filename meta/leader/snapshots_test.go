@@ -325,6 +325,7 @@ func TestSnapshotsAreGivenUpTogetherWhileNobodyWaits(t *testing.T) {
 			req.wants(t, codes.Aborted) // b flushes still
 			if deposed {
 				c.Lead()
+				synctest.Wait() // or its first pass could merge away the snapshot that is given up below
 			}
 			b.stop()
 			_, err := c.Leader().CloseFile(context.Background(), &metapb.CloseFileRequest{Client: b.ID, File: b.File, Epoch: b.Epoch})

@@ -2,6 +2,7 @@ package iscsi
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,11 +108,11 @@ func TestHostsOfAnEarlierVersionGoOn(t *testing.T) {
 // deaf saves nothing until it is told to.
 type deaf struct {
 	*memoryReservations
-	hears bool
+	hears atomic.Bool
 }
 
 func (d *deaf) Save(volume [16]byte, s scsi.ReservationState) error {
-	if !d.hears {
+	if !d.hears.Load() {
 		return errors.New("no answer")
 	}
 	return d.memoryReservations.Save(volume, s)
@@ -130,7 +131,7 @@ func TestNoInitiatorUsesADiskBeforeItIsKeptThatItKnowsIt(t *testing.T) {
 		c, _ := p.again()
 		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
 		c.expectStatus(0, scsi.Busy)
-		store.hears = true
+		store.hears.Store(true)
 		time.Sleep(reopenMost)
 		synctest.Wait()
 		if s := store.m[shelfID("disk")]; len(s.Known) != 1 {
