@@ -493,7 +493,7 @@ func settled(t *testing.T, what string, before int, count func() int) {
 }
 
 func TestISCSILoginsThatComeAndGoLeaveNothing(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it counts the goroutines and descriptors of this process.
 	x := newStock().serve(t)
 	x.login(initiator.Options{Target: iqnPlain, ISID: 9})
 	goroutines, files := runtime.NumGoroutine(), descriptors(t)
@@ -529,7 +529,7 @@ func heap() int64 {
 }
 
 func TestISCSIThousandIdleSessionsCostLittle(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it measures the heap of this process.
 	x := newStock().serve(t)
 	n := fullOrShort(1000, 200)
 	before := heap()

@@ -27,7 +27,7 @@ type dialing func(n int) (io.Closer, error)
 
 // A large cluster has thousands of clients, which are connected to all of its servers.
 func TestServersTakeTenThousandConnections(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it needs most descriptors of this process.
 	var files unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func TestUpPrintsOneLineForEachWayIn(t *testing.T) {
 }
 
 func TestUpKeepsVolumesAndDataOverARestart(t *testing.T) {
-	t.Parallel()
+	// Not parallel: other tests' writes would delay the shutdown.
 	u := newUp(t, "--volume", "a=64M", "--volume", "b=32M", "--chunk-size", "1M")
 	model := expected.New(16*mib, 7)
 	client := connect(t, u.NBD("a"))
