@@ -21,6 +21,9 @@ import (
 // block: a read returns the last acknowledged write, or one that failed or is in flight.
 func TestNothingAcknowledgedIsLostThroughFailures(t *testing.T) {
 	seeds := 6
+	if testing.Short() {
+		seeds = 1
+	}
 	if n, err := strconv.Atoi(os.Getenv("SEEDS")); err == nil {
 		seeds = n
 	}

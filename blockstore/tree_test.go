@@ -49,7 +49,11 @@ const (
 // TestTreesOfVolumesBehaveLikeTheirModel clones, switches and flattens volumes at random, and
 // compares them with plain bytes. Every other run has a read cache.
 func TestTreesOfVolumesBehaveLikeTheirModel(t *testing.T) {
-	for seed := range uint64(6) {
+	seeds := uint64(6)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) { runTree(t, seed) })
 		if t.Failed() {
 			t.Fatalf("seed %d", seed)

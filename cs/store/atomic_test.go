@@ -62,9 +62,13 @@ func atomicScript(s *Store, now *[2]image) error {
 }
 
 func TestAnAtomicWriteIsThereAsAWholeAfterACrashAtAnyStep(t *testing.T) {
+	rounds := 8
+	if testing.Short() {
+		rounds = 1
+	}
 	bothWays(t, func(t *testing.T) {
 		for _, power := range []bool{false, true} {
-			for round := range 8 {
+			for round := range rounds {
 				over := false
 				for step := 1; !over && !t.Failed(); step++ {
 					var err error

@@ -304,6 +304,9 @@ func testEveryPromiseHoldsAfterACrashAtAnyStep(t *testing.T) {
 	if withJournal > 0 || coarse > 0 {
 		seeds = 6 // with a journal each takes longer, as the journal is created and read every time
 	}
+	if testing.Short() {
+		seeds = 1
+	}
 	for seed := range seeds {
 		for _, power := range []bool{false, true} {
 			t.Run(fmt.Sprintf("seed %d power %t", seed, power), func(t *testing.T) {

@@ -25,7 +25,11 @@ type mergePull struct {
 func TestRebuildsWhileALayerIsMerged(t *testing.T) { bothWays(t, testRebuildsWhileALayerIsMerged) }
 
 func testRebuildsWhileALayerIsMerged(t *testing.T) {
-	for seed := range uint64(150) {
+	seeds := uint64(150)
+	if testing.Short() {
+		seeds = 10
+	}
+	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 9))
 		from, _ := memStore(t, idA)
 		to, m := memStore(t, idA)

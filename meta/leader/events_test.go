@@ -142,6 +142,7 @@ func TestOneDeadServerIsNotItsHost(t *testing.T) {
 }
 
 func TestAnHourOfMaintenanceRaisesNoAlarm(t *testing.T) {
+	metatest.Long(t)
 	watch(t, func(w *watched) {
 		began := time.Now()
 		for _, s := range w.servers { // an upgrade

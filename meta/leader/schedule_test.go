@@ -41,6 +41,7 @@ func takesOver(c *metatest.Cluster, times *atomic.Int32, after func(file *metapb
 func shots(t *testing.T, c *metatest.Cluster, path string) int { return len(snapshotsOf(t, c, path)) }
 
 func TestSnapshotsAreTakenAndDeletedBySchedule(t *testing.T) {
+	metatest.Long(t)
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		h := newHolder(t, c, 'a', "/f")
 		time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour)))
@@ -116,6 +117,7 @@ func TestAScheduledSnapshotMayBeFlushedSlowly(t *testing.T) {
 // If no client has the file open, it is fenced before the snapshot. It is not fenced again as long
 // as no client opens it.
 func TestIdleFilesAreTakenOverForTheirSchedule(t *testing.T) {
+	metatest.Long(t)
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		var times atomic.Int32
 		takesOver(c, &times, func(*metapb.FileInfo) {})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/metatest"
 )
 
 // member tells whether a server has, or gets, a replica of the file.
@@ -42,6 +43,7 @@ func (c *scene) flaps(t *testing.T, which int, during time.Duration) (returns []
 // Each time that a server comes back which answers heartbeats, and no client, a writer loses
 // seconds: that has to become rare.
 func TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		returns := c.flaps(t, 2, 2*time.Hour)
 		if len(returns) < 3 || len(returns) > 7 {

@@ -162,6 +162,7 @@ func TestAServerThatIsReleasedGetsNothingNew(t *testing.T) {
 // Its replicas may be needed if another server fails, and an administrator who learns that it was
 // dropped deletes its folder.
 func TestAReleasedServerThatGoesAwayIsNotDroppedBeforeThereAreOtherReplicas(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 0) // no other server has a failure domain of its own yet
 		c.s[0].Stop()
@@ -218,6 +219,7 @@ func TestANewLeaderGoesOnWithAnEvacuation(t *testing.T) {
 }
 
 func TestAServerThatDiesWhileItIsReleasedIsDroppedAfterTheGrace(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.add(1)
 		c.s[0].Hook(func(m *metapb.Command) error { return nil })
@@ -407,6 +409,7 @@ func TestNothingIsTrimmedForAReplicaThatIsDown(t *testing.T) {
 }
 
 func TestADisasterIsShown(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.max_offline_cs", "1")
 		c.add(2)

@@ -25,6 +25,7 @@ func (c *scene) recreated() bool {
 }
 
 func TestChunksWithoutAnyCopyAreRecreatedWhenTheirServersAreDroppedByForce(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.add(3)
 		for i := range 3 {

@@ -182,6 +182,7 @@ func (c *scene) spread(domain string) func(in []uint32) bool {
 }
 
 func TestReplicasAreInDifferentRacksRowsAndRooms(t *testing.T) {
+	metatest.Long(t)
 	for _, domain := range []string{topology.Rack, topology.Row, topology.Room} {
 		t.Run(domain, func(t *testing.T) {
 			stage(t, func(t *testing.T, c *scene) {

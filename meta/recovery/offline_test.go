@@ -61,6 +61,7 @@ func (c *scene) replaced(which ...int) bool {
 
 // Disks that died long ago, and servers that were never used, do not stop recovery.
 func TestServersThatNobodyMissesAreNoDisaster(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.max_offline_cs", "1")
 		c.Config("mds.wd.max_offline_cs_hosts", "1")

@@ -14,6 +14,7 @@ import (
 // R12: chunk servers remove replicas whose records the metadata servers have removed, and no
 // others.
 func TestDeletedFilesAreSwept(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.s[2].Stop()
 		other := c.Create("/g", 3, 2)

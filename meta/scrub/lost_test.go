@@ -54,6 +54,7 @@ func (c *scene) lastOne(t *testing.T) {
 }
 
 func TestNothingIsGivenUpWhileServersAreAway(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.hopeless(t, c.s...)
 		c.lastOne(t)
