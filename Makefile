@@ -20,6 +20,9 @@ export CGO_ENABLED ?= 0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
 PRODUCT = $$($(GO) list ./... | grep -v /itest)
+# In Go 1.26, the race detector crashes when two processors fire timers of one synctest bubble at
+# once, since they share its context. With one processor it still sees unsynchronized accesses.
+RACE = -race -short -cpu 1 -parallel 4
 
 LDFLAGS = -s -w -X main.version=$(VERSION)
 # The program installs its own files. One that is built for another processor cannot run here.
@@ -49,11 +52,11 @@ quick:
 
 ## test       lint, unit tests, the race detector, the simulator, tests with real clients and processes
 test:
-	itest/run-tests
+	itest/run-tests '$(RACE)'
 
 ## race       unit tests with the race detector (needs a C compiler)
 race:
-	CGO_ENABLED=1 $(GO) test -race -short $(PRODUCT)
+	CGO_ENABLED=1 $(GO) test $(RACE) $(PRODUCT)
 
 ## fuzz       every fuzz target for FUZZTIME (10s)
 fuzz:
