@@ -67,11 +67,13 @@ func TestAServerThatMovesIsFollowed(t *testing.T) {
 	if err := os.CopyFS(copied, os.DirFS(c.dirs[moves])); err != nil {
 		t.Fatal(err)
 	}
-	if err := Move(short, copied, to); err == nil {
-		t.Error("a copy of a server that runs has moved")
-	}
 	cl := c.client()
 	await(t, "the copy is a part of the cluster's health", func() bool {
+		attempt, cancel := context.WithTimeout(within(t), time.Second) // the condition ends soon after the last one
+		defer cancel()
+		if err := Move(attempt, copied, to); err == nil {
+			t.Fatal("a copy of a server that runs has moved")
+		}
 		status, err := cl.Status(within(t), &metapb.StatusRequest{})
 		return err == nil && slices.ContainsFunc(status.Conditions, func(c *metapb.Condition) bool {
 			return c.Code == "metadata-server-duplicate" && strings.Contains(c.What, to)

@@ -2,9 +2,9 @@ package files_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -56,16 +56,19 @@ func TestSmallFilesTakeChangesOfSeveralHosts(t *testing.T) {
 	i, err := a.Create(t.Context(), files.Root, "log", files.New{Mode: 0o600})
 	wants(t, "create", err, 0)
 	var hosts sync.WaitGroup
+	var refusals atomic.Int32
 	for range 3 {
 		h := k.mount(t)
 		hosts.Go(func() {
-			for range 10 {
-				f, err := h.Open(context.Background(), i.ID)
+			for left := 10; left > 0; left-- {
+				f, err := h.Open(t.Context(), i.ID)
 				if err == nil {
-					_, err = f.Append(context.Background(), []byte("the same line\n"))
+					_, err = f.Append(t.Context(), []byte("the same line\n"))
 					err = errors.Join(err, f.Close())
 				}
-				if err != nil {
+				if files.Errno(err) == syscall.EBUSY && refusals.Add(1) <= 60 { // writers do not queue
+					left++
+				} else if err != nil {
 					t.Error(err)
 				}
 			}

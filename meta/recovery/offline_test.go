@@ -83,6 +83,7 @@ func TestServersThatNobodyMissesAreNoDisaster(t *testing.T) {
 // A server counts as missed until the last chunk that it was dropped from is whole. Otherwise
 // servers could fail one after another without end.
 func TestAServerThatIsBeingReplacedIsStillMissed(t *testing.T) {
+	metatest.Long(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.max_offline_cs", "1")
 		c.add(1)

@@ -427,7 +427,7 @@ func TestATargetThatRestartsIsSyncingNoMore(t *testing.T) {
 		})
 		c.Within(2*time.Second, "under way", func() bool { return len(c.Chunk(c.v.File, 0).Syncing) == 1 })
 		version := c.Chunk(c.v.File, 0).Version
-		close(never)
+		time.AfterFunc(time.Millisecond, func() { close(never) }) // not before the server has been told to stop
 		c.s[2].Hook(nil)
 		c.s[2].Stop()
 		c.s[2].Start()
