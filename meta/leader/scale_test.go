@@ -105,8 +105,9 @@ func TestTheSurveyOfALargeClusterFindsItsProblems(t *testing.T) {
 		v.Reconcile()
 		v.Allocate(2)
 		createVolumes(c, volumes)
-		if got := wellbeing(t, c).Health; got != health.Unknown {
-			t.Errorf("before the first survey the cluster is %v", got)
+		// This request starts the first survey, which may end before the reply is complete.
+		if got := wellbeing(t, c).Health; got != health.Unknown && got != health.Healthy {
+			t.Errorf("during the first survey the cluster is %v", got)
 		}
 		synctest.Wait()
 		if got := wellbeing(t, c); got.Health != health.Healthy || got.Clients != 1 {
