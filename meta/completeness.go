@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -271,18 +272,24 @@ func (s *Server) remember() error {
 	return errors.Join(s.seen.Raise(p), s.seen.Sync(), s.writeChunkServers())
 }
 
-// writeChunkServers stores the names of the cluster's chunk servers.
+// writeChunkServers stores the names of the cluster's chunk servers. A name is removed only when
+// the state says that its server was dropped: after a start the state lacks what the log has, and
+// that is when the list is needed.
 func (s *Server) writeChunkServers() error {
-	var names []string
+	stored := readChunkServers(s.config.Dir)
+	live := map[string]bool{}
+	for _, name := range stored {
+		live[name] = true
+	}
 	err := s.node.machine.View(func(v *fsm.View) error {
 		for _, c := range v.Servers() {
-			if !c.Dropped {
-				names = append(names, chunkServerName(c.Id))
-			}
+			live[chunkServerName(c.Id)] = !c.Dropped
 		}
 		return nil
 	})
-	if err != nil || slices.Equal(names, readChunkServers(s.config.Dir)) {
+	maps.DeleteFunc(live, func(_ string, is bool) bool { return !is })
+	names := slices.Sorted(maps.Keys(live))
+	if err != nil || slices.Equal(names, stored) {
 		return err
 	}
 	data, err := json.Marshal(names)
