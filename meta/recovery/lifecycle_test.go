@@ -119,6 +119,14 @@ func (c *scene) watched(t *testing.T, n, norm int, test func()) {
 func TestAReleasedServerIsEmptiedThenDropped(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.add(2)
+		for _, target := range c.s[3:] { // or the server could be empty before it is seen releasing
+			target.Hook(func(m *metapb.Command) error {
+				if m.GetPull() != nil {
+					time.Sleep(10 * time.Millisecond)
+				}
+				return nil
+			})
+		}
 		c.watched(t, chunks, 3, func() {
 			r := c.mustRemove(t, metapb.RemoveServersRequest_RELEASE, 0)
 			if s := r.Servers[0]; s.Replicas != chunks || s.Degraded != chunks || s.Lost != 0 || s.State != metapb.Server_ACTIVE {
