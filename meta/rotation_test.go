@@ -89,7 +89,7 @@ func believe(t *testing.T, a, b *trust.Credentials) {
 // The cluster gets another certificate authority while all go on. A machine that was off meanwhile
 // knows only the old one, and comes back.
 func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
-	c := &servers{t: t, password: "secret", pace: pace{heard: 2 * time.Second, settle: time.Second}}
+	c := &servers{t: t, password: "secret", pace: pace{heard: 4 * time.Second, settle: time.Second}}
 	c.run(3)
 	first, second, away := c.hostWithFile("first"), c.hostWithFile("second"), c.hostWithFile("away")
 	old := first.credentials().Authorities[0]
@@ -101,6 +101,8 @@ func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
 	hash := join.Hash(token.Secret[:])
 	_, err = admin.CreateToken(within(t), &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: "client", Seconds: 600})
 	wantCode(t, "make a token", err, codes.OK)
+	first.status() // the rotation waits only for machines that are up, and joining may have taken long
+	second.status()
 	_, err = admin.RotateAuthority(within(t), &metapb.RotateAuthorityRequest{})
 	wantCode(t, "begin", err, codes.OK)
 	_, err = admin.RotateAuthority(within(t), &metapb.RotateAuthorityRequest{})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -348,8 +349,15 @@ func TestOneNodeServesWhateverHappens(t *testing.T) {
 					l.resource(fmt.Sprint("r", i), i+1)
 				}
 				l.cluster.Config("ha.max_moves", "1000")
+				var over atomic.Bool // the delays end too, since two long ones in a row outlast a lease
+				lag := lagging(seed)
 				l.mu.Lock()
-				l.lag = lagging(seed)
+				l.lag = func() time.Duration {
+					if over.Load() {
+						return 0
+					}
+					return lag()
+				}
 				l.mu.Unlock()
 				for range 60 {
 					l.disturb(r)
@@ -358,6 +366,7 @@ func TestOneNodeServesWhateverHappens(t *testing.T) {
 				for _, b := range l.boxes {
 					b.set(func() { b.cut, b.keeps = false, false })
 				}
+				over.Store(true)
 				time.Sleep(time.Minute)
 				for i := range 4 {
 					l.served(fmt.Sprint("r", i), time.Second)
