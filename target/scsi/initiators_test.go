@@ -10,6 +10,7 @@ import (
 
 // ledger saves one state. If came is set, each save reports its arrival and waits for permission.
 type ledger struct {
+	mu    sync.Mutex // for reading state while a save is under way
 	state ReservationState
 	came  chan struct{}
 	saves int
@@ -23,6 +24,8 @@ func (s *ledger) Save(_ [16]byte, next ReservationState) error {
 		s.came <- struct{}{}
 		<-s.came
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.saves++; s.err == nil {
 		s.state = next
 	}
@@ -73,7 +76,10 @@ func TestInitiatorsThatComeTogetherAreSavedTogether(t *testing.T) {
 	come := func(port string) {
 		u.SetRecognition(port, Identified)
 		all.Go(func() {
-			if err := u.SaveRecognitions(); err != nil || !slices.Contains(store.state.Known, port) {
+			err := u.SaveRecognitions()
+			store.mu.Lock()
+			defer store.mu.Unlock()
+			if err != nil || !slices.Contains(store.state.Known, port) {
 				t.Errorf("port %s is not saved: %v", port, err)
 			}
 		})
