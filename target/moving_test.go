@@ -138,12 +138,18 @@ func TestATargetIsServedWhenTheLeaderSaysSo(t *testing.T) {
 	if err := s.SetDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := s.Take(make([]byte, 1)); n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+	if n, err := s.Take(make([]byte, 1)); n > 0 || !closedSilently(err) {
 		t.Errorf("the initiator hears %d bytes, %v", n, err)
 	}
 	if _, err := net.Dial("tcp", portal); err == nil {
 		t.Error("the portal is still there")
 	}
+}
+
+// closedSilently judges the error of a client's read after a hand-over. Closing a connection
+// without a packet needs CAP_NET_ADMIN, so other users' clients see its end.
+func closedSilently(err error) bool {
+	return errors.Is(err, os.ErrDeadlineExceeded) || os.Geteuid() != 0 && errors.Is(err, io.EOF)
 }
 
 func TestAListenerWaitsForItsAddress(t *testing.T) {

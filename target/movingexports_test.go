@@ -2,10 +2,8 @@ package target
 
 import (
 	"context"
-	"errors"
 	"io"
 	"net"
-	"os"
 	"strconv"
 	"testing"
 	"time"
@@ -65,7 +63,7 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 	if err := client.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
-	if n, err := client.Read(make([]byte, 1)); n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+	if n, err := client.Read(make([]byte, 1)); n > 0 || !closedSilently(err) {
 		t.Errorf("the client hears %d bytes, %v", n, err)
 	}
 	for _, at := range []string{address, d.NBD()[0]} {

@@ -79,6 +79,11 @@ func TestNbdfuseMakesTheVolumeAFile(t *testing.T) {
 	need(t, "nbdfuse")
 	if os.Geteuid() != 0 {
 		need(t, "fusermount3")
+		helper, _ := exec.LookPath("fusermount3")
+		var file syscall.Stat_t
+		if syscall.Stat(helper, &file) != nil || file.Uid != 0 || file.Mode&syscall.S_ISUID == 0 {
+			t.Skip("fusermount3 is not setuid root")
+		}
 	}
 	fuseDevice, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
