@@ -124,7 +124,11 @@ func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
 	if _, err := self.Verify([]*x509.Certificate{away.credentials().Certificate}, trust.Everything); !errors.Is(err, trust.ErrForeign) {
 		t.Errorf("a certificate by the old authority: %v", err)
 	}
-	await(t, "the machine that was off has followed", func() bool { away.status(); return away.credentials().Identity.Generation == 3 })
+	away.status()
+	await(t, "the machine that was off has followed", func() bool {
+		_, err := away.last.Status(within(t), &metapb.StatusRequest{}) // closing the client would cancel its renewal
+		return err == nil && away.credentials().Identity.Generation == 3
+	})
 	believe(t, first.credentials(), away.credentials())
 	if err := c.machine(trust.Client).withToken(token); err != nil {
 		t.Errorf("with a token from before: %v", err)
