@@ -71,7 +71,7 @@ func awaitDrained(ctx context.Context, ha hapb.HAClient, node *hapb.Node, wait t
 			return nil, coded(exitUnreachable, fmt.Errorf("resource %s has left host %s, but is not served: %s; see shaman info %[1]s",
 				down.GetName(), node.GetName(), cmp.Or(down.GetReason(), "it has not started")))
 		case late:
-			return nil, coded(exitUnreachable, fmt.Errorf("host %s has %d resources left after %v: shaman stat says why; it goes on", node.GetName(), node.GetResources(), wait))
+			return nil, coded(exitUnreachable, fmt.Errorf("host %s has %d resources left after %v: shaman stat shows why; the drain continues", node.GetName(), node.GetResources(), wait))
 		}
 		if err := pause(ctx, targetPoll); err != nil {
 			return nil, err

@@ -29,7 +29,7 @@ Whoever has it can join: hand it on like a password.`,
 			return a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error { return a.makeToken(ctx, meta, roles, valid) })
 		},
 	}
-	cmd.Flags().StringVar(&roles, "roles", "client", "what the machine may do: `ROLE`s, apart by commas (metadata, chunks, client, admin, viewer)")
+	cmd.Flags().StringVar(&roles, "roles", "client", "comma-separated `ROLE`s of the machine (metadata, chunks, client, admin, viewer)")
 	cmd.Flags().DurationVar(&valid, "valid", 24*time.Hour, "for how long it can be used, at most 720h")
 	return cmd
 }
