@@ -659,11 +659,10 @@ func TestNothingIsRebuiltOnAReplicaThatIsBeingRemoved(t *testing.T) {
 		c.Within(10*time.Second, "rebuilt", func() bool { return c.whole(0, 1, 2) })
 		c.drop(t, 2)
 		c.Within(10*time.Second, "rebuilt elsewhere", func() bool { return c.whole(0, 1, 3) })
-		removals := 0
+		var removing atomic.Bool
 		c.s[2].Hook(func(m *metapb.Command) error {
 			switch {
-			case m.GetRemove() != nil && removals == 0:
-				removals++
+			case m.GetRemove() != nil && !removing.Swap(true):
 				c.drop(t, 3)
 				time.Sleep(time.Second)
 			case m.GetPrepare() != nil:
@@ -671,7 +670,7 @@ func TestNothingIsRebuiltOnAReplicaThatIsBeingRemoved(t *testing.T) {
 			}
 			return nil
 		})
-		c.Within(12*time.Minute, "removed", func() bool { return removals == 1 })
+		c.Within(12*time.Minute, "removed", removing.Load)
 		c.Within(10*time.Second, "rebuilt again", func() bool { return c.whole(0, 1, 3) })
 	})
 }
