@@ -25,6 +25,7 @@ var allowed = map[string][]string{
 	"blockstore/clock":      nil,
 	"cs/wire/polling":       nil,
 	"meta/lockfile":         nil,
+	"meta/retry":            nil,
 	"meta/smallfile":        nil,
 	"cs/wire/handoff":       nil,
 	"cs/wire":               {"cs/chunk", "cs/store", "meta/rules", "cs/wire/polling", "cs/wire/handoff"},
@@ -32,7 +33,7 @@ var allowed = map[string][]string{
 	"cs/journal":            {"cs/chunk", "cs/disk"},
 	"cs/store":              {"cs/chunk", "cs/disk", "cs/journal", "meta/rules"},
 	"meta/activity":         {"meta/metapb"},
-	"cs":                    {"meta/activity", "meta/lockfile", "meta/metapb", "meta/client", "meta/discovery", "meta/position", "meta/rules", "meta/trust"},
+	"cs":                    {"meta/activity", "meta/metapb", "meta/client", "meta/discovery", "meta/position", "meta/rules", "meta/trust"},
 	"meta/rules":            nil,
 	"meta/license":          nil,
 	"meta/position":         nil,
@@ -41,11 +42,11 @@ var allowed = map[string][]string{
 	"meta/hapb":             nil,
 	"meta/discovery":        nil,
 	"meta/networks":         nil,
-	"meta/trust":            {"meta/discovery", "meta/lockfile"},
+	"meta/trust":            {"meta/discovery"},
 	"meta/trust/spake2plus": nil,
 	"meta/requestid":        {"meta/metapb", "meta/targetpb", "meta/hapb"},
 	"meta/client":           {"meta/metapb", "meta/requestid", "meta/targetpb", "meta/discovery", "meta/trust"},
-	"meta":                  {"meta/lockfile"},
+	"meta":                  nil,
 	"blockstore/block":      {"cs/wire/handoff"},
 	"blockstore/cache":      {"blockstore/block", "cs/disk", "meta/rules"},
 	"blockstore":            {"cs/wire", "cs/chunk", "cs/store", "meta/activity", "meta/metapb", "meta/requestid", "meta/rules", "meta/trust"},
@@ -64,9 +65,9 @@ var allowed = map[string][]string{
 	"ploop":                 {"blockstore/block"},
 	"cli/size":              nil,
 	"cli/print":             {"cli/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
-	"cli/daemon":            {"meta/lockfile"},
+	"cli/daemon":            nil,
 	"cli/report":            {"meta/metapb"},
-	"cli":                   {"meta/lockfile", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	"cli":                   {"meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
 	module:                  {"cli"},
 	"itest/model":           nil,
 	"itest":                 {"cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
@@ -74,7 +75,7 @@ var allowed = map[string][]string{
 }
 
 // allMayUse lists what every part may import.
-var allMayUse = []string{"meta/smallfile"}
+var allMayUse = []string{"meta/lockfile", "meta/retry", "meta/smallfile"}
 
 // testsMayUse lists what tests of every part may import as well.
 var testsMayUse = []string{"itest", "blockstore/blocktest", "blockstore/block", "backup"}

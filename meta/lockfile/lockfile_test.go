@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestOneHoldsTheLockAtATime(t *testing.T) {
@@ -53,4 +55,30 @@ func TestWhoOnlyLooksKeepsNobodyFromTheLock(t *testing.T) {
 	}
 	stop()
 	<-looked
+}
+
+// Released daemons call flock(2) on the open file, so both kinds of lock must exclude each other.
+func TestLocksByPathAndByFileExcludeEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "lock")
+		lock, err := Take(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		file, err := os.Open(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer file.Close()
+		if shared, awaited := TryRLock(file), Await(t.Context(), file, time.Second); shared != ErrHeld || awaited != ErrHeld {
+			t.Errorf("while the lock is held: %v, %v", shared, awaited)
+		}
+		time.AfterFunc(time.Second, lock.Release)
+		if err := Await(t.Context(), file, time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Take(path); !errors.Is(err, ErrHeld) {
+			t.Errorf("Take of a locked file: %v", err)
+		}
+	})
 }

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/google/renameio/v2"
 )
 
 // Replace creates or replaces a file, atomically and durably. It gets exactly the given mode. Of
@@ -40,16 +42,16 @@ func Rewrite(path string, data []byte, mode fs.FileMode) error {
 // ReplaceWith is Replace with a function that sets the owner and mode of the new file, which is
 // created with mode 0600.
 func ReplaceWith(path string, data []byte, prepare func(*os.File) error) error {
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*.new")
+	file, err := renameio.TempFile(filepath.Dir(path), path)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	_, err = file.Write(data)
-	if err = errors.Join(err, prepare(file), file.Sync(), file.Close()); err == nil {
-		err = os.Rename(file.Name(), path)
+	if err = errors.Join(err, prepare(file.File)); err == nil {
+		err = file.CloseAtomicallyReplace() // syncs the file, but not the directory
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, errors.Join(err, os.Remove(file.Name())))
+		return fmt.Errorf("write %s: %w", path, errors.Join(err, file.Cleanup()))
 	}
 	return SyncDir(filepath.Dir(path))
 }
