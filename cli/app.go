@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/size"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"

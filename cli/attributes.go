@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 	"pstorage/meta/topology"
 )

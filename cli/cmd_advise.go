@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"pstorage/admin/size"
 	"pstorage/blockstore/cache"
-	"pstorage/cli/size"
 	"pstorage/cs"
 	"pstorage/cs/advice"
 	"pstorage/cs/drive"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/cs"
 	"pstorage/cs/store"
 )

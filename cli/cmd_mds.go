@@ -21,9 +21,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/size"
 	"pstorage/blockstore"
 	"pstorage/cli/daemon"
-	"pstorage/cli/size"
 	"pstorage/cs"
 	"pstorage/cs/smart"
 	"pstorage/meta"

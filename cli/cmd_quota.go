@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/size"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
 

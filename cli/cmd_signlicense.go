@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/license"
 )
 

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/size"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
 

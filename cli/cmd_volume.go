@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/size"
 	"pstorage/blockstore/block"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 	"pstorage/meta/topology"
 )

@@ -11,11 +11,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/size"
 	"pstorage/backup"
 	"pstorage/backup/stream"
 	"pstorage/blockstore/block"
 	"pstorage/cli/image"
-	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
 

@@ -15,12 +15,12 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"pstorage/admin/size"
 	"pstorage/backup"
 	"pstorage/backup/stream"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/meta/metapb"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/size"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/meta"
 )
 

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/cs"
 	"pstorage/meta/metapb"
 	"pstorage/meta/smallfile"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

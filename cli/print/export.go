@@ -5,8 +5,8 @@ import (
 	"io"
 	"time"
 
+	"pstorage/admin/size"
 	"pstorage/backup/stream"
-	"pstorage/cli/size"
 )
 
 // ExportFile describes a file that export has written.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // GraphSteps is how many steps the graphs have room for on a screen of 80 columns. A day in steps

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

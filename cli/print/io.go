@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"io"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

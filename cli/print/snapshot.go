@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // summary collects the lines before the tables.

@@ -3,7 +3,7 @@ package print
 import (
 	"io"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // Survey is the space that a volume uses. Shared is the part that its snapshots have too.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/clipperhouse/displaywidth"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // Block is a table that stat and top show. The rows that an administrator should see first come

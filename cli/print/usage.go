@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"io"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // Usage is how much data a snapshot holds.

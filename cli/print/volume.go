@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
 

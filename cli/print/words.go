@@ -3,7 +3,7 @@ package print
 import (
 	"strings"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // Text returns the condition as stat words it, without its severity and age.

@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/workload"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/workload"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"

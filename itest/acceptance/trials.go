@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/workload"
 )

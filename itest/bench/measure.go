@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/size"
 	"pstorage/cli/print"
-	"pstorage/cli/size"
 	"pstorage/itest/harness/nbd"
 )
 

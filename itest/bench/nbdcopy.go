@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
 )

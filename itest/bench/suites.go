@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/workload"
 )

@@ -63,14 +63,15 @@ var allowed = map[string][]string{
 	"ploop/imagetest":       {"blockstore/block", "blockstore/blocktest", "cs/disk"},
 	"ploop/namespace":       {"ploop", "blockstore/files", "blockstore/block"},
 	"ploop":                 {"blockstore/block"},
-	"cli/size":              nil,
-	"cli/print":             {"cli/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
-	"cli/daemon":            nil,
+	"admin":                 {"meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	"admin/size":            nil,
+	"admin/views":           {"admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
+	"cli/print":             {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
 	"cli/report":            {"meta/metapb"},
-	"cli":                   {"meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	"cli":                   {"admin", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
 	module:                  {"cli"},
 	"itest/model":           nil,
-	"itest":                 {"cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	"itest":                 {"admin", "cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
 	"blockstore/blocktest":  {"blockstore/block"},
 }
 
@@ -82,7 +83,7 @@ var testsMayUse = []string{"itest", "blockstore/blocktest", "blockstore/block", 
 
 // floors lists the parts of the code from the bottom up. If a part uses lower ones through an
 // interface, its tests may use the real ones.
-var floors = []string{"meta", "cs", "blockstore", "ploop", "target", "cli"}
+var floors = []string{"meta", "cs", "blockstore", "ploop", "target", "admin", "cli"}
 
 // below returns the floors below the one that a package is on.
 func below(from string) []string {

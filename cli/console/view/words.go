@@ -15,7 +15,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 )
 
 // Bytes formats an amount: "1.6 TB".

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/nbd"
 )

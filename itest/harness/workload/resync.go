@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"pstorage/cli/size"
+	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
 )
 
