@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 )
@@ -148,7 +149,7 @@ func namespacePath(name string) string { return "/" + strings.Trim(name, "/") }
 
 // showAttributes shows a volume or folder. If it was named by its path in a mount, people see that.
 func (a *app) showAttributes(file *metapb.FileInfo, name, path string) error {
-	volume := print.NewVolume(file)
+	volume := views.NewVolume(file)
 	return a.show(volume, func(w io.Writer) error {
 		if path != namespacePath(name) {
 			volume.Name = strings.Trim(name, "/")

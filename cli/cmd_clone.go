@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -41,7 +41,7 @@ as large as the snapshot's.`,
 					return err
 				}
 				made, err := a.clone(ctx, meta, found, paths, attributes)
-				return errors.Join(a.showClones(made, len(paths) > 1, print.NewSnapshot(found).At()), err)
+				return errors.Join(a.showClones(made, len(paths) > 1, views.NewSnapshot(found).At()), err)
 			})
 		},
 	}
@@ -55,7 +55,7 @@ const clonesAtOnce = 32
 
 // clone makes a clone at each path, and returns those that were made. If one fails, the others are
 // still made.
-func (a *app) clone(ctx context.Context, meta metapb.MetaClient, of *metapb.Snapshot, paths []string, attributes *metapb.Attributes) ([]print.Volume, error) {
+func (a *app) clone(ctx context.Context, meta metapb.MetaClient, of *metapb.Snapshot, paths []string, attributes *metapb.Attributes) ([]views.Volume, error) {
 	id, _ := uuid.FromBytes(of.GetId())
 	made, errs := make([]*metapb.FileInfo, len(paths)), make([]error, len(paths))
 	var g errgroup.Group
@@ -64,23 +64,23 @@ func (a *app) clone(ctx context.Context, meta metapb.MetaClient, of *metapb.Snap
 		g.Go(func() (err error) {
 			made[i], err = meta.Clone(ctx, &metapb.CloneRequest{Path: of.GetPath(), Snapshot: id.String(), NewPath: path, Attributes: attributes})
 			if err != nil {
-				errs[i] = a.explainSnapshot("clone "+print.NewSnapshot(of).At(), err)
+				errs[i] = a.explainSnapshot("clone "+views.NewSnapshot(of).At(), err)
 			}
 			return nil
 		})
 	}
 	_ = g.Wait() // the errors are in errs
-	var views []print.Volume
+	var shown []views.Volume
 	for i, file := range made {
 		if errs[i] == nil {
-			views = append(views, print.NewVolume(file))
+			shown = append(shown, views.NewVolume(file))
 		}
 	}
-	return views, errors.Join(errs...)
+	return shown, errors.Join(errs...)
 }
 
 // showClones shows the new clones. In JSON they are a list if several were requested.
-func (a *app) showClones(made []print.Volume, several bool, of string) error {
+func (a *app) showClones(made []views.Volume, several bool, of string) error {
 	if len(made) == 0 {
 		return nil
 	}

@@ -227,13 +227,13 @@ func (a *app) consoleListCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				var views []consoleAccount
+				var shown []consoleAccount
 				var rows [][]string
 				for _, account := range reply.GetAccounts() {
-					views = append(views, newConsoleAccount(account))
+					shown = append(shown, newConsoleAccount(account))
 					rows = append(rows, []string{account.GetName(), account.GetRole(), time.Unix(account.GetChangedUnix(), 0).Format(time.DateTime)})
 				}
-				return a.show(views, func(w io.Writer) error { return print.Table(w, []string{"NAME", "ROLE", "CHANGED"}, rows) })
+				return a.show(shown, func(w io.Writer) error { return print.Table(w, []string{"NAME", "ROLE", "CHANGED"}, rows) })
 			})
 		},
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/daemon"
-	"pstorage/cli/print"
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/meta/discovery"
@@ -110,7 +110,7 @@ func placeFrom(given, path string) (string, error) {
 func (a *app) isClosed(cmd *cobra.Command) (closed bool, err error) {
 	err = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
 		s, err := meta.Status(ctx, &metapb.StatusRequest{})
-		closed = s.GetProtection().GetMode() == print.ModeClosed
+		closed = s.GetProtection().GetMode() == views.ModeClosed
 		return err
 	})
 	if err != nil {
@@ -233,7 +233,7 @@ func (a *app) startCS(ctx context.Context, h serviceEnv, config cs.Config) (*run
 	told := false
 	config.Replaying = func(done, total int64) {
 		told = true
-		h.notify(daemon.Starting(print.Replay{Done: uint64(done), Total: uint64(total)}.String()))
+		h.notify(daemon.Starting(views.Replay{Done: uint64(done), Total: uint64(total)}.String()))
 	}
 	server, err := cs.Start(ctx, config)
 	if told {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/backup/stream"
 	"pstorage/cli/print"
 )
@@ -146,13 +147,13 @@ func (a *app) checkExportCommand() *cobra.Command {
 }
 
 // readExport reads a whole stream and describes it.
-func readExport(in io.Reader) (view print.ExportFile, err error) {
+func readExport(in io.Reader) (view views.ExportFile, err error) {
 	r, err := stream.NewReader(in)
 	if err != nil {
 		return view, err
 	}
 	h := r.Header()
-	view = print.NewExportFile(&h)
+	view = views.NewExportFile(&h)
 	for buffer := make([]byte, stream.MaxData); ; {
 		rec, err := r.Next(buffer)
 		switch {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/notify"
 	"pstorage/cli/print"
 	"pstorage/meta/discovery"
@@ -139,7 +140,7 @@ func (a *app) showEvents(ctx context.Context, meta metapb.EventsClient, request 
 	if err != nil {
 		return err
 	}
-	all := print.NewEvents(reply.Events)
+	all := views.NewEvents(reply.Events)
 	return a.show(all, func(w io.Writer) error {
 		fmt.Fprintln(w, print.EventTitle)
 		return a.writeEvents(all)
@@ -161,7 +162,7 @@ func (a *app) followEvents(ctx context.Context, meta metapb.EventsClient, reques
 			if first {
 				a.say("%s", print.EventTitle)
 			}
-			if err := a.writeEvents(print.NewEvents(reply.Events)); err != nil {
+			if err := a.writeEvents(views.NewEvents(reply.Events)); err != nil {
 				return err
 			}
 			request.After, request.Limit = reply.Last, 0
@@ -172,14 +173,14 @@ func (a *app) followEvents(ctx context.Context, meta metapb.EventsClient, reques
 }
 
 // writeEvents writes a line for each event.
-func (a *app) writeEvents(all []print.Event) (err error) {
+func (a *app) writeEvents(all []views.Event) (err error) {
 	encoder := json.NewEncoder(a.out)
 	encoder.SetEscapeHTML(false)
 	for _, e := range all {
 		if a.json {
 			err = encoder.Encode(e)
 		} else {
-			_, err = fmt.Fprintln(a.out, e.Line())
+			_, err = fmt.Fprintln(a.out, print.EventLine(e))
 		}
 		if err != nil {
 			return err

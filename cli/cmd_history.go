@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/cli/top"
 	"pstorage/meta/history"
@@ -71,22 +72,22 @@ func historyRequest(since, step string, now time.Time) (*metapb.GetHistoryReques
 	return request, nil
 }
 
-func (a *app) history(ctx context.Context, meta metapb.HistoryClient, request *metapb.GetHistoryRequest) (*print.History, error) {
+func (a *app) history(ctx context.Context, meta metapb.HistoryClient, request *metapb.GetHistoryRequest) (*views.History, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	reply, err := meta.GetHistory(ctx, request)
 	if err != nil {
 		return nil, a.explain("history", err)
 	}
-	return print.NewHistory(reply), nil
+	return views.NewHistory(reply), nil
 }
 
 // withHistory adds the last day to what top shows. If that cannot be had, the rest is shown
 // without.
 func (a *app) withHistory(meta metapb.HistoryClient, look top.Look) top.Look {
-	var last *print.History
+	var last *views.History
 	var asked time.Time
-	return func(ctx context.Context) (print.Status, error) {
+	return func(ctx context.Context) (views.Status, error) {
 		status, err := look(ctx)
 		if err == nil && time.Since(asked) >= historyAge {
 			asked = time.Now()

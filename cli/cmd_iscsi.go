@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
@@ -153,7 +154,7 @@ func (a *app) done(t *targetpb.Target) error {
 	if err != nil {
 		return err
 	}
-	return print.JSON(a.out, print.NewTarget(t, host.as(t)))
+	return print.JSON(a.out, views.NewTarget(t, host.as(t)))
 }
 
 func (a *app) targetListCommand() *cobra.Command {
@@ -186,8 +187,8 @@ func (a *app) listTargets(cmd *cobra.Command) error {
 			return err
 		}
 		defer a.warnOfRefused(reply.GetRefused())
-		views := print.NewTargets(reply.GetTargets(), host.as)
-		return a.show(views, func(w io.Writer) error { return print.TargetTable(w, views) })
+		shown := views.NewTargets(reply.GetTargets(), host.as)
+		return a.show(shown, func(w io.Writer) error { return print.TargetTable(w, shown) })
 	})
 }
 
@@ -206,7 +207,7 @@ func (a *app) showTarget(cmd *cobra.Command, name string) error {
 		if err != nil {
 			return err
 		}
-		view := print.NewTarget(t, host.as(t))
+		view := views.NewTarget(t, host.as(t))
 		return a.show(view, func(w io.Writer) error { return print.TargetText(w, view) })
 	})
 }
@@ -227,7 +228,7 @@ func (a *app) targetSessionsCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				sessions := append([]print.Session{}, print.NewTarget(t, "").Sessions...)
+				sessions := append([]views.Session{}, views.NewTarget(t, "").Sessions...)
 				return a.show(sessions, func(w io.Writer) error { return print.SessionTable(w, sessions) })
 			})
 		},

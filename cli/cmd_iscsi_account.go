@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/targetpb"
 )
@@ -122,7 +123,7 @@ func (a *app) accountCommand(name, short, long, what string, call func(context.C
 				if err != nil || !a.json {
 					return err
 				}
-				return print.JSON(a.out, print.NewAccounts([]*targetpb.Account{account})[0])
+				return print.JSON(a.out, views.NewAccounts([]*targetpb.Account{account})[0])
 			})
 		},
 	}
@@ -142,11 +143,11 @@ func (a *app) accountListCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				views := print.NewAccounts(reply.GetAccounts())
-				if user != "" && len(views) != 1 {
+				shown := views.NewAccounts(reply.GetAccounts())
+				if user != "" && len(shown) != 1 {
 					return coded(exitNotFound, fmt.Errorf("there is no account %s (%q shows them)", user, "pstorage-iscsi account-list"))
 				}
-				return a.show(views, func(w io.Writer) error { return accountLines(w, views, user != "") })
+				return a.show(shown, func(w io.Writer) error { return accountLines(w, shown, user != "") })
 			})
 		},
 	}
@@ -155,7 +156,7 @@ func (a *app) accountListCommand() *cobra.Command {
 }
 
 // accountLines writes the accounts or, with targets, the targets of a single account.
-func accountLines(w io.Writer, accounts []print.Account, targets bool) error {
+func accountLines(w io.Writer, accounts []views.Account, targets bool) error {
 	var text bytes.Buffer
 	for _, x := range accounts {
 		if !targets {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/targetpb"
 	"pstorage/ploop/descriptor"
@@ -203,7 +204,7 @@ func (a *app) confirmRemoval(cmd *cobra.Command, request *targetpb.RemoveLunRequ
 	}
 	question, flags := fmt.Sprintf("Remove %s of %s and all its data?", lunsText(t.GetLuns()[i:i+1]), request.Name), "--yes (or --force)"
 	if len(t.GetSessions()) > 0 {
-		if err := print.InUse(a.err, request.Number, print.NewTarget(t, t.GetHost())); err != nil {
+		if err := print.InUse(a.err, request.Number, views.NewTarget(t, t.GetHost())); err != nil {
 			return err
 		}
 		question, flags, request.Force = "They lose the disk at once. "+question, "--force", true
@@ -223,7 +224,7 @@ func (a *app) removeLUN(cmd *cobra.Command, request *targetpb.RemoveLunRequest) 
 	if lookErr != nil || len(t.GetSessions()) == 0 {
 		return err
 	}
-	if err := print.InUse(a.err, request.Number, print.NewTarget(t, t.GetHost())); err != nil {
+	if err := print.InUse(a.err, request.Number, views.NewTarget(t, t.GetHost())); err != nil {
 		return err
 	}
 	return coded(exitRefused, fmt.Errorf("%w: log them out first, or give --force if they may lose the disk", err))

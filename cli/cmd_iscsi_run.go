@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/meta/targetpb"
@@ -85,7 +86,7 @@ func (a *app) targetStopCommand() *cobra.Command {
 				case err != nil:
 					return err
 				case reply.GetConnected():
-					return a.connected(print.NewTarget(reply.GetTarget(), host.as(reply.GetTarget())))
+					return a.connected(views.NewTarget(reply.GetTarget(), host.as(reply.GetTarget())))
 				}
 				return a.awaitTarget(ctx, targets, reply.GetTarget(), targetpb.Target_STOPPED, wait)
 			})
@@ -125,7 +126,7 @@ func pause(ctx context.Context, d time.Duration) error {
 }
 
 // connected lists the initiators that prevent the stop of a target.
-func (a *app) connected(t print.Target) error {
+func (a *app) connected(t views.Target) error {
 	if a.json {
 		if err := print.JSON(a.out, map[string]any{"stopped": false, "connected": t.Sessions}); err != nil {
 			return err
@@ -198,7 +199,7 @@ func (a *app) pollTarget(ctx context.Context, targets targetpb.TargetsClient, na
 
 // statusError explains why a target does not have the wanted state.
 func statusError(t *targetpb.Target, want targetpb.Target_Status, after time.Duration) error {
-	view := print.NewTarget(t, t.GetHost())
+	view := views.NewTarget(t, t.GetHost())
 	reason := t.GetFailure()
 	switch {
 	case reason != "":

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
@@ -35,9 +36,9 @@ and have not written yet is not in it: have them flush their file systems first 
 			if err != nil {
 				return err
 			}
-			views := ofLUNs(taken, luns)
-			return a.show(views, func(w io.Writer) (err error) {
-				for _, s := range views {
+			shown := ofLUNs(taken, luns)
+			return a.show(shown, func(w io.Writer) (err error) {
+				for _, s := range shown {
 					_, err = fmt.Fprintf(w, "Snapshot %s successfully created.\n", s.UUID)
 				}
 				return err
@@ -75,8 +76,8 @@ func (a *app) lunSnapshotListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			views := ofLUNs(all, luns)
-			return a.show(views, func(w io.Writer) error { return print.LUNSnapshotTable(w, views, f.number < 0) })
+			shown := ofLUNs(all, luns)
+			return a.show(shown, func(w io.Writer) error { return print.LUNSnapshotTable(w, shown, f.number < 0) })
 		},
 	}
 	a.lunFlags(cmd, &f, "")
@@ -117,7 +118,7 @@ first, and refuses what is protected ("pstorage snapshot unprotect").`,
 				return err
 			}
 			question := fmt.Sprintf("Delete snapshot %s of LUN %d of %s?", found.UUID, *found.LUN, found.Target)
-			return a.deleteSnapshots(cmd, []print.Snapshot{found}, yes, question)
+			return a.deleteSnapshots(cmd, []views.Snapshot{found}, yes, question)
 		},
 	}
 	a.lunSnapshotFlag(cmd, &id)
@@ -132,7 +133,7 @@ func (a *app) lunSnapshotFlag(cmd *cobra.Command, id *string) {
 		a.timeout = completeTime
 		_ = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
 			reply, err := meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{All: true})
-			for _, s := range print.NewSnapshots(reply.GetSnapshots()) {
+			for _, s := range views.NewSnapshots(reply.GetSnapshots()) {
 				ids = append(ids, s.UUID)
 			}
 			return err
@@ -142,13 +143,13 @@ func (a *app) lunSnapshotFlag(cmd *cobra.Command, id *string) {
 }
 
 // lunSnapshot finds a snapshot, and the LUN whose snapshot it is.
-func (a *app) lunSnapshot(cmd *cobra.Command, text string) (print.Snapshot, error) {
+func (a *app) lunSnapshot(cmd *cobra.Command, text string) (views.Snapshot, error) {
 	if text == "" {
-		return print.Snapshot{}, usagef("which snapshot? Name it with -u UUID")
+		return views.Snapshot{}, usagef("which snapshot? Name it with -u UUID")
 	}
 	id, err := snapshotID(text)
 	if err != nil {
-		return print.Snapshot{}, err
+		return views.Snapshot{}, err
 	}
 	var found *metapb.Snapshot
 	err = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
@@ -157,11 +158,11 @@ func (a *app) lunSnapshot(cmd *cobra.Command, text string) (print.Snapshot, erro
 		return a.explainSnapshot("snapshot "+text, err)
 	})
 	if err != nil {
-		return print.Snapshot{}, err
+		return views.Snapshot{}, err
 	}
 	luns, err := a.allLUNs(cmd)
 	if err != nil {
-		return print.Snapshot{}, err
+		return views.Snapshot{}, err
 	}
 	view := ofLUNs([]*metapb.Snapshot{found}, luns)[0]
 	if view.LUN == nil {
@@ -231,14 +232,14 @@ func (a *app) allLUNs(cmd *cobra.Command) (all []lun, err error) {
 }
 
 // ofLUNs converts snapshots to views, with the LUNs that they belong to.
-func ofLUNs(list []*metapb.Snapshot, luns []lun) []print.Snapshot {
-	views := print.NewSnapshots(list)
+func ofLUNs(list []*metapb.Snapshot, luns []lun) []views.Snapshot {
+	shown := views.NewSnapshots(list)
 	for i, s := range list {
 		for _, l := range luns {
 			if l.volume == s.GetPath() {
-				views[i].Target, views[i].LUN = l.target, &l.number
+				shown[i].Target, shown[i].LUN = l.target, &l.number
 			}
 		}
 	}
-	return views
+	return shown
 }

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/targetpb"
 )
 
@@ -32,9 +32,9 @@ func groupStates(t *targetpb.Target, changes []string) (*targetpb.GroupList, err
 	for _, text := range changes {
 		group, word, _ := strings.Cut(text, "=")
 		id, err := strconv.ParseUint(group, 10, 16)
-		state := slices.Index(print.GroupStates, word)
+		state := slices.Index(views.GroupStates, word)
 		if err != nil || state < 0 {
-			return nil, usagef("--state %s: a group and what it is to be: %s", text, strings.Join(print.GroupStates, ", "))
+			return nil, usagef("--state %s: a group and what it is to be: %s", text, strings.Join(views.GroupStates, ", "))
 		}
 		next := &targetpb.Group{Id: uint32(id), State: uint32(state)}
 		if i := slices.IndexFunc(groups, func(g *targetpb.Group) bool { return g.GetId() == next.Id }); i >= 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin/size"
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/targetpb"
 )
 
@@ -93,7 +93,7 @@ func (a *app) targetCreateCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				view := print.NewTarget(t, host.as(t))
+				view := views.NewTarget(t, host.as(t))
 				return a.show(view, func(w io.Writer) error {
 					_, err := fmt.Fprintf(w, "IQN: %s\n", view.IQN)
 					return err
@@ -143,7 +143,7 @@ given stays as it is. The comment and the states of portal groups can be changed
 	}
 	a.targetFlag(cmd, &target)
 	a.targetOptions(cmd, &o)
-	cmd.Flags().StringArrayVar(&states, "state", nil, "`GROUP=STATE` of the portals of a group: "+strings.Join(print.GroupStates, ", ")+"; may be repeated")
+	cmd.Flags().StringArrayVar(&states, "state", nil, "`GROUP=STATE` of the portals of a group: "+strings.Join(views.GroupStates, ", ")+"; may be repeated")
 	return cmd
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
@@ -72,7 +73,7 @@ func (a *app) updateLicenseCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			present := print.NewLicense(reply)
+			present := views.NewLicense(reply)
 			if present == nil {
 				return coded(exitNotFound, errors.New("the cluster has no license to update: load-license installs one"))
 			}
@@ -160,10 +161,10 @@ func (a *app) removeLicenseCommand() *cobra.Command {
 // licenseView is what the commands for licenses show.
 type licenseView struct {
 	HWID    string         `json:"hwid"`
-	License *print.License `json:"license"` // null: there is none
+	License *views.License `json:"license"` // null: there is none
 }
 
-func newLicenseView(m *metapb.License) licenseView { return licenseView{m.Hwid, print.NewLicense(m)} }
+func newLicenseView(m *metapb.License) licenseView { return licenseView{m.Hwid, views.NewLicense(m)} }
 
 func (a *app) showLicenseLine(m *metapb.License) error {
 	view := newLicenseView(m)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/target/nbd"
@@ -131,7 +132,7 @@ its connections last: map the volume again.`,
 			if err != nil {
 				return err
 			}
-			return a.show(print.Mapped(all), func(w io.Writer) error { return print.MappedTable(w, all) })
+			return a.show(views.Mapped(all), func(w io.Writer) error { return print.MappedTable(w, all) })
 		},
 	}
 }
@@ -153,7 +154,7 @@ func (a *app) listExportsCommand() *cobra.Command {
 			if err != nil {
 				return coded(exitUnreachable, err)
 			}
-			return a.show(print.OfferedExports(all), func(w io.Writer) error { return print.OfferedExportTable(w, all) })
+			return a.show(views.OfferedExports(all), func(w io.Writer) error { return print.OfferedExportTable(w, all) })
 		},
 	}
 	servers.add(cmd)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 	"pstorage/ploop/descriptor"
@@ -62,7 +63,7 @@ A CLIENT is cert:NAME, who has shown a certificate of that name; an address, or 
 				if made.GetAddress() != "" && len(made.GetClients()) == 0 {
 					fmt.Fprintf(a.err, "warning: everybody who reaches %s can use %s; --to CLIENT limits that\n", made.GetAddress(), made.GetName())
 				}
-				view := print.NewNBDExport(made)
+				view := views.NewNBDExport(made)
 				return a.show(view, func(w io.Writer) error {
 					_, err := fmt.Fprintf(w, "exported %s as %s\n", view.Of(), view.Name)
 					return err
@@ -110,7 +111,7 @@ func (a *app) nbdExportOf(ctx context.Context, meta metapb.MetaClient, name stri
 	if err != nil {
 		return nil, err
 	}
-	view := print.NewSnapshot(s)
+	view := views.NewSnapshot(s)
 	return &metapb.Export{Path: s.GetPath(), Snapshot: strings.TrimPrefix(view.At(), view.Volume+"@")}, nil
 }
 
@@ -184,8 +185,8 @@ func (a *app) nbdExportsCommand() *cobra.Command {
 				if err != nil {
 					return a.explain("list exports", err)
 				}
-				views := print.NewNBDExports(reply.GetExports())
-				return a.show(views, func(w io.Writer) error { return print.NBDExportTable(w, views) })
+				shown := views.NewNBDExports(reply.GetExports())
+				return a.show(shown, func(w io.Writer) error { return print.NBDExportTable(w, shown) })
 			})
 		},
 	}

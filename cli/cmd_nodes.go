@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 )
@@ -25,7 +26,7 @@ func (a *app) listNodesCommand() *cobra.Command {
 				if err != nil {
 					return a.explain("nodes", err)
 				}
-				view := print.NewNodes(reply)
+				view := views.NewNodes(reply)
 				return a.show(view, func(w io.Writer) error { return print.NodeTable(w, view) })
 			})
 		},
@@ -59,7 +60,7 @@ func (a *app) revokeNode(ctx context.Context, meta metapb.MetaClient, which stri
 	if err != nil {
 		return a.explain("node "+which, err)
 	}
-	node, err := nodeNamed(print.NewNodes(reply).Nodes, which)
+	node, err := nodeNamed(views.NewNodes(reply).Nodes, which)
 	if err != nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func (a *app) revokeNode(ctx context.Context, meta metapb.MetaClient, which stri
 }
 
 // nodeNamed returns the node with an id, or the only node with a name that is not revoked.
-func nodeNamed(all []print.Node, which string) (found print.Node, err error) {
+func nodeNamed(all []views.Node, which string) (found views.Node, err error) {
 	count, revoked := 0, false
 	for _, n := range all {
 		if n.ID == which {

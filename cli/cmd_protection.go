@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -21,7 +21,7 @@ A cluster goes on while this changes. First let all of its machines join: this i
 		Example: "  pstorage -c pcs1 require-auth on",
 		Args:    exactly("on or off"), ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			modes := map[string]uint32{"off": print.ModeBoth, "on": print.ModeClosed}
+			modes := map[string]uint32{"off": views.ModeBoth, "on": views.ModeClosed}
 			mode, ok := modes[args[0]]
 			if !ok {
 				return usagef("%q is neither on nor off", args[0])
@@ -30,8 +30,8 @@ A cluster goes on while this changes. First let all of its machines join: this i
 				if _, err := meta.SetProtection(ctx, &metapb.SetProtectionRequest{Mode: mode, Force: force}); err != nil {
 					return a.explain("cluster "+a.cluster, err)
 				}
-				return a.show(map[string]bool{"auth_required": mode == print.ModeClosed}, func(w io.Writer) error {
-					answered := map[uint32]string{print.ModeBoth: "everybody", print.ModeClosed: "only machines that have joined"}
+				return a.show(map[string]bool{"auth_required": mode == views.ModeClosed}, func(w io.Writer) error {
+					answered := map[uint32]string{views.ModeBoth: "everybody", views.ModeClosed: "only machines that have joined"}
 					_, err := fmt.Fprintf(w, "the cluster answers %s\n", answered[mode])
 					return err
 				})
@@ -60,7 +60,7 @@ That is faster, and for a network that nobody else can reach: whoever is on it c
 					return a.explain("cluster "+a.cluster, err)
 				}
 				return a.show(map[string]bool{"data_encrypted": !crc}, func(w io.Writer) error {
-					_, err := fmt.Fprintln(w, print.DataProtection(crc))
+					_, err := fmt.Fprintln(w, views.DataProtection(crc))
 					return err
 				})
 			})

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 )
@@ -66,8 +67,8 @@ func parseQuota(words []string) (uint64, error) {
 func (a *app) showQuotas(path string, f *metapb.FileInfo) error {
 	view := struct {
 		Name   string        `json:"name"`
-		Quotas []print.Quota `json:"quotas"` // the nearest first
-	}{path, append([]print.Quota{}, print.NewVolume(f).Quotas...)}
+		Quotas []views.Quota `json:"quotas"` // the nearest first
+	}{path, append([]views.Quota{}, views.NewVolume(f).Quotas...)}
 	return a.show(view, func(w io.Writer) error {
 		if len(view.Quotas) == 0 {
 			a.say("no quota holds for %s", path)

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -110,7 +110,7 @@ func (a *app) removeCS(cmd *cobra.Command, r removeCS) error {
 	if r.wait {
 		return a.awaitRemoval(cmd.Context(), meta, r.ids)
 	}
-	return a.show(print.NewRemovals(reply), func(w io.Writer) error { return printRemovals(w, reply, r) })
+	return a.show(views.NewRemovals(reply), func(w io.Writer) error { return printRemovals(w, reply, r) })
 }
 
 func (a *app) explainCS(what string, err error) error {
@@ -261,7 +261,7 @@ func removalState(reply *metapb.StatusReply, ids []uint32) (left int, line strin
 			chunks += s.GetMembers()
 		}
 	}
-	line = fmt.Sprintf("%d chunk servers releasing, %d chunks left%s", left, chunks, print.Pace(reply.GetRecovery()))
+	line = fmt.Sprintf("%d chunk servers releasing, %d chunks left%s", left, chunks, views.Pace(reply.GetRecovery()))
 	if len(away) > 0 {
 		line += "; not up: " + strings.Join(away, ", ")
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 )
@@ -49,16 +50,16 @@ servers do. -f removes it all the same: then nothing can be changed in the clust
 // confirmRemoveMDS shows the server and asks for confirmation. It closes the connection before it
 // asks, as the answer may take long.
 func (a *app) confirmRemoveMDS(cmd *cobra.Command, id uint64) error {
-	var all []print.MDS
+	var all []views.MDS
 	err := a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
 		reply, err := meta.Status(ctx, &metapb.StatusRequest{})
-		all = print.NewMDS(reply)
+		all = views.NewMDS(reply)
 		return a.explain(fmt.Sprintf("metadata server %d", id), err)
 	})
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(all, func(m print.MDS) bool { return m.ID == id })
+	i := slices.IndexFunc(all, func(m views.MDS) bool { return m.ID == id })
 	if i < 0 {
 		return coded(exitNotFound, fmt.Errorf("there is no metadata server %d: list-services -M shows them", id))
 	}
@@ -84,7 +85,7 @@ func (a *app) listMDS(cmd *cobra.Command) error {
 		if err != nil {
 			return a.explain("list metadata servers", err)
 		}
-		view := print.NewMDS(reply)
+		view := views.NewMDS(reply)
 		return a.show(view, func(w io.Writer) error { return print.MDSTable(w, view) })
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 )
@@ -70,7 +70,7 @@ func (a *app) withHA(cmd *cobra.Command, limit time.Duration, f func(context.Con
 }
 
 func (a *app) showNode(node *hapb.Node, what string) error {
-	view := print.NewHANode(node)
+	view := views.NewHANode(node)
 	return a.show(view, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "host %s %s\n", view.Name, what)
 		return err
@@ -89,7 +89,7 @@ func (f *nodeFlags) add(cmd *cobra.Command) {
 func (f *nodeFlags) given() bool { return f.ip != "" || f.id != "" }
 
 // match reports whether a node is the chosen one.
-func (f *nodeFlags) match(n print.HANode) bool {
+func (f *nodeFlags) match(n views.HANode) bool {
 	return f.ip != "" && n.Address == f.ip || f.id != "" && (n.ID == f.id || n.Name == f.id)
 }
 
@@ -106,7 +106,7 @@ func (a *app) node(ctx context.Context, ha hapb.HAClient, f nodeFlags) (string, 
 	if err != nil {
 		return "", err
 	}
-	for _, n := range print.NewHA(reply, "", "").Nodes {
+	for _, n := range views.NewHA(reply, "", "").Nodes {
 		if f.match(n) {
 			return n.ID, nil
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/hapb"
 )
@@ -37,7 +38,7 @@ func (a *app) shamanMoveToCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				view := print.NewHAResource(r)
+				view := views.NewHAResource(r)
 				if a.json {
 					return print.JSON(a.out, view)
 				}

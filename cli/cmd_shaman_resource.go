@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/ha/address"
 	"pstorage/meta/hapb"
@@ -131,7 +132,7 @@ func (a *app) setResource(cmd *cobra.Command, r *hapb.Resource, create bool) err
 }
 
 func (a *app) showResource(r *hapb.Resource) error {
-	view := print.NewHAResource(r)
+	view := views.NewHAResource(r)
 	return a.show(view, func(w io.Writer) error { return print.HADetails(w, view) })
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/hapb"
 )
@@ -100,7 +101,7 @@ func (a *app) shamanListRolesCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				roles := print.NewHARoles(reply)
+				roles := views.NewHARoles(reply)
 				return a.show(roles, func(w io.Writer) error {
 					rows := make([][]string, 0, len(roles))
 					for _, r := range roles {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/meta/hapb"
@@ -47,7 +48,7 @@ func (a *app) shamanStatCommand() *cobra.Command {
 	return cmd
 }
 
-func (a *app) haState(ctx context.Context, ha hapb.HAClient, f statFlags) (view print.HA, err error) {
+func (a *app) haState(ctx context.Context, ha hapb.HAClient, f statFlags) (view views.HA, err error) {
 	host, err := a.thisHost()
 	if err != nil {
 		return view, err
@@ -56,15 +57,15 @@ func (a *app) haState(ctx context.Context, ha hapb.HAClient, f statFlags) (view 
 	if err != nil {
 		return view, err
 	}
-	view = print.NewHA(reply, a.cluster, host.id)
+	view = views.NewHA(reply, a.cluster, host.id)
 	if !f.node.given() {
 		return view, nil
 	}
-	view.Nodes = slices.DeleteFunc(view.Nodes, func(n print.HANode) bool { return !f.node.match(n) })
+	view.Nodes = slices.DeleteFunc(view.Nodes, func(n views.HANode) bool { return !f.node.match(n) })
 	if len(view.Nodes) == 0 {
 		return view, coded(exitNotFound, fmt.Errorf("no such host takes part (shaman stat shows them)"))
 	}
-	view.Resources = slices.DeleteFunc(view.Resources, func(r print.HAResource) bool { return r.Node != view.Nodes[0].Name })
+	view.Resources = slices.DeleteFunc(view.Resources, func(r views.HAResource) bool { return r.Node != view.Nodes[0].Name })
 	return view, nil
 }
 

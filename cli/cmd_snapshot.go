@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -88,9 +89,9 @@ after a write of another that is not in the other's.`,
 			if err != nil {
 				return err
 			}
-			views := print.NewSnapshots(taken)
-			return a.show(views, func(w io.Writer) (err error) {
-				for _, s := range views {
+			shown := views.NewSnapshots(taken)
+			return a.show(shown, func(w io.Writer) (err error) {
+				for _, s := range shown {
 					text := "created " + s.At()
 					if s.Name != "" {
 						text += ", " + s.UUID
@@ -165,8 +166,8 @@ P: protected.`,
 				if err != nil {
 					return a.explainSnapshot("list snapshots", err)
 				}
-				views := print.NewSnapshots(reply.GetSnapshots())
-				return a.show(views, func(w io.Writer) error { return print.SnapshotTable(w, views) })
+				shown := views.NewSnapshots(reply.GetSnapshots())
+				return a.show(shown, func(w io.Writer) error { return print.SnapshotTable(w, shown) })
 			})
 		},
 	}
@@ -184,7 +185,7 @@ func (a *app) snapshotInfoCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				view := print.NewSnapshot(found)
+				view := views.NewSnapshot(found)
 				return a.show(view, func(w io.Writer) error { return print.SnapshotText(w, view) })
 			})
 		},
@@ -207,7 +208,7 @@ func (a *app) snapshotProtectCommand(name, short string, protected bool) *cobra.
 				if err != nil {
 					return a.explainSnapshot(name+" "+args[0], err)
 				}
-				view := print.NewSnapshot(reply.GetSnapshot())
+				view := views.NewSnapshot(reply.GetSnapshot())
 				return a.show(view, func(w io.Writer) error {
 					_, err := fmt.Fprintf(w, "%sed %s\n", name, view.At())
 					return err
@@ -247,15 +248,15 @@ in use. It asks first, and refuses what is protected.`,
 }
 
 // findSnapshots finds all snapshots, each once, before the command changes any of them.
-func (a *app) findSnapshots(cmd *cobra.Command, names []string) (found []print.Snapshot, err error) {
+func (a *app) findSnapshots(cmd *cobra.Command, names []string) (found []views.Snapshot, err error) {
 	err = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
 		for _, name := range names {
 			s, err := a.findSnapshot(ctx, meta, name)
 			if err != nil {
 				return err
 			}
-			view := print.NewSnapshot(s)
-			if !slices.ContainsFunc(found, func(f print.Snapshot) bool { return f.UUID == view.UUID }) {
+			view := views.NewSnapshot(s)
+			if !slices.ContainsFunc(found, func(f views.Snapshot) bool { return f.UUID == view.UUID }) {
 				found = append(found, view)
 			}
 		}
@@ -267,7 +268,7 @@ func (a *app) findSnapshots(cmd *cobra.Command, names []string) (found []print.S
 // deleteSnapshots deletes the found snapshots by their ids, so that exactly those are deleted that
 // were confirmed. It closes the connection before it asks, as the answer may take long. If one of
 // the snapshots cannot be deleted, it deletes none.
-func (a *app) deleteSnapshots(cmd *cobra.Command, found []print.Snapshot, confirmed bool, question string) error {
+func (a *app) deleteSnapshots(cmd *cobra.Command, found []views.Snapshot, confirmed bool, question string) error {
 	if err := allDeletable(found); err != nil {
 		return err
 	}
@@ -294,7 +295,7 @@ func (a *app) deleteSnapshots(cmd *cobra.Command, found []print.Snapshot, confir
 }
 
 // allDeletable checks all snapshots before the first of several is deleted.
-func allDeletable(found []print.Snapshot) error {
+func allDeletable(found []views.Snapshot) error {
 	for _, s := range found {
 		switch {
 		case len(found) == 1: // the metadata servers report it
@@ -372,7 +373,7 @@ func (a *app) completeSnapshots(cmd *cobra.Command, args []string, _ string) (na
 	a.timeout = completeTime
 	_ = a.withMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
 		reply, err := meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{All: true})
-		for _, s := range print.NewSnapshots(reply.GetSnapshots()) {
+		for _, s := range views.NewSnapshots(reply.GetSnapshots()) {
 			if len(args) == 0 {
 				names = append(names, s.At())
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -72,7 +72,7 @@ those stay that there are. Without a schedule, show what is set. It is the same 
 
 // schedule sets the schedule in words for each of the volumes. Without words it only looks the
 // schedules up.
-func (a *app) schedule(cmd *cobra.Command, paths, words []string) (views []print.Volume, err error) {
+func (a *app) schedule(cmd *cobra.Command, paths, words []string) (shown []views.Volume, err error) {
 	schedule, err := parseSchedule(words)
 	if err != nil {
 		return nil, err
@@ -88,11 +88,11 @@ func (a *app) schedule(cmd *cobra.Command, paths, words []string) (views []print
 			if err != nil {
 				return a.explain("schedule snapshots of "+path[1:], err)
 			}
-			views = append(views, print.NewVolume(f))
+			shown = append(shown, views.NewVolume(f))
 		}
 		return nil
 	})
-	return views, err
+	return shown, err
 }
 
 // parseSchedule parses hourly=N daily=N weekly=N, or none. Without words it returns nil.

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -126,7 +126,7 @@ func TestADeletionThatEndsHalfWaySaysSo(t *testing.T) {
 	s.run("", "create", "demo", "-s", "10G")
 	s.run("", "snapshot", "create", "demo", "--name", "one", "-u", guideFirst)
 	s.run("", "snapshot", "create", "demo", "--name", "two", "-u", guideSecond)
-	found := print.NewSnapshots(s.meta.snaps.all)
+	found := views.NewSnapshots(s.meta.snaps.all)
 	s.meta.snaps.all[1].Protected = true
 	a, cmd := &app{timeout: time.Minute, connect: func(*app) (metapb.MetaClient, io.Closer, error) { return s.meta, s.meta, nil }}, &cobra.Command{}
 	cmd.SetContext(t.Context())

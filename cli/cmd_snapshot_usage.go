@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/blockstore"
 	"pstorage/cli/print"
@@ -26,18 +27,18 @@ the volume has since its newest snapshot is not among it: pstorage stat VOLUME.`
 				return err
 			}
 			return withSignals(cmd, func(ctx context.Context) error {
-				views, err := a.usage(ctx, path)
+				shown, err := a.usage(ctx, path)
 				if err != nil {
 					return a.explainSnapshot("usage of "+args[0], err)
 				}
-				return a.show(views, func(w io.Writer) error { return print.UsageTable(w, views) })
+				return a.show(shown, func(w io.Writer) error { return print.UsageTable(w, shown) })
 			})
 		},
 	}
 }
 
 // usage computes how much each snapshot of a volume holds.
-func (a *app) usage(ctx context.Context, path string) (views []print.Usage, err error) {
+func (a *app) usage(ctx context.Context, path string) (shown []views.Usage, err error) {
 	meta, closer, err := a.connect(a)
 	if err != nil {
 		return nil, err
@@ -63,7 +64,7 @@ func (a *app) usage(ctx context.Context, path string) (views []print.Usage, err 
 			return nil, err
 		}
 		defer now.Close()
-		view := print.Usage{Snapshot: print.NewSnapshot(s)}
+		view := views.Usage{Snapshot: views.NewSnapshot(s)}
 		if view.Data, err = backup.Data(ctx, now.Extents, now.Size()); err != nil {
 			return nil, err
 		}
@@ -79,7 +80,7 @@ func (a *app) usage(ctx context.Context, path string) (views []print.Usage, err 
 		if before != nil || view.Parent == uuid.Nil.String() { // otherwise it is the first of a clone, whose writes cannot be told apart from those of the parent
 			view.Count(written, int64(f.GetEffective().GetReplicasNorm()))
 		}
-		views = append(views, view)
+		shown = append(shown, view)
 	}
-	return views, nil
+	return shown, nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 )
 
@@ -26,7 +27,7 @@ func (a *app) statVolumes(cmd *cobra.Command, names []string) error {
 			return err
 		}
 		defer client.Close()
-		views := make([]print.Survey, 0, len(paths))
+		shown := make([]views.Survey, 0, len(paths))
 		for i, path := range paths {
 			f, err := a.lookup(ctx, meta, path)
 			if err != nil {
@@ -37,9 +38,9 @@ func (a *app) statVolumes(cmd *cobra.Command, names []string) error {
 				return a.explain(names[i], err)
 			}
 			replicas := f.GetEffective().GetReplicasNorm()
-			views = append(views, print.Survey{Name: names[i], Size: s.Size, Data: s.Data, Unique: s.Own, Shared: s.Data - s.Own, Snapshots: s.Kept,
+			shown = append(shown, views.Survey{Name: names[i], Size: s.Size, Data: s.Data, Unique: s.Own, Shared: s.Data - s.Own, Snapshots: s.Kept,
 				Replicas: replicas, Space: (s.Own + s.Kept) * int64(replicas)})
 		}
-		return a.show(views, func(w io.Writer) error { return print.SurveyTable(w, views) })
+		return a.show(shown, func(w io.Writer) error { return print.SurveyTable(w, shown) })
 	})
 }

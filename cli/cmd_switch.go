@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/size"
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -37,7 +37,7 @@ func (a *app) snapshotSwitchCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.show(print.NewVolume(file), func(w io.Writer) error {
+			return a.show(views.NewVolume(file), func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s is as it was at %s\n", s.Volume, s.At())
 				return err
 			})
@@ -49,7 +49,7 @@ func (a *app) snapshotSwitchCommand() *cobra.Command {
 
 // switchSnapshot switches a volume, if it is still the same file as when the user was asked. If the
 // volume's last client did not close it, switchSnapshot opens and closes it first.
-func (a *app) switchSnapshot(cmd *cobra.Command, s print.Snapshot, confirmed bool, question string) (file *metapb.FileInfo, err error) {
+func (a *app) switchSnapshot(cmd *cobra.Command, s views.Snapshot, confirmed bool, question string) (file *metapb.FileInfo, err error) {
 	id, err := snapshotID(s.UUID)
 	if err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (a *app) switchSnapshot(cmd *cobra.Command, s print.Snapshot, confirmed boo
 }
 
 // shrinkWarning says that a rollback undoes an enlargement of the volume; empty: it does not.
-func shrinkWarning(s print.Snapshot, now uint64) string {
+func shrinkWarning(s views.Snapshot, now uint64) string {
 	if s.Size >= now {
 		return ""
 	}
@@ -112,7 +112,7 @@ func (a *app) openAndClose(ctx context.Context, meta metapb.MetaClient, paths []
 	return err
 }
 
-func (a *app) explainSwitch(s print.Snapshot, err error) error {
+func (a *app) explainSwitch(s views.Snapshot, err error) error {
 	if status.Code(err) == codes.Aborted {
 		return coded(exitRefused, fmt.Errorf("switch %s: it was switched by somebody else meanwhile", s.Volume))
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 	"pstorage/meta/trust/join"
@@ -66,7 +67,7 @@ func (a *app) listTokensCommand() *cobra.Command {
 				if err != nil {
 					return a.explain("tokens", err)
 				}
-				view := print.NewTokens(reply)
+				view := views.NewTokens(reply)
 				return a.show(view, func(w io.Writer) error { return print.TokenTable(w, view) })
 			})
 		},

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/cli/top"
@@ -32,7 +33,7 @@ When no metadata server answers, the last picture stays, with its age.`,
 			defer meta.Close()
 			a.silence.Store("no metadata server answers") // so that nothing is written across the screen, which says so itself
 			return untilEnded(cmd, func(ctx context.Context) error {
-				return top.Run(ctx, a.cluster, a.withHistory(meta, func(ctx context.Context) (print.Status, error) {
+				return top.Run(ctx, a.cluster, a.withHistory(meta, func(ctx context.Context) (views.Status, error) {
 					status, err := a.status(ctx, meta, topEvents)
 					return print.OneLine(status), err // top draws on the terminal itself
 				}))
@@ -50,12 +51,12 @@ func untilEnded(cmd *cobra.Command, f func(context.Context) error) error {
 }
 
 // status asks for what stat and top show, with so many of the last events.
-func (a *app) status(ctx context.Context, meta metapb.MetaClient, events uint32) (print.Status, error) {
+func (a *app) status(ctx context.Context, meta metapb.MetaClient, events uint32) (views.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.timeout)
 	defer cancel()
 	reply, err := meta.Status(ctx, &metapb.StatusRequest{Clients: true, Events: events})
 	if err != nil {
-		return print.Status{}, a.explain("stat", err)
+		return views.Status{}, a.explain("stat", err)
 	}
-	return print.NewStatus(reply), nil
+	return views.NewStatus(reply), nil
 }

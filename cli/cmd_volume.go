@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
 	"pstorage/blockstore/block"
 	"pstorage/cli/print"
 	"pstorage/meta/metapb"
@@ -138,7 +139,7 @@ func (a *app) create(cmd *cobra.Command, request *metapb.CreateRequest) error {
 			return a.explainCreate(request.Path, err)
 		}
 		a.warnOfWaits(ctx, meta, file)
-		return a.show(print.NewVolume(file), func(w io.Writer) error {
+		return a.show(views.NewVolume(file), func(w io.Writer) error {
 			name := request.Path[1:] + "/"
 			if !request.Directory {
 				name = request.Path[1:] + ", " + size.Format(file.GetSize())
@@ -190,9 +191,9 @@ func (a *app) listCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := "/" + strings.Trim(strings.Join(args, ""), "/")
 			return a.withMeta(cmd, func(_ context.Context, meta metapb.MetaClient) error {
-				volumes := print.NewVolumes(nil)
+				volumes := views.NewVolumes(nil)
 				err := a.eachPage(cmd.Context(), meta, path, recursive, func(page []*metapb.FileInfo) error {
-					volumes = append(volumes, print.NewVolumes(page)...)
+					volumes = append(volumes, views.NewVolumes(page)...)
 					return nil
 				})
 				if err != nil {
@@ -262,7 +263,7 @@ func (a *app) confirmRemove(cmd *cobra.Command, path string) (file *metapb.FileI
 		return file, err
 	}
 	and := ""
-	if n := print.NewVolume(file).Snapshots; n > 0 {
+	if n := views.NewVolume(file).Snapshots; n > 0 {
 		and = fmt.Sprintf(", with %d snapshots", n)
 	}
 	return file, a.confirm(fmt.Sprintf("Remove volume %s (%s, %d chunks written%s) and all its data?", path[1:], size.Format(file.GetSize()), file.GetChunks(), and), "--yes (or --force)")
@@ -289,7 +290,7 @@ func (a *app) resizeCommand() *cobra.Command {
 				if err != nil {
 					return a.explain(path[1:], err)
 				}
-				return a.show(print.NewVolume(file), func(w io.Writer) error {
+				return a.show(views.NewVolume(file), func(w io.Writer) error {
 					_, err := fmt.Fprintf(w, "%s is %s now\n", path[1:], size.Format(file.GetSize()))
 					return err
 				})

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin/size"
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 	"pstorage/meta/topology"
 )
@@ -110,7 +110,7 @@ func chunkServerIDs(reply *metapb.StatusReply) (ids []string) {
 }
 
 func metadataServerIDs(reply *metapb.StatusReply) (ids []string) {
-	for _, m := range print.NewMDS(reply) {
+	for _, m := range views.NewMDS(reply) {
 		ids = append(ids, strconv.FormatUint(m.ID, 10)+"\t"+m.Status+", "+m.Address)
 	}
 	return ids

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -183,7 +183,7 @@ func (f *fakeMeta) SwitchSnapshot(_ context.Context, r *metapb.SwitchSnapshotReq
 
 // parentOf returns the parent of a file that is made from a snapshot.
 func parentOf(s *metapb.Snapshot) *metapb.ParentSnapshot {
-	return &metapb.ParentSnapshot{Snapshot: s.Id, Path: s.Path, Name: cmp.Or(s.Name, print.NewSnapshot(s).UUID), Size: s.Size}
+	return &metapb.ParentSnapshot{Snapshot: s.Id, Path: s.Path, Name: cmp.Or(s.Name, views.NewSnapshot(s).UUID), Size: s.Size}
 }
 
 func notOpenStatus(paths ...string) error {

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/stream"
 	"pstorage/blockstore"
-	"pstorage/cli/print"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -111,7 +111,7 @@ func (i *importRun) run(ctx context.Context, in io.Reader) error {
 	if err != nil {
 		return i.unfinished(err)
 	}
-	view := print.NewSnapshot(taken)
+	view := views.NewSnapshot(taken)
 	return i.show(view, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "imported %s as %s\n", i.h.Name, view.At())
 		return err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/discovery"
 	"pstorage/meta/lockfile"
@@ -204,7 +205,7 @@ func (a *app) addStates(cmd *cobra.Command, services []service) {
 	for i := range services {
 		for _, s := range reply.GetServers() {
 			if uint64(s.GetId()) == services[i].ID {
-				services[i].State = print.NewCS(s).Status
+				services[i].State = views.NewCS(s).Status
 			}
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/cli/console/action"
 	"pstorage/cli/console/view"
-	"pstorage/cli/print"
 )
 
 // quickTime is how long a request waits for its job. Longer work gets a page with its progress.
@@ -229,7 +229,7 @@ func (c *Console) job(p *page) *action.Job {
 
 // Progress says how far a running job has come. For commands that say nothing, the picture tells.
 func (p *page) Progress(s action.State) string {
-	node := slices.IndexFunc(p.Picture.HA.Nodes, func(n print.HANode) bool { return n.Name == s.Subject })
+	node := slices.IndexFunc(p.Picture.HA.Nodes, func(n views.HANode) bool { return n.Name == s.Subject })
 	switch volume := p.Picture.volume(s.Subject); {
 	case s.Sent > 0:
 		return view.Bytes(s.Sent) + " sent"

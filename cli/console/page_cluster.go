@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin/views"
 	"pstorage/cli/console/view"
-	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )
@@ -27,15 +27,15 @@ type fraction struct{ Up, All int }
 
 type overviewData struct {
 	Headline                      view.Headline
-	Conditions                    []print.Condition
+	Conditions                    []views.Condition
 	ChunkServers, MetadataServers fraction
-	Space                         print.Space // for data, with each byte counted once
+	Space                         views.Space // for data, with each byte counted once
 	SpaceTone                     string
 	Forecast                      string
-	Load                          *print.IO // nil: there is none
+	Load                          *views.IO // nil: there is none
 	InUse                         int
 	Charts                        []view.Chart
-	Events                        []print.Event
+	Events                        []views.Event
 }
 
 func (c *Console) overview(p *page) {
@@ -48,9 +48,9 @@ func (c *Console) overview(p *page) {
 	data.ChunkServers.Up, data.ChunkServers.All = s.ChunkServers()
 	data.MetadataServers.Up, data.MetadataServers.All = s.MetadataServers()
 	if a := s.Allocatable; a != nil {
-		data.Space = print.Space{Total: a.Total, Free: a.Free}
+		data.Space = views.Space{Total: a.Total, Free: a.Free}
 	}
-	if i := slices.IndexFunc(s.Conditions, func(c print.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
+	if i := slices.IndexFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
 		data.SpaceTone = view.Tone(s.Conditions[i].Severity)
 	}
 	if s.IO != nil && s.IO.Reads+s.IO.Writes > 0 {
@@ -64,7 +64,7 @@ func (c *Console) overview(p *page) {
 
 func first[T any](all []T, n int) []T { return all[:min(len(all), n)] }
 
-func newestFirst(events []print.Event) []print.Event {
+func newestFirst(events []views.Event) []views.Event {
 	events = slices.Clone(events)
 	slices.Reverse(events)
 	return events
@@ -107,11 +107,11 @@ func (c *Console) events(p *page) {
 		reply, err = c.cluster.ListEvents(ctx, &metapb.ListEventsRequest{Least: least, Limit: searchedEvents})
 		return err
 	})
-	all := print.NewEvents(reply.GetEvents())
+	all := views.NewEvents(reply.GetEvents())
 	if problem != "" && p.Picture.Status != nil {
 		all = p.Picture.Status.Events
 	}
-	found := view.Select(newestFirst(all), p.search(), func(e print.Event) []string { return []string{e.Message, e.Event} })
+	found := view.Select(newestFirst(all), p.search(), func(e views.Event) []string { return []string{e.Message, e.Event} })
 	data := paged(p, found, pageRows, "page")
 	data.Problem = problem
 	p.show("events", "events", "Events", data)
@@ -137,10 +137,10 @@ func (c *Console) hostList(p *page) {
 
 type hostData struct {
 	Host      *view.Host
-	Servers   listing[print.CS]
-	Disks     listing[print.Disk]
+	Servers   listing[views.CS]
+	Disks     listing[views.Disk]
 	Targets   listing[targetRow]
-	Resources listing[print.HAResource]
+	Resources listing[views.HAResource]
 }
 
 func (c *Console) host(p *page) {
@@ -161,12 +161,12 @@ func (c *Console) host(p *page) {
 
 // targetRow is a target with what high availability says of it.
 type targetRow struct {
-	print.Target
-	Resource *print.HAResource // nil: it does not move
+	views.Target
+	Resource *views.HAResource // nil: it does not move
 }
 
-func (p *picture) targetRows(targets []print.Target) (rows []targetRow) {
-	resources := map[string]*print.HAResource{}
+func (p *picture) targetRows(targets []views.Target) (rows []targetRow) {
+	resources := map[string]*views.HAResource{}
 	for i, r := range p.HA.Resources {
 		resources[r.Name] = &p.HA.Resources[i]
 	}
@@ -189,25 +189,25 @@ func (t targetRow) texts() []string {
 
 type targetsData struct {
 	Targets   listing[targetRow]
-	Exports   listing[print.NBDExport]
-	Resources listing[print.HAResource] // that are no targets
+	Exports   listing[views.NBDExport]
+	Resources listing[views.HAResource] // that are no targets
 	FrontEnds listing[view.FrontEnd]
 }
 
 func (c *Console) targets(p *page) {
 	now, search := p.Picture, p.search()
-	resources := view.Select(now.HA.Resources, search, func(r print.HAResource) []string { return []string{r.Name, r.Node, r.Status} })
+	resources := view.Select(now.HA.Resources, search, func(r views.HAResource) []string { return []string{r.Name, r.Node, r.Status} })
 	p.show("targets", "targets", "Targets", targetsData{
 		paged(p, view.Select(now.targetRows(now.Targets), search, targetRow.texts), pageRows, "page"),
-		paged(p, view.Select(now.Exports, search, func(e print.NBDExport) []string { return []string{e.Name, e.Volume, e.Address} }), pageRows, "exports"),
-		paged(p, slices.DeleteFunc(resources, func(r print.HAResource) bool { return strings.HasPrefix(r.Name, "iscsi:") }), pageRows, "resources"),
+		paged(p, view.Select(now.Exports, search, func(e views.NBDExport) []string { return []string{e.Name, e.Volume, e.Address} }), pageRows, "exports"),
+		paged(p, slices.DeleteFunc(resources, func(r views.HAResource) bool { return strings.HasPrefix(r.Name, "iscsi:") }), pageRows, "resources"),
 		paged(p, view.Select(now.FrontEnds, search, func(f view.FrontEnd) []string { return append([]string{f.Host}, f.URLs...) }), pageRows, "hosts"),
 	})
 }
 
 type targetData struct {
 	Target     targetRow
-	LUNs       listing[print.LUN]
+	LUNs       listing[views.LUN]
 	Initiators listing[view.Initiator]
 	NextLUN    uint32
 }
@@ -217,7 +217,7 @@ func (c *Console) target(p *page) {
 		return
 	}
 	name := p.Query.Get("name")
-	i := slices.IndexFunc(p.Picture.Targets, func(t print.Target) bool { return t.IQN == name || t.IQN == iscsi.DefaultPrefix+strings.ToLower(name) })
+	i := slices.IndexFunc(p.Picture.Targets, func(t views.Target) bool { return t.IQN == name || t.IQN == iscsi.DefaultPrefix+strings.ToLower(name) })
 	if i < 0 {
 		p.missing("There is no target " + name + ".")
 		return

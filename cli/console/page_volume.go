@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"pstorage/admin/views"
 	"pstorage/cli/console/view"
-	"pstorage/cli/print"
 	"pstorage/meta/metapb"
 )
 
@@ -54,13 +54,13 @@ func (c *Console) volumes(p *page) {
 type volumeData struct {
 	*view.Volume
 	Tab     string
-	Target  *print.Target // of which it is a LUN
+	Target  *views.Target // of which it is a LUN
 	LUN     uint32
 	Problem string // why the tab lacks something
 
 	Holdings listing[*view.Holding]
 	Counted  uint64 // chunks that Holdings is about
-	Events   []print.Event
+	Events   []views.Event
 	Tree     listing[view.Node]
 	Connect  connectData
 }
@@ -117,7 +117,7 @@ func (c *Console) addDetails(p *page, data *volumeData) {
 		data.Holdings, data.Counted = paged(p, view.Holdings(reply.GetChunks(), p.Picture.Status.CS), pageRows/5, "page"), uint64(len(reply.GetChunks()))
 		return err
 	})
-	data.Events = first(slices.DeleteFunc(newestFirst(p.Picture.Status.Events), func(e print.Event) bool {
+	data.Events = first(slices.DeleteFunc(newestFirst(p.Picture.Status.Events), func(e views.Event) bool {
 		return e.Kind != "volume" || !slices.Contains(e.Objects, data.Name)
 	}), overviewEvents)
 }
@@ -125,7 +125,7 @@ func (c *Console) addDetails(p *page, data *volumeData) {
 func (c *Console) addSnapshots(p *page, data *volumeData) {
 	data.Problem = p.ask(func(ctx context.Context) error {
 		reply, err := c.cluster.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: "/" + data.Name})
-		data.Tree = paged(p, view.Tree(print.NewSnapshots(reply.GetSnapshots())), pageRows, "page")
+		data.Tree = paged(p, view.Tree(views.NewSnapshots(reply.GetSnapshots())), pageRows, "page")
 		return err
 	})
 }

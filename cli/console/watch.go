@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/cli/console/view"
-	"pstorage/cli/print"
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
@@ -40,10 +40,10 @@ const (
 // picture is what is known of the cluster. It never changes once it is published.
 type picture struct {
 	Taken   time.Time     // of Status
-	Status  *print.Status // nil: the cluster has never answered
+	Status  *views.Status // nil: the cluster has never answered
 	Trouble string        // why it does not answer now; the rest is as it was before
-	History *print.History
-	HA      print.HA
+	History *views.History
+	HA      views.HA
 	view.Serving
 	Volumes  []*view.Volume
 	Unlisted string // why Volumes is not up to date
@@ -155,10 +155,10 @@ func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
 	if err != nil {
 		return err
 	}
-	p.Taken, p.Status, p.Trouble = time.Now(), new(print.NewStatus(reply)), ""
+	p.Taken, p.Status, p.Trouble = time.Now(), new(views.NewStatus(reply)), ""
 	p.totals = totals{reply.Files, reply.Size, reply.Degraded, reply.Clients, reply.Health}
 	if history, err := w.cluster.GetHistory(ctx, &metapb.GetHistoryRequest{MostSamples: historySamples}); err == nil {
-		p.History = print.NewHistory(history)
+		p.History = views.NewHistory(history)
 	}
 	return nil
 }
@@ -169,13 +169,13 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	if reply, err := w.cluster.ListTargets(ctx, &targetpb.ListTargetsRequest{Sessions: true}); err == nil {
-		p.Targets = print.NewTargets(reply.GetTargets(), (*targetpb.Target).GetHost)
+		p.Targets = views.NewTargets(reply.GetTargets(), (*targetpb.Target).GetHost)
 	}
 	if reply, err := w.cluster.ListExports(ctx, &metapb.ListExportsRequest{}); err == nil {
-		p.Exports = print.NewNBDExports(reply.GetExports())
+		p.Exports = views.NewNBDExports(reply.GetExports())
 	}
 	if reply, err := hapb.NewHAClient(w.cluster).Status(ctx, &hapb.StatusRequest{}); err == nil {
-		p.HA = print.NewHA(reply, p.Status.Cluster, "")
+		p.HA = views.NewHA(reply, p.Status.Cluster, "")
 	}
 	if reply, err := metapb.NewDaemonsClient(w.cluster).ListDaemons(ctx, &metapb.ListDaemonsRequest{}); err == nil {
 		p.FrontEnds = slices.Clone(w.config.FrontEnds)

@@ -29,6 +29,7 @@ import (
 	"syscall"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 	"pstorage/meta/events"
 	"pstorage/meta/metapb"
@@ -46,7 +47,7 @@ const (
 
 // notice is an event as receivers get it.
 type notice struct {
-	print.Event
+	views.Event
 	Cluster string `json:"cluster"`
 	Text    string `json:"text"` // all of it in one line; chat programs show this field
 }
@@ -146,8 +147,8 @@ func parseLine(words []string, cluster string) (r events.Receiver, err error) {
 	r.Name, r.Send = words[0], func(ctx context.Context, e *metapb.Event) error {
 		ctx, cancel := context.WithTimeout(ctx, sendTime)
 		defer cancel()
-		view := print.NewEvents([]*metapb.Event{e})[0]
-		return send(ctx, notice{view, cluster, cluster + ": " + view.Brief()})
+		view := views.NewEvents([]*metapb.Event{e})[0]
+		return send(ctx, notice{view, cluster, cluster + ": " + print.EventBrief(view)})
 	}
 	return r, err
 }

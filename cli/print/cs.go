@@ -2,114 +2,17 @@ package print
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 
-	"pstorage/admin/size"
-	"pstorage/meta/metapb"
+	"pstorage/admin/views"
 )
 
-// CS is the view of a chunk server.
-type CS struct {
-	ID         uint32 `json:"id"`
-	Status     string `json:"status"` // active, releasing, failing, inactive, offline or dropped
-	Address    string `json:"address"`
-	Host       string `json:"host"`
-	Location   string `json:"location"`
-	Tier       uint32 `json:"tier"`
-	Space      Space  `json:"space"`
-	Replicas   uint64 `json:"replicas"`
-	Releasing  bool   `json:"releasing"`
-	Left       uint64 `json:"chunks_left"` // chunks that still need a replica on a server that is releasing or dropped
-	Unverified uint64 `json:"suspects"`
-	Reads      uint64 `json:"reads"`
-	Writes     uint64 `json:"writes"`
-	ReadB      uint64 `json:"read_bytes"`
-	WriteB     uint64 `json:"write_bytes"`
-	PulledB    uint64 `json:"pulled_bytes"` // written by rebuilds since its start
-	Errors     uint64 `json:"errors"`
-	// DiskErrors counts replicas on which the disk has failed to read, write or sync.
-	DiskErrors uint64    `json:"disk_errors"`
-	Scrubbing  Scrubbing `json:"scrubbing"`
-	Journal    uint64    `json:"journal_size"` // bytes of the write journal; 0: none
-	JournalU   uint64    `json:"journal_used"`
-	Version    string    `json:"version,omitempty"`
-
-	Folder     string      `json:"path,omitempty"`       // on the server's host
-	Duplicates []Duplicate `json:"duplicates,omitempty"` // refused copies of the folder
-	// Replay is set while a server that was started applies its write journal to the chunk files. It
-	// is not up before that has ended.
-	Replay *Replay `json:"replay,omitempty"`
-
-	Machine  string    `json:"host_name,omitempty"`
-	Activity *Activity `json:"activity,omitempty"` // absent: it is not up, or its version measures nothing
-
-	fileSystem  uint64 // as in metapb.Server
-	unanswering bool
-}
-
-// Replay is the progress in a write journal, in bytes. The total is an estimate.
-type Replay struct {
-	Done  uint64 `json:"done"`
-	Total uint64 `json:"total"`
-}
-
-func newReplay(r *metapb.Replay) *Replay {
-	if r == nil {
-		return nil
-	}
-	return &Replay{r.GetDone(), r.GetTotal()}
-}
-
-func (r Replay) String() string {
-	if r.Total == 0 {
-		return "replaying"
-	}
-	return fmt.Sprintf("replaying %d%% of %s", min(r.Done, r.Total)*100/r.Total, size.Format(r.Total))
-}
-
-// state returns the server's state for the table.
-func (c CS) state() string {
-	if c.Replay != nil {
-		return c.Replay.String()
-	}
-	return c.Status
-}
-
-// NewCS converts a chunk server to its view.
-func NewCS(c *metapb.Server) CS {
-	view := CS{
-		ID: c.GetId(), Status: strings.ToLower(c.GetState().String()), Address: c.GetAddress(), Host: c.GetHost(),
-		Location: c.GetLocation(), Tier: c.GetTier(), Releasing: c.GetReleasing(), Left: c.GetMembers(),
-		Space:    Space{c.GetSpaceTotal(), c.GetSpaceFree(), c.GetSpaceUsed()},
-		Replicas: c.GetReplicas(), Unverified: c.GetUnverified(), Reads: c.GetReads(), Writes: c.GetWrites(),
-		ReadB: c.GetReadBytes(), WriteB: c.GetWriteBytes(), PulledB: c.GetPulledBytes(), Errors: c.GetErrors(), Version: c.GetVersion(),
-		DiskErrors: c.GetDiskErrors(), Scrubbing: newScrubbing(c.GetScrubbing()),
-		Journal: c.GetJournalSize(), JournalU: c.GetJournalUsed(), Replay: newReplay(c.GetReplay()),
-		Folder: c.GetFolder(), Duplicates: newDuplicates(c.GetDuplicates()),
-		Machine: c.GetMachine(), Activity: newActivity(c.GetActivity()), fileSystem: c.GetFileSystem(),
-	}
-	switch {
-	case view.Status != "active":
-	case view.Releasing:
-		view.Status = "releasing"
-	case c.GetFailing():
-		view.Status = "failing"
-	}
-	return view
-}
-
-// present reports whether a server is part of the cluster, or some chunks still need it. Other
-// dropped servers are not shown.
-func (c CS) present() bool { return c.Status != "dropped" || c.Left > 0 }
-
-// flags returns the letters of the guide. J: the server has a write journal; c: that has nothing
+// csFlags returns the letters of the guide. J: the server has a write journal; c: that has nothing
 // that is missing in the chunk files; H: its disk has failed requests; h: blocks had bad checksums;
 // T: clients get no answer from it.
-func (c CS) flags() string {
+func csFlags(c views.CS) string {
 	var out []byte
-	for i, has := range []bool{c.Journal > 0, c.Journal > 0 && c.JournalU == 0, c.DiskErrors > 0, c.Scrubbing.Bad > 0, c.unanswering} {
+	for i, has := range []bool{c.Journal > 0, c.Journal > 0 && c.JournalU == 0, c.DiskErrors > 0, c.Scrubbing.Bad > 0, c.Unanswering} {
 		if has {
 			out = append(out, "JcHhT"[i])
 		}
@@ -117,21 +20,9 @@ func (c CS) flags() string {
 	return string(out)
 }
 
-// markUnanswering notes which of the servers the conditions name as not answering their clients.
-func markUnanswering(servers []CS, conditions []Condition) {
-	for _, c := range conditions {
-		if c.Condition != "chunk-server-unanswering" {
-			continue
-		}
-		for i := range servers {
-			servers[i].unanswering = servers[i].unanswering || slices.Contains(c.Objects, fmt.Sprint(servers[i].ID))
-		}
-	}
-}
-
-// space returns the cells of all space and of that which is free. A server that is away has
+// csSpace returns the cells of all space and of that which is free. A server that is away has
 // reported neither.
-func (c CS) space() []Cell {
+func csSpace(c views.CS) []Cell {
 	if c.Space.Total == 0 {
 		return []Cell{unknown, unknown}
 	}
@@ -139,25 +30,25 @@ func (c CS) space() []Cell {
 }
 
 // csBlock lists the chunk servers, those with problems first.
-func csBlock(servers []CS, unaligned bool) Block {
+func csBlock(servers []views.CS, unaligned bool) Block {
 	b := Block{Name: "chunk servers", Columns: []Column{{">CSID", 0}, {"STATUS", 0}, {">SPACE", 2}, {">FREE", 1}, {">REPLICAS", 5}, {">IOWAIT", 0}, {">IOLAT(ms)", 0}, {">QDEPTH", 3}}}
 	if unaligned {
 		b.Columns = append(b.Columns, Column{">RMW", 0}, Column{">JRMW", 0})
 	}
 	b.Columns = append(b.Columns, []Column{{">TIER", 6}, {">RESYNC", 11}, {">SUSPECT", 12}, {">ERRORS", 9}, {">DISKERR", 7}, {">BAD", 8}, {"VERIFIED", 14}, {"ADDRESS", 13}, {"HOST", 0}, {"FLAGS", 10}}...)
 	servers = slices.Clone(servers)
-	slices.SortStableFunc(servers, func(x, y CS) int { return cmp.Compare(x.order(), y.order()) })
+	slices.SortStableFunc(servers, func(x, y views.CS) int { return cmp.Compare(csOrder(x), csOrder(y)) })
 	for _, c := range servers {
-		if !c.present() {
+		if !c.Present() {
 			continue
 		}
-		load, rmw := c.Activity.cells()
-		cells := slices.Concat([]Cell{number(c.ID), label(c.state())}, c.space(), []Cell{number(c.Replicas)}, load)
+		load, rmw := activityCells(c.Activity)
+		cells := slices.Concat([]Cell{number(c.ID), label(c.State())}, csSpace(c), []Cell{number(c.Replicas)}, load)
 		if unaligned {
 			cells = append(cells, rmw...)
 		}
 		b.Rows = append(b.Rows, Row{append(cells, number(c.Tier), amount(c.PulledB), number(c.Unverified), number(c.Errors), number(c.DiskErrors), number(c.Scrubbing.Bad),
-			Cell{c.Scrubbing.Dates.String(), float64(c.Scrubbing.Oldest)}, label(c.Address), label(cmp.Or(c.Machine, c.Host)), label(c.flags())), c.mood()})
+			Cell{c.Scrubbing.Dates.String(), float64(c.Scrubbing.Oldest)}, label(c.Address), label(cmp.Or(c.Machine, c.Host)), label(csFlags(c))), csLevel(c)})
 	}
 	return b
 }
@@ -165,15 +56,15 @@ func csBlock(servers []CS, unaligned bool) Block {
 // worst lists the states of servers with problems, the gravest first.
 var worst = []string{"failing", "offline", "inactive", "dropped", "releasing"}
 
-// order puts servers with problems first.
-func (c CS) order() int {
+// csOrder puts servers with problems first.
+func csOrder(c views.CS) int {
 	if i := slices.Index(worst, c.Status); i >= 0 {
 		return i
 	}
 	return len(worst)
 }
 
-func (c CS) mood() Mood {
+func csLevel(c views.CS) Mood {
 	switch c.Status {
 	case "active", "releasing":
 		return Plain
@@ -181,74 +72,4 @@ func (c CS) mood() Mood {
 		return Bad
 	}
 	return Warn
-}
-
-// Recovery is the progress of rebuilding and moving replicas.
-type Recovery struct {
-	Queued     uint64 `json:"queued"`     // chunks with too few replicas
-	Rebuilding uint64 `json:"rebuilding"` // chunks that are being rebuilt
-	Releasing  uint64 `json:"releasing"`  // chunks to be moved away from servers that are releasing
-	Moving     uint64 `json:"moving"`     // chunks that are being moved: off those servers, to balance them, or for tiers and failure domains
-	Rate       uint64 `json:"bytes_per_second"`
-	ETA        uint64 `json:"eta_seconds"`
-	Moved      uint64 `json:"moved_bytes"` // since the leading metadata server leads
-	Rebuilt    uint64 `json:"rebuilt"`
-	Stopped    bool   `json:"stopped"`
-	Merging    uint64 `json:"folding"` // deleted snapshots whose layers are being merged
-}
-
-func newRecovery(r *metapb.Recovery) Recovery {
-	return Recovery{r.GetQueued(), r.GetRebuilding(), r.GetReleasing(), r.GetMoving(), r.GetBytesPerSecond(), r.GetEtaSeconds(),
-		r.GetMovedBytes(), r.GetRebuilt(), r.GetStopped(), r.GetMerging()}
-}
-
-// Pace returns the speed of recovery and the remaining time, to be added to a sentence.
-func Pace(r *metapb.Recovery) (out string) {
-	if r.GetBytesPerSecond() > 0 {
-		out += fmt.Sprintf(", %s/s", size.Format(r.GetBytesPerSecond()))
-	}
-	if r.GetEtaSeconds() > 0 {
-		out += ", about " + Uptime(r.GetEtaSeconds()) + " left"
-	}
-	return out
-}
-
-// line returns the text that stat shows about recovery, or "".
-func (r Recovery) line() string {
-	pace := Pace(&metapb.Recovery{BytesPerSecond: r.Rate, EtaSeconds: r.ETA})
-	switch {
-	case r.Stopped:
-		return fmt.Sprintf("Recovery: [!] stopped: more chunk servers or hosts are offline than mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow; %d chunks wait", r.Queued)
-	case r.Queued+r.Releasing+r.Rebuilding+r.Moving > 0:
-		return fmt.Sprintf("Recovery: %d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s%s", r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace, r.merges("; "))
-	case r.Merging > 0:
-		return r.merges("Recovery: ")
-	}
-	return ""
-}
-
-// merges returns the text about deleted snapshots, or "" if there are none.
-func (r Recovery) merges(before string) string {
-	if r.Merging == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s%d deleted snapshots being merged", before, r.Merging)
-}
-
-// Removal is what rm-cs shows of a server.
-type Removal struct {
-	ID       uint32 `json:"id"`
-	Status   string `json:"status"`
-	Chunks   uint64 `json:"chunks"`
-	Degraded uint64 `json:"degraded"`
-	Lost     uint64 `json:"lost"`
-}
-
-// NewRemovals converts the servers that are being removed to their views.
-func NewRemovals(r *metapb.RemoveServersReply) []Removal {
-	out := []Removal{}
-	for _, s := range r.GetServers() {
-		out = append(out, Removal{s.GetId(), strings.ToLower(s.GetState().String()), s.GetReplicas(), s.GetDegraded(), s.GetLost()})
-	}
-	return out
 }

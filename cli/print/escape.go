@@ -4,26 +4,11 @@ import (
 	"fmt"
 	"io"
 	"reflect"
-	"strings"
 	"sync"
-	"unicode"
 	"unicode/utf8"
+
+	"pstorage/admin/views"
 )
-
-// isControl reports whether a character can command a terminal or reorder the text around it.
-func isControl(r rune) bool {
-	return unicode.IsControl(r) || '\u202a' <= r && r <= '\u202e' || '\u2066' <= r && r <= '\u2069'
-}
-
-// printable replaces what would break a line or command a terminal.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if isControl(r) {
-			return ' '
-		}
-		return r
-	}, s)
-}
 
 // Escaped returns a writer that writes control characters other than newline and tab as \uXXXX,
 // and invalid UTF-8 as U+FFFD. JSON keeps its meaning. It may be used from any goroutine.
@@ -57,7 +42,7 @@ func (e *escaper) escape(p []byte) []byte {
 	rest, out := append(e.partial, p...), make([]byte, 0, len(p))
 	for utf8.FullRune(rest) {
 		r, size := utf8.DecodeRune(rest)
-		if rest = rest[size:]; isControl(r) && r != '\n' && r != '\t' {
+		if rest = rest[size:]; views.IsControl(r) && r != '\n' && r != '\t' {
 			out = fmt.Appendf(out, `\u%04x`, r)
 		} else {
 			out = utf8.AppendRune(out, r)
@@ -80,7 +65,7 @@ func flatten(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case !v.CanSet() || v.IsZero():
 	case kind == reflect.String:
-		v.SetString(printable(v.String()))
+		v.SetString(views.Printable(v.String()))
 	case kind == reflect.Struct:
 		for i := range v.NumField() {
 			flatten(v.Field(i))

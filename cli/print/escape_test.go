@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"pstorage/admin/views"
 )
 
 const hostile = "\x1b]0;title\a\r\u009b31m\u202e\x7f\nForged: line"
@@ -32,12 +34,12 @@ func TestEscapedJSONKeepsItsMeaning(t *testing.T) {
 }
 
 func TestUsersTextsForgeNoLines(t *testing.T) {
-	snapshot, target := Snapshot{Description: hostile, Clones: []string{hostile}}, Target{Comment: hostile, LUNs: []LUN{{Disk: hostile}}}
+	snapshot, target := views.Snapshot{Description: hostile, Clones: []string{hostile}}, views.Target{Comment: hostile, LUNs: []views.LUN{{Disk: hostile}}}
 	var out strings.Builder
 	_ = SnapshotText(&out, snapshot)
 	_ = LUNSnapshotText(&out, snapshot)
 	_ = TargetText(&out, target)
-	_ = VolumeAttributes(&out, Volume{Name: hostile, Link: hostile})
+	_ = VolumeAttributes(&out, views.Volume{Name: hostile, Link: hostile})
 	if text := out.String(); strings.Contains(text, "\nForged") || strings.ContainsAny(text, "\x1b\a\r\u009b\u202e") {
 		t.Errorf("%q", text)
 	}

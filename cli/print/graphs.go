@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
 )
 
 // GraphSteps is how many steps the graphs have room for on a screen of 80 columns. A day in steps
@@ -22,7 +23,7 @@ var bars = []rune("▁▂▃▄▅▆▇█")
 // figure is a row of graphs.
 type figure struct {
 	name   string
-	of     func(Sample) float64
+	of     func(views.Sample) float64
 	format func(float64) string
 }
 
@@ -30,13 +31,13 @@ func formatBytes(n float64) string { return size.Format(uint64(n)) }
 func formatCount(n float64) string { return fmt.Sprintf("%.0f", n) }
 
 var figures = []figure{
-	{"read/s", func(s Sample) float64 { return float64(s.IO.ReadBytes) }, formatBytes},
-	{"write/s", func(s Sample) float64 { return float64(s.IO.WriteBytes) }, formatBytes},
-	{"requests/s", func(s Sample) float64 { return s.IO.Reads + s.IO.Writes + s.IO.Flushes }, formatCount},
-	{"latency(ms)", func(s Sample) float64 { return s.IO.Latency }, milliseconds},
-	{"longest(ms)", func(s Sample) float64 { return s.IO.LatencyMax }, milliseconds},
-	{"recovery/s", func(s Sample) float64 { return float64(s.Recovery) }, formatBytes},
-	{"allocatable", func(s Sample) float64 {
+	{"read/s", func(s views.Sample) float64 { return float64(s.IO.ReadBytes) }, formatBytes},
+	{"write/s", func(s views.Sample) float64 { return float64(s.IO.WriteBytes) }, formatBytes},
+	{"requests/s", func(s views.Sample) float64 { return s.IO.Reads + s.IO.Writes + s.IO.Flushes }, formatCount},
+	{"latency(ms)", func(s views.Sample) float64 { return s.IO.Latency }, milliseconds},
+	{"longest(ms)", func(s views.Sample) float64 { return s.IO.LatencyMax }, milliseconds},
+	{"recovery/s", func(s views.Sample) float64 { return float64(s.Recovery) }, formatBytes},
+	{"allocatable", func(s views.Sample) float64 {
 		if s.Allocatable == nil {
 			return 0
 		}
@@ -45,23 +46,23 @@ var figures = []figure{
 }
 
 // historyBlock draws the last day, with a character for each step.
-func (s Status) historyBlock() Block {
+func historyBlock(s views.Status) Block {
 	h := s.History
 	if h == nil || len(h.Samples) == 0 || h.Step == 0 {
 		return Block{Name: HistoryBlock, Columns: []Column{{"HISTORY", 0}}, Rows: []Row{{Cells: []Cell{label("none yet, or the metadata servers are of an earlier version")}}}}
 	}
 	span := fmt.Sprintf("since %s, in steps of %d min", shortTime(h.Samples[0].Start, now()), h.Step/60)
-	b := Block{Name: HistoryBlock, Note: h.Forecast.String(), Columns: []Column{{"HISTORY", 0}, {">LAST", 1}, {">MAX", 0}, {span, 0}}, Rows: []Row{h.stateRow()}}
+	b := Block{Name: HistoryBlock, Note: forecastText(h.Forecast), Columns: []Column{{"HISTORY", 0}, {">LAST", 1}, {">MAX", 0}, {span, 0}}, Rows: []Row{stateRow(h)}}
 	for _, f := range figures {
-		b.Rows = append(b.Rows, h.figureRow(f))
+		b.Rows = append(b.Rows, figureRow(h, f))
 	}
 	return b
 }
 
 // stateRow has a dot for a healthy step, and else the first letter of its state.
-func (h *History) stateRow() Row {
+func stateRow(h *views.History) Row {
 	row := Row{}
-	graph := h.graph(func(s Sample) rune {
+	graph := graph(h, func(s views.Sample) rune {
 		switch {
 		case s.Health != "healthy" && s.Health != "":
 			row.Mood = max(row.Mood, moodOf(s.Health))
@@ -75,12 +76,12 @@ func (h *History) stateRow() Row {
 	return row
 }
 
-func (h *History) figureRow(f figure) Row {
+func figureRow(h *views.History, f figure) Row {
 	most := 0.0
 	for _, s := range h.Samples {
 		most = max(most, f.of(s))
 	}
-	graph := h.graph(func(s Sample) rune {
+	graph := graph(h, func(s views.Sample) rune {
 		if most == 0 {
 			return bars[0]
 		}
@@ -90,7 +91,7 @@ func (h *History) figureRow(f figure) Row {
 }
 
 // graph returns a character for each step, and a blank for each one without a sample.
-func (h *History) graph(char func(Sample) rune) Cell {
+func graph(h *views.History, char func(views.Sample) rune) Cell {
 	var line []rune
 	for _, s := range h.Samples {
 		at := int(s.Start.Sub(h.Samples[0].Start) / (time.Duration(h.Step) * time.Second))

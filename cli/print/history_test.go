@@ -6,11 +6,12 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
 // night returns a day in steps, with a backup, a dead server, and two steps without a leader.
-func night(t *testing.T, step time.Duration) *History {
+func night(t *testing.T, step time.Duration) *views.History {
 	end := time.Date(2026, 12, 24, 8, 0, 0, 0, time.Local)
 	before := now
 	now = func() time.Time { return end }
@@ -29,7 +30,7 @@ func night(t *testing.T, step time.Duration) *History {
 		}
 		h.Samples = append(h.Samples, s)
 	}
-	return NewHistory(h)
+	return views.NewHistory(h)
 }
 
 func TestTheHistoryHasALineForEachStep(t *testing.T) {
@@ -41,7 +42,7 @@ func TestTheHistoryHasALineForEachStep(t *testing.T) {
 }
 
 func TestTheGraphsOfADayFitInEightyColumns(t *testing.T) {
-	b := Status{History: night(t, 30*time.Minute)}.historyBlock().Fit(80)
+	b := historyBlock(views.Status{History: night(t, 30*time.Minute)}).Fit(80)
 	out := ""
 	for _, l := range b.Lines(0, len(b.Rows)) {
 		if out += l.Text + "\n"; len([]rune(l.Text)) > 80 {
@@ -52,14 +53,14 @@ func TestTheGraphsOfADayFitInEightyColumns(t *testing.T) {
 }
 
 func TestEachForecastIsASentence(t *testing.T) {
-	for want, f := range map[string]*Forecast{
+	for want, f := range map[string]*views.Forecast{
 		"none before an hour":       nil,
 		"1GB a day become free":     {PerDay: -1 << 30},
 		"not full within ten years": {},
 		"full in 3h":                {PerDay: 1 << 30, Full: now().Add(3*time.Hour + time.Minute)},
 	} {
-		if !strings.Contains(f.String(), want) {
-			t.Errorf("%s, want %s", f, want)
+		if !strings.Contains(forecastText(f), want) {
+			t.Errorf("%s, want %s", forecastText(f), want)
 		}
 	}
 }

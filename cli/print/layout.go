@@ -8,37 +8,8 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
-	"pstorage/meta/metapb"
+	"pstorage/admin/views"
 )
-
-// Replication is how many copies data have by default.
-type Replication struct {
-	Norm  uint32 `json:"norm"`
-	Limit uint32 `json:"limit"` // with fewer, a chunk takes no writes
-	Max   uint32 `json:"max"`   // for how many there are failure domains now; 0: not known
-}
-
-func newReplication(r *metapb.Replication) *Replication {
-	if r == nil {
-		return nil
-	}
-	return &Replication{r.GetNorm(), r.GetLimit(), r.GetMost()}
-}
-
-// Room is how much data fit on one tier, or if copies had to be in other failure domains.
-type Room struct {
-	Tier   *uint32 `json:"tier,omitempty"` // absent: on all
-	Domain string  `json:"failure_domain"`
-	Allocatable
-}
-
-func newRooms(all []*metapb.Room) []Room {
-	out := []Room{}
-	for _, r := range all {
-		out = append(out, Room{r.Tier, r.GetDomain(), Allocatable{r.GetAvailable(), r.GetCapacity()}})
-	}
-	return out
-}
 
 // place sums up chunk servers: of a tier, or of a part of the topology.
 type place struct {
@@ -48,20 +19,20 @@ type place struct {
 	disks             map[uint64]bool // file systems that are counted already
 }
 
-func (p *place) add(c CS) {
+func (p *place) add(c views.CS) {
 	p.servers++
 	if c.Status == "active" || c.Status == "releasing" {
 		p.up++
 	}
 	p.used += c.Space.Used
 	p.replicas += c.Replicas
-	if c.fileSystem != 0 && p.disks[c.fileSystem] {
+	if c.FileSystem != 0 && p.disks[c.FileSystem] {
 		return
 	}
 	if p.disks == nil {
 		p.disks = map[uint64]bool{}
 	}
-	p.disks[c.fileSystem] = true
+	p.disks[c.FileSystem] = true
 	p.total, p.free = p.total+c.Space.Total, p.free+c.Space.Free
 }
 
@@ -81,7 +52,7 @@ func (p *place) row(name string, more ...Cell) Row {
 }
 
 // tierBlock sums up the space by tier.
-func (s Status) tierBlock() Block {
+func tierBlock(s views.Status) Block {
 	tiers, all := map[uint32]*place{}, &place{}
 	for _, c := range s.CS {
 		if c.Status == "dropped" {
@@ -96,22 +67,22 @@ func (s Status) tierBlock() Block {
 	b := Block{Name: "tiers", Columns: slices.Concat([]Column{{"TIER", 0}}, placeColumns, []Column{{">ALLOCATABLE", 0}})}
 	for tier := range uint32(4) {
 		if p := tiers[tier]; p != nil {
-			b.Rows = append(b.Rows, p.row(fmt.Sprint(tier), s.roomOf(func(r Room) bool { return r.Tier != nil && *r.Tier == tier })))
+			b.Rows = append(b.Rows, p.row(fmt.Sprint(tier), roomOf(s, func(r views.Room) bool { return r.Tier != nil && *r.Tier == tier })))
 		}
 	}
-	sum := all.row("all", s.Allocatable.cell())
+	sum := all.row("all", allocatableCell(s.Allocatable))
 	b.Sum = &sum
 	return b
 }
 
-func (s Status) roomOf(is func(Room) bool) Cell {
+func roomOf(s views.Status, is func(views.Room) bool) Cell {
 	if i := slices.IndexFunc(s.Rooms, is); i >= 0 {
-		return s.Rooms[i].Allocatable.cell()
+		return allocatableCell(&s.Rooms[i].Allocatable)
 	}
 	return unknown
 }
 
-func (a *Allocatable) cell() Cell {
+func allocatableCell(a *views.Allocatable) Cell {
 	if a == nil {
 		return unknown
 	}
@@ -120,7 +91,7 @@ func (a *Allocatable) cell() Cell {
 
 // placeBlock sums up the space by room, row, rack and host. It leaves out those of which there is
 // only one.
-func (s Status) placeBlock() Block {
+func placeBlock(s views.Status) Block {
 	all, parts := &place{}, map[string]*place{}
 	var levels [4]int // how many rooms, rows, racks and hosts there are
 	for _, c := range s.CS {
@@ -128,7 +99,7 @@ func (s Status) placeBlock() Block {
 			continue
 		}
 		all.add(c)
-		for level, path := range c.pathsTo() {
+		for level, path := range pathsTo(c) {
 			if parts[path] == nil {
 				parts[path] = &place{}
 				levels[level]++
@@ -151,12 +122,12 @@ func (s Status) placeBlock() Block {
 		}
 	}
 	sum := all.row("all")
-	b.Sum, b.Note = &sum, s.domains()
+	b.Sum, b.Note = &sum, domains(s)
 	return b
 }
 
 // pathsTo returns the room, the row, the rack and the host of a server, each with those above it.
-func (c CS) pathsTo() []string {
+func pathsTo(c views.CS) []string {
 	parts := strings.Split(cmp.Or(c.Location, "0.0.0"), ".")
 	parts = append(parts, cmp.Or(c.Machine, c.Host))
 	out := make([]string, 0, len(parts))
@@ -167,7 +138,7 @@ func (c CS) pathsTo() []string {
 }
 
 // domains tells how much data fit with each failure domain.
-func (s Status) domains() string {
+func domains(s views.Status) string {
 	var parts []string
 	for _, r := range s.Rooms {
 		if r.Tier == nil && r.Total > 0 {
@@ -181,6 +152,6 @@ func (s Status) domains() string {
 }
 
 // located tells whether an administrator has said where servers are.
-func (s Status) located() bool {
-	return slices.ContainsFunc(s.CS, func(c CS) bool { return c.Location != "" && c.Location != "0.0.0" })
+func located(s views.Status) bool {
+	return slices.ContainsFunc(s.CS, func(c views.CS) bool { return c.Location != "" && c.Location != "0.0.0" })
 }

@@ -6,40 +6,11 @@ import (
 	"strconv"
 	"time"
 
-	"pstorage/admin/size"
-	"pstorage/meta/license"
-	"pstorage/meta/metapb"
+	"pstorage/admin/views"
 )
 
-// License is a license with its state.
-type License struct {
-	license.Terms
-	Fingerprint string         `json:"provider_fingerprint"`
-	Status      license.Status `json:"status"`
-	Reason      string         `json:"reason,omitempty"`
-	Data        uint64         `json:"data"` // bytes that count against the capacity
-}
-
-// NewLicense converts the cluster's license to its view; nil if it has none.
-func NewLicense(m *metapb.License) *License {
-	l, err := license.Decode(m.GetText())
-	if err != nil {
-		return nil
-	}
-	return &License{l.Terms, l.Fingerprint(), license.Status(m.Status), m.Reason, m.Data}
-}
-
-// Line is what stat says of the license.
-func (l *License) Line() string {
-	line := fmt.Sprintf("License: %s is %s", l.KeyNumber, l.Status)
-	if l.Capacity > 0 {
-		line += fmt.Sprintf(", %s capacity, %s used", size.Format(l.Capacity*license.GB), size.Format(l.Data))
-	}
-	return line
-}
-
 // LicenseText writes a license for people. hwid is the cluster's.
-func LicenseText(w io.Writer, hwid string, l *License) error {
+func LicenseText(w io.Writer, hwid string, l *views.License) error {
 	l = OneLine(l)
 	if _, err := fmt.Fprintf(w, "HWID: %s\n", hwid); err != nil {
 		return err

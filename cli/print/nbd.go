@@ -7,18 +7,10 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
-	"pstorage/meta/metapb"
+	"pstorage/admin/views"
 	"pstorage/target/nbd"
 	"pstorage/target/nbd/attach"
 )
-
-// Mapped returns the view of the mapped disks.
-func Mapped(all []attach.Status) []attach.Status {
-	if all == nil {
-		return []attach.Status{}
-	}
-	return all
-}
 
 // MappedTable writes them as a table.
 func MappedTable(w io.Writer, all []attach.Status) error {
@@ -33,68 +25,17 @@ func MappedTable(w io.Writer, all []attach.Status) error {
 	return Table(w, []string{"DEVICE", "VOLUME", ">SIZE", "MODE", ">CONNECTIONS", "SERVERS", ">KEEPER"}, rows)
 }
 
-// OfferedExport is an export of an NBD server.
-type OfferedExport struct {
-	Name      string `json:"name"`
-	Size      int64  `json:"size"`
-	ReadOnly  bool   `json:"read_only"`
-	MultiConn bool   `json:"multi_conn"` // a client may use several connections
-}
-
-// OfferedExports converts a server's exports to their views.
-func OfferedExports(all []nbd.Export) []OfferedExport {
-	views := make([]OfferedExport, 0, len(all))
-	for i := range all {
-		views = append(views, OfferedExport{all[i].Name, all[i].Size, all[i].ReadOnly(), all[i].MultiConn()})
-	}
-	return views
-}
-
 // OfferedExportTable writes them as a table.
 func OfferedExportTable(w io.Writer, all []nbd.Export) error {
 	rows := make([][]string, 0, len(all))
-	for _, e := range OfferedExports(all) {
+	for _, e := range views.OfferedExports(all) {
 		rows = append(rows, []string{e.Name, size.Format(uint64(e.Size)), yesNo(e.ReadOnly, "ro", "rw")})
 	}
 	return Table(w, []string{"EXPORT", ">SIZE", "MODE"}, rows)
 }
 
-// NBDExport is a registered export.
-type NBDExport struct {
-	Name     string   `json:"name"`
-	Volume   string   `json:"volume"`
-	Snapshot string   `json:"snapshot,omitempty"`
-	ReadOnly bool     `json:"read_only"`
-	Hosts    []string `json:"hosts"`             // none: all
-	Clients  []string `json:"clients"`           // none: all
-	Address  string   `json:"address,omitempty"` // of its own, which moves with it
-	Created  int64    `json:"created_unix"`
-}
-
-// NewNBDExport converts an export to its view.
-func NewNBDExport(e *metapb.Export) NBDExport {
-	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(), append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix()}
-}
-
-// NewNBDExports converts exports to their views.
-func NewNBDExports(list []*metapb.Export) []NBDExport {
-	views := make([]NBDExport, 0, len(list))
-	for _, e := range list {
-		views = append(views, NewNBDExport(e))
-	}
-	return views
-}
-
-// Of returns the volume or the snapshot that is exported.
-func (c NBDExport) Of() string {
-	if c.Snapshot != "" {
-		return c.Volume + "@" + c.Snapshot
-	}
-	return c.Volume
-}
-
 // NBDExportTable writes the exports as a table.
-func NBDExportTable(w io.Writer, all []NBDExport) error {
+func NBDExportTable(w io.Writer, all []views.NBDExport) error {
 	rows := make([][]string, 0, len(all))
 	for _, c := range all {
 		rows = append(rows, []string{c.Name, c.Of(), yesNo(c.ReadOnly, "ro", "rw"), cmp.Or(c.Address, orAll(c.Hosts)), orAll(c.Clients)})

@@ -1,11 +1,7 @@
 // Package print formats the output of the commands: tables and lines in the style of other storage
 // tools, or JSON.
 //
-// # DESIGN
-//
-// Views are plain structs, to which the messages of the metadata servers are converted. Their JSON
-// is the stable format that scripts read, and their text is made from nothing else. Golden files
-// under testdata hold both.
+// The text is made from the structs of admin/views alone. Golden files under testdata hold it.
 package print
 
 import (

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -47,7 +48,7 @@ func status() *metapb.StatusReply {
 	busy := &metapb.IO{ReadBytes: 90 << 20, WriteBytes: 30 << 20, Reads: 9000, Writes: 3000, Flushes: 100, LatencyUs: 700, LatencyMaxUs: 21000}
 	return &metapb.StatusReply{
 		Networks: []*metapb.Network{{Name: "back", Prefixes: []string{"10.30.17.0/24"}, Addresses: []string{"10.30.17.38:2510"}}, {Name: "10.40.0.0/16", Prefixes: []string{"10.40.0.0/16"}}, {Addresses: []string{"10.0.0.7:3260"}}},
-		Cluster:  "pcs1", Protection: &metapb.Protection{Mode: ModeClosed, Crc: true}, Strangers: []string{"10.30.17.41", "10.30.17.42"}, Waiting: 12, WaitingFiles: 2, ClusterId: []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
+		Cluster:  "pcs1", Protection: &metapb.Protection{Mode: views.ModeClosed, Crc: true}, Strangers: []string{"10.30.17.41", "10.30.17.42"}, Waiting: 12, WaitingFiles: 2, ClusterId: []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
 		Mds: []*metapb.Mds{
 			{Id: 1, Address: "10.30.17.38:2510", ClientAddress: "10.30.17.38:2511", Leader: true, Version: "0.1", State: metapb.Mds_AVAIL,
 				Load: &metapb.MdsLoad{UptimeSeconds: 17*86400 + 6*3600, Memory: 64 << 20, LogTime: 0.0123, Commits: 41.6, Cpu: 0.071}},
@@ -84,9 +85,9 @@ func status() *metapb.StatusReply {
 	}
 }
 
-func summaryOf(s Status) string {
+func summaryOf(s views.Status) string {
 	var text strings.Builder
-	for _, l := range s.Summary(true) {
+	for _, l := range Summary(s, true) {
 		text.WriteString(l.Text + "\n")
 	}
 	return text.String()
@@ -96,22 +97,24 @@ func TestPrintedFormIsStable(t *testing.T) {
 	now = func() time.Time { return time.Unix(1700000130, 0) }
 	defer func() { now = time.Now }()
 	for name, write := range map[string]func(*bytes.Buffer) error{
-		"mds.txt":      func(b *bytes.Buffer) error { return MDSTable(b, NewMDS(status())) },
-		"mds.json":     func(b *bytes.Buffer) error { return JSON(b, NewMDS(status())) },
-		"volumes.txt":  func(b *bytes.Buffer) error { return VolumeTable(b, NewVolumes(files())) },
-		"volumes.json": func(b *bytes.Buffer) error { return JSON(b, NewVolumes(files())) },
-		"attr.txt":     func(b *bytes.Buffer) error { return VolumeAttributes(b, NewVolume(files()[1])) },
-		"attr-dir.txt": func(b *bytes.Buffer) error { return VolumeAttributes(b, NewVolume(files()[0])) },
-		"status.txt":   func(b *bytes.Buffer) error { return StatusText(b, NewStatus(status()), 0) },
-		"status.json":  func(b *bytes.Buffer) error { return JSON(b, NewStatus(status())) },
+		"mds.txt":      func(b *bytes.Buffer) error { return MDSTable(b, views.NewMDS(status())) },
+		"mds.json":     func(b *bytes.Buffer) error { return JSON(b, views.NewMDS(status())) },
+		"volumes.txt":  func(b *bytes.Buffer) error { return VolumeTable(b, views.NewVolumes(files())) },
+		"volumes.json": func(b *bytes.Buffer) error { return JSON(b, views.NewVolumes(files())) },
+		"attr.txt":     func(b *bytes.Buffer) error { return VolumeAttributes(b, views.NewVolume(files()[1])) },
+		"attr-dir.txt": func(b *bytes.Buffer) error { return VolumeAttributes(b, views.NewVolume(files()[0])) },
+		"status.txt":   func(b *bytes.Buffer) error { return StatusText(b, views.NewStatus(status()), 0) },
+		"status.json":  func(b *bytes.Buffer) error { return JSON(b, views.NewStatus(status())) },
 		"stopped.txt": func(b *bytes.Buffer) error {
-			return StatusText(b, NewStatus(&metapb.StatusReply{Cluster: "pcs1", Recovery: &metapb.Recovery{Stopped: true, Queued: 4}}), 0)
+			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "pcs1", Recovery: &metapb.Recovery{Stopped: true, Queued: 4}}), 0)
 		},
 		"recovered.txt": func(b *bytes.Buffer) error {
-			return StatusText(b, NewStatus(&metapb.StatusReply{Cluster: "pcs1", Verifying: true, Unheard: []uint32{1026, 1027}}), 0)
+			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "pcs1", Verifying: true, Unheard: []uint32{1026, 1027}}), 0)
 		},
-		"empty.txt":  func(b *bytes.Buffer) error { return StatusText(b, NewStatus(&metapb.StatusReply{Cluster: "new"}), 0) },
-		"empty.json": func(b *bytes.Buffer) error { return JSON(b, NewVolumes(nil)) },
+		"empty.txt": func(b *bytes.Buffer) error {
+			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "new"}), 0)
+		},
+		"empty.json": func(b *bytes.Buffer) error { return JSON(b, views.NewVolumes(nil)) },
 	} {
 		var b bytes.Buffer
 		if err := write(&b); err != nil {
@@ -123,7 +126,7 @@ func TestPrintedFormIsStable(t *testing.T) {
 
 func TestAnEmptyListIsAListInJSON(t *testing.T) {
 	var b bytes.Buffer
-	if err := JSON(&b, []Usage(nil)); err != nil || b.String() != "[]\n" {
+	if err := JSON(&b, []views.Usage(nil)); err != nil || b.String() != "[]\n" {
 		t.Errorf("%q, %v", b.String(), err)
 	}
 }
@@ -135,7 +138,7 @@ func TestHealthIsTheWorstThatIsTheCase(t *testing.T) {
 		"blocked":  {Chunks: 3, Degraded: 2, Unwritable: 1},
 		"failure":  {Chunks: 3, Degraded: 1, Unwritable: 1, Lost: 1},
 	} {
-		if got := NewStatus(s).Health; got != want {
+		if got := views.NewStatus(s).Health; got != want {
 			t.Errorf("health of %v is %q, want %q", s, got, want)
 		}
 	}
@@ -143,18 +146,18 @@ func TestHealthIsTheWorstThatIsTheCase(t *testing.T) {
 
 func TestSpaceIsMarkedBeforeThereIsNone(t *testing.T) {
 	for free, want := range map[uint64]string{200: "Space: [OK]", 100: "Space: [!]", 0: "Space: [!]"} {
-		if text := summaryOf(Status{Space: Space{Total: 1000, Free: free}}); !strings.Contains(text, want) {
+		if text := summaryOf(views.Status{Space: views.Space{Total: 1000, Free: free}}); !strings.Contains(text, want) {
 			t.Errorf("%d of 1000 free: want %s in\n%s", free, want, text)
 		}
 	}
 }
 
 func TestAFileSystemWithSeveralServersCountsOnce(t *testing.T) {
-	s := NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{
+	s := views.NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{
 		{SpaceTotal: 100, SpaceFree: 60, SpaceUsed: 10, FileSystem: 7}, {SpaceTotal: 100, SpaceFree: 60, SpaceUsed: 20, FileSystem: 7},
 		{SpaceTotal: 50, SpaceFree: 40, FileSystem: 8}, {SpaceTotal: 1, SpaceFree: 1}, {SpaceTotal: 1, SpaceFree: 1}, // of a version that does not report the file system
 	}})
-	if want := (Space{Total: 152, Free: 102, Used: 30}); s.Space != want {
+	if want := (views.Space{Total: 152, Free: 102, Used: 30}); s.Space != want {
 		t.Errorf("%+v, want %+v", s.Space, want)
 	}
 }
@@ -166,7 +169,7 @@ func TestAClusterIsNotHealthyWhileWritesWaitOrAMetadataServerIsAway(t *testing.T
 		"degraded": {Chunks: 3, Healthy: 3, Mds: []*metapb.Mds{{Id: 1, State: metapb.Mds_AVAIL}, {Id: 2, State: metapb.Mds_UNAVAIL}}},
 		"healthy":  {Chunks: 3, Healthy: 3, Mds: []*metapb.Mds{{Id: 1, State: metapb.Mds_AVAIL}, {Id: 2, State: metapb.Mds_JOINING}}},
 	} {
-		if got := NewStatus(s).Health; got != want {
+		if got := views.NewStatus(s).Health; got != want {
 			t.Errorf("health of %v is %q, want %q", s, got, want)
 		}
 	}
@@ -178,14 +181,14 @@ func TestServersThatWereDroppedAreNotMissed(t *testing.T) {
 		"degraded": {Servers: []*metapb.Server{{State: metapb.Server_INACTIVE, Releasing: true}}},
 		"failure":  {Recovery: &metapb.Recovery{Stopped: true}},
 	} {
-		if got := NewStatus(s).Health; got != want {
+		if got := views.NewStatus(s).Health; got != want {
 			t.Errorf("health of %v is %q, want %q", s, got, want)
 		}
 	}
 }
 
 func TestAServerWhoseDiskFailsIsMissed(t *testing.T) {
-	s := NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{{State: metapb.Server_ACTIVE}, {State: metapb.Server_ACTIVE, Failing: true}}})
+	s := views.NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{{State: metapb.Server_ACTIVE}, {State: metapb.Server_ACTIVE, Failing: true}}})
 	if text := summaryOf(s); s.Health != "degraded" || s.CS[1].Status != "failing" || !strings.Contains(text, "1 of 2 (1 avail, 0 inactive, 0 offline, 0 releasing, 1 failing)") {
 		t.Errorf("%s, %s\n%s", s.Health, s.CS[1].Status, text)
 	}
@@ -197,7 +200,7 @@ func TestHealthIsWhatTheMetadataServersSay(t *testing.T) {
 		"blocked": {Health: metapb.Condition_BLOCKED, Chunks: 3, Healthy: 3},
 		"healthy": {Health: metapb.Condition_WARNING, Chunks: 3, Healthy: 3}, // no request waits, and no replica is missing
 	} {
-		if got := NewStatus(s).Health; got != want {
+		if got := views.NewStatus(s).Health; got != want {
 			t.Errorf("health of %v is %q, want %q", s, got, want)
 		}
 	}
@@ -205,11 +208,11 @@ func TestHealthIsWhatTheMetadataServersSay(t *testing.T) {
 
 // Each chunk counts once, in its gravest state. No chunk counts as good that is not.
 func TestSharesOfChunksDoNotOverlap(t *testing.T) {
-	text := summaryOf(NewStatus(&metapb.StatusReply{Chunks: 10, Healthy: 2, Degraded: 8, Unwritable: 5, Lost: 1}))
+	text := summaryOf(views.NewStatus(&metapb.StatusReply{Chunks: 10, Healthy: 2, Degraded: 8, Unwritable: 5, Lost: 1}))
 	if want := "Chunks: [!] 2 (20%) healthy, 3 (30%) degraded, 4 (40%) blocked, 1 (10%) offline"; !strings.Contains(text, want) {
 		t.Errorf("want %q in\n%s", want, text)
 	}
-	if text = summaryOf(NewStatus(&metapb.StatusReply{Chunks: 4, Healthy: 1, Degraded: 3})); !strings.Contains(text, "Chunks: [!]") {
+	if text = summaryOf(views.NewStatus(&metapb.StatusReply{Chunks: 4, Healthy: 1, Degraded: 3})); !strings.Contains(text, "Chunks: [!]") {
 		t.Errorf("three of four are degraded, and that is called good:\n%s", text)
 	}
 }
@@ -221,8 +224,8 @@ func TestAServerIsShownToReplayItsJournal(t *testing.T) {
 	}{
 		{nil, "inactive"}, {&metapb.Replay{}, "replaying"}, {&metapb.Replay{Done: 3 << 30, Total: 12 << 30}, "replaying 25% of 12GB"}, {&metapb.Replay{Done: 5, Total: 4}, "replaying 100% of 4B"},
 	} {
-		if got := NewCS(&metapb.Server{State: metapb.Server_INACTIVE, Replay: c.replay}); got.state() != c.want || got.Status != "inactive" {
-			t.Errorf("%v: shown as %s, %s", c.replay, got.state(), got.Status)
+		if got := views.NewCS(&metapb.Server{State: metapb.Server_INACTIVE, Replay: c.replay}); got.State() != c.want || got.Status != "inactive" {
+			t.Errorf("%v: shown as %s, %s", c.replay, got.State(), got.Status)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -58,7 +59,7 @@ func BenchmarkStatOfALargeCluster(b *testing.B) {
 			b.Fatalf("%d clients, %v", len(reply.GetInUse()), err)
 		}
 		out.Reset()
-		if err := StatusText(&out, NewStatus(reply), terminalRows); err != nil {
+		if err := StatusText(&out, views.NewStatus(reply), terminalRows); err != nil {
 			b.Fatal(err)
 		}
 	}

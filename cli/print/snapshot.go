@@ -11,69 +11,31 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin/size"
-	"pstorage/meta/metapb"
+	"pstorage/admin/views"
 )
 
-// Snapshot is the view of a snapshot of a volume.
-type Snapshot struct {
-	UUID        string  `json:"uuid"`
-	Volume      string  `json:"volume"`
-	Name        string  `json:"name,omitempty"`
-	Description string  `json:"description,omitempty"`
-	Parent      string  `json:"parent_uuid"` // the previous snapshot; zeros: none
-	Created     int64   `json:"created_unix"`
-	Size        uint64  `json:"size"` // size of the volume at that time
-	Protected   bool    `json:"protected"`
-	Current     bool    `json:"current"`               // the volume's current state started from it
-	Origin      string  `json:"origin_uuid,omitempty"` // the exported snapshot that was imported as this one
-	Target      string  `json:"target,omitempty"`
-	LUN         *uint32 `json:"lun,omitempty"`
-
-	Clones []string `json:"clones,omitempty"` // volumes that still read from it
+// ExportFileText writes the view.
+func ExportFileText(w io.Writer, e views.ExportFile) error {
+	e = OneLine(e)
+	since := e.Base
+	if since == views.UUIDText(nil) {
+		since = "nothing: it is a full export"
+	}
+	_, err := fmt.Fprintf(w, "Snapshot: %s\nUUID: %s\nCreated: %s UTC\nSize: %s\nSince: %s\nFrom: %d\nData: %s\nZeros: %s\nComplete: %s\n",
+		orDash(e.Name), e.Snapshot, time.Unix(e.Created, 0).UTC().Format("2006-01-02 15:04:05"), size.Format(uint64(e.Size)), since, e.From,
+		size.Format(uint64(e.Data)), size.Format(uint64(e.Zeros)), yesNo(e.Complete, "yes", "no"))
+	return err
 }
 
-// NewSnapshot converts a snapshot to its view.
-func NewSnapshot(s *metapb.Snapshot) Snapshot {
-	view := Snapshot{
-		UUID: uuidText(s.GetId()), Volume: strings.TrimPrefix(s.GetPath(), "/"), Name: s.GetName(), Description: s.GetDescription(),
-		Parent: uuidText(s.GetParent()), Created: s.GetCreatedUnix(), Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(),
-	}
-	for _, path := range s.GetClones() {
-		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))
-	}
-	if len(s.GetOrigin()) > 0 {
-		view.Origin = uuidText(s.GetOrigin())
-	}
-	return view
-}
-
-// NewSnapshots converts snapshots to their views.
-func NewSnapshots(list []*metapb.Snapshot) []Snapshot {
-	views := make([]Snapshot, 0, len(list))
-	for _, s := range list {
-		views = append(views, NewSnapshot(s))
-	}
-	return views
-}
-
-// uuidText formats a UUID. Without an id it returns zeros.
-func uuidText(id []byte) string {
-	u, _ := uuid.FromBytes(id)
-	return u.String()
-}
-
-// At returns the snapshot's name on the command line, with its UUID if it has no name.
-func (s Snapshot) At() string { return s.Volume + "@" + cmp.Or(s.Name, s.UUID) }
-
-func (s Snapshot) created() string {
+func createdText(s views.Snapshot) string {
 	return time.Unix(s.Created, 0).UTC().Format("2006-01-02 15:04:05")
 }
 
 // SnapshotTable writes snapshots as a table.
-func SnapshotTable(w io.Writer, snapshots []Snapshot) error {
+func SnapshotTable(w io.Writer, snapshots []views.Snapshot) error {
 	rows := make([][]string, 0, len(snapshots))
 	for _, s := range snapshots {
-		rows = append(rows, []string{s.Volume, orDash(s.Name), s.created(), parentOf(s, snapshots), yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID})
+		rows = append(rows, []string{s.Volume, orDash(s.Name), createdText(s), parentOf(s, snapshots), yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID})
 	}
 	return Table(w, []string{"VOLUME", "NAME", "CREATED (UTC)", "PARENT", "C", "P", ">SIZE", "UUID"}, rows)
 }
@@ -83,7 +45,7 @@ const shortUUID = 8
 
 // parentOf returns the name of a snapshot's parent for a table, or its UUID if it has no name or is
 // not listed. The parent of a clone's first snapshot belongs to another volume.
-func parentOf(s Snapshot, listed []Snapshot) string {
+func parentOf(s views.Snapshot, listed []views.Snapshot) string {
 	if s.Parent == uuid.Nil.String() {
 		return "-"
 	}
@@ -99,14 +61,14 @@ func parentOf(s Snapshot, listed []Snapshot) string {
 }
 
 // SnapshotText writes all details of a snapshot.
-func SnapshotText(w io.Writer, s Snapshot) error {
+func SnapshotText(w io.Writer, s views.Snapshot) error {
 	s = OneLine(s)
 	parent := s.Parent
 	if parent == uuid.Nil.String() {
 		parent = "none"
 	}
 	_, err := fmt.Fprintf(w, "Volume: %s\nName: %s\nUUID: %s\nCreated: %s UTC\nSize: %s\nParent: %s\nCurrent: %s\nProtected: %s\nDescription: %s\n",
-		s.Volume, orDash(s.Name), s.UUID, s.created(), size.Format(s.Size), parent, yesNo(s.Current, "yes", "no"), yesNo(s.Protected, "yes", "no"),
+		s.Volume, orDash(s.Name), s.UUID, createdText(s), size.Format(s.Size), parent, yesNo(s.Current, "yes", "no"), yesNo(s.Protected, "yes", "no"),
 		cmp.Or(s.Description, "None"))
 	if err == nil && len(s.Clones) > 0 {
 		_, err = fmt.Fprintf(w, "Clones: %s\n", strings.Join(s.Clones, ", "))
@@ -119,22 +81,22 @@ func SnapshotText(w io.Writer, s Snapshot) error {
 
 // LUNSnapshotTable writes the snapshots of LUNs in the format of the administrator's guide. If
 // there are several LUNs, each line begins with the LUN.
-func LUNSnapshotTable(w io.Writer, snapshots []Snapshot, several bool) error {
+func LUNSnapshotTable(w io.Writer, snapshots []views.Snapshot, several bool) error {
 	header, rows := []string{"CREATED", "C", "UUID", "PARENT_UUID"}, make([][]string, 0, len(snapshots))
 	if several {
 		header = append([]string{">LUN"}, header...)
 	}
 	for _, s := range snapshots {
-		row := []string{s.created(), yesNo(s.Current, "*", ""), s.UUID, s.Parent}
+		row := []string{createdText(s), yesNo(s.Current, "*", ""), s.UUID, s.Parent}
 		if several {
-			row = append([]string{s.lun()}, row...)
+			row = append([]string{lunOf(s)}, row...)
 		}
 		rows = append(rows, row)
 	}
 	return Table(w, header, rows)
 }
 
-func (s Snapshot) lun() string {
+func lunOf(s views.Snapshot) string {
 	if s.LUN == nil {
 		return "-"
 	}
@@ -142,9 +104,24 @@ func (s Snapshot) lun() string {
 }
 
 // LUNSnapshotText writes all details of a snapshot in the format of the administrator's guide.
-func LUNSnapshotText(w io.Writer, s Snapshot) error {
+func LUNSnapshotText(w io.Writer, s views.Snapshot) error {
 	s = OneLine(s)
 	_, err := fmt.Fprintf(w, "Target: %s\nLUN: %s\nCreated: %s\nParent: %s\nDescription: %s\n",
-		s.Target, s.lun(), s.created(), s.Parent, cmp.Or(s.Description, "None"))
+		s.Target, lunOf(s), createdText(s), s.Parent, cmp.Or(s.Description, "None"))
 	return err
+}
+
+// UsageTable writes snapshots with their usage as a table.
+func UsageTable(w io.Writer, all []views.Usage) error {
+	known := func(n *int64) string {
+		if n == nil {
+			return "-"
+		}
+		return size.Format(uint64(*n))
+	}
+	rows := make([][]string, 0, len(all))
+	for _, u := range all {
+		rows = append(rows, []string{cmp.Or(u.Name, u.UUID), size.Format(u.Size), size.Format(uint64(u.Data)), known(u.Written), known(u.Space)})
+	}
+	return Table(w, []string{"SNAPSHOT", ">SIZE", ">DATA", ">WRITTEN", ">SPACE"}, rows)
 }

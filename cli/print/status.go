@@ -5,161 +5,12 @@ import (
 	"io"
 	"strings"
 
-	"pstorage/meta/metapb"
+	"pstorage/admin/views"
 )
-
-// Status is the summary of the whole cluster.
-type Status struct {
-	Cluster   string `json:"cluster"`
-	ClusterID string `json:"cluster_id"`
-	Health    string `json:"health"` // healthy, degraded, blocked, failure or unknown
-	// Conditions are the cluster's problems, the gravest first.
-	Conditions []Condition `json:"conditions"`
-	Space      Space       `json:"space"`
-	// Allocatable is how much more data fits, with all copies taken into account; absent: not known
-	// now.
-	Allocatable *Allocatable      `json:"allocatable,omitempty"`
-	Chunks      Chunks            `json:"chunks"`
-	Files       uint64            `json:"files"`
-	Size        uint64            `json:"size"`
-	Clients     uint64            `json:"clients"`
-	Scrubbing   Scrubbing         `json:"scrubbing"`
-	Repaired    uint64            `json:"repaired_chunks"`
-	Losses      uint64            `json:"losses"` // how often a chunk has lost writes that were not flushed
-	Lost        uint64            `json:"lost_blocks"`
-	Awaiting    uint64            `json:"awaiting"` // chunks with bad blocks of which a server that is down may have a good copy
-	Waiting     Waiting           `json:"waiting"`
-	Verifying   bool              `json:"doubted"` // after mds-recover: volumes cannot be opened yet
-	Unheard     []uint32          `json:"unheard"` // chunk servers that this still waits for
-	Recovery    Recovery          `json:"recovery"`
-	MDS         []MDS             `json:"mds"`
-	CS          []CS              `json:"cs"`
-	Config      map[string]string `json:"config"`
-	// Strangers are the addresses of machines that use the cluster and have not joined. They are
-	// shown once others have, until the cluster is closed.
-	Strangers []string `json:"strangers,omitempty"`
-	// Networks are those that the cluster was given, with the addresses in each.
-	Networks []Network `json:"networks,omitempty"`
-	// Protection is that of connections.
-	Protection *Protection `json:"protection,omitempty"`
-	// IO is what all clients did together.
-	IO          *IO          `json:"io,omitempty"`
-	InUse       []Client     `json:"active_clients"`
-	States      *ChunkStates `json:"chunk_states,omitempty"`
-	Led         uint64       `json:"epoch_seconds,omitempty"` // for how long the leading metadata server has led
-	Replication *Replication `json:"replication,omitempty"`
-	License     *License     `json:"license,omitempty"`
-	Rooms       []Room       `json:"rooms"`
-	Disks       []Disk       `json:"disks,omitempty"`
-	// History is what top shows of the last day; nil: it was not asked for, or not given.
-	History *History `json:"-"`
-	Events  []Event  `json:"events"` // the last ones, the oldest first
-}
-
-// Waiting counts the requests that wait for space in a full cluster, and their volumes.
-type Waiting struct {
-	Requests uint64 `json:"requests"`
-	Volumes  uint64 `json:"volumes"`
-}
-
-// Space is the disk space of one chunk server or of all, in bytes. The space of a file system
-// counts only once, even if several chunk servers use it.
-type Space struct {
-	Total uint64 `json:"total"`
-	Free  uint64 `json:"free"`
-	Used  uint64 `json:"used"`
-}
-
-// Allocatable is the space for data with the default number of copies, in bytes.
-type Allocatable struct {
-	Free  uint64 `json:"free"`
-	Total uint64 `json:"total"` // if the cluster were empty
-}
 
 // scarceShare: space is low when no more than a tenth of the disks is free, as for the metadata
 // servers (meta/leader/space_low.go).
 const scarceShare = 10
-
-// Chunks counts chunks by state. Degraded chunks have fewer replicas than they should. Blocked
-// ones, which are degraded too, have too few to take writes. Offline ones, which are blocked too,
-// have no replica that can be read now. The text counts each chunk only in its gravest state.
-type Chunks struct {
-	Total       uint64 `json:"total"`
-	Healthy     uint64 `json:"healthy"`
-	Degraded    uint64 `json:"degraded"`
-	Blocked     uint64 `json:"blocked"`
-	Offline     uint64 `json:"offline"`
-	Replicating uint64 `json:"replicating"`
-}
-
-// NewStatus converts the status of a cluster to its view.
-func NewStatus(s *metapb.StatusReply) Status {
-	view := Status{
-		Cluster: s.GetCluster(), ClusterID: fmt.Sprintf("%x", s.GetClusterId()), Files: s.GetFiles(), Size: s.GetSize(), Clients: s.GetClients(),
-		Chunks: Chunks{
-			Total: s.GetChunks(), Healthy: s.GetHealthy(), Degraded: s.GetDegraded(), Blocked: s.GetUnwritable(),
-			Offline: s.GetLost(), Replicating: s.GetSyncing(),
-		},
-		Scrubbing: newScrubbing(s.GetScrubbing()), Repaired: s.GetRepaired(), Losses: s.GetLosses(), Lost: s.GetLostBlocks(), Awaiting: s.GetAwaiting(),
-		Waiting: Waiting{s.GetWaiting(), s.GetWaitingFiles()}, Recovery: newRecovery(s.GetRecovery()),
-		Verifying: s.GetVerifying(), Unheard: append([]uint32{}, s.GetUnheard()...),
-		MDS: []MDS{}, CS: []CS{}, Config: s.GetConfig(), Strangers: s.GetStrangers(),
-	}
-	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), newClients(s.GetInUse()), newChunkStates(s.GetStates()), s.GetLedSeconds()
-	view.Replication, view.Rooms = newReplication(s.GetReplication()), newRooms(s.GetRooms())
-	view.Events = NewEvents(s.GetEvents())
-	view.License = NewLicense(s.GetLicense())
-	view.Disks = newDisks(s.GetDisks())
-	view.Networks = newNetworks(s.GetNetworks())
-	view.Protection = newProtection(s.GetProtection())
-	for _, m := range s.GetMds() {
-		view.MDS = append(view.MDS, newMDS(m))
-	}
-	for _, c := range s.GetServers() {
-		server := NewCS(c)
-		view.CS = append(view.CS, server)
-		view.Space.Used += server.Space.Used
-	}
-	view.Space.Total, view.Space.Free = metapb.SpaceOf(s.GetServers())
-	if a := s.GetAllocatable(); a != nil {
-		view.Allocatable = &Allocatable{a.GetAvailable(), a.GetCapacity()}
-	}
-	view.Conditions = newConditions(s.GetConditions())
-	markUnanswering(view.CS, view.Conditions)
-	if view.Health = healthWord(s.GetHealth()); view.Health == "" {
-		view.Health = view.health()
-	}
-	return view
-}
-
-// health returns one word for the cluster's gravest problem. It is used if the metadata servers are
-// of a version that does not report conditions.
-func (s Status) health() string {
-	switch {
-	case s.Chunks.Offline > 0 || s.Recovery.Stopped || s.Verifying:
-		return "failure"
-	case s.Chunks.Blocked > 0 || s.Waiting.Requests > 0:
-		return "blocked"
-	case s.Chunks.Degraded > 0 || s.avail() < s.present() || s.mdsAway():
-		return "degraded"
-	}
-	return "healthy"
-}
-
-// avail returns the number of servers that are up, and present the number of those that are part of
-// the cluster.
-func (s Status) avail() int { return s.count("active") + s.count("releasing") }
-
-func (s Status) present() int { return len(s.CS) - s.count("dropped") }
-
-func (s Status) count(status string) (n int) {
-	for _, c := range s.CS {
-		if c.Status == status {
-			n++
-		}
-	}
-	return n
-}
 
 // Options say which tables are shown beside those of the servers and clients.
 type Options struct {
@@ -168,42 +19,42 @@ type Options struct {
 }
 
 // Blocks returns the tables, those that were asked for first. Empty ones are left out.
-func (s Status) Blocks(o Options) (out []Block) {
-	add := func(show bool, block func() Block) {
+func Blocks(s views.Status, o Options) (out []Block) {
+	add := func(show bool, block func(views.Status) Block) {
 		if show {
-			if b := block(); len(b.Rows) > 0 {
+			if b := block(s); len(b.Rows) > 0 {
 				out = append(out, b)
 			}
 		}
 	}
-	add(o.History, s.historyBlock)
-	add(o.Tiers, s.tierBlock)
-	add(o.Places, s.placeBlock)
-	add(o.Disks, s.diskBlock)
-	add(o.Volumes, s.volumeBlock)
-	add(true, func() Block { return mdsBlock(s.MDS) })
-	add(true, func() Block { return csBlock(s.CS, o.Unaligned) })
-	add(true, s.clientBlock)
-	add(o.Events, s.eventBlock)
+	add(o.History, historyBlock)
+	add(o.Tiers, tierBlock)
+	add(o.Places, placeBlock)
+	add(o.Disks, diskBlock)
+	add(o.Volumes, volumeBlock)
+	add(true, func(views.Status) Block { return mdsBlock(s.MDS) })
+	add(true, func(views.Status) Block { return csBlock(s.CS, o.Unaligned) })
+	add(true, clientBlock)
+	add(o.Events, eventBlock)
 	return out
 }
 
 // StatusText writes the output of stat, with at most so many rows of each table; 0: all. Then
 // it leaves out events: a program that searches the text shall find only what holds now.
-func StatusText(w io.Writer, s Status, most int) error {
+func StatusText(w io.Writer, s views.Status, most int) error {
 	s = OneLine(s)
 	var out strings.Builder
-	for _, l := range s.Summary(true) {
+	for _, l := range Summary(s, true) {
 		out.WriteString(l.Text + "\n")
 	}
-	blocks := s.Blocks(Options{Disks: s.disksAil()})
-	if tiers := s.tierBlock(); len(tiers.Rows) > 1 {
+	blocks := Blocks(s, Options{Disks: disksDegraded(s)})
+	if tiers := tierBlock(s); len(tiers.Rows) > 1 {
 		blocks = append(blocks, tiers)
 	}
-	if places := s.placeBlock(); s.located() {
+	if places := placeBlock(s); located(s) {
 		blocks = append(blocks, places)
 	}
-	if events := s.eventBlock(); most > 0 && len(events.Rows) > 0 {
+	if events := eventBlock(s); most > 0 && len(events.Rows) > 0 {
 		blocks = append(blocks, events)
 	}
 	for _, b := range blocks {
@@ -217,7 +68,7 @@ func StatusText(w io.Writer, s Status, most int) error {
 }
 
 // verification explains why volumes cannot be opened.
-func (s Status) verification() string {
+func verification(s views.Status) string {
 	if len(s.Unheard) == 0 {
 		return "Recovered: no volume opens before the chunk servers have said what the metadata lack, which they are doing"
 	}
@@ -239,8 +90,8 @@ func lostBlocks(n uint64) string {
 // less returns the number of chunks in a state without those in a graver one, which count in both.
 func less(n, graver uint64) uint64 { return n - min(n, graver) }
 
-// share formats a count with its percentage of all chunks.
-func (c Chunks) share(n uint64) string {
+// chunkShare formats a count with its percentage of all chunks.
+func chunkShare(c views.Chunks, n uint64) string {
 	percent := uint64(0)
 	if c.Total > 0 {
 		percent = n * 100 / c.Total

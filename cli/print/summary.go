@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
 )
 
 // summary collects the lines before the tables.
@@ -31,21 +32,21 @@ func (l *summary) more(write func(io.Writer)) {
 
 // Summary returns the lines before the tables. The first ones say what is wrong, since when, whom
 // it concerns, and what to do. all: also what is no news.
-func (s Status) Summary(all bool) []Line {
+func Summary(s views.Status, all bool) []Line {
 	l := &summary{all: all}
 	for _, m := range s.MDS {
 		if m.Leader {
 			l.more(func(w io.Writer) { fmt.Fprintf(w, "connected to MDS#%d", m.ID) })
 		}
 	}
-	l.add(moodOf(s.state()), "Cluster '%s': %s", s.Cluster, s.state())
+	l.add(moodOf(s.State()), "Cluster '%s': %s", s.Cluster, s.State())
 	for _, c := range s.Conditions {
-		for i, text := range c.lines() {
+		for i, text := range conditionLines(c) {
 			l.lines = append(l.lines, Line{text, []Mood{moodOf(c.Severity), Plain}[min(i, 1)]})
 		}
 	}
-	s.summarizeServers(l)
-	s.summarizeData(l)
+	summarizeServers(s, l)
+	summarizeData(s, l)
 	return l.lines
 }
 
@@ -60,7 +61,7 @@ func moodOf(severity string) Mood {
 	return Warn
 }
 
-func (s Status) summarizeServers(l *summary) {
+func summarizeServers(s views.Status, l *summary) {
 	ample, allocatable := s.Space.Free > s.Space.Total/scarceShare, ""
 	if a := s.Allocatable; a != nil {
 		ample = ample && a.Free > a.Total/scarceShare
@@ -68,22 +69,22 @@ func (s Status) summarizeServers(l *summary) {
 	}
 	l.add(markMood(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
 	if s.Verifying {
-		l.add(Bad, "%s", s.verification())
+		l.add(Bad, "%s", verification(s))
 	}
 	if s.Waiting.Requests > 0 {
 		l.add(Bad, "Full: %d requests to %d volumes wait for room", s.Waiting.Requests, s.Waiting.Volumes)
 	}
 	uptime := ""
 	if s.Led > 0 {
-		uptime = ", epoch uptime: " + Uptime(s.Led)
+		uptime = ", epoch uptime: " + views.Uptime(s.Led)
 	}
-	l.add(markMood(!s.mdsAway()), "MDS nodes: %d of %d%s", s.mdsUp(), len(s.MDS), uptime)
+	l.add(markMood(!s.MDSDown()), "MDS nodes: %d of %d%s", s.MDSUp(), len(s.MDS), uptime)
 	failing := ""
-	if n := s.count("failing"); n > 0 {
+	if n := s.Count("failing"); n > 0 {
 		failing = fmt.Sprintf(", %d failing", n)
 	}
-	l.add(markMood(s.avail() == s.present()), "CS nodes:  %d of %d (%d avail, %d inactive, %d offline, %d releasing%s)",
-		s.avail(), s.present(), s.avail(), s.count("inactive"), s.count("offline"), s.count("releasing"), failing)
+	l.add(markMood(s.Avail() == s.Present()), "CS nodes:  %d of %d (%d avail, %d inactive, %d offline, %d releasing%s)",
+		s.Avail(), s.Present(), s.Avail(), s.Count("inactive"), s.Count("offline"), s.Count("releasing"), failing)
 	if s.License != nil {
 		l.add(markMood(s.License.Reason == ""), "%s", s.License.Line())
 	}
@@ -96,25 +97,25 @@ func (s Status) summarizeServers(l *summary) {
 		})
 	}
 	if s.IO != nil {
-		l.add(Plain, "IO: %s", s.IO)
+		l.add(Plain, "IO: %s", ioText(s.IO))
 	}
 }
 
-func (s Status) summarizeData(l *summary) {
+func summarizeData(s views.Status, l *summary) {
 	c := s.Chunks
 	if good := c.Degraded+c.Blocked+c.Offline == 0; l.all || !good && s.States == nil {
 		l.add(markMood(good), "Chunks: %s %s healthy, %s degraded, %s blocked, %s offline, %d replicating", mark(good),
-			c.share(c.Healthy), c.share(less(c.Degraded, c.Blocked)), c.share(less(c.Blocked, c.Offline)), c.share(c.Offline), c.Replicating)
+			chunkShare(c, c.Healthy), chunkShare(c, less(c.Degraded, c.Blocked)), chunkShare(c, less(c.Blocked, c.Offline)), chunkShare(c, c.Offline), c.Replicating)
 	}
-	if line := s.States.line(c); line != "" {
+	if line := chunkStatesLine(s.States, c); line != "" {
 		l.add(markMood(c.Degraded+c.Blocked+c.Offline == 0), "%s", line)
 	}
-	if line := s.Recovery.line(); line != "" {
+	if line := s.Recovery.Line(); line != "" {
 		l.add(markMood(!s.Recovery.Stopped), "%s", line)
 	}
-	l.more(s.writeScrubbing)
-	l.more(s.writeLosses)
-	l.more(s.Protection.write)
+	l.more(func(w io.Writer) { writeScrubbing(w, s) })
+	l.more(func(w io.Writer) { writeLosses(w, s) })
+	l.more(func(w io.Writer) { writeProtection(w, s.Protection) })
 	l.more(func(w io.Writer) { writeNetworks(w, s.Networks) })
 	l.more(func(w io.Writer) {
 		replicas := uint64(0)
@@ -125,7 +126,7 @@ func (s Status) summarizeData(l *summary) {
 	})
 }
 
-func (s Status) writeLosses(w io.Writer) {
+func writeLosses(w io.Writer, s views.Status) {
 	if s.Losses > 0 {
 		fmt.Fprintf(w, "Losses: %s\n", losses(s.Losses))
 	}

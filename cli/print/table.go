@@ -10,6 +10,7 @@ import (
 	"github.com/clipperhouse/displaywidth"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
 )
 
 // Block is a table that stat and top show. The rows that an administrator should see first come
@@ -60,7 +61,7 @@ type Line struct {
 }
 
 // label returns a cell with a text, which may be a user's.
-func label(s string) Cell { return Cell{Text: printable(s)} }
+func label(s string) Cell { return Cell{Text: views.Printable(s)} }
 
 func number[N uint32 | uint64 | int](n N) Cell {
 	return Cell{strconv.FormatUint(uint64(n), 10), float64(n)}

@@ -3,13 +3,15 @@ package print
 import (
 	"strings"
 	"testing"
+
+	"pstorage/admin/views"
 )
 
 func TestWhatIsNotKnownOfUsageIsNotTold(t *testing.T) {
-	known := Usage{Snapshot: Snapshot{Name: "a", Size: 10 << 30}, Data: 1 << 20}
+	known := views.Usage{Snapshot: views.Snapshot{Name: "a", Size: 10 << 30}, Data: 1 << 20}
 	known.Count(4096, 3)
 	var out strings.Builder
-	if err := UsageTable(&out, []Usage{known, {Snapshot: Snapshot{UUID: "u"}}}); err != nil {
+	if err := UsageTable(&out, []views.Usage{known, {Snapshot: views.Snapshot{UUID: "u"}}}); err != nil {
 		t.Fatal(err)
 	}
 	want := "SNAPSHOT SIZE DATA WRITTEN SPACE\na        10GB  1MB     4KB  12KB\nu          0B   0B       -     -\n"
@@ -20,7 +22,7 @@ func TestWhatIsNotKnownOfUsageIsNotTold(t *testing.T) {
 
 func TestSurveysAreTables(t *testing.T) {
 	var out strings.Builder
-	if err := SurveyTable(&out, []Survey{{Name: "a", Size: 10 << 30, Data: 3 << 20, Unique: 1 << 20, Shared: 2 << 20, Snapshots: 4 << 20, Replicas: 3, Space: 15 << 20}}); err != nil {
+	if err := SurveyTable(&out, []views.Survey{{Name: "a", Size: 10 << 30, Data: 3 << 20, Unique: 1 << 20, Shared: 2 << 20, Snapshots: 4 << 20, Replicas: 3, Space: 15 << 20}}); err != nil {
 		t.Fatal(err)
 	}
 	want := "VOLUME SIZE DATA UNIQUE SHARED SNAPSHOTS SPACE\na      10GB  3MB    1MB    2MB       4MB  15MB\n"

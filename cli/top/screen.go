@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 )
 
@@ -24,7 +25,7 @@ func (m Model) screen() []print.Line {
 	if m.at.IsZero() {
 		return out
 	}
-	for _, l := range m.last.Summary(m.detail) {
+	for _, l := range print.Summary(m.last, m.detail) {
 		out = append(out, wrap(l, m.width)...)
 	}
 	if most := max(m.height/2, m.height-12); len(out) > most && !m.detail {
@@ -54,7 +55,7 @@ func (m Model) screen() []print.Line {
 func (m Model) blocks() []print.Block {
 	show := m.show
 	show.Events = true
-	all := m.last.Blocks(show)
+	all := print.Blocks(m.last, show)
 	if i := m.table.index(all); i >= 0 {
 		if at := all[i].Column(m.table.column); at >= 0 {
 			all[i] = all[i].Sorted(at, m.table.reverse)
@@ -78,7 +79,7 @@ func (m Model) age() []print.Line {
 		}
 		return nil
 	}
-	text := fmt.Sprintf("No metadata server has answered for %s", print.Age(now.Sub(since)))
+	text := fmt.Sprintf("No metadata server has answered for %s", views.Age(now.Sub(since)))
 	if !m.at.IsZero() {
 		text += fmt.Sprintf(": this is how it was at %s", m.at.Format(time.TimeOnly))
 	}

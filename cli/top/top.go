@@ -16,6 +16,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 )
 
@@ -28,7 +29,7 @@ const (
 )
 
 // Look asks the metadata servers for the present state.
-type Look func(ctx context.Context) (print.Status, error)
+type Look func(ctx context.Context) (views.Status, error)
 
 // Model is the state of the screen.
 type Model struct {
@@ -38,7 +39,7 @@ type Model struct {
 	now     func() time.Time
 
 	width, height int
-	last          print.Status
+	last          views.Status
 	at            time.Time // of last; zero: there is none yet
 	began         time.Time
 	took          time.Duration // of the last question
@@ -63,7 +64,7 @@ func Run(ctx context.Context, cluster string, look Look, options ...tea.ProgramO
 
 // answer is what the metadata servers said.
 type answer struct {
-	status print.Status
+	status views.Status
 	err    error
 	at     time.Time
 	took   time.Duration

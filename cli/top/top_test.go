@@ -16,14 +16,14 @@ import (
 	"github.com/clipperhouse/displaywidth"
 	"pgregory.net/rapid"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 // cluster is one with a dead host, in which so many clients write.
-func cluster(servers, clients int) print.Status {
+func cluster(servers, clients int) views.Status {
 	s := &metapb.StatusReply{
 		Cluster: "pcs1", Health: metapb.Condition_DEGRADED, LedSeconds: 187200, Files: 51, Chunks: 400, Healthy: 300, Degraded: 100, Size: 10 << 40, Clients: uint64(clients),
 		Conditions: []*metapb.Condition{
@@ -54,10 +54,10 @@ func cluster(servers, clients int) print.Status {
 		at := time.Date(2025, 12, 24, 3, i, 0, 0, time.Local).UnixMilli()
 		s.Events = append(s.Events, &metapb.Event{Number: uint64(i + 1), TimeUnixMs: at, System: "MDS", Severity: metapb.Event_Severity(i), Message: text, Count: 1})
 	}
-	return print.NewStatus(s)
+	return views.NewStatus(s)
 }
 
-func shown(s print.Status, width, height int) Model {
+func shown(s views.Status, width, height int) Model {
 	m := New(context.Background(), "pcs1", nil)
 	at := time.Now()
 	m.now = func() time.Time { return at }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
@@ -186,7 +186,7 @@ func TestReturningChunkServerIsRebuilt(t *testing.T) {
 // awaitHealthy waits until every chunk has all of its replicas.
 func awaitHealthy(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	eventually.State(t, c, 4*time.Minute, "not healthy", func(s print.Status) bool { return s.Health == "healthy" })
+	eventually.State(t, c, 4*time.Minute, "not healthy", func(s views.Status) bool { return s.Health == "healthy" })
 }
 
 func TestOfflineCheckFindsDamageAndOnlyThat(t *testing.T) {

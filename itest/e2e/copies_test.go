@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/expected"
 )
@@ -25,7 +25,7 @@ func copyFolder(t *testing.T, from, to string) {
 }
 
 // awaitCS repeats stat until good accepts the entry of chunk server i, counted from 0.
-func awaitCS(t *testing.T, c *cluster.Cluster, i int, what string, good func(print.CS) bool) {
+func awaitCS(t *testing.T, c *cluster.Cluster, i int, what string, good func(views.CS) bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(newContext(t), 30*time.Second)
 	defer cancel()
@@ -75,7 +75,7 @@ func TestACopyOfAChunkServerIsRefused(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			isActive := func(s print.CS) bool { return s.Status == "active" }
+			isActive := func(s views.CS) bool { return s.Status == "active" }
 			refused := folder
 			var twin *cluster.Process
 			if first == "original" {
@@ -88,7 +88,7 @@ func TestACopyOfAChunkServerIsRefused(t *testing.T) {
 				start()
 			}
 			whileChanging(t, model, client, func() {
-				awaitCS(t, c, 0, "stat names the duplicate", func(s print.CS) bool {
+				awaitCS(t, c, 0, "stat names the duplicate", func(s views.CS) bool {
 					return isActive(s) && len(s.Duplicates) == 1 && s.Duplicates[0].Folder == refused && s.Folder != refused
 				})
 			})
@@ -169,7 +169,7 @@ func restoredServesNothingOld(t *testing.T, running bool) {
 	}
 	copyFolder(t, backup, c.CSDir(0))
 	start()
-	awaitCS(t, c, 0, "the old copy is refused", func(s print.CS) bool { return s.Status != "active" && len(s.Duplicates) == 1 })
+	awaitCS(t, c, 0, "the old copy is refused", func(s views.CS) bool { return s.Status != "active" && len(s.Duplicates) == 1 })
 	if out := command(t, c, "stat"); !strings.Contains(out, "cs-recover") {
 		t.Errorf("stat does not say what to do:\n%s", out)
 	}
@@ -260,7 +260,7 @@ func TestWhatOnlyAnOldCopyHasIsServedWhenThatIsAccepted(t *testing.T) {
 		}
 		command(t, c, append(args, "-y")...)
 		restart()
-		awaitCS(t, c, 0, "the copy is let in", func(s print.CS) bool { return s.Status == "active" })
+		awaitCS(t, c, 0, "the copy is let in", func(s views.CS) bool { return s.Status == "active" })
 		if believe {
 			break
 		}

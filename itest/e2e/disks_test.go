@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/atadisk"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
@@ -24,8 +24,8 @@ func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 	cache := []string{"-C", filepath.Join(t.TempDir(), "cache"), "-R", "8"}
 	c := newCluster(t, cluster.Options{Servers: 1, Journal: 32, Targets: cache, Closed: true, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
 	needDisk(t, c.Dir)
-	eventually.State(t, c, time.Minute, "a disk with all its uses warns", func(s print.Status) bool {
-		return slices.ContainsFunc(s.Disks, func(d print.Disk) bool { return len(d.Uses) == 4 && d.Smart.State == "warn" })
+	eventually.State(t, c, time.Minute, "a disk with all its uses warns", func(s views.Status) bool {
+		return slices.ContainsFunc(s.Disks, func(d views.Disk) bool { return len(d.Uses) == 4 && d.Smart.State == "warn" })
 	})
 	stat := command(t, c, "stat")
 	head, _, _ := strings.Cut(stat, "Space:")
@@ -43,8 +43,8 @@ func TestADyingDiskIsShownUntilItIsReplaced(t *testing.T) {
 	must(t, c.StartCS(newContext(t), 0))
 	c.MDS[0].Kill()
 	must(t, c.StartMDS(newContext(t), 0))
-	eventually.State(t, c, time.Minute, "all disks are sound", func(s print.Status) bool {
-		return len(s.Disks) > 0 && len(s.Conditions) == 0 && !slices.ContainsFunc(s.Disks, func(d print.Disk) bool { return d.Smart.State != "ok" })
+	eventually.State(t, c, time.Minute, "all disks are sound", func(s views.Status) bool {
+		return len(s.Disks) > 0 && len(s.Conditions) == 0 && !slices.ContainsFunc(s.Disks, func(d views.Disk) bool { return d.Smart.State != "ok" })
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	initiator "pstorage/itest/harness/iscsi"
@@ -139,14 +139,14 @@ func TestWritesGoOnWhenThereIsRoomAgain(t *testing.T) {
 	defer client.Close()
 	must(t, client.Write(bytes.Repeat([]byte{1}, mib), 0))
 	free := leaveReserve(t, c)
-	eventually.State(t, c, time.Minute, "no room", func(s print.Status) bool { return s.Space.Free == 0 })
+	eventually.State(t, c, time.Minute, "no room", func(s views.Status) bool { return s.Space.Free == 0 })
 	data := bytes.Repeat([]byte{2}, 4*mib)
 	written := make(chan error, len(data)/mib)
 	for at := 0; at < len(data); at += mib {
 		op := &nbd.Op{Command: nbd.CmdWrite, Offset: int64(mib + at), Length: mib, Data: data[at:][:mib]}
 		client.Submit(op, func(op *nbd.Op) { written <- op.Err })
 	}
-	eventually.State(t, c, time.Minute, "writes that wait", func(s print.Status) bool { return s.Waiting.Requests == 4 && s.Waiting.Volumes == 1 })
+	eventually.State(t, c, time.Minute, "writes that wait", func(s views.Status) bool { return s.Waiting.Requests == 4 && s.Waiting.Volumes == 1 })
 	back := make([]byte, mib)
 	must(t, client.Read(back, 0))
 	command(t, c, "snapshot", "create", "v", "--name", "s") // a full cluster still takes snapshots

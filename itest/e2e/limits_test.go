@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/cs/wire"
 	"pstorage/itest/harness/cluster"
 	"pstorage/meta/discovery"
@@ -36,7 +36,7 @@ func TestServersTakeTenThousandConnections(t *testing.T) {
 	fit := max(int(files.Cur)-others, 0)
 	count := min(fullOrShort(10_000, 1000), fit)
 	c := newCluster(t, cluster.Options{Servers: 1, Metrics: true})
-	var status print.Status
+	var status views.Status
 	if err := json.Unmarshal([]byte(command(t, c, "stat", "--json")), &status); err != nil {
 		t.Fatal(err)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
@@ -117,7 +117,7 @@ func TestAChunkServerFollowsItsMachinesAddress(t *testing.T) {
 	ctx := newContext(t)
 	awaitActive := func(address string) {
 		t.Helper()
-		eventually.State(t, c, 30*time.Second, "active at "+address, func(state print.Status) bool {
+		eventually.State(t, c, 30*time.Second, "active at "+address, func(state views.Status) bool {
 			return state.CS[0].Status == "active" && strings.HasPrefix(state.CS[0].Address, address+":")
 		})
 	}

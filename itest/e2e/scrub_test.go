@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/cs/chunk"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
@@ -74,8 +74,8 @@ func rot(t *testing.T, name string, n int) uint32 {
 	return 0
 }
 
-func healed(chunks uint64) func(print.Status) bool {
-	return func(s print.Status) bool { return s.Repaired >= chunks && s.Chunks.Degraded+s.Chunks.Replicating == 0 }
+func healed(chunks uint64) func(views.Status) bool {
+	return func(s views.Status) bool { return s.Repaired >= chunks && s.Chunks.Degraded+s.Chunks.Replicating == 0 }
 }
 
 // Scrubbing finds damage in blocks that nobody reads, and repairs it while clients work, without an
@@ -100,7 +100,7 @@ func TestScrubbingRepairsWhatRotsOnDisk(t *testing.T) {
 	}
 	command(t, c, "set-config", "mds.wd.verify_chunks=3000")
 	eventually.State(t, c, time.Minute, "four chunks repaired", healed(4))
-	eventually.State(t, c, time.Minute, "everything verified and counted", func(s print.Status) bool { // servers report a task only when it is done
+	eventually.State(t, c, time.Minute, "everything verified and counted", func(s views.Status) bool { // servers report a task only when it is done
 		return s.Scrubbing.Never == 0 && s.Scrubbing.Oldest > 0 && s.Scrubbing.Bad >= 4 && s.Scrubbing.Replicas > 0 && s.Scrubbing.Bytes > 0
 	})
 	close(stop)
@@ -221,7 +221,7 @@ func TestStoppedServerIsCheckedRepairedAndHealed(t *testing.T) {
 	if err := c.StartCS(newContext(t), 0); err != nil {
 		t.Fatal(err)
 	}
-	eventually.State(t, c, time.Minute, "two chunks repaired", func(s print.Status) bool { // or recreated: the volume's holder may have had them dropped while their server was away
+	eventually.State(t, c, time.Minute, "two chunks repaired", func(s views.Status) bool { // or recreated: the volume's holder may have had them dropped while their server was away
 		return s.Repaired+s.Recovery.Rebuilt >= 2 && s.Chunks.Degraded+s.Chunks.Replicating == 0
 	})
 

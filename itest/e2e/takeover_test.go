@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
@@ -15,9 +15,9 @@ import (
 )
 
 // volumeOf returns what ls reports about a volume.
-func volumeOf(t *testing.T, c *cluster.Cluster, name string) print.Volume {
+func volumeOf(t *testing.T, c *cluster.Cluster, name string) views.Volume {
 	t.Helper()
-	var all []print.Volume
+	var all []views.Volume
 	if err := json.Unmarshal([]byte(command(t, c, "ls", "--json")), &all); err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func volumeOf(t *testing.T, c *cluster.Cluster, name string) print.Volume {
 		}
 	}
 	t.Fatalf("there is no volume %s: %+v", name, all)
-	return print.Volume{}
+	return views.Volume{}
 }
 
 // A front end and a chunk server die and never come back, and no client opens the volume again. The

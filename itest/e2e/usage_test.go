@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/nbd"
 )
@@ -36,11 +36,11 @@ func TestStatOfVolumesIsExact(t *testing.T) {
 	clone := connect(t, c.NBD("w"))
 	defer clone.Close()
 	must(t, clone.Write(bytes.Repeat([]byte{4}, mib), 0))
-	var all []print.Survey
+	var all []views.Survey
 	if err := json.Unmarshal([]byte(command(t, c, "stat", "v", "w", "--json")), &all); err != nil {
 		t.Fatal(err)
 	}
-	want := []print.Survey{
+	want := []views.Survey{
 		{Name: "v", Size: 64 * mib, Data: 8 * mib, Unique: 3 * mib, Shared: 5 * mib, Snapshots: 8 * mib, Replicas: 3, Space: 33 * mib},
 		{Name: "w", Size: 64 * mib, Data: 8 * mib, Unique: mib, Shared: 7 * mib, Replicas: 3, Space: 3 * mib},
 	}

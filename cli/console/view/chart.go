@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 )
 
 // The size of a chart in its own coordinates. The browser stretches it.
@@ -34,25 +34,25 @@ type Step struct {
 
 type measure struct {
 	name string
-	of   func(print.IO) float64
+	of   func(views.IO) float64
 }
 
 // Charts returns those of throughput, requests and latency; none if there are too few samples.
-func Charts(h *print.History, c Clock) []Chart {
+func Charts(h *views.History, c Clock) []Chart {
 	if h == nil || len(h.Samples) < 2 {
 		return nil
 	}
 	return []Chart{
 		newChart(h, c, "Throughput", 1024, func(n float64) string { return Speed(uint64(n)) },
-			measure{"read", func(io print.IO) float64 { return float64(io.ReadBytes) }}, measure{"write", func(io print.IO) float64 { return float64(io.WriteBytes) }}),
+			measure{"read", func(io views.IO) float64 { return float64(io.ReadBytes) }}, measure{"write", func(io views.IO) float64 { return float64(io.WriteBytes) }}),
 		newChart(h, c, "Requests", 1000, Rate,
-			measure{"read", func(io print.IO) float64 { return io.Reads }}, measure{"write", func(io print.IO) float64 { return io.Writes }}),
+			measure{"read", func(io views.IO) float64 { return io.Reads }}, measure{"write", func(io views.IO) float64 { return io.Writes }}),
 		newChart(h, c, "Latency", 1000, func(ms float64) string { return Latency(ms / 1000) },
-			measure{"average", func(io print.IO) float64 { return io.Latency * 1000 }}),
+			measure{"average", func(io views.IO) float64 { return io.Latency * 1000 }}),
 	}
 }
 
-func newChart(h *print.History, c Clock, title string, base float64, format func(float64) string, measures ...measure) Chart {
+func newChart(h *views.History, c Clock, title string, base float64, format func(float64) string, measures ...measure) Chart {
 	first, final := h.Samples[0].Start, h.Samples[len(h.Samples)-1].Start
 	step := time.Duration(h.Step) * time.Second
 	x := func(t time.Time) int {
@@ -87,7 +87,7 @@ func newChart(h *print.History, c Clock, title string, base float64, format func
 }
 
 // runs splits samples where some are missing: nothing is known of times without a leader.
-func runs(samples []print.Sample, step time.Duration) (all [][]print.Sample) {
+func runs(samples []views.Sample, step time.Duration) (all [][]views.Sample) {
 	begin := 0
 	for i := 1; i <= len(samples); i++ {
 		if i == len(samples) || samples[i].Start.Sub(samples[i-1].Start) > step {

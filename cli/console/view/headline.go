@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/config"
 )
 
@@ -20,7 +20,7 @@ type Headline struct {
 }
 
 // NewHeadline puts the cluster's health and its first cause into words.
-func NewHeadline(s *print.Status, c Clock) Headline {
+func NewHeadline(s *views.Status, c Clock) Headline {
 	h := Headline{Tone: Tone(s.State()), Verdict: verdict(s)}
 	if h.Tone == "good" && (len(s.Conditions) > 0 || s.Lost > 0) {
 		h.Tone = "warn"
@@ -46,15 +46,15 @@ func NewHeadline(s *print.Status, c Clock) Headline {
 // singular fits the advice for chunk servers that are away to a single one.
 var singular = strings.NewReplacer("start them", "start it", "their hosts'", "its host's", "drop those that are lost for good", "drop it, if it is lost for good,")
 
-func has(s *print.Status, code string) bool {
-	return slices.ContainsFunc(s.Conditions, func(c print.Condition) bool { return c.Condition == code })
+func has(s *views.Status, code string) bool {
+	return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == code })
 }
 
-func full(s *print.Status) bool {
-	return has(s, "no-room") || slices.ContainsFunc(s.Conditions, func(c print.Condition) bool { return c.Condition == "room-scarce" && c.Severity == "blocked" })
+func full(s *views.Status) bool {
+	return has(s, "no-room") || slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" && c.Severity == "blocked" })
 }
 
-func verdict(s *print.Status) string {
+func verdict(s *views.Status) string {
 	switch {
 	case s.Health == "unknown":
 		return "The cluster is finding out how it is."
@@ -78,7 +78,7 @@ func verdict(s *print.Status) string {
 	return "Everything is safe."
 }
 
-func allWell(s *print.Status) string {
+func allWell(s *views.Status) string {
 	up, _ := s.ChunkServers()
 	servers := fmt.Sprintf("All %s are up", Count(up, "chunk server"))
 	switch {
@@ -97,12 +97,12 @@ func allWell(s *print.Status) string {
 	return text
 }
 
-func isAbsence(c print.Condition) bool {
+func isAbsence(c views.Condition) bool {
 	return len(c.Objects) > 0 && slices.Contains([]string{"host-down", "chunk-server-down", "chunk-server-offline"}, c.Condition)
 }
 
 // absence says who is away since when, and what becomes of their data.
-func absence(s *print.Status, cause print.Condition, c Clock) string {
+func absence(s *views.Status, cause views.Condition, c Clock) string {
 	who, whose := Count(cause.Count, cause.Kind)+" have", "their"
 	if cause.Count == 1 {
 		who, whose = Capital(cause.Kind)+" "+cause.Objects[0]+onHost(s, cause)+" has", "its"
@@ -124,7 +124,7 @@ func absence(s *print.Status, cause print.Condition, c Clock) string {
 	return text + "."
 }
 
-func onHost(s *print.Status, cause print.Condition) string {
+func onHost(s *views.Status, cause views.Condition) string {
 	for _, server := range s.CS {
 		if cause.Kind == "chunk server" && strconv.FormatUint(uint64(server.ID), 10) == cause.Objects[0] {
 			return " on host " + HostNames(s.CS)[server.Host]
@@ -134,7 +134,7 @@ func onHost(s *print.Status, cause print.Condition) string {
 }
 
 // Forecast says when the cluster will be full.
-func Forecast(h *print.History, c Clock) string {
+func Forecast(h *views.History, c Clock) string {
 	if h == nil || h.Forecast == nil {
 		return "A forecast of when it is full comes after an hour of steady work."
 	}

@@ -7,17 +7,17 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 )
 
 // Host is a machine with what the cluster has on it.
 type Host struct {
 	Name, Location string
-	Servers        []print.CS
-	Disks          []print.Disk
-	Node           *print.HANode // nil: it takes no part in high availability
-	Resources      []print.HAResource
-	Targets        []print.Target
+	Servers        []views.CS
+	Disks          []views.Disk
+	Node           *views.HANode // nil: it takes no part in high availability
+	Resources      []views.HAResource
+	Targets        []views.Target
 }
 
 // State returns one word for the host.
@@ -35,7 +35,7 @@ func (h *Host) State() string {
 		return "degraded"
 	case h.Node != nil && h.Node.Status != "active":
 		return h.Node.Status
-	case slices.ContainsFunc(h.Disks, func(d print.Disk) bool { return d.Smart.State == "warn" || d.Smart.State == "failing" || d.Slow }):
+	case slices.ContainsFunc(h.Disks, func(d views.Disk) bool { return d.Smart.State == "warn" || d.Smart.State == "failing" || d.Slow }):
 		return "disk warning"
 	}
 	return "active"
@@ -58,7 +58,7 @@ func (h *Host) Texts() []string {
 
 // HostNames returns the names of hosts by their identities: that of the machine, unless several
 // identities have the same.
-func HostNames(servers []print.CS) map[string]string {
+func HostNames(servers []views.CS) map[string]string {
 	names, owners := map[string]string{}, map[string]int{}
 	for _, s := range servers {
 		if names[s.Host] == "" {
@@ -75,7 +75,7 @@ func HostNames(servers []print.CS) map[string]string {
 }
 
 // Hosts returns all hosts that store or serve something, by location and name.
-func Hosts(s *print.Status, ha print.HA, targets []print.Target) []*Host {
+func Hosts(s *views.Status, ha views.HA, targets []views.Target) []*Host {
 	by, names := map[string]*Host{}, HostNames(s.CS)
 	host := func(name string) *Host {
 		name = cmp.Or(names[name], name)
@@ -150,17 +150,17 @@ func RackName(location string) string {
 }
 
 // Filled returns the bytes of a disk that cannot take new data.
-func Filled(s print.Space) uint64 { return s.Total - min(s.Free, s.Total) }
+func Filled(s views.Space) uint64 { return s.Total - min(s.Free, s.Total) }
 
 // Initiator is a host that is logged in to a target, with its paths.
 type Initiator struct {
 	Name  string
-	Paths []print.Session
+	Paths []views.Session
 }
 
 // Initiators groups a target's sessions.
-func Initiators(t print.Target) (all []Initiator) {
-	by := map[string][]print.Session{}
+func Initiators(t views.Target) (all []Initiator) {
+	by := map[string][]views.Session{}
 	for _, s := range t.Sessions {
 		by[s.Initiator] = append(by[s.Initiator], s)
 	}

@@ -3,7 +3,7 @@ package view
 import (
 	"slices"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 )
 
 // mostIndent is the deepest level of branches that a tree shows as such.
@@ -11,7 +11,7 @@ const mostIndent = 6
 
 // Node is a row of a volume's tree: a snapshot, or the volume as it is now.
 type Node struct {
-	print.Snapshot
+	views.Snapshot
 	Now   bool
 	Depth int // 0: on the way to the volume's present content; more: on a branch that it has left
 	// Up and Down tell whether its line goes on to a newer and to an older row. Forks: it is the
@@ -24,7 +24,7 @@ func (n Node) Lanes() []struct{} { return make([]struct{}, min(n.Depth, mostInde
 
 // Tree returns the rows for a volume's snapshots, which are given oldest first. The present comes
 // first, and each snapshot after all that descend from it.
-func Tree(snapshots []print.Snapshot) []Node {
+func Tree(snapshots []views.Snapshot) []Node {
 	const root, present = "", "present"
 	nodes := map[string]Node{present: {Now: true}}
 	for _, s := range snapshots {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
 
@@ -27,20 +27,20 @@ func TestUnitsAndTimesAreAsPeopleWriteThem(t *testing.T) {
 }
 
 func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
-	servers := []print.CS{{ID: 1025, Host: "b1", Status: "active"}, {ID: 1027, Host: "b3", Status: "active"}}
-	away := print.Condition{Condition: "chunk-server-down", Severity: "degraded", Kind: "chunk server", Objects: []string{"1027"}, Count: 1, Since: clock.Now.Add(-3 * time.Minute).Unix()}
-	for want, s := range map[string]print.Status{
-		"good: Everything is safe. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Chunks: print.Chunks{Total: 1}},
+	servers := []views.CS{{ID: 1025, Host: "b1", Status: "active"}, {ID: 1027, Host: "b3", Status: "active"}}
+	away := views.Condition{Condition: "chunk-server-down", Severity: "degraded", Kind: "chunk server", Objects: []string{"1027"}, Count: 1, Since: clock.Now.Add(-3 * time.Minute).Unix()}
+	for want, s := range map[string]views.Status{
+		"good: Everything is safe. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Chunks: views.Chunks{Total: 1}},
 		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; copying its data to others begins in 2 minutes.": {
-			Health: "degraded", Chunks: print.Chunks{Degraded: 1}, Conditions: []print.Condition{away}},
+			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{away}},
 		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; its data are being copied to others, which takes about 12 minutes more.": {
-			Health: "degraded", Chunks: print.Chunks{Degraded: 1}, Conditions: []print.Condition{away}, Recovery: print.Recovery{Rebuilding: 1, ETA: 720}},
+			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{away}, Recovery: views.Recovery{Rebuilding: 1, ETA: 720}},
 		"bad: Some data cannot be read now. Chunk server 1027 on host b3 has been away since 14:02.": {
-			Health: "failure", Chunks: print.Chunks{Degraded: 1, Offline: 1}, Conditions: []print.Condition{{Condition: "chunks-offline"}, away}},
+			Health: "failure", Chunks: views.Chunks{Degraded: 1, Offline: 1}, Conditions: []views.Condition{{Condition: "chunks-offline"}, away}},
 		"warn: A metadata server needs disk space. Disk is full.": {
-			Health: "degraded", Conditions: []print.Condition{{Condition: "metadata-disk-full", Severity: "degraded", What: "disk is full"}}},
-		"bad: The cluster is full. Room is scarce.": {Health: "blocked", Conditions: []print.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, away}},
-		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Lost: 2, Chunks: print.Chunks{Total: 1}},
+			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", What: "disk is full"}}},
+		"bad: The cluster is full. Room is scarce.": {Health: "blocked", Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, away}},
+		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Lost: 2, Chunks: views.Chunks{Total: 1}},
 	} {
 		s.CS = servers
 		h := NewHeadline(&s, clock)
@@ -49,10 +49,10 @@ func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
 }
 
 func TestBranchesThatTheVolumeHasLeftAreIndented(t *testing.T) {
-	var all []print.Snapshot
+	var all []views.Snapshot
 	for _, pair := range []string{"a<", "b<a", "c<b", "d<c", "e<b", "f<c"} {
 		name, parent, _ := strings.Cut(pair, "<")
-		all = append(all, print.Snapshot{UUID: name, Parent: parent, Current: name == "e"})
+		all = append(all, views.Snapshot{UUID: name, Parent: parent, Current: name == "e"})
 	}
 	got := ""
 	for _, n := range Tree(all) {
@@ -62,9 +62,9 @@ func TestBranchesThatTheVolumeHasLeftAreIndented(t *testing.T) {
 }
 
 func TestAChartHasAGapWhereNoServerHasLed(t *testing.T) {
-	h := &print.History{Step: 60}
+	h := &views.History{Step: 60}
 	for _, minute := range []time.Duration{0, 1, 3, 4} {
-		h.Samples = append(h.Samples, print.Sample{Start: clock.Now.Add(minute * time.Minute), IO: print.IO{ReadBytes: uint64(minute) << 20}})
+		h.Samples = append(h.Samples, views.Sample{Start: clock.Now.Add(minute * time.Minute), IO: views.IO{ReadBytes: uint64(minute) << 20}})
 	}
 	chart := Charts(h, clock)[0]
 	expect(t, chart.Top+" "+chart.Series[0].Line, "4 MB/s M0 100.0 250 75.0 h0M750 25.0 1000 0.0 h0")
@@ -73,7 +73,7 @@ func TestAChartHasAGapWhereNoServerHasLed(t *testing.T) {
 func TestVolumesAreFoundSortedAndPaged(t *testing.T) {
 	var all []*Volume
 	for i := range 9 {
-		all = append(all, &Volume{Volume: print.Volume{Name: fmt.Sprint("DB", i), Size: uint64(i % 4), Degraded: uint64(i % 2)}})
+		all = append(all, &Volume{Volume: views.Volume{Name: fmt.Sprint("DB", i), Size: uint64(i % 4), Degraded: uint64(i % 2)}})
 	}
 	rows, pager := Paginate(SelectVolumes(all, NewSearch("db DEGRADED"), "size"), 3, url.Values{"page": {"99"}, "q": {"x"}}, "page")
 	expect(t, fmt.Sprint(rows[0].Name, pager), "DB5{4 4 4 ?page=1&q=x }")
@@ -83,15 +83,15 @@ func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 	s := Serving{
 		FrontEnds: []FrontEnd{{Host: "h1", URLs: []string{"nbd://127.0.0.1:10809/"}}, {Host: "h2", URLs: []string{"nbd://0.0.0.0:10809/", "iscsi://192.0.2.2:3260"}},
 			{Host: "h3", URLs: []string{"nbd://192.0.2.3:10809/"}, OnlyExports: true}},
-		Exports: []print.NBDExport{{Name: "other", Volume: "a/b", Hosts: []string{"h3"}}, {Name: "moves", Volume: "a/b", Address: "192.0.2.9"}},
-		Targets: []print.Target{{IQN: "iqn.t", Portals: []print.Portal{{Address: "192.0.2.7"}, {Address: "2001:db8::7"}}, LUNs: []print.LUN{{Volume: "lun"}}}},
+		Exports: []views.NBDExport{{Name: "other", Volume: "a/b", Hosts: []string{"h3"}}, {Name: "moves", Volume: "a/b", Address: "192.0.2.9"}},
+		Targets: []views.Target{{IQN: "iqn.t", Portals: []views.Portal{{Address: "192.0.2.7"}, {Address: "2001:db8::7"}}, LUNs: []views.LUN{{Volume: "lun"}}}},
 	}
 	for volume, want := range map[string]string{
 		"DB_1": "h2:10809 DB_1; 127.0.0.1:10809 DB_1; 192.0.2.2:3260 iqn.2014-04.com.pstorage:db-1; ",
 		"a/b":  "192.0.2.9:10809 moves; 192.0.2.3:10809 other; ",
 		"lun":  "192.0.2.7:3260, [2001:db8::7]:3260 iqn.t; ",
 	} {
-		nbd, iscsi := s.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/" + volume}}, &print.Status{})[0])
+		nbd, iscsi := s.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/" + volume}}, &views.Status{})[0])
 		got := ""
 		for _, way := range append(nbd, iscsi...) {
 			got += way.Label() + "; "
@@ -102,7 +102,7 @@ func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 
 func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
 	front := []FrontEnd{{Host: "h1", URLs: []string{"iscsi://192.0.2.1:3260"}}, {Host: "h2", URLs: []string{"iscsi://192.0.2.2:3260"}}}
-	type exports = []print.NBDExport
+	type exports = []views.NBDExport
 	for name, c := range map[string]struct {
 		Serving
 		want string
@@ -114,10 +114,10 @@ func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
 		"address":    {Serving{Exports: exports{{Volume: "db"}, {Volume: "db", Address: "192.0.2.9"}}}, ""},
 		"host":       {Serving{Exports: exports{{Volume: "db", Hosts: []string{"h2"}}}}, "h2"},
 		"snapshot":   {Serving{Exports: exports{{Volume: "db", Snapshot: "s", ReadOnly: true}}}, "h1h2"},
-		"name taken": {Serving{Targets: []print.Target{{IQN: "iqn.2014-04.com.pstorage:db"}}}, ""},
+		"name taken": {Serving{Targets: []views.Target{{IQN: "iqn.2014-04.com.pstorage:db"}}}, ""},
 	} {
 		c.FrontEnds = front
-		_, ways := c.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/db"}}, &print.Status{})[0])
+		_, ways := c.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/db"}}, &views.Status{})[0])
 		got := ""
 		for _, way := range ways {
 			got += way.Host
@@ -127,7 +127,7 @@ func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
 }
 
 func TestNamesStayTextInTheCommandsThatAttachAVolume(t *testing.T) {
-	nbd := nbdWay("h", url.URL{Scheme: "nbd", Host: "h:1"}, print.NBDExport{Name: "-a,b $(c)"})
+	nbd := nbdWay("h", url.URL{Scheme: "nbd", Host: "h:1"}, views.NBDExport{Name: "-a,b $(c)"})
 	iscsi := Way{Addresses: []string{"h:1"}, Name: "iqn.t:x", LUN: 2, Account: "o'n,e"}
 	for want, steps := range map[string][]Instruction{
 		`-drive 'file=nbd://h:1/-a,,b%20$%28c%29,format=raw`: qemu(nbd),

@@ -7,15 +7,15 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )
 
 // Volume is a volume with what it does now.
 type Volume struct {
-	print.Volume
-	IO     print.IO
+	views.Volume
+	IO     views.IO
 	target string // its name where each volume is an iSCSI target; empty: it is none
 }
 
@@ -63,8 +63,8 @@ func (v Volume) Timetable() string {
 }
 
 // NewVolumes returns the volumes among files, by name.
-func NewVolumes(files []*metapb.FileInfo, s *print.Status) (all []*Volume) {
-	busy := map[string]print.IO{}
+func NewVolumes(files []*metapb.FileInfo, s *views.Status) (all []*Volume) {
+	busy := map[string]views.IO{}
 	for _, client := range s.InUse {
 		for _, v := range client.Volumes {
 			if v.IO != nil {
@@ -74,7 +74,7 @@ func NewVolumes(files []*metapb.FileInfo, s *print.Status) (all []*Volume) {
 	}
 	var outside []string // of folders
 	for _, f := range files {
-		v := print.NewVolume(f)
+		v := views.NewVolume(f)
 		if v.Directory || v.Link != "" {
 			continue
 		}
@@ -118,13 +118,13 @@ func SelectVolumes(all []*Volume, search Search, order string) []*Volume {
 
 // Holding is how many chunks of a volume a chunk server has.
 type Holding struct {
-	Server          print.CS
+	Server          views.CS
 	Host            string
 	InSync, Syncing uint64
 }
 
 // Holdings counts the replicas of chunks by server, those with the most first.
-func Holdings(chunks []*metapb.Chunk, servers []print.CS) []*Holding {
+func Holdings(chunks []*metapb.Chunk, servers []views.CS) []*Holding {
 	by, names := map[uint32]*Holding{}, HostNames(servers)
 	for _, s := range servers {
 		by[s.ID] = &Holding{Server: s, Host: names[s.Host]}

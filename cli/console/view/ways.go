@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/target/iscsi"
 )
 
@@ -52,12 +52,12 @@ func (w Way) Local() bool {
 // Serving is everything by which volumes are served.
 type Serving struct {
 	FrontEnds []FrontEnd
-	Targets   []print.Target
-	Exports   []print.NBDExport
+	Targets   []views.Target
+	Exports   []views.NBDExport
 }
 
 // TargetOf returns the registered target that has a volume as a LUN; nil: none does.
-func (s Serving) TargetOf(volume string) (*print.Target, uint32) {
+func (s Serving) TargetOf(volume string) (*views.Target, uint32) {
 	for i, t := range s.Targets {
 		for _, lun := range t.LUNs {
 			if lun.Volume == volume {
@@ -78,7 +78,7 @@ func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 		}
 		return nil, []Way{way}
 	}
-	exports := slices.DeleteFunc(slices.Clone(s.Exports), func(e print.NBDExport) bool { return e.Volume != v.Name || e.Snapshot != "" })
+	exports := slices.DeleteFunc(slices.Clone(s.Exports), func(e views.NBDExport) bool { return e.Volume != v.Name || e.Snapshot != "" })
 	for _, e := range exports {
 		if e.Address != "" {
 			overNBD = append(overNBD, nbdWay("", url.URL{Scheme: "nbd", Host: withPort(e.Address, nbdPort)}, e))
@@ -105,12 +105,12 @@ func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 // isOwnTarget reports whether a volume has an iSCSI name that no registered target has taken.
 func (s Serving) isOwnTarget(v *Volume) bool {
 	folded := iscsi.TargetName(v.Name)
-	return v.target != "" && !slices.ContainsFunc(s.Targets, func(t print.Target) bool { return t.IQN == folded })
+	return v.target != "" && !slices.ContainsFunc(s.Targets, func(t views.Target) bool { return t.IQN == folded })
 }
 
 // restricts reports whether a volume's exports keep the front end from serving it over iSCSI. The
 // rule is that of openVolumes in package target.
-func (f FrontEnd) restricts(exports []print.NBDExport) bool {
+func (f FrontEnd) restricts(exports []views.NBDExport) bool {
 	open := len(exports) == 0
 	for _, e := range exports {
 		if e.Address != "" {
@@ -122,7 +122,7 @@ func (f FrontEnd) restricts(exports []print.NBDExport) bool {
 }
 
 // serves reports whether an export is for the front end's host.
-func (f FrontEnd) serves(e print.NBDExport) bool {
+func (f FrontEnd) serves(e views.NBDExport) bool {
 	return len(e.Hosts) == 0 || slices.Contains(e.Hosts, f.Host)
 }
 
@@ -146,9 +146,9 @@ func (f FrontEnd) addresses() (nbd []url.URL, portals []string) {
 }
 
 // exported returns the ways to a volume at one of the front end's addresses for NBD.
-func (f FrontEnd) exported(at url.URL, volume string, exports []print.NBDExport) (ways []Way) {
+func (f FrontEnd) exported(at url.URL, volume string, exports []views.NBDExport) (ways []Way) {
 	if len(exports) == 0 && !f.OnlyExports {
-		return []Way{nbdWay(f.Host, at, print.NBDExport{Name: volume})}
+		return []Way{nbdWay(f.Host, at, views.NBDExport{Name: volume})}
 	}
 	for _, e := range exports {
 		if e.Address == "" && f.serves(e) {
@@ -158,7 +158,7 @@ func (f FrontEnd) exported(at url.URL, volume string, exports []print.NBDExport)
 	return ways
 }
 
-func nbdWay(host string, at url.URL, e print.NBDExport) Way {
+func nbdWay(host string, at url.URL, e views.NBDExport) Way {
 	at.Path = "/" + e.Name
 	way := Way{Host: host, NBD: &at, Name: e.Name, Allowed: e.Clients}
 	if at.Host != "" {

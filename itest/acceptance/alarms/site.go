@@ -24,7 +24,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/hosts"
 )
@@ -135,7 +135,7 @@ func (s *Site) openTop(ctx context.Context) error {
 }
 
 // events returns the events after a number.
-func (s *Site) events(ctx context.Context, after uint64) (all []print.Event, err error) {
+func (s *Site) events(ctx context.Context, after uint64) (all []views.Event, err error) {
 	out, err := s.Run(ctx, "get-event", "--json")
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func (s *Site) events(ctx context.Context, after uint64) (all []print.Event, err
 	if err := json.Unmarshal([]byte(out[max(strings.IndexByte(out, '['), 0):]), &all); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(all, func(e print.Event) bool { return e.Number <= after }), nil
+	return slices.DeleteFunc(all, func(e views.Event) bool { return e.Number <= after }), nil
 }
 
 // follower returns a host whose metadata server does not lead, and the place of its daemons.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 )
 
@@ -82,7 +83,7 @@ func (s *Site) calm(ctx context.Context) (last uint64, err error) {
 		all, err := s.events(ctx, 0)
 		for _, e := range all {
 			if last = e.Number; e.Stands {
-				return fmt.Errorf("an event still stands: %s", e.Line())
+				return fmt.Errorf("an event still stands: %s", print.EventLine(e))
 			}
 		}
 		return err
@@ -106,7 +107,7 @@ func (s *Site) look(ctx context.Context, code, says string, after uint64, began 
 		}
 	}
 	all, err := s.events(ctx, after)
-	if o.Event == 0 && slices.ContainsFunc(all, func(e print.Event) bool { return e.Event == code && e.Severity != "info" && has(e.Message, says) }) {
+	if o.Event == 0 && slices.ContainsFunc(all, func(e views.Event) bool { return e.Event == code && e.Severity != "info" && has(e.Message, says) }) {
 		o.Event = time.Since(began)
 	}
 	if min(o.Stat, o.Top, o.Event) == 0 {
@@ -120,10 +121,10 @@ func has(text, phrase string) bool {
 	return strings.Contains(strings.Join(strings.Fields(text), " "), phrase)
 }
 
-func lines(all []print.Event) string {
+func lines(all []views.Event) string {
 	var out strings.Builder
 	for _, e := range all {
-		out.WriteString(e.Line() + "\n")
+		out.WriteString(print.EventLine(e) + "\n")
 	}
 	return out.String()
 }
@@ -132,11 +133,11 @@ func lines(all []print.Event) string {
 // one for its end.
 func (s *Site) gone(ctx context.Context, code string, after uint64) error {
 	state, err := s.State(ctx)
-	if err != nil || slices.ContainsFunc(state.Conditions, func(c print.Condition) bool { return c.Condition == code }) {
+	if err != nil || slices.ContainsFunc(state.Conditions, func(c views.Condition) bool { return c.Condition == code }) {
 		return errors.Join(err, fmt.Errorf("it is not gone: %+v", state.Conditions))
 	}
 	all, err := s.events(ctx, after)
-	own := slices.DeleteFunc(slices.Clone(all), func(e print.Event) bool { return e.Event != code })
+	own := slices.DeleteFunc(slices.Clone(all), func(e views.Event) bool { return e.Event != code })
 	if len(own) != 2 || own[0].Ended || !own[1].Ended {
 		return errors.Join(err, fmt.Errorf("%s is not one event and its end:\n%s", code, lines(all)))
 	}
@@ -155,7 +156,7 @@ func (s *Site) Maintain(ctx context.Context) (string, error) {
 		_, err = s.calm(ctx)
 	}
 	all, readErr := s.events(ctx, after)
-	if slices.ContainsFunc(all, func(e print.Event) bool { return e.Severity != "info" }) {
+	if slices.ContainsFunc(all, func(e views.Event) bool { return e.Severity != "info" }) {
 		err = errors.Join(err, fmt.Errorf("a false alarm:\n%s", lines(all)))
 	}
 	return lines(all), errors.Join(err, readErr)

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/cs/drive"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
@@ -150,10 +150,10 @@ func (h *plugHost) checkBarred(points []os.DirEntry) error {
 }
 
 // awaitServer waits for a chunk server of tier 1 that is active on a host.
-func awaitServer(t *testing.T, c *cluster.Cluster, host string) (found print.CS) {
+func awaitServer(t *testing.T, c *cluster.Cluster, host string) (found views.CS) {
 	t.Helper()
-	eventually.State(t, c, plugTime, "a chunk server on "+host, func(s print.Status) bool {
-		return slices.ContainsFunc(s.CS, func(server print.CS) bool {
+	eventually.State(t, c, plugTime, "a chunk server on "+host, func(s views.Status) bool {
+		return slices.ContainsFunc(s.CS, func(server views.CS) bool {
 			found = server
 			return server.Host == host && server.Status == "active" && server.Tier == 1
 		})
@@ -222,7 +222,7 @@ func TestADiskIsPluggedPulledReturnedAndMovedWithItsData(t *testing.T) {
 	disk.Plug(one.bay)
 	first := awaitServer(t, c, "one")
 	verify := fillServer(ctx, t, c, "v")
-	eventually.State(t, c, plugTime, "the replica on the new disk", func(s print.Status) bool { return s.CS[0].Replicas == 0 && s.CS[1].Replicas == 1 })
+	eventually.State(t, c, plugTime, "the replica on the new disk", func(s views.Status) bool { return s.CS[0].Replicas == 0 && s.CS[1].Replicas == 1 })
 
 	stop := writeMeanwhile(ctx, t, c)
 	disk.Pull()

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/faults"
@@ -18,8 +18,8 @@ const smallFrames = 1000
 
 // unanswering returns the condition that the cluster reports for servers whose clients get no
 // answer.
-func unanswering(state print.Status) *print.Condition {
-	i := slices.IndexFunc(state.Conditions, func(c print.Condition) bool { return c.Condition == "chunk-server-unanswering" })
+func unanswering(state views.Status) *views.Condition {
+	i := slices.IndexFunc(state.Conditions, func(c views.Condition) bool { return c.Condition == "chunk-server-unanswering" })
 	if i < 0 {
 		return nil
 	}
@@ -56,7 +56,7 @@ func keepsAway(t *testing.T, worsen func(*faults.Lab) error) {
 	if err := worsen(lab); err != nil {
 		t.Fatal(err)
 	}
-	eventually.State(t, lab, time.Minute, "the server is marked", func(s print.Status) bool { return unanswering(s) != nil && s.CS[1].Status == "failing" })
+	eventually.State(t, lab, time.Minute, "the server is marked", func(s views.Status) bool { return unanswering(s) != nil && s.CS[1].Status == "failing" })
 	for time.Since(began) < 45*time.Second && !probe.Failed() {
 		time.Sleep(time.Second)
 	}
@@ -68,7 +68,7 @@ func keepsAway(t *testing.T, worsen func(*faults.Lab) error) {
 	if err := lab.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	eventually.State(t, lab, 90*time.Second, "the server is taken back for good", func(s print.Status) bool { return s.CS[1].Status == "active" && s.Chunks.Healthy == s.Chunks.Total })
+	eventually.State(t, lab, 90*time.Second, "the server is taken back for good", func(s views.Status) bool { return s.CS[1].Status == "active" && s.Chunks.Healthy == s.Chunks.Total })
 	if err := probe.Stop(); err != nil {
 		t.Error(err)
 	}

@@ -9,23 +9,23 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 )
 
 // State returns the output of `stat`.
-func (c *Cluster) State(ctx context.Context) (state print.Status, err error) {
+func (c *Cluster) State(ctx context.Context) (state views.Status, err error) {
 	return parseState(c.Run(ctx, "stat", "--json"))
 }
 
 // State returns the output of `stat`.
-func (u *Up) State(ctx context.Context) (state print.Status, err error) {
+func (u *Up) State(ctx context.Context) (state views.Status, err error) {
 	command := exec.CommandContext(ctx, u.Binary, "-b", u.mds, "stat", "--json")
 	out, err := command.Output()
 	return parseState(string(out), err)
 }
 
 // parseState reads the output of stat. It may begin with what the command waited for.
-func parseState(out string, err error) (state print.Status, _ error) {
+func parseState(out string, err error) (state views.Status, _ error) {
 	if err != nil {
 		return state, err
 	}
@@ -69,7 +69,7 @@ func (u *Up) WaitWhole(ctx context.Context, limit time.Duration) error {
 	return waitWhole(ctx, limit, u.State)
 }
 
-func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Context) (print.Status, error)) error {
+func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Context) (views.Status, error)) error {
 	began := time.Now() // the caller's time may be over before the limit
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -93,7 +93,7 @@ func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Contex
 }
 
 // lack returns an error that says why the cluster is not whole, or nil if it is.
-func lack(state print.Status) error {
+func lack(state views.Status) error {
 	var lacks []string
 	if n := state.Chunks; n.Degraded+n.Blocked+n.Offline+n.Replicating > 0 {
 		lacks = append(lacks, fmt.Sprintf("of %d chunks %d are degraded, %d blocked, %d offline, %d replicating", n.Total, n.Degraded, n.Blocked, n.Offline, n.Replicating))

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 )
 
 const (
@@ -40,11 +40,11 @@ func Succeeds(t testing.TB, limit time.Duration, do func() error) {
 
 // Stater is a cluster that reports its state.
 type Stater interface {
-	State(context.Context) (print.Status, error)
+	State(context.Context) (views.Status, error)
 }
 
 // State asks for a cluster's state until wanted accepts it, and returns it.
-func State(t testing.TB, c Stater, limit time.Duration, what string, wanted func(print.Status) bool) (state print.Status) {
+func State(t testing.TB, c Stater, limit time.Duration, what string, wanted func(views.Status) bool) (state views.Status) {
 	t.Helper()
 	ctx := Context(t)
 	Succeeds(t, limit, func() (err error) {

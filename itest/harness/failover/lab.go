@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/cli/print"
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/hosts"
 )
@@ -135,7 +135,7 @@ func (l *Lab) AwaitOther(ctx context.Context, n *Node) error {
 }
 
 func (l *Lab) servedNotBy(ctx context.Context, not *Node) (*Node, error) {
-	return l.await(ctx, func(state print.HA) (*Node, error) {
+	return l.await(ctx, func(state views.HA) (*Node, error) {
 		for _, r := range state.Resources {
 			if r.Name != Resource {
 				continue
@@ -153,7 +153,7 @@ func (l *Lab) servedNotBy(ctx context.Context, not *Node) (*Node, error) {
 
 // Ready waits until all nodes are up, the target is served, and no replica is missing.
 func (l *Lab) Ready(ctx context.Context) error {
-	_, err := l.await(ctx, func(state print.HA) (*Node, error) {
+	_, err := l.await(ctx, func(state views.HA) (*Node, error) {
 		for _, n := range state.Nodes {
 			if n.Status != "active" {
 				return nil, fmt.Errorf("node %s is %s", n.Name, n.Status)
@@ -174,7 +174,7 @@ func (l *Lab) Ready(ctx context.Context) error {
 const readyTime = 2 * time.Minute
 
 // await asks for the state until it is as wanted.
-func (l *Lab) await(ctx context.Context, wanted func(print.HA) (*Node, error)) (*Node, error) {
+func (l *Lab) await(ctx context.Context, wanted func(views.HA) (*Node, error)) (*Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, readyTime)
 	defer cancel()
 	for {
@@ -193,7 +193,7 @@ func (l *Lab) await(ctx context.Context, wanted func(print.HA) (*Node, error)) (
 	}
 }
 
-func (l *Lab) haState(ctx context.Context) (state print.HA, err error) {
+func (l *Lab) haState(ctx context.Context) (state views.HA, err error) {
 	text, err := l.Run(ctx, "shaman", "stat", "--json")
 	if err != nil {
 		return state, err

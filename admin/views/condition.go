@@ -1,8 +1,7 @@
-package print
+package views
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -47,8 +46,8 @@ func healthWord(s metapb.Condition_Severity) string {
 // mostNamed is how many objects a line names.
 const mostNamed = 5
 
-// subject lists the objects: "volumes a, b".
-func (c Condition) subject() string {
+// Subject lists the objects: "volumes a, b".
+func (c Condition) Subject() string {
 	if len(c.Objects) == 0 {
 		return ""
 	}
@@ -63,27 +62,10 @@ func (c Condition) subject() string {
 	return text + ": "
 }
 
-// lines returns the problem, and what to do about it.
-func (c Condition) lines() []string {
-	out := []string{fmt.Sprintf("  %s for %s: %s%s", c.Severity, Age(now().Sub(time.Unix(c.Since, 0))), printable(c.subject()), printable(c.What))}
-	if c.Advice != "" {
-		out = append(out, "    -> "+printable(c.Advice))
-	}
-	return out
-}
-
-func writeConditions(w io.Writer, list []Condition) {
-	for _, c := range list {
-		for _, line := range c.lines() {
-			fmt.Fprintln(w, line)
-		}
-	}
-}
-
 // Age formats how long something has lasted.
 func Age(d time.Duration) string {
 	return strings.TrimPrefix(strings.ReplaceAll(Uptime(uint64(max(d, 0)/time.Second)), "  ", " "), "0m ")
 }
 
-// now is the time from which ages are computed. Tests replace it.
-var now = time.Now
+// Text returns the condition as stat words it, without its severity and age.
+func (c Condition) Text() string { return Printable(c.Subject()) + Printable(c.What) }

@@ -1,0 +1,68 @@
+package views
+
+import (
+	"strings"
+
+	"pstorage/meta/metapb"
+	"pstorage/target/nbd"
+	"pstorage/target/nbd/attach"
+)
+
+// Mapped returns the view of the mapped disks.
+func Mapped(all []attach.Status) []attach.Status {
+	if all == nil {
+		return []attach.Status{}
+	}
+	return all
+}
+
+// OfferedExport is an export of an NBD server.
+type OfferedExport struct {
+	Name      string `json:"name"`
+	Size      int64  `json:"size"`
+	ReadOnly  bool   `json:"read_only"`
+	MultiConn bool   `json:"multi_conn"` // a client may use several connections
+}
+
+// OfferedExports converts a server's exports to their views.
+func OfferedExports(all []nbd.Export) []OfferedExport {
+	views := make([]OfferedExport, 0, len(all))
+	for i := range all {
+		views = append(views, OfferedExport{all[i].Name, all[i].Size, all[i].ReadOnly(), all[i].MultiConn()})
+	}
+	return views
+}
+
+// NBDExport is a registered export.
+type NBDExport struct {
+	Name     string   `json:"name"`
+	Volume   string   `json:"volume"`
+	Snapshot string   `json:"snapshot,omitempty"`
+	ReadOnly bool     `json:"read_only"`
+	Hosts    []string `json:"hosts"`             // none: all
+	Clients  []string `json:"clients"`           // none: all
+	Address  string   `json:"address,omitempty"` // of its own, which moves with it
+	Created  int64    `json:"created_unix"`
+}
+
+// NewNBDExport converts an export to its view.
+func NewNBDExport(e *metapb.Export) NBDExport {
+	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(), append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix()}
+}
+
+// NewNBDExports converts exports to their views.
+func NewNBDExports(list []*metapb.Export) []NBDExport {
+	views := make([]NBDExport, 0, len(list))
+	for _, e := range list {
+		views = append(views, NewNBDExport(e))
+	}
+	return views
+}
+
+// Of returns the volume or the snapshot that is exported.
+func (c NBDExport) Of() string {
+	if c.Snapshot != "" {
+		return c.Volume + "@" + c.Snapshot
+	}
+	return c.Volume
+}

@@ -1,0 +1,133 @@
+package views
+
+import (
+	"encoding/hex"
+	"strings"
+
+	"pstorage/meta/targetpb"
+)
+
+// Target is a registered iSCSI target, as seen from a host.
+type Target struct {
+	IQN        string    `json:"iqn"`
+	Status     string    `json:"status"` // running, stopped, starting, stopping, service failed, remote or unregistered
+	State      string    `json:"state"`  // the same without remote: as its own host reports it
+	Failure    string    `json:"failure,omitempty"`
+	Portals    []Portal  `json:"portals"`
+	Registered bool      `json:"registered"`
+	Host       string    `json:"host,omitempty"`
+	HostName   string    `json:"host_name,omitempty"`
+	Account    string    `json:"account,omitempty"`
+	Mutual     string    `json:"mutual_account,omitempty"`
+	Initiators []string  `json:"initiators,omitempty"`
+	Comment    string    `json:"comment,omitempty"`
+	LUNs       []LUN     `json:"luns"`
+	Sessions   []Session `json:"sessions,omitempty"`
+}
+
+// Portal is an address of a target.
+type Portal struct {
+	Address string `json:"address"`
+	Group   uint32 `json:"group"`
+	State   string `json:"state,omitempty"` // state of the group, unless that is active
+}
+
+// GroupStates are the names of the states that a port group can have. The index is the
+// scsi.AccessState.
+var GroupStates = []string{"active", "non-optimized", "standby", "unavailable"}
+
+// stateOf returns the name of a port group's state; empty: active.
+func stateOf(t *targetpb.Target, group uint32) string {
+	for _, g := range t.GetGroups() {
+		switch {
+		case g.GetId() != group || g.GetState() == 0:
+		case int(g.GetState()) < len(GroupStates):
+			return GroupStates[g.GetState()]
+		default:
+			return "in transition"
+		}
+	}
+	return ""
+}
+
+// LUN is a volume of a target.
+type LUN struct {
+	Number    uint32 `json:"lun"`
+	Size      uint64 `json:"size"`
+	Used      uint64 `json:"used"`
+	Online    bool   `json:"online"`
+	BlockSize uint32 `json:"block_size"`
+	ReadOnly  bool   `json:"read_only"`
+	Volume    string `json:"volume"`
+	CloneOf   string `json:"clone_of,omitempty"` // the snapshot of another volume from which it reads what was not written since
+	Disk      string `json:"disk,omitempty"`     // the ploop disk that it shows
+}
+
+// Session is an initiator that is logged in.
+type Session struct {
+	Initiator string `json:"initiator"`
+	Address   string `json:"address"`
+	Since     int64  `json:"since_unix"`
+	Account   string `json:"account,omitempty"`
+	Portal    string `json:"portal"`
+	ISID      string `json:"isid"`
+}
+
+// states are the names of a target's states.
+var states = map[targetpb.Target_Status]string{
+	targetpb.Target_STOPPED: "stopped", targetpb.Target_STARTING: "starting", targetpb.Target_RUNNING: "running",
+	targetpb.Target_FAILED: "service failed", targetpb.Target_UNREGISTERED: "unregistered", targetpb.Target_STOPPING: "stopping",
+}
+
+// NewTarget converts a target to the view of a host.
+func NewTarget(t *targetpb.Target, host string) Target {
+	v := Target{IQN: t.GetName(), State: states[t.GetStatus()], Failure: t.GetFailure(), Registered: t.GetHost() != "", Host: t.GetHost(), HostName: t.GetHostName(),
+		Account: t.GetAccount(), Mutual: t.GetMutual(), Initiators: t.GetInitiators(), Comment: t.GetComment(), Portals: []Portal{}, LUNs: []LUN{}}
+	switch {
+	case !v.Registered:
+		v.State = states[targetpb.Target_UNREGISTERED]
+		v.Status = v.State
+	case v.Host != host:
+		v.Status = "remote"
+	default:
+		v.Status = v.State
+	}
+	for _, p := range t.GetPortals() {
+		group := max(p.GetGroup(), 1)
+		v.Portals = append(v.Portals, Portal{p.GetAddress(), group, stateOf(t, group)})
+	}
+	online := t.GetStatus() == targetpb.Target_RUNNING
+	for _, l := range t.GetLuns() {
+		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online, l.GetBlockSize(), l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/")})
+	}
+	for _, s := range t.GetSessions() {
+		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), s.GetAccount(), s.GetPortal(), hex.EncodeToString(s.GetIsid())})
+	}
+	return v
+}
+
+// NewTargets converts targets to their views. host returns the name of a target's host if that is
+// this machine.
+func NewTargets(list []*targetpb.Target, host func(*targetpb.Target) string) []Target {
+	views := make([]Target, 0, len(list))
+	for _, t := range list {
+		views = append(views, NewTarget(t, host(t)))
+	}
+	return views
+}
+
+// Account is a CHAP account.
+type Account struct {
+	User    string   `json:"user"`
+	Targets []string `json:"targets"`
+	Changed int64    `json:"changed_unix,omitempty"`
+}
+
+// NewAccounts converts CHAP accounts to their views.
+func NewAccounts(list []*targetpb.Account) []Account {
+	views := make([]Account, 0, len(list))
+	for _, a := range list {
+		views = append(views, Account{a.GetUser(), append([]string{}, a.GetTargets()...), a.GetChangedUnix()})
+	}
+	return views
+}

@@ -1,0 +1,184 @@
+package views
+
+import (
+	"fmt"
+	"strings"
+
+	"pstorage/admin/size"
+	"pstorage/meta/metapb"
+)
+
+// Quota limits the total size of all volumes below a folder.
+type Quota struct {
+	Folder string `json:"folder"` // "/" is the whole cluster
+	Limit  uint64 `json:"limit"`
+	Used   uint64 `json:"used"` // may exceed a limit that was set later
+}
+
+func newQuotas(quotas []*metapb.Quota) (views []Quota) {
+	for _, q := range quotas {
+		views = append(views, Quota{q.GetPath(), q.GetLimit(), q.GetUsed()})
+	}
+	return views
+}
+
+func (q Quota) String() string {
+	return fmt.Sprintf("%s of %s used, of %s", size.Format(q.Used), size.Format(q.Limit), q.Folder)
+}
+
+// Volume is the view of a file or a folder of the cluster.
+type Volume struct {
+	Name       string    `json:"name"`
+	Directory  bool      `json:"directory,omitempty"`
+	ID         uint64    `json:"id,omitempty"`
+	Size       uint64    `json:"size"`
+	Attributes           // effective ones
+	Chunks     uint64    `json:"chunks"`
+	Degraded   uint64    `json:"degraded_chunks"`
+	Blocked    uint64    `json:"blocked_chunks"`
+	Offline    uint64    `json:"offline_chunks"`
+	Losses     uint64    `json:"losses,omitempty"` // how often a chunk has lost writes that were not flushed
+	Lost       uint64    `json:"lost_blocks,omitempty"`
+	Waiting    uint64    `json:"waiting,omitempty"` // requests that wait for space in the cluster
+	Epoch      uint64    `json:"epoch"`
+	Holder     string    `json:"holder,omitempty"`
+	HolderHost string    `json:"holder_host,omitempty"`
+	Snapshots  uint64    `json:"snapshots,omitempty"` // includes snapshots that are being deleted
+	Clean      bool      `json:"clean"`
+	Parent     string    `json:"over,omitempty"`     // the snapshot from which it reads what was not written since
+	CloneOf    string    `json:"clone_of,omitempty"` // the same if that snapshot belongs to another volume
+	Flattening bool      `json:"flattening,omitempty"`
+	Link       string    `json:"link,omitempty"` // of a symbolic link, which is no volume: its target
+	Schedule   *Schedule `json:"snapshot_schedule,omitempty"`
+	Import     *Import   `json:"import,omitempty"`
+	Quotas     []Quota   `json:"quotas,omitempty"` // quotas that apply to it, the nearest first
+	Created    int64     `json:"created_unix,omitempty"`
+	Dates                // of the last verification
+	// Conditions are the volume's problems, the gravest first.
+	Conditions []Condition `json:"conditions,omitempty"`
+}
+
+// Attributes are written as set-attr takes them.
+type Attributes struct {
+	Replicas      string `json:"replicas,omitempty"`
+	FailureDomain string `json:"failure_domain,omitempty"`
+	ChunkSize     uint64 `json:"chunk_size,omitempty"`
+	Tier          *int   `json:"tier,omitempty"`
+}
+
+// NewVolume converts a file to its view.
+func NewVolume(f *metapb.FileInfo) Volume {
+	view := Volume{
+		Name: strings.TrimPrefix(f.GetPath(), "/"), Directory: f.GetDirectory(), ID: f.GetId(), Size: f.GetSize(),
+		Attributes: NewAttributes(f.GetEffective()),
+		Chunks:     f.GetChunks(), Degraded: f.GetDegradedChunks(), Blocked: f.GetUnwritableChunks(), Offline: f.GetLostChunks(),
+		Losses: f.GetLosses(), Lost: f.GetLostBlocks(), Waiting: f.GetWaiting(),
+		Epoch: f.GetEpoch(), Holder: f.GetHolder(), HolderHost: f.GetHolderHost(), Clean: f.GetClean(), Created: f.GetCreatedUnix(),
+		Snapshots:  max(f.GetSnapshots(), uint64(max(len(f.GetLayers()), 1)-1)),
+		Flattening: f.GetFlattening(), Link: f.GetLink(),
+		Dates: Dates{f.GetVerifiedUnix(), f.GetNeverVerified()},
+	}
+	if o := f.GetParent(); o != nil {
+		view.Parent = strings.TrimPrefix(o.GetPath(), "/") + "@" + o.GetName()
+		if o.GetPath() != f.GetPath() { // otherwise it was switched to a snapshot of its own
+			view.CloneOf = view.Parent
+		}
+	}
+	if len(f.GetConditions()) > 0 {
+		view.Conditions = newConditions(f.GetConditions())
+	}
+	view.Quotas = newQuotas(f.GetQuotas())
+	if i := f.GetIncoming(); i != nil {
+		view.Import = &Import{UUIDText(i.GetSnapshot()), UUIDText(i.GetBase()), i.GetUpto()}
+	}
+	if s := f.GetSchedule(); s != nil {
+		view.Schedule = &Schedule{s.GetHourly(), s.GetDaily(), s.GetWeekly()}
+	}
+	return view
+}
+
+// Schedule says how many automatic snapshots are kept.
+type Schedule struct {
+	Hourly uint32 `json:"hourly"`
+	Daily  uint32 `json:"daily"`
+	Weekly uint32 `json:"weekly"`
+}
+
+// String returns the schedule as the command takes it.
+func (s *Schedule) String() string {
+	if s == nil {
+		return "none"
+	}
+	var words []string
+	for i, n := range []uint32{s.Hourly, s.Daily, s.Weekly} {
+		if n > 0 {
+			words = append(words, fmt.Sprintf("%s=%d", []string{"hourly", "daily", "weekly"}[i], n))
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// Import is an unfinished import into a volume. Until it has ended, the volume cannot be used.
+type Import struct {
+	Snapshot string `json:"snapshot_uuid"`
+	Base     string `json:"base_uuid"` // zeros: a full import
+	Upto     uint64 `json:"upto"`      // everything before this offset is imported and durable
+}
+
+// NewVolumes converts files to their views.
+func NewVolumes(files []*metapb.FileInfo) []Volume {
+	views := make([]Volume, 0, len(files))
+	for _, f := range files {
+		views = append(views, NewVolume(f))
+	}
+	return views
+}
+
+// NewAttributes converts attributes to their view. Inherited ones stay empty.
+func NewAttributes(a *metapb.Attributes) Attributes {
+	view := Attributes{FailureDomain: a.GetFailureDomain(), ChunkSize: a.GetChunkSize()}
+	if a.GetReplicasNorm() != 0 {
+		view.Replicas = fmt.Sprintf("%d:%d", a.GetReplicasNorm(), a.GetReplicasMin())
+	}
+	if a.GetTier() != 0 {
+		tier := int(a.GetTier() - 1)
+		view.Tier = &tier
+	}
+	return view
+}
+
+// State returns one word for the volume's gravest problem.
+func (v Volume) State() string {
+	switch {
+	case v.Directory:
+		return ""
+	case v.Import != nil:
+		return "importing"
+	case v.Offline > 0:
+		return "offline"
+	case v.Blocked > 0 || v.is("blocked"):
+		return "blocked"
+	case v.Degraded > 0 || v.is("degraded"):
+		return "degraded"
+	}
+	return "healthy"
+}
+
+// is reports whether the volume's gravest condition has this severity.
+func (v Volume) is(severity string) bool {
+	return len(v.Conditions) > 0 && v.Conditions[0].Severity == severity
+}
+
+// Used returns the client that uses the volume now.
+func (v Volume) Used() string {
+	switch {
+	case v.Holder == "":
+		return ""
+	case v.HolderHost != "":
+		return v.HolderHost
+	}
+	return v.Holder
+}
+
+// User returns the host that uses the volume, as ls names it; empty: none does.
+func (v Volume) User() string { return v.Used() }
