@@ -96,11 +96,13 @@ func beingKilled(thread uint32) bool {
 // killPending reads the set of pending signals in a thread's status.
 func killPending(status string) bool {
 	const kill = 1 << (9 - 1)
-	for line := range strings.Lines(status) {
-		if set, ok := strings.CutPrefix(line, "SigPnd:"); ok {
-			signals, err := strconv.ParseUint(strings.TrimSpace(set), 16, 64)
-			return err == nil && signals&kill != 0
-		}
-	}
-	return false
+	signals, err := strconv.ParseUint(statusField(status, "SigPnd"), 16, 64)
+	return err == nil && signals&kill != 0
+}
+
+// statusField returns a value of /proc/PID/status, other than that of the first line.
+func statusField(status, name string) string {
+	_, rest, _ := strings.Cut(status, "\n"+name+":")
+	value, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(value)
 }

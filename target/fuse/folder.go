@@ -59,7 +59,7 @@ func (s *system) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.
 		entry := out.AddDirLookupEntry(e)
 		if entry != nil && info != nil {
 			s.fillEntry(entryName{files.ID(in.NodeId), e.Name}, *info, entry)
-			s.yieldToRemoval(nil, *info, entry)
+			s.yieldToRemoval(nil, nil, *info, entry)
 		}
 		return entry != nil
 	})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/files"
 )
@@ -17,17 +18,40 @@ import (
 //
 // The kernel holds the file's lock during the write. unlink(2) waits for that lock while it holds
 // the directory's, so nobody could free space there. The server sees nothing of it but the lookup
-// before. So the name of such a file is not cached, and the write fails with ENOSPC when root or
-// the owner looks it up in order to remove it.
-func (s *system) yieldToRemoval(in *fuse.InHeader, info files.Info, out *fuse.EntryOut) {
+// before. So the name of such a file is not cached, and the write fails with ENOSPC when a user
+// who may remove the file looks it up in order to do so.
+func (s *system) yieldToRemoval(c *call, in *fuse.InHeader, info files.Info, out *fuse.EntryOut) {
 	waiter, ok := s.names.Namespace.(files.SpaceWaiter)
 	if !ok || !waiter.WaitsForSpace(info.ID) {
 		return
 	}
 	out.SetEntryTimeout(0)
-	if in != nil && (in.Uid == 0 || in.Uid == info.UID) && slices.Contains(removalCalls, systemCallOf(in.Pid)) {
+	if in == nil || !slices.Contains(removalCalls, systemCallOf(in.Pid)) {
+		return
+	}
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", in.Pid)) // without it, only the request's IDs count
+	directory, err := s.names.Stat(c, files.ID(in.NodeId))
+	if err == nil && mayRemove(in.Owner, string(status), directory, info) {
 		waiter.StopWaitingForSpace(info.ID)
 	}
+}
+
+// mayRemove repeats the kernel's permission check for unlink(2), which comes after the lookup.
+// status is the thread's file in /proc, for its supplementary groups.
+func mayRemove(user fuse.Owner, status string, directory, file files.Info) bool {
+	const writeAndSearch = 0o3
+	mode := directory.Mode
+	switch groups := strings.Fields(statusField(status, "Groups")); {
+	case user.Uid == 0:
+		return true
+	case user.Uid == directory.UID:
+		mode >>= 6
+	case mode&unix.S_ISVTX != 0 && user.Uid != file.UID:
+		return false
+	case user.Gid == directory.GID || slices.Contains(groups, fmt.Sprint(directory.GID)):
+		mode >>= 3
+	}
+	return mode&writeAndSearch == writeAndSearch
 }
 
 // systemCallOf returns the number of the system call in which a thread waits, or -1.

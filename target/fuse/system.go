@@ -97,7 +97,7 @@ func (s *system) Lookup(cancel <-chan struct{}, in *fuse.InHeader, name string, 
 	info, err := s.lookup(c, files.ID(in.NodeId), name)
 	status := s.entry(entryName{files.ID(in.NodeId), name}, info, err, out)
 	if status.Ok() {
-		s.yieldToRemoval(in, info, out)
+		s.yieldToRemoval(c, in, info, out)
 	}
 	return status
 }
