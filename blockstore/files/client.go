@@ -47,7 +47,10 @@ type Config struct {
 	// CommitDelay is how soon a new length, or a change of a small file, is committed unasked; 0: a
 	// second.
 	CommitDelay time.Duration
-	LeftOut     rules.Set // set by tests
+	// Mount says that arbitrary programs use the client. They cannot open the files of a started
+	// target's LUNs for writing, nor remove or rename those of any LUN (EBUSY).
+	Mount   bool
+	LeftOut rules.Set // set by tests
 }
 
 // Client is the namespace of a cluster.
@@ -79,7 +82,7 @@ func NewClient(cfg Config) *Client {
 	}
 	host, _ := os.Hostname() // only for messages
 	c := &Client{cfg: cfg, inodes: map[ID]*inode{},
-		me: &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: host}}
+		me: &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: host, Mount: cfg.Mount}}
 	c.opens = newOpens(c)
 	c.alive, c.end = context.WithCancel(context.Background())
 	return c

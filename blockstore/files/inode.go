@@ -87,7 +87,8 @@ func (c *Client) open(ctx context.Context, id ID, writer bool) (File, error) {
 	n, unnaming := c.use(id, writer)
 	err := await(ctx, unnaming)
 	if err == nil && (rep.Inode == nil || unnaming != nil) {
-		rep, err = n.register(ctx, c.opens.reading(id), !writer) // a writer gets the content with its claim
+		// A writer gets the content with its claim.
+		rep, err = n.register(ctx, &metapb.OpenInodeRequest{State: c.opens.reading(id), Content: !writer, Write: writer})
 	}
 	switch i := rep.GetInode(); {
 	case err != nil:

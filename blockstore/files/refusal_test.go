@@ -41,6 +41,59 @@ func TestALUNKeepsItsLengthAndData(t *testing.T) {
 	wantContent(t, k.mount(t).open(t, files.ID(lun.Id)), want)
 }
 
+func TestAMountDoesNotChangeLUNsUnderTheirTarget(t *testing.T) {
+	t.Parallel()
+	k, ctx := start(t), t.Context()
+	tool := k.mount(t) // as the ploop command
+	mount := files.NewClient(files.Config{Meta: tool.meta, Identity: blockstore.Identity{ID: [16]byte{99}}, Mount: true})
+	defer mount.Close()
+	create := func(in files.ID, name string, kind files.Kind) files.ID {
+		i, err := tool.Create(ctx, in, name, files.New{Kind: kind})
+		wants(t, name, err, 0)
+		return i.ID
+	}
+	const xml = "DiskDescriptor.xml"
+	above := create(files.Root, "vms", files.Folder)
+	dir := create(above, "web", files.Folder)
+	descriptor, image, notes := create(dir, xml, files.Regular), create(dir, "a&b.hds", files.Regular), create(dir, "notes", files.Regular)
+	_, err := tool.meta.WriteContent(ctx, &metapb.WriteContentRequest{Id: uint64(descriptor), Revision: 1, Content: []byte("<File>a&amp;b.hds</File>")})
+	wants(t, "descriptor", err, 0)
+	_, err = tool.meta.CreateTarget(ctx, &targetpb.CreateTargetRequest{Name: "t", Host: "h", Portals: []*targetpb.Portal{{Address: "127.0.0.1"}}})
+	wants(t, "target", err, 0)
+	_, err = tool.meta.AddLun(ctx, &targetpb.AddLunRequest{Name: "t", Number: 1, Size: 1 << 20, Disk: "/vms/web/" + xml})
+	wants(t, "LUN", err, 0)
+	lun, err := tool.meta.Lookup(ctx, &metapb.LookupRequest{Path: "/iscsi/t/1"})
+	wants(t, "lookup", err, 0)
+	opens := func(open func(context.Context, files.ID) (files.File, error), want syscall.Errno, ids ...files.ID) {
+		t.Helper()
+		for _, id := range ids {
+			f, err := open(ctx, id)
+			if wants(t, "open", err, want); err == nil {
+				wants(t, "close", f.Close(), 0)
+			}
+		}
+	}
+	opens(mount.Open, 0, files.ID(lun.Id), descriptor, image)
+	_, err = tool.meta.Remove(ctx, &metapb.RemoveRequest{Path: "/vms/web/a&b.hds"})
+	for what, err := range map[string]error{
+		"the rm command":        err,
+		"remove the descriptor": mount.Remove(ctx, dir, xml, files.Regular),
+		"remove the image":      mount.Remove(ctx, dir, "a&b.hds", files.Regular),
+		"rename the image":      mount.Rename(ctx, dir, "a&b.hds", dir, "other", files.Replace),
+		"replace the image":     mount.Rename(ctx, dir, "notes", dir, "a&b.hds", files.Replace),
+		"rename a directory":    mount.Rename(ctx, files.Root, "vms", files.Root, "other", files.Replace),
+	} {
+		wants(t, what, err, syscall.EBUSY)
+	}
+	_, err = tool.meta.StartTarget(ctx, &targetpb.StartTargetRequest{Name: "t", Host: "h"})
+	wants(t, "start", err, 0)
+	opens(mount.Open, syscall.EBUSY, files.ID(lun.Id), descriptor, image)
+	opens(mount.OpenForReading, 0, files.ID(lun.Id), descriptor, image)
+	opens(mount.Open, 0, notes)
+	opens(tool.Open, 0, descriptor, image)
+	wants(t, "ploop replaces the descriptor", tool.Rename(ctx, dir, "notes", dir, xml, files.Replace), 0)
+}
+
 // noChunks are metadata servers that allocate no chunks while full is set.
 type noChunks struct {
 	*client.Client

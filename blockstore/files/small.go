@@ -51,14 +51,15 @@ func (n *inode) changeSmall(size int64, p []byte, offset int64) {
 
 // register tells the leader that the file is open here, and returns its description. An older
 // leader keeps no such list.
-func (n *inode) register(ctx context.Context, state *metapb.OpenState, content bool) (*metapb.OpenInodeReply, error) {
+func (n *inode) register(ctx context.Context, in *metapb.OpenInodeRequest) (*metapb.OpenInodeReply, error) {
 	meta := n.c.cfg.Meta
-	rep, err := meta.OpenInode(ctx, &metapb.OpenInodeRequest{Client: n.c.me, State: state, Content: content})
+	in.Client = n.c.me
+	rep, err := meta.OpenInode(ctx, in)
 	if status.Code(err) != codes.Unimplemented {
 		return rep, err
 	}
 	i, err := meta.FindInode(ctx, &metapb.FindInodeRequest{Id: uint64(n.id)})
-	if err != nil || !content || !i.Small {
+	if err != nil || !in.Content || !i.Small {
 		return &metapb.OpenInodeReply{Inode: i}, err
 	}
 	read, err := meta.ReadContent(ctx, &metapb.ReadContentRequest{File: uint64(n.id)})
@@ -68,7 +69,7 @@ func (n *inode) register(ctx context.Context, state *metapb.OpenState, content b
 
 // fetch returns the file's description, and its content if it is small.
 func (n *inode) fetch(ctx context.Context) (*metapb.OpenInodeReply, error) {
-	return n.register(ctx, n.c.opens.reading(n.id), true)
+	return n.register(ctx, &metapb.OpenInodeRequest{State: n.c.opens.reading(n.id), Content: true})
 }
 
 // claim is fetch for the first write. If the file is small, this client is its only writer until
@@ -76,7 +77,7 @@ func (n *inode) fetch(ctx context.Context) (*metapb.OpenInodeReply, error) {
 func (n *inode) claim(ctx context.Context) (rep *metapb.OpenInodeReply, err error) {
 	state := n.c.opens.next(n.id, metapb.OpenState_WRITE)
 	err = whileBusy(ctx, n.c.cfg.Wait, func() (err error) {
-		rep, err = n.register(ctx, state, true)
+		rep, err = n.register(ctx, &metapb.OpenInodeRequest{State: state, Content: true})
 		return err
 	})
 	n.setClaimed(err == nil && rep.Inode.Small)

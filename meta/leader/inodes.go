@@ -170,6 +170,9 @@ func (l *Leader) RemoveName(ctx context.Context, in *metapb.RemoveNameRequest) (
 	if err == nil && in.Id != 0 && in.Id != f.ID {
 		err = fsm.ErrNotFound
 	}
+	if err == nil && !f.Node.Directory { // a directory has to be empty
+		err = l.checkLUNDisks(in.Client, f)
+	}
 	if err != nil {
 		return nil, posixStatus(err)
 	}
@@ -181,6 +184,22 @@ func (l *Leader) RemoveName(ctx context.Context, in *metapb.RemoveNameRequest) (
 	_, err = l.proposeAsCaller(ctx, &fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: c}})
 	end(err == nil)
 	return &metapb.RemoveNameReply{}, posixStatus(err)
+}
+
+// checkLUNDisks fails if one of the files, which may be nil, has to keep its name for a LUN. Of the
+// clients that use files, only mounts are checked: the others change ploop disks under their locks.
+func (l *Leader) checkLUNDisks(caller *metapb.Client, files ...*fsm.File) error {
+	if caller != nil && !caller.Mount {
+		return nil
+	}
+	return l.View(func(v *fsm.View) (err error) {
+		for _, f := range files {
+			if f != nil && err == nil {
+				err = v.CheckNotLUNDisk(f)
+			}
+		}
+		return err
+	})
 }
 
 func (l *Leader) entryOf(folder uint64, name string) (f *fsm.File, err error) {
@@ -238,6 +257,9 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 	}
 	c := &fsmpb.Rename{Folder: in.Folder, Name: in.Name, Id: in.Id, NewFolder: in.NewFolder, NewName: in.NewName, How: uint32(in.How), Now: time.Now().UnixNano()}
 	old, err := l.entryOf(in.NewFolder, in.NewName)
+	if err := l.checkLUNDisks(in.Client, f, old); err != nil {
+		return nil, posixStatus(err)
+	}
 	if err == nil && in.How == metapb.RenameRequest_REPLACE && (f == nil || f.ID != old.ID) {
 		if err := l.View(func(v *fsm.View) error { return v.CheckReplaceable(old.ID) }); err != nil {
 			return nil, posixStatus(err)

@@ -61,6 +61,9 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 		return f, err
 	}
 	f, err := look()
+	if err == nil && !in.Force && !f.Node.Directory {
+		err = l.checkLUNDisks(nil, f)
+	}
 	if err == nil && !in.Force && l.recall(ctx, f) {
 		f, err = look()
 	}

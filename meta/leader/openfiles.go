@@ -209,6 +209,9 @@ func (l *Leader) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest) (*m
 		return nil, posixStatus(err)
 	}
 	f, err := l.fileOf(in.State.GetId())
+	if err == nil && in.Write && in.Client.Mount {
+		err = l.View(func(v *fsm.View) error { return v.CheckLUNStopped(f) })
+	}
 	if err == nil {
 		err = l.opens.open(ctx, f, in.Client, in.State)
 	}

@@ -1243,11 +1243,13 @@ func (x *OpenState) GetSequence() uint64 {
 }
 
 // OpenInode registers an open file for the duration of a lease. EBUSY: WRITE was requested, and another client has that.
+// content: return it, if the file is small. write: the file is opened for writing, whatever the state.
 type OpenInodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
 	State         *OpenState             `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	Content       bool                   `protobuf:"varint,3,opt,name=content,proto3" json:"content,omitempty"`
+	Write         bool                   `protobuf:"varint,4,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1299,6 +1301,13 @@ func (x *OpenInodeRequest) GetState() *OpenState {
 func (x *OpenInodeRequest) GetContent() bool {
 	if x != nil {
 		return x.Content
+	}
+	return false
+}
+
+func (x *OpenInodeRequest) GetWrite() bool {
+	if x != nil {
+		return x.Write
 	}
 	return false
 }
@@ -1632,11 +1641,12 @@ const file_meta_metapb_files_proto_rawDesc = "" +
 	"\n" +
 	"\x06CLOSED\x10\x00\x12\b\n" +
 	"\x04READ\x10\x01\x12\t\n" +
-	"\x05WRITE\x10\x02\"\x91\x01\n" +
+	"\x05WRITE\x10\x02\"\xa7\x01\n" +
 	"\x10OpenInodeRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x121\n" +
 	"\x05state\x18\x02 \x01(\v2\x1b.pstorage.meta.v1.OpenStateR\x05state\x12\x18\n" +
-	"\acontent\x18\x03 \x01(\bR\acontent\"Y\n" +
+	"\acontent\x18\x03 \x01(\bR\acontent\x12\x14\n" +
+	"\x05write\x18\x04 \x01(\bR\x05write\"Y\n" +
 	"\x0eOpenInodeReply\x12-\n" +
 	"\x05inode\x18\x01 \x01(\v2\x17.pstorage.meta.v1.InodeR\x05inode\x12\x18\n" +
 	"\acontent\x18\x02 \x01(\fR\acontent\"z\n" +

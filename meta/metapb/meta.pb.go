@@ -1588,6 +1588,7 @@ type Client struct {
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	Mount         bool                   `protobuf:"varint,4,opt,name=mount,proto3" json:"mount,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1641,6 +1642,13 @@ func (x *Client) GetHost() string {
 		return x.Host
 	}
 	return ""
+}
+
+func (x *Client) GetMount() bool {
+	if x != nil {
+		return x.Mount
+	}
+	return false
 }
 
 // incoming: the snapshot that is imported into the file. reads_parent: the client reads missing blocks from FileInfo.parent. Clients that do not are refused clones, since they would read zeros.
@@ -11631,11 +11639,12 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"attributes\"7\n" +
 	"\rResizeRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"N\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"d\n" +
 	"\x06Client\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04host\x18\x03 \x01(\tR\x04host\"\xca\x02\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\x12\x14\n" +
+	"\x05mount\x18\x04 \x01(\bR\x05mount\"\xca\x02\n" +
 	"\vOpenRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1b\n" +
