@@ -90,6 +90,9 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	if usesAccessFields(c) {
 		return accessLevel
 	}
+	if slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool { return f.Snapshot.GetGroup() != 0 }) {
+		return groupLevel
+	}
 	if c.GetRequest() != nil {
 		return max(requestLevel, commandLevel(c))
 	}

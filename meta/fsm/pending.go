@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"hash/fnv"
 	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -121,21 +122,41 @@ func (v *View) Progress(taken *Taken) (all, gone bool) {
 	return all && !gone, gone
 }
 
+// groupLevel: snapshots that are taken together record that (Snapshot.group).
+const groupLevel = 12
+
+// MarkGroup records in the snapshots of a command that they are taken together.
+func (v *View) MarkGroup(c *fsmpb.TakeSnapshots) {
+	if len(c.Files) < 2 || v.level() < groupLevel {
+		return
+	}
+	digest := fnv.New64a()
+	for _, f := range c.Files {
+		digest.Write(f.Snapshot.Id)
+	}
+	for _, f := range c.Files {
+		f.Snapshot.Group = digest.Sum64()
+	}
+}
+
 // Broken returns the snapshots of a command if some were given up since, and some still exist; else
-// nil.
+// nil. One without a record was merged away if the others show that it was taken with them.
 func (v *View) Broken(c *fsmpb.TakeSnapshots) *Taken {
-	taken, left := &Taken{}, 0
+	taken, left, missing, together := &Taken{}, 0, false, true
 	for _, f := range c.Files {
 		s := v.snapshot(f.Snapshot.GetId())
-		if s == nil || s.File != f.File {
+		switch {
+		case s == nil:
+			s, missing = f.Snapshot, true
+		case s.File != f.File:
 			return nil
-		}
-		if !s.Deleting {
+		case !s.Deleting:
 			left++
 		}
+		together = together && s.Group != 0 && s.Group == f.Snapshot.Group
 		taken.Snapshots = append(taken.Snapshots, s)
 	}
-	if left == 0 || left == len(c.Files) {
+	if left == 0 || left == len(c.Files) || missing && !together {
 		return nil
 	}
 	return taken

@@ -311,9 +311,10 @@ func TestSnapshotsAreGivenUpTogether(t *testing.T) {
 }
 
 // That also holds when no call waits for them, and when a client asks another leader for them
-// again.
+// again, even after the lost one was merged away.
 func TestSnapshotsAreGivenUpTogetherWhileNobodyWaits(t *testing.T) {
-	for _, deposed := range []bool{false, true} {
+	for _, repeat := range []string{"never", "at once", "after the merge"} {
+		deposed := repeat != "never"
 		play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 			a, b := newHolder(t, c, 'a', "/f"), newHolder(t, c, 'b', "/g")
 			a.late, b.late = true, true
@@ -330,6 +331,13 @@ func TestSnapshotsAreGivenUpTogetherWhileNobodyWaits(t *testing.T) {
 			b.stop()
 			_, err := c.Leader().CloseFile(context.Background(), &metapb.CloseFileRequest{Client: b.ID, File: b.File, Epoch: b.Epoch})
 			await(t, err)
+			if repeat == "after the merge" {
+				c.Within(time.Minute, "the merge", func() bool {
+					f, err := c.Leader().Lookup(context.Background(), &metapb.LookupRequest{Path: "/g"})
+					return err == nil && len(f.Layers) == 1
+				})
+				ask(c, wish(1, "/f", "/g", "/g")).wants(t, codes.AlreadyExists) // another group gives nothing up
+			}
 			if deposed {
 				ask(c, wish(1, "/f", "/g")).wants(t, codes.FailedPrecondition)
 			}

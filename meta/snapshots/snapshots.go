@@ -204,6 +204,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, kinds uint32) (c *fsmpb.TakeSn
 				Id: in.Ids[i], Layer: f.Node.Layers[len(f.Node.Layers)-1], Name: in.Name, Description: in.Description, Protected: in.Protected,
 				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: kinds}})
 		}
+		v.MarkGroup(c)
 		if taken, err = v.CheckSnapshots(c); err != nil {
 			if taken = v.Broken(c); taken != nil { // the rest of them is to go too
 				return nil

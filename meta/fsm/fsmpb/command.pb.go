@@ -8937,6 +8937,7 @@ type Snapshot struct {
 	Losses        uint64                 `protobuf:"varint,12,opt,name=losses,proto3" json:"losses,omitempty"`                        // of the file, when it was taken
 	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                  // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
 	IdleEpoch     uint64                 `protobuf:"varint,22,opt,name=idle_epoch,json=idleEpoch,proto3" json:"idle_epoch,omitempty"` // not 0: no client held the file when it was taken. As long as the file has this epoch, none has opened it since
+	Group         uint64                 `protobuf:"fixed64,23,opt,name=group,proto3" json:"group,omitempty"`                         // digest of the IDs of the snapshots that were taken together with it; 0: none, or not recorded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9072,6 +9073,13 @@ func (x *Snapshot) GetScheduled() uint32 {
 func (x *Snapshot) GetIdleEpoch() uint64 {
 	if x != nil {
 		return x.IdleEpoch
+	}
+	return 0
+}
+
+func (x *Snapshot) GetGroup() uint64 {
+	if x != nil {
+		return x.Group
 	}
 	return 0
 }
@@ -9476,12 +9484,14 @@ func (x *ServingNode) GetAttendance() *Attendance {
 	return nil
 }
 
+// unapproved: a machine without the role admin has joined it, so it gets no targets with CHAP secrets.
 type NodeSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Roles         []string               `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
 	Priority      int32                  `protobuf:"varint,3,opt,name=priority,proto3" json:"priority,omitempty"`
 	Joined        int64                  `protobuf:"varint,4,opt,name=joined,proto3" json:"joined,omitempty"`
+	Unapproved    bool                   `protobuf:"varint,5,opt,name=unapproved,proto3" json:"unapproved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9542,6 +9552,13 @@ func (x *NodeSettings) GetJoined() int64 {
 		return x.Joined
 	}
 	return 0
+}
+
+func (x *NodeSettings) GetUnapproved() bool {
+	if x != nil {
+		return x.Unapproved
+	}
+	return false
 }
 
 // Attendance: leases that this process of the client has on volumes end with the node's lease; addresses are the host's own, which never leave it.
@@ -10941,7 +10958,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x81\x03\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x97\x03\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -10959,7 +10976,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06losses\x18\f \x01(\x04R\x06losses\x12\x1c\n" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x1d\n" +
 	"\n" +
-	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\"E\n" +
+	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\x12\x14\n" +
+	"\x05group\x18\x17 \x01(\x06R\x05group\"E\n" +
 	"\tAuthority\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\fR\x06sealed\"\xb5\x02\n" +
@@ -10998,12 +11016,15 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\adrained\x18\x03 \x01(\bR\adrained\x12@\n" +
 	"\n" +
 	"attendance\x18\x04 \x01(\v2 .pstorage.meta.fsm.v1.AttendanceR\n" +
-	"attendance\"l\n" +
+	"attendance\"\x8c\x01\n" +
 	"\fNodeSettings\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05roles\x18\x02 \x03(\tR\x05roles\x12\x1a\n" +
 	"\bpriority\x18\x03 \x01(\x05R\bpriority\x12\x16\n" +
-	"\x06joined\x18\x04 \x01(\x03R\x06joined\"\x86\x01\n" +
+	"\x06joined\x18\x04 \x01(\x03R\x06joined\x12\x1e\n" +
+	"\n" +
+	"unapproved\x18\x05 \x01(\bR\n" +
+	"unapproved\"\x86\x01\n" +
 	"\n" +
 	"Attendance\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\fR\x06client\x12 \n" +
