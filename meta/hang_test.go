@@ -290,3 +290,19 @@ func TestAGateThatIsShutEndsItsPipelines(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseWaitsForABusyDiskUnlessTheServerHasFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failed := make(chan struct{})
+		closeAfter := func(sync time.Duration) error {
+			done := make(chan error, 1)
+			defer time.AfterFunc(sync, func() { done <- nil }).Stop()
+			return awaitClose(done, failed)
+		}
+		busy, hung := closeAfter(20*time.Second), closeAfter(time.Hour)
+		close(failed)
+		if broken := closeAfter(20 * time.Second); busy != nil || hung != ErrSlow || broken != ErrSlow {
+			t.Errorf("busy: %v, hung: %v, failed: %v", busy, hung, broken)
+		}
+	})
+}

@@ -93,8 +93,10 @@ import (
 const Version = "0.1"
 
 const (
-	// closeTimeout is how long Close waits for each part.
+	// closeTimeout is how long Close waits for Raft and the stores of a server that has failed.
 	closeTimeout = 1500 * time.Millisecond
+	// syncTimeout is how long it waits otherwise: a busy disk can take that long to sync.
+	syncTimeout = 30 * time.Second
 	// barrierTimeout is how long a new leader waits until its state machine has applied every
 	// committed entry.
 	barrierTimeout = time.Minute
@@ -316,11 +318,20 @@ func (s *Server) shutDown() error {
 	}
 	done := make(chan error, 1)
 	go func() { done <- s.closeParts() }()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(closeTimeout):
-		return ErrSlow
+	return awaitClose(done, s.failed)
+}
+
+// awaitClose returns the result of closing, or ErrSlow.
+func awaitClose(done <-chan error, failed <-chan struct{}) error {
+	for limit := time.After(syncTimeout); ; {
+		select {
+		case err := <-done:
+			return err
+		case <-failed:
+			failed, limit = nil, time.After(closeTimeout)
+		case <-limit:
+			return ErrSlow
+		}
 	}
 }
 
