@@ -16,6 +16,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
+	"pstorage/meta/health"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
@@ -89,6 +90,58 @@ func TestAMachineCannotPoseAsAnotherHost(t *testing.T) {
 	wantCode(t, "b as the revoked host", sync(b, "id-b", "renamed", "there"), codes.PermissionDenied)
 	successor, _ := c.invited(admin, "renamed", trust.Client)
 	wantCode(t, "a's successor", sync(successor, "id-new", "renamed", "elsewhere"), codes.OK)
+}
+
+func TestAHostNameBelongsToTheMachineThatReportsUnderIt(t *testing.T) {
+	c := foundWith(t, "secret", 1)
+	admin, ctx := c.joined(trust.Admin).client(), within(t)
+	for i, machine := range []string{"a", "b"} {
+		from, _ := c.invited(admin, machine, trust.Client)
+		stream, err := metapb.NewDaemonsClient(from).Attend(ctx)
+		if err == nil {
+			err = stream.Send(&metapb.FromDaemon{Hello: &metapb.Daemon{Id: machine, Kind: "targetd", Name: "targetd", Host: "node1"}})
+		}
+		if err == nil {
+			_, err = stream.Recv() // the first probe: it is listed
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, want := c.running[0].leader.Load().Daemons().List().Daemons, []string{"node1", "b"}[i]
+		if !slices.ContainsFunc(list, func(d *metapb.Daemon) bool { return d.Id == machine && d.Host == want }) {
+			t.Errorf("%s is not listed as %s: %v", machine, want, list)
+		}
+	}
+}
+
+func TestAClientGetsCHAPSecretsOnlyWithApproval(t *testing.T) {
+	c := foundWith(t, "secret", 1)
+	admin, ctx := c.joined(trust.Admin).client(), within(t)
+	guest, _ := c.invited(admin, "guest", trust.Client)
+	join := func(by *client.Client, host string) error {
+		return errorOf(hapb.NewHAClient(by).Join(ctx, &hapb.JoinRequest{HostId: host, Name: host}))
+	}
+	if err := errors.Join(
+		join(admin, "host"),
+		errorOf(admin.CreateAccount(ctx, &targetpb.AccountRequest{User: "u", Secret: []byte("a long CHAP secret")})),
+		errorOf(admin.CreateTarget(ctx, &targetpb.CreateTargetRequest{Name: "t", Host: "host", Account: "u", Portals: []*targetpb.Portal{{Address: "127.0.0.1"}}})),
+	); err != nil {
+		t.Fatal(err)
+	}
+	for i, step := range []struct {
+		by     *client.Client
+		warned bool
+	}{{guest, true}, {guest, true}, {admin, false}, {guest, false}} {
+		wantCode(t, "join", join(step.by, "guest"), codes.OK)
+		warned := false
+		err := c.running[0].View(func(v *fsm.View) error {
+			c.running[0].leader.Load().ha.Conditions(v, func(c health.Condition) { warned = warned || c.Code == "ha-node-unapproved" })
+			return nil
+		})
+		if err != nil || warned != step.warned {
+			t.Errorf("step %d: unapproved: %v, %v", i, warned, err)
+		}
+	}
 }
 
 func TestAClientIDIsFreeAfterItsMachineFallsSilent(t *testing.T) {

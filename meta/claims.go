@@ -69,7 +69,32 @@ func (s *Server) checkClaims(ctx context.Context, req any) error {
 	if l == nil {
 		return s.notLeader()
 	}
-	return s.logRefusal(ctx, l.members.checkClaim(peer, c))
+	if err := l.members.checkClaim(peer, c); err != nil {
+		return s.logRefusal(ctx, err)
+	}
+	switch in := req.(type) {
+	case *metapb.FromDaemon:
+		in.Hello.Host = l.members.claimHostName(peer, c.reporter)
+	case *metapb.ReportDisksRequest:
+		in.Host = l.members.claimHostName(peer, c.reporter)
+	}
+	return nil
+}
+
+// claimHostName returns the name under which a machine's report is listed. A host name need not be
+// the name in any certificate, so it belongs to the machine that keeps reporting under it. Others
+// are listed under the name in their certificate: they may just have the same host name.
+func (m *membership) claimHostName(peer trust.Identity, name string) string {
+	yields := func(owner uuid.UUID) bool { return name == peer.Machine || m.yields(owner, peer) }
+	if m.claims.take(claimKey{hostName: uuid.NewSHA1(uuid.Nil, []byte(name))}, peer.Node, yields) != peer.Node {
+		return peer.Machine
+	}
+	return name
+}
+
+// yields reports whether peer may take over what another node has claimed.
+func (m *membership) yields(owner uuid.UUID, peer trust.Identity) bool {
+	return peer.Roles.Any(trust.Admin) || m.t.protection.revoked(owner)
 }
 
 func (m *membership) checkClaim(peer trust.Identity, c claim) error {
@@ -84,7 +109,7 @@ func (m *membership) checkClaim(peer trust.Identity, c claim) error {
 	if len(c.client) != fsm.ClientIDSize { // the handler refuses it, if it needs one
 		return nil
 	}
-	yields := func(owner uuid.UUID) bool { return peer.Roles.Any(trust.Admin) || m.t.protection.revoked(owner) }
+	yields := func(owner uuid.UUID) bool { return m.yields(owner, peer) }
 	if owner := m.claims.take(claimKey{client: uuid.UUID(c.client)}, peer.Node, yields); owner != peer.Node {
 		return status.Errorf(codes.PermissionDenied, "%v may not act as client %v, which runs on node %v (list-nodes)", peer, uuid.UUID(c.client), owner)
 	}
@@ -114,7 +139,7 @@ type claimTable struct {
 }
 
 // claimKey has one of its fields set.
-type claimKey struct{ client, reporter uuid.UUID }
+type claimKey struct{ client, reporter, hostName uuid.UUID }
 
 type claimOwner struct {
 	node     uuid.UUID
@@ -153,7 +178,8 @@ func (t *claimTable) take(key claimKey, node uuid.UUID, yields func(owner uuid.U
 // claimStream checks the claims in every message that it receives.
 type claimStream struct {
 	grpc.ServerStream
-	server *Server
+	server   *Server
+	hostName string // from a daemon's first message; the later ones renew that claim
 }
 
 // RecvMsg implements grpc.ServerStream.
@@ -161,5 +187,11 @@ func (s *claimStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	return s.server.checkClaims(s.Context(), m)
+	in, fromDaemon := m.(*metapb.FromDaemon)
+	if fromDaemon && in.Hello == nil {
+		return s.server.checkClaims(s.Context(), &metapb.FromDaemon{Hello: &metapb.Daemon{Host: s.hostName}})
+	}
+	err := s.server.checkClaims(s.Context(), m)
+	s.hostName = in.GetHello().GetHost()
+	return err
 }

@@ -181,5 +181,5 @@ func (s *Server) authorizeStream(srv any, stream grpc.ServerStream, info *grpc.S
 	defer s.strangers.enter(stream.Context())()
 	heard := s.copies.hears(stream.Context())
 	heard()
-	return handler(srv, &claimStream{&heardStream{stream, heard}, s})
+	return handler(srv, &claimStream{ServerStream: &heardStream{stream, heard}, server: s})
 }

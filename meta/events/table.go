@@ -129,6 +129,8 @@ var Kinds = []Kind{
 	{Code: "ha-resource-changed", System: Serving, Object: health.Resource, Hourly: many},
 	{Code: "ha-node-silent", System: Serving, Severity: Warning, Object: health.Host, Settles: 3 * time.Second, Ended: "heard of again"},
 	{Code: "ha-node-isolated", System: Serving, Severity: Warning, Object: health.Host, Ended: "is answered again in its networks"},
+	{Code: "ha-node-unapproved", System: Serving, Severity: Warning, Object: health.Host, Ended: "needs no approval any more"},
+	{Code: "ha-volume-shared", System: Serving, Severity: Warning, Object: health.Resource, Ended: "no longer shares a volume"},
 	{Code: "ha-resource-placed", System: Serving, Object: health.Resource},
 	{Code: "ha-resource-moved", System: Serving, Object: health.Resource},
 	{Code: "ha-move-failed", System: Serving, Severity: Warning, Object: health.Resource},

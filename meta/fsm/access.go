@@ -7,14 +7,15 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// KnowsAccess reports whether all members know owners of hosts, issuers of tokens, and restricted
-// commands.
+// KnowsAccess reports whether all members know owners of hosts, issuers of tokens, unapproved nodes,
+// and restricted commands.
 func (v *View) KnowsAccess() bool { return v.level() >= accessLevel }
 
 // usesAccessFields reports whether an older command has a field of accessLevel.
 func usesAccessFields(c *fsmpb.Command) bool {
 	token := c.GetAddToken().GetToken()
 	return isRestricted(c) || len(c.GetSetHost().GetHost().GetNode()) > 0 ||
+		c.GetSetServingNode().GetSettings().GetUnapproved() ||
 		len(token.GetIssuer()) > 0 || token.GetCreated() != 0 || c.GetRevokeNode().GetUnattributedTokens()
 }
 

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -26,26 +27,47 @@ func volumesOf(s *fsmpb.ResourceSettings) (paths []string) {
 // movesVolume reports whether an export takes its volume's lease from node to node.
 func movesVolume(e *fsmpb.Export) bool { return e.GetAddress() != "" && e.GetSnapshot() == "" }
 
-// volumeOwner names the resource that has a volume or a ploop disk, besides one; empty: none has
-// it.
-func (tx *txn) volumeOwner(volume, besides string) string {
+// volumeOwners returns the names of the resources that have each volume or ploop disk. It leaves
+// out snapshots, which any number of nodes can open.
+func (tx *txn) volumeOwners() map[string][]string {
+	owners := map[string][]string{}
+	add := func(volume, resource string) {
+		if volume == "" || slices.Contains(owners[volume], resource) {
+			return
+		}
+		if strings.Contains(volume, "@") { // older volumes can have that in their names
+			if _, _, err := tx.find(volume); err != nil {
+				return
+			}
+		}
+		owners[volume] = append(owners[volume], resource)
+	}
 	for _, key := range keysWith(tx.exports, nil) {
-		if e := tx.export(string(key)); movesVolume(e) && e.Path == volume && ExportResource+e.Name != besides {
-			return ExportResource + e.Name
+		if e := tx.export(string(key)); movesVolume(e) {
+			add(e.Path, ExportResource+e.Name)
 		}
 	}
 	for _, key := range keysWith(tx.resources, nil) {
-		if string(key) != besides && slices.Contains(volumesOf(tx.resourceRecord(string(key)).GetSettings()), volume) {
-			return string(key)
+		for _, volume := range volumesOf(tx.resourceRecord(string(key)).GetSettings()) {
+			add(volume, string(key))
 		}
 	}
 	for _, t := range tx.targetList() {
-		shows := func(l *fsmpb.Lun) bool { return tx.node(l.File).GetDisk() == volume }
-		if TargetResource+t.Name != besides && tx.servingNode(t.Host) != nil && slices.ContainsFunc(t.Luns, shows) {
-			return TargetResource + t.Name
+		if tx.servingNode(t.Host) != nil {
+			for _, l := range t.Luns {
+				add(tx.node(l.File).GetDisk(), TargetResource+t.Name)
+			}
 		}
 	}
-	return ""
+	return owners
+}
+
+// SharedVolumes returns the volumes that several resources have, with the names of those. Such
+// resources date from below exclusiveLevel.
+func (v *View) SharedVolumes() map[string][]string {
+	owners := v.volumeOwners()
+	maps.DeleteFunc(owners, func(_ string, resources []string) bool { return len(resources) < 2 })
+	return owners
 }
 
 // claimVolume refuses to give a resource a volume that another one has. The two could be placed on
@@ -54,11 +76,10 @@ func (tx *txn) claimVolume(volume, resource, advice string) error {
 	if tx.level() < exclusiveLevel {
 		return nil
 	}
-	if _, _, err := tx.find(volume); err != nil && strings.Contains(volume, "@") {
-		return nil
-	}
-	if owner := tx.volumeOwner(volume, resource); owner != "" {
-		return fmt.Errorf("%s moves with resource %s, and only one host at a time can open it; %s: %w", volume, owner, advice, ErrInUse)
+	for _, owner := range tx.volumeOwners()[volume] {
+		if owner != resource {
+			return fmt.Errorf("%s moves with resource %s, and only one host at a time can open it; %s: %w", volume, owner, advice, ErrInUse)
+		}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -31,6 +32,11 @@ func TestAVolumeMovesWithOneResource(t *testing.T) {
 		if _, err := b.do(c); !errors.Is(err, ErrInUse) {
 			t.Errorf("%v: %v", c, err)
 		}
+	}
+	var shared string
+	err := b.View(func(v *View) error { shared = fmt.Sprint(v.SharedVolumes()); return nil })
+	if err != nil || shared != "map[/v:[nbd:first nbd:older]]" {
+		t.Errorf("shared: %s, %v", shared, err)
 	}
 }
 

@@ -2,6 +2,7 @@ package ha
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +17,8 @@ import (
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
+	"pstorage/meta/trust"
+	"pstorage/meta/trust/transport"
 )
 
 func refused(format string, args ...any) error {
@@ -63,18 +66,24 @@ func (s *Service) nameOf(node string) string {
 	return node
 }
 
-// Join has a node take part, or changes its roles and priority.
+// Join has a node take part, or changes its roles and priority. A node that a machine without the
+// role admin adds is unapproved, until an admin machine repeats the call.
 func (s *Service) Join(ctx context.Context, in *hapb.JoinRequest) (*hapb.Node, error) {
 	if in.HostId == "" || in.Name == "" {
 		return nil, leader.Status(refused("the host has no identity or no name: start pstorage-targetd there first"))
 	}
 	next := &fsmpb.NodeSettings{Name: in.Name, Roles: in.Roles, Priority: in.Priority, Joined: time.Now().Unix()}
-	err := s.read()
+	peer, proven := transport.PeerOf(ctx)
+	restricted := proven && !peer.Roles.Any(trust.Admin)
+	err := errors.Join(s.read(), s.leader.View(func(v *fsm.View) error {
+		next.Unapproved = restricted && v.KnowsAccess()
+		return nil
+	}))
 	s.mu.Lock()
 	for id, n := range s.nodes {
 		switch {
 		case id == in.HostId:
-			next.Joined = n.GetSettings().GetJoined()
+			next.Joined, next.Unapproved = n.GetSettings().GetJoined(), restricted && n.GetSettings().GetUnapproved()
 		case n.GetSettings().GetName() == in.Name:
 			err = refused("another host called %s takes part: give one of them another name, or have the other one leave", in.Name)
 		}
@@ -217,7 +226,7 @@ func (s *Service) begin(name, to string, force bool) (*move, error) {
 	case s.moves[name] != nil || s.isProposed(name):
 		return nil, fmt.Errorf("resource %s is being moved already: %w", name, leader.ErrNotYet)
 	}
-	node, excuse := decide.Choose(s.state(), describeResource(r, time.Now()), to)
+	node, excuse := decide.Choose(s.state(), s.describeResource(r, time.Now()), to)
 	if node == "" {
 		return nil, refused("resource %s: %s", name, excuse)
 	}

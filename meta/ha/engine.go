@@ -313,7 +313,7 @@ func (s *Service) state() decide.State {
 		out.Nodes = append(out.Nodes, s.describeNode(id, n))
 	}
 	for name, r := range s.resources {
-		d := describeResource(r, time.Now().Add(-s.settings.ServePeriod))
+		d := s.describeResource(r, time.Now().Add(-s.settings.ServePeriod))
 		if since, fails := s.failing[name]; fails && time.Since(since) >= failTime {
 			d.Failure = s.sessions[r.Node].serving(name).GetFailure()
 			if d.Failure == "" {
@@ -329,6 +329,7 @@ func (s *Service) state() decide.State {
 
 func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	out := decide.Node{ID: id, Name: n.GetSettings().GetName(), Life: s.life(id), Drained: n.Drained, Priority: n.GetSettings().GetPriority(), Roles: n.GetSettings().GetRoles()}
+	out.Unapproved = n.GetSettings().GetUnapproved()
 	for _, text := range n.GetAttendance().GetAddresses() {
 		if ip, err := netip.ParseAddr(text); err == nil {
 			out.Own = append(out.Own, ip)
@@ -346,11 +347,12 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	return out
 }
 
-// describeResource describes a resource, with what has happened to it since some time.
-func describeResource(r *fsmpb.Resource, since time.Time) decide.Resource {
+// describeResource describes a resource, with what has happened to it since some time. s.mu is
+// held.
+func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Resource {
 	set := r.GetSettings()
 	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(), Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
-		Addresses: addressesOf(r)}
+		Addresses: addressesOf(r), HasSecrets: s.secrets[r.Name]}
 	for _, e := range r.Events {
 		switch {
 		case e.Kind == fsm.Mended:

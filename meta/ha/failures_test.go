@@ -88,7 +88,7 @@ func TestAnAddressIsProbedUntilItWasServed(t *testing.T) {
 		l.resource("r", 1)
 		time.Sleep(2 * time.Second)
 		var conditions []string
-		l.now().Conditions(nil, func(c health.Condition) { conditions = append(conditions, c.What) })
+		l.conditions(func(c health.Condition) { conditions = append(conditions, c.What) })
 		if len(conditions) != 1 || !strings.Contains(conditions[0], "it does not start") {
 			t.Errorf("conditions of a resource that fails: %q", conditions)
 		}

@@ -91,7 +91,7 @@ func TestWhatClientsCannotReachGoesOnElsewhere(t *testing.T) {
 			t.Errorf("from %s to %s\n%s", first, second, l.log.text())
 		}
 		var conditions []string
-		l.now().Conditions(nil, func(c health.Condition) { conditions = append(conditions, c.Code+" "+c.Object) })
+		l.conditions(func(c health.Condition) { conditions = append(conditions, c.Code+" "+c.Object) })
 		if !slices.Equal(conditions, []string{"ha-node-isolated node-" + first}) {
 			t.Errorf("conditions: %v", conditions)
 		}

@@ -15,8 +15,10 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/hapb"
+	"pstorage/meta/health"
 	"pstorage/meta/leader"
 	"pstorage/meta/metatest"
 )
@@ -442,4 +444,12 @@ func (b *box) obey() {
 		}
 	}
 	b.runs = left
+}
+
+// conditions calls add for each condition that the service reports.
+func (l *lab) conditions(add func(health.Condition)) {
+	s := l.now()
+	if err := s.leader.View(func(v *fsm.View) error { s.Conditions(v, add); return nil }); err != nil {
+		l.t.Fatal(err)
+	}
 }

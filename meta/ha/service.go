@@ -89,6 +89,7 @@ type Service struct {
 	settings  config.Settings
 	nodes     map[string]*fsmpb.ServingNode // as in the log when it was last read
 	resources map[string]*fsmpb.Resource
+	secrets   map[string]bool         // resources that are targets with CHAP accounts
 	sessions  map[string]*session     // the newest of each node, joined or not
 	moves     map[string]*move        // under way, by resource
 	proposed  map[string]bool         // resources that an entry is about whose outcome is not known; true: it takes them to another node
@@ -134,6 +135,7 @@ func (s *Service) read() error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	nodes, resources := map[string]*fsmpb.ServingNode{}, map[string]*fsmpb.Resource{}
+	secrets := map[string]bool{}
 	var settings config.Settings
 	var recordsClients bool
 	err := s.leader.View(func(v *fsm.View) error {
@@ -147,6 +149,11 @@ func (s *Service) read() error {
 		for _, r := range v.Resources() {
 			resources[r.Name] = r
 		}
+		for _, t := range v.Targets() {
+			if name := fsm.TargetResource + t.Name; resources[name] != nil && (t.Account != "" || t.Mutual != "") {
+				secrets[name] = true
+			}
+		}
 		return nil
 	})
 	if err != nil {
@@ -154,7 +161,7 @@ func (s *Service) read() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.resources, s.settings, s.recordsClients = nodes, resources, settings, recordsClients
+	s.nodes, s.resources, s.secrets, s.settings, s.recordsClients = nodes, resources, secrets, settings, recordsClients
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	s.noteAddresses()
 	return nil

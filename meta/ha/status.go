@@ -169,9 +169,11 @@ func (s *Service) unreachable(r *fsmpb.Resource) string {
 }
 
 // Conditions reports to the cluster's health what users wait for.
-func (s *Service) Conditions(_ *fsm.View, add func(health.Condition)) {
+func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
+	sharedVolumes(v, add)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.unapprovedNodes(add)
 	for id, n := range s.nodes {
 		if s.life(id) == decide.Dead {
 			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
@@ -194,5 +196,30 @@ func (s *Service) Conditions(_ *fsm.View, add func(health.Condition)) {
 			c.What = "does not work on node " + s.nameOf(r.Node) + ": " + s.sessions[r.Node].serving(name).GetFailure()
 		}
 		add(c)
+	}
+}
+
+// unapprovedNodes reports the nodes that some targets cannot fail over to. s.mu is held.
+func (s *Service) unapprovedNodes(add func(health.Condition)) {
+	for _, n := range s.nodes {
+		if set := n.GetSettings(); set.GetUnapproved() && len(s.secrets) > 0 {
+			add(health.Condition{Code: "ha-node-unapproved", Severity: health.Warning, Kind: health.Host, Object: set.GetName(),
+				What:   "joined without the role admin, so targets with CHAP accounts do not fail over to it",
+				Advice: "approve it on a machine with the role admin: shaman set-roles " + cmp.Or(strings.Join(set.GetRoles(), ","), "all") + " -N " + set.GetName()})
+		}
+	}
+}
+
+// sharedVolumes reports resources that lock each other out once they are on different nodes.
+func sharedVolumes(v *fsm.View, add func(health.Condition)) {
+	if len(v.ServingNodes()) == 0 {
+		return
+	}
+	for volume, names := range v.SharedVolumes() {
+		for _, name := range names {
+			add(health.Condition{Code: "ha-volume-shared", Severity: health.Warning, Kind: health.Resource, Object: name,
+				What:   "shares " + volume + " with another resource, but only one host at a time can open it",
+				Advice: "keep the volume in one resource, and give the others a snapshot or a clone"})
+		}
 	}
 }

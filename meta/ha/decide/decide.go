@@ -71,6 +71,8 @@ type Node struct {
 	Restarts int    // of its daemon, lately
 	Requests uint64 // of clients, per second
 	Bytes    uint64
+
+	Unapproved bool // it must not learn CHAP secrets
 }
 
 // Resource is what a node serves.
@@ -82,6 +84,7 @@ type Resource struct {
 	Addresses  []netip.Addr
 	Stopped    bool
 	Broken     bool
+	HasSecrets bool     // its node learns CHAP secrets
 	Failure    string   // why it does not work where it is; empty: it does, or that is not known
 	Unfit      []string // nodes where it did not work lately
 	Moves      int      // how often it had to move lately
@@ -296,6 +299,8 @@ func (d *decider) unable(n *Node, r *Resource) string {
 		return "does not have the role " + r.Role
 	case len(r.Nodes) > 0 && !slices.Contains(r.Nodes, n.ID) && !slices.Contains(r.Nodes, n.Name):
 		return "may not have it"
+	case r.HasSecrets && n.Unapproved:
+		return "is not approved for CHAP secrets"
 	}
 	return ""
 }

@@ -295,3 +295,11 @@ func TestTheLeastLoadedGetIt(t *testing.T) {
 		}
 	})
 }
+
+func TestSecretsGoOnlyToApprovedNodes(t *testing.T) {
+	guest, secret := alive("b"), target("s", "a")
+	guest.Unapproved, secret.HasSecrets = true, true
+	if got := moves(State{Nodes: []Node{dead("a"), guest}, Resources: []Resource{secret, target("t", "a")}}); got != "s waits, t>b" {
+		t.Error(got)
+	}
+}
