@@ -20,10 +20,11 @@ import (
 	"runtime/debug"
 
 	"golang.org/x/term"
-)
 
-// version is what the program calls itself. Main sets it.
-var version = "dev"
+	"pstorage/cli/cmd/transfer"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+)
 
 // defaultPath is where other programs are looked for if the caller names no folders, as mount(8)
 // does when it calls its helpers.
@@ -32,17 +33,17 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 // Main runs the command that the process's arguments name, and returns its exit code. If the linker
 // has given the program no version, it takes the one that the Go tool has recorded.
 func Main(linked string) int {
-	version = cmp.Or(linked, recordedVersion(), version)
+	cmdutil.Version = cmp.Or(linked, recordedVersion(), cmdutil.Version)
 	if _, named := os.LookupEnv("PATH"); !named {
 		_ = os.Setenv("PATH", defaultPath) // it fails for invalid names only
 	}
-	a := &app{
-		in: os.Stdin, out: os.Stdout, err: os.Stderr, env: os.Getenv,
-		interactive:  term.IsTerminal(int(os.Stdin.Fd())),
-		readPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
-		connect:      connectMeta, connectTargets: connectTargets, connectHA: connectHA, answers: answers, askNetworks: askNetworks, hold: holdVolumes, startCleaner: startCleaner,
+	env := &cmdutil.Env{
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv,
+		Interactive:  term.IsTerminal(int(os.Stdin.Fd())),
+		ReadPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
+		Connect:      cmdutil.ConnectMeta, ConnectTargets: cmdutil.ConnectTargets, ConnectHA: cmdutil.ConnectHA, Answers: cmdutil.Answers, AskNetworks: host.AskNetworks, Hold: cmdutil.HoldVolumes, StartCleaner: transfer.StartCleaner,
 	}
-	return a.run(context.Background(), arguments(os.Args))
+	return Run(context.Background(), env, Arguments(os.Args))
 }
 
 // recordedVersion returns the abbreviated commit that the program was built from, or nothing.

@@ -1,4 +1,4 @@
-package cli
+package cli_test
 
 import (
 	"os"
@@ -6,18 +6,20 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/cli/clitest"
+	"pstorage/cli/cmdutil"
 	"pstorage/meta/metapb"
 )
 
 func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
-	s := newSession(t)
-	s.run("", "create", "demo", "-s", "1G")
-	s.run("", "mkdir", "logs")
-	s.run("", "snapshot", "create", "demo", "--name", "monday")
-	s.meta.servers = []*metapb.Server{{Id: 1025, Host: "web1", State: metapb.Server_ACTIVE}}
-	s.meta.mds = []*metapb.Mds{{Id: 3, Address: "10.0.0.3:2510", State: metapb.Mds_AVAIL}}
+	s := clitest.NewSession(t)
+	s.Run("", "create", "demo", "-s", "1G")
+	s.Run("", "mkdir", "logs")
+	s.Run("", "snapshot", "create", "demo", "--name", "monday")
+	s.Meta.Servers = []*metapb.Server{{Id: 1025, Host: "web1", State: metapb.Server_ACTIVE}}
+	s.Meta.Mds = []*metapb.Mds{{Id: 3, Address: "10.0.0.3:2510", State: metapb.Mds_AVAIL}}
 	for _, cluster := range []string{"pcs1", "pcs2"} {
-		if err := os.MkdirAll(filepath.Join(s.root, "etc/pstorage/clusters", cluster), 0o755); err != nil {
+		if err := os.MkdirAll(filepath.Join(s.Root, "etc/pstorage/clusters", cluster), 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,27 +50,27 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		"convert volume:demo x --format ": "raw qcow2 ploop vmdk vhd vhdx vdi",
 		"-c ":                             "pcs1 pcs2",
 	} {
-		r := s.run("", append([]string{"__complete"}, strings.Split(line, " ")...)...)
-		offered, _, _ := strings.Cut(r.out, ":") // without the line that has the directive
-		if i := strings.LastIndex(r.out, "\n:"); i >= 0 {
-			offered = r.out[:i]
-		} else if strings.HasPrefix(r.out, ":") {
+		r := s.Run("", append([]string{"__complete"}, strings.Split(line, " ")...)...)
+		offered, _, _ := strings.Cut(r.Out, ":") // without the line that has the directive
+		if i := strings.LastIndex(r.Out, "\n:"); i >= 0 {
+			offered = r.Out[:i]
+		} else if strings.HasPrefix(r.Out, ":") {
 			offered = ""
 		}
-		if got := strings.ReplaceAll(offered, "\n", " "); r.code != exitOK || got != want {
-			t.Errorf("%q: %q, want %q (exit %d)", line, got, want, r.code)
+		if got := strings.ReplaceAll(offered, "\n", " "); r.Code != cmdutil.ExitOK || got != want {
+			t.Errorf("%q: %q, want %q (exit %d)", line, got, want, r.Code)
 		}
 	}
 }
 
 func TestAMetadataServerIsLookedForBeforeTheQuestion(t *testing.T) {
-	s := newSession(t)
-	s.tty = true
-	s.meta.mds = []*metapb.Mds{{Id: 3, Address: "10.0.0.3:2510", State: metapb.Mds_UNAVAIL}, {Id: 4}}
-	if r := s.run("n\n", "rm-mds", "7"); r.code != exitNotFound || strings.Contains(r.err, "[y/N]") {
-		t.Errorf("exit %d, %s", r.code, r.err)
+	s := clitest.NewSession(t)
+	s.Tty = true
+	s.Meta.Mds = []*metapb.Mds{{Id: 3, Address: "10.0.0.3:2510", State: metapb.Mds_UNAVAIL}, {Id: 4}}
+	if r := s.Run("n\n", "rm-mds", "7"); r.Code != cmdutil.ExitNotFound || strings.Contains(r.Err, "[y/N]") {
+		t.Errorf("exit %d, %s", r.Code, r.Err)
 	}
-	if r := s.run("n\n", "rm-mds", "3"); r.code != exitRefused || !strings.Contains(r.err, "3 (10.0.0.3:2510, unavail), one of 2") {
-		t.Errorf("exit %d, %s", r.code, r.err)
+	if r := s.Run("n\n", "rm-mds", "3"); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "3 (10.0.0.3:2510, unavail), one of 2") {
+		t.Errorf("exit %d, %s", r.Code, r.Err)
 	}
 }

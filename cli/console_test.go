@@ -6,7 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/cli/cmdutil"
 	"pstorage/cli/console/action"
+	"pstorage/cli/daemon"
 	"pstorage/meta/networks"
 )
 
@@ -23,7 +25,7 @@ func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 			if act.Script != nil {
 				continue
 			}
-			cmd, rest, err := (&app{}).root().Find(act.Args(values))
+			cmd, rest, err := Root((&cmdutil.Env{})).Find(act.Args(values))
 			if err == nil {
 				err = cmd.ParseFlags(rest)
 			}
@@ -40,21 +42,21 @@ func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 func TestTheConsoleIsNeverOnTheBackNetworkUnasked(t *testing.T) {
 	const mds = "10.30.0.1:2511"
 	for _, c := range []struct {
-		flag     consoleFlag
+		flag     daemon.ConsoleFlag
 		networks networks.Texts
 		want     string
 	}{
-		{consoleFlag{consoleAuto}, networks.Texts{}, "10.30.0.1:2580"},
-		{consoleFlag{consoleAuto}, networks.Texts{Back: "10.30.0.0/24"}, "127.0.0.1:2580"},
-		{consoleFlag{"::1", "127.0.0.1:443"}, networks.Texts{Front: "192.0.2.0/24"}, "[::1]:2580 127.0.0.1:443"},
-		{consoleFlag{"10.30.0.1"}, networks.Texts{Back: "10.30.0.0/24", Front: "192.0.2.0/24"}, ""},
+		{daemon.ConsoleFlag{daemon.ConsoleAuto}, networks.Texts{}, "10.30.0.1:2580"},
+		{daemon.ConsoleFlag{daemon.ConsoleAuto}, networks.Texts{Back: "10.30.0.0/24"}, "127.0.0.1:2580"},
+		{daemon.ConsoleFlag{"::1", "127.0.0.1:443"}, networks.Texts{Front: "192.0.2.0/24"}, "[::1]:2580 127.0.0.1:443"},
+		{daemon.ConsoleFlag{"10.30.0.1"}, networks.Texts{Back: "10.30.0.0/24", Front: "192.0.2.0/24"}, ""},
 	} {
-		got, err := c.flag.addresses(c.networks, mds)
+		got, err := c.flag.Addresses(c.networks, mds)
 		if !slices.Equal(got, strings.Fields(c.want)) || (err != nil) != (c.want == "") {
 			t.Errorf("%v in %+v: %q, %v", c.flag, c.networks, got, err)
 		}
 	}
-	if (consoleFlag{"127.0.0.1:http"}).check() == nil {
+	if (daemon.ConsoleFlag{"127.0.0.1:http"}).Check() == nil {
 		t.Error("a port may be a word")
 	}
 }

@@ -1,13 +1,61 @@
 package cli
 
 import (
+	"context"
+	"errors"
+	"fmt"
+
 	"github.com/spf13/cobra"
+
+	"pstorage/admin/size"
+	"pstorage/cli/cmd/cluster"
+	"pstorage/cli/cmd/cs"
+	"pstorage/cli/cmd/drive"
+	"pstorage/cli/cmd/ha"
+	"pstorage/cli/cmd/iscsi"
+	"pstorage/cli/cmd/license"
+	"pstorage/cli/cmd/mds"
+	"pstorage/cli/cmd/mount"
+	"pstorage/cli/cmd/nbd"
+	"pstorage/cli/cmd/ploop"
+	"pstorage/cli/cmd/security"
+	"pstorage/cli/cmd/service"
+	"pstorage/cli/cmd/snapshot"
+	"pstorage/cli/cmd/transfer"
+	"pstorage/cli/cmd/volume"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/daemon"
+	"pstorage/cli/host"
+	"pstorage/cli/print"
 )
 
-// root returns the tree of all commands.
-func (a *app) root() *cobra.Command {
+// Run executes a command line and returns the exit code.
+func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
+	env.Out, env.Err = print.Escaped(env.Out), print.Escaped(env.Err) // names and messages come from other users and hosts
+	env.Execute, env.Hint, env.Args = func(ctx context.Context, env *cmdutil.Env, args []string) int { return Run(ctx, env, args) }, host.UnreachableHint, args
+	root := Root(env)
+	root.SetArgs(args)
+	root.SetIn(env.In)
+	root.SetOut(env.Out)
+	root.SetErr(env.Err)
+	command, err := root.ExecuteContextC(ctx)
+	transfer.UntrackTemp(env)
+	if err == nil {
+		return cmdutil.ExitOK
+	}
+	if !errors.Is(err, cmdutil.ErrPrinted) {
+		fmt.Fprintf(env.Err, "%s: %s\n", command.CommandPath(), size.InText(err.Error()))
+	}
+	if cmdutil.ExitCode(err) == cmdutil.ExitUsage && !errors.Is(err, cmdutil.ErrPrinted) {
+		fmt.Fprintf(env.Err, "See '%s --help'.\n", command.CommandPath())
+	}
+	return cmdutil.ExitCode(err)
+}
+
+// Root returns the tree of all commands.
+func Root(env *cmdutil.Env) *cobra.Command {
 	root := &cobra.Command{
-		Use:   programName,
+		Use:   cmdutil.ProgramName,
 		Short: "Replicated block storage: volumes over NBD and iSCSI",
 		Long: `pstorage keeps thin volumes in a cluster of chunk servers, several copies of each piece,
 and serves them over NBD and iSCSI, and as files.
@@ -15,76 +63,37 @@ and serves them over NBD and iSCSI, and as files.
 Try it:      pstorage up
 Then:        pstorage ls; pstorage stat
 
-` + exitCodesHelp,
+` + cmdutil.ExitCodesHelp,
 		Example:       "  pstorage up --data ./data\n  pstorage -c pcs1 -b 127.0.0.1 stat",
 		SilenceErrors: true, SilenceUsage: true,
-		Args: a.unknownCommand,
+		Args: env.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	flags := root.PersistentFlags()
-	flags.StringVarP(&a.cluster, "cluster", "c", "", "name of the `CLUSTER`")
-	flags.StringSliceVarP(&a.servers, "mds", "b", nil, "metadata servers, `HOST[:PORT]`; several apart by commas (default: what the cluster's name leads to: see discover)")
-	flags.BoolVar(&a.json, "json", false, "print JSON")
-	flags.DurationVar(&a.timeout, "timeout", defaultCallTime, "how long to wait for the metadata servers")
-	_ = root.RegisterFlagCompletionFunc("cluster", a.completeClusters)
-	root.SetFlagErrorFunc(a.wrongFlag)
-	root.AddCommand(a.commands()...)
-	root.AddCommand(topics()...)
+	flags.StringVarP(&env.Cluster, "cluster", "c", "", "name of the `CLUSTER`")
+	flags.StringSliceVarP(&env.Servers, "mds", "b", nil, "metadata servers, `HOST[:PORT]`; several apart by commas (default: what the cluster's name leads to: see discover)")
+	flags.BoolVar(&env.JSON, "json", false, "print JSON")
+	flags.DurationVar(&env.Timeout, "timeout", cmdutil.DefaultCallTime, "how long to wait for the metadata servers")
+	_ = root.RegisterFlagCompletionFunc("cluster", env.CompleteClusters)
+	root.SetFlagErrorFunc(env.WrongFlag)
+	root.AddCommand(commands(env)...)
+	root.AddCommand(Topics()...)
 	return root
 }
 
-func (a *app) commands() []*cobra.Command {
+func commands(env *cmdutil.Env) []*cobra.Command {
 	return []*cobra.Command{
-		a.upCommand(),
-		a.makeMDSCommand(), a.mdsdCommand(), a.configureMDSCommand(), a.removeMDSCommand(), a.makeCSCommand(), a.csdCommand(), a.configureCSCommand(), a.removeCSCommand(), a.targetdCommand(),
-		a.createCommand(), a.makeFolderCommand(), a.listCommand(), a.removeCommand(), a.resizeCommand(), a.renameCommand(), a.setAttrCommand(), a.getAttrCommand(), a.quotaCommand(),
-		a.setConfigCommand(), a.getConfigCommand(), a.snapshotCommand(), a.exportCommand(), a.importCommand(), a.checkExportCommand(), a.convertCommand(), a.ploopCommand(), a.cloneCommand(), a.flattenCommand(), a.iscsiCommand(), a.nbdCommand(), a.mountCommand(), a.shamanCommand(),
-		a.statCommand(), a.topCommand(), a.consoleCommand(), a.getEventCommand(), a.historyCommand(), a.discoverCommand(), a.listServicesCommand(), a.hostIDCommand(),
-		a.authNodeCommand(), a.listNodesCommand(), a.revokeNodeCommand(), a.makeTokenCommand(), a.listTokensCommand(), a.revokeTokenCommand(),
-		a.requireAuthCommand(), a.encryptDataCommand(), a.rotateCACommand(),
-		a.makeReportCommand(), a.csCheckCommand(), a.csRecoverCommand(), a.csDumpCommand(), a.mdsDumpCommand(), a.mdsRecoverCommand(),
-		a.flushCheckCommand(), a.prepareDriveCommand(), a.hotplugdCommand(), a.adviseCommand(),
-		a.upgradeCheckCommand(), a.restartServicesCommand(), a.installFilesCommand(), a.generatorCommand(),
-		a.loadLicenseCommand(), a.updateLicenseCommand(), a.viewLicenseCommand(), a.removeLicenseCommand(), a.signLicenseCommand(),
-		a.versionCommand(), a.benchTargetCommand(), a.cleanUpCommand(),
+		daemon.UpCommand(env),
+		mds.MakeCommand(env), daemon.MDSCommand(env), mds.ConfigureCommand(env), mds.RemoveCommand(env), cs.MakeCommand(env), daemon.CSCommand(env), cs.ConfigureCommand(env), cs.RemoveCommand(env), daemon.TargetCommand(env),
+		volume.CreateCommand(env), volume.MkdirCommand(env), volume.ListCommand(env), volume.RemoveCommand(env), volume.ResizeCommand(env), volume.RenameCommand(env), volume.SetAttrCommand(env), volume.GetAttrCommand(env), volume.QuotaCommand(env),
+		cluster.SetConfigCommand(env), cluster.GetConfigCommand(env), snapshot.Command(env), transfer.ExportCommand(env), transfer.ImportCommand(env), transfer.CheckExportCommand(env), transfer.ConvertCommand(env), ploop.Command(env), snapshot.CloneCommand(env), snapshot.FlattenCommand(env), iscsi.Command(env), nbd.Command(env), mount.Command(env), ha.Command(env),
+		cluster.StatCommand(env), cluster.TopCommand(env), security.ConsoleCommand(env), cluster.GetEventCommand(env), cluster.HistoryCommand(env), cluster.DiscoverCommand(env), service.ListServicesCommand(env), service.HostIDCommand(env),
+		security.AuthNodeCommand(env), security.ListNodesCommand(env), security.RevokeNodeCommand(env), security.MakeTokenCommand(env), security.ListTokensCommand(env), security.RevokeTokenCommand(env),
+		security.RequireAuthCommand(env), security.EncryptDataCommand(env), security.RotateCACommand(env),
+		cluster.MakeReportCommand(env), cs.CheckCommand(env), cs.RecoverCommand(env), cs.DumpCommand(env), mds.DumpCommand(env), mds.RecoverCommand(env),
+		drive.FlushCheckCommand(env), drive.PrepareDriveCommand(env), drive.HotplugdCommand(env), drive.AdviseCommand(env),
+		service.UpgradeCheckCommand(env), service.RestartServicesCommand(env), service.InstallFilesCommand(env, func() *cobra.Command { return Root((&cmdutil.Env{})) }), service.GeneratorCommand(env),
+		license.LoadCommand(env), license.UpdateCommand(env), license.ViewCommand(env), license.RemoveCommand(env), license.SignCommand(env),
+		cluster.VersionCommand(env), nbd.BenchTargetCommand(env), transfer.CleanUpCommand(env),
 	}
-}
-
-// exactly requires the named arguments and no others.
-func exactly(names ...string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		switch {
-		case len(args) < len(names):
-			return usagef("%s is missing", names[len(args)])
-		case len(args) > len(names):
-			return usagef("unexpected argument %q", args[len(names)])
-		}
-		return nil
-	}
-}
-
-// atLeast requires the named arguments and allows more.
-func atLeast(names ...string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		if len(args) < len(names) {
-			return usagef("%s is missing", names[len(args)])
-		}
-		return nil
-	}
-}
-
-// atMost allows up to n arguments.
-func atMost(n int) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
-		if len(args) > n {
-			return usagef("unexpected argument %q", args[n])
-		}
-		return nil
-	}
-}
-
-// daemonFlags adds the flags of every command that listens.
-func (a *app) daemonFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&a.insecure, "insecure-network", false, "listen on, and connect to, addresses other than loopback, although connections may be neither encrypted nor authenticated")
-	cmd.Flags().StringVar(&a.logLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
 }

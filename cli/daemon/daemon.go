@@ -15,8 +15,6 @@ package daemon
 
 import (
 	"context"
-	"io"
-	"log/slog"
 	"os/signal"
 	"runtime/debug"
 	"syscall"
@@ -56,13 +54,4 @@ func UntilSignal(parent context.Context) (ctx context.Context, stop context.Canc
 	ctx, cancel := signal.NotifyContext(parent, syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, cancel)
 	return ctx, cancel
-}
-
-// Logger returns a logger that writes text lines from a level on: debug, info, warn or error.
-func Logger(w io.Writer, level string) (*slog.Logger, error) {
-	var l slog.Level
-	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, err
-	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l})), nil
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/cli/cmdutil"
 	"pstorage/meta/lockfile"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,19 +20,19 @@ import (
 
 func TestOnlyLoopbackIsListenedOnUnlessInsecureIsAsked(t *testing.T) {
 	for _, address := range []string{"0.0.0.0:0", ":0", "[::]:0", "192.0.2.1:1", "example.org:80"} {
-		if err := CheckAddress(address, false); !errors.Is(err, ErrNotLoopback) {
-			t.Errorf("%s: %v, want ErrNotLoopback", address, err)
+		if err := cmdutil.CheckAddress(address, false); !errors.Is(err, cmdutil.ErrNotLoopback) {
+			t.Errorf("%s: %v, want cmdutil.ErrNotLoopback", address, err)
 		}
-		if err := CheckAddress(address, true); err != nil {
+		if err := cmdutil.CheckAddress(address, true); err != nil {
 			t.Errorf("%s with --insecure-network: %v", address, err)
 		}
 	}
 	for _, address := range []string{"127.0.0.1:0", "127.3.2.1:80", "[::1]:0", "localhost:0"} {
-		if err := CheckAddress(address, false); err != nil {
+		if err := cmdutil.CheckAddress(address, false); err != nil {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
-	if err := CheckAddress("127.0.0.1", true); err == nil {
+	if err := cmdutil.CheckAddress("127.0.0.1", true); err == nil {
 		t.Error("an address without a port was taken")
 	}
 }
@@ -131,7 +132,7 @@ func TestSignalEndsTheContext(t *testing.T) {
 }
 
 func TestUnknownLogLevelIsRefused(t *testing.T) {
-	if _, err := Logger(io.Discard, "loud"); err == nil {
+	if _, err := (&cmdutil.Env{LogLevel: "loud"}).LoggerTo(io.Discard); err == nil {
 		t.Error("level loud was taken")
 	}
 }

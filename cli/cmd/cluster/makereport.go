@@ -1,0 +1,185 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/report"
+	"pstorage/meta/client"
+	"pstorage/meta/metapb"
+	"pstorage/meta/smallfile"
+)
+
+// reported are the commands whose output is in a report.
+var reported = []string{
+	"stat", "stat --json", "get-event", "get-event --json", "history --step 5m", "list-services -M", "get-config", "get-attr /", "ls -R", "list-nodes", "iscsi list", "iscsi account-list", "nbd exports", "shaman stat",
+}
+
+// maxLogEnd is how much of each log file of this machine is in a report.
+const maxLogEnd = 1 << 20
+
+func MakeReportCommand(env *cmdutil.Env) *cobra.Command {
+	var name string
+	cmd := &cobra.Command{
+		Use: "make-report [-f FILE.tgz]", Short: "Collect what helps to find a fault, from all machines, into one file",
+		Long: `Collect states, settings, events, logs, metrics and versions of the cluster and of all its daemons into one file, over the cluster's own connections.
+Daemons that do not answer within --timeout are named. If the metadata servers do not answer, the report has what is on this machine.
+
+It has no passwords, keys or data of volumes. It has names: of machines, volumes, files and initiators.`,
+		Example: "  pstorage -c pcs1 make-report\n  pstorage -c pcs1 make-report -f /tmp/pcs1.tgz",
+		Args:    cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			title := fmt.Sprintf("pstorage-report-%s-%d", time.Now().Format("20060102"), os.Getpid())
+			if name == "" {
+				name = title + ".tgz"
+			}
+			lack, err := makeReport(cmd.Context(), env, name, title)
+			if err != nil {
+				return err
+			}
+			view := struct {
+				File    string   `json:"file"`
+				Missing []string `json:"missing"`
+			}{name, append([]string{}, lack...)}
+			return env.Show(view, func(w io.Writer) error {
+				for _, what := range lack {
+					fmt.Fprintln(env.Err, "missing:", what)
+				}
+				_, err := fmt.Fprintln(w, name)
+				return err
+			})
+		},
+	}
+	cmd.Flags().StringVarP(&name, "file", "f", "", "`FILE` to write (default: pstorage-report-DATE-NUMBER.tgz in this folder)")
+	return cmd
+}
+
+// makeReport writes a report to a file, which appears when it is whole, and returns what it lacks.
+func makeReport(ctx context.Context, env *cmdutil.Env, name, title string) (lack []string, err error) {
+	file, err := os.CreateTemp(filepath.Dir(name), "."+title+"-*")
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(file.Name())
+	defer file.Close()
+	g := report.Begin(file, title, env.Timeout)
+	g.Progress = func(done, total int) {
+		if done%100 == 0 || done == total {
+			fmt.Fprintf(env.Err, "%d of %d daemons\n", done, total)
+		}
+	}
+	addThisMachine(ctx, env, g)
+	if err := addCluster(ctx, env, g); err != nil {
+		g.Lacks("the cluster", err)
+	}
+	if lack, err = g.End(); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(ctx.Err(), file.Sync(), file.Close()); err != nil {
+		return nil, err
+	}
+	if err := os.Rename(file.Name(), name); err != nil {
+		return nil, err
+	}
+	return lack, smallfile.SyncDir(filepath.Dir(name))
+}
+
+// addThisMachine adds what can be had without the metadata servers.
+func addThisMachine(ctx context.Context, env *cmdutil.Env, g *report.Gathering) {
+	fmt.Fprintln(env.Err, "this machine")
+	l := env.Layout()
+	logs, _ := filepath.Glob(filepath.Join(l.Log, "*.log")) // the pattern is good
+	for _, name := range append(logs, l.BootstrapList(), host.ServicesFile(l), l.Networks(), l.Location(), l.HostID()) {
+		if text, err := endOf(name); err == nil {
+			g.Add("this-machine/"+filepath.Base(name), text)
+		}
+	}
+	if text, err := report.Journal(); err == nil && len(text) > 0 {
+		g.Add("this-machine/journal.txt", text)
+	}
+	if env.Cluster != "" {
+		g.Local(ctx, host.ReportSockets(env, env.Cluster))
+	}
+}
+
+// endOf returns the last part of a file.
+func endOf(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err == nil && info.Size() > maxLogEnd {
+		if _, err := f.Seek(-maxLogEnd, io.SeekEnd); err != nil {
+			return nil, err
+		}
+	}
+	return io.ReadAll(io.LimitReader(f, maxLogEnd))
+}
+
+// addCluster adds what the metadata servers know, and the daemons on other machines.
+func addCluster(ctx context.Context, env *cmdutil.Env, g *report.Gathering) error {
+	meta, err := env.NewClient()
+	if err != nil {
+		return err
+	}
+	defer meta.Close()
+	servers, err := env.Addresses()
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(env.Err, "metadata servers")
+	g.Servers(ctx, members(ctx, env, meta, servers), meta.At)
+	for _, line := range reported {
+		text, code := capture(ctx, env, strings.Fields(line))
+		g.Add("cluster/"+strings.ReplaceAll(strings.ReplaceAll(line, " /", ""), " ", "-")+".txt", text)
+		if code == cmdutil.ExitUnreachable {
+			return errors.New("no leading metadata server answers: there is only what is on this machine, and what the metadata servers say of themselves")
+		}
+	}
+	fmt.Fprintln(env.Err, "other daemons")
+	g.Daemons(ctx, metapb.NewDaemonsClient(meta))
+	return nil
+}
+
+// members returns the addresses of all metadata servers, as far as any of the known ones answers.
+func members(ctx context.Context, env *cmdutil.Env, meta *client.Client, known []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, cmdutil.PresentTime)
+	defer cancel()
+	for _, address := range known {
+		if reply, err := metapb.NewMetaClient(meta.At(address)).Members(ctx, &metapb.MembersRequest{}); err == nil && len(reply.ClientAddresses) > 0 {
+			return reply.ClientAddresses
+		}
+	}
+	return slices.Clone(known)
+}
+
+// capture runs a command, and returns all that it prints.
+func capture(ctx context.Context, env *cmdutil.Env, args []string) ([]byte, int) {
+	var out bytes.Buffer
+	inner := &cmdutil.Env{
+		In: strings.NewReader(""), Out: &out, Err: &out, Getenv: env.Getenv,
+		Connect: env.Connect, ConnectTargets: env.ConnectTargets, AskNetworks: env.AskNetworks, ConnectHA: env.ConnectHA, Answers: env.Answers, Hold: env.Hold,
+	}
+	general := []string{"--timeout", env.Timeout.String()}
+	if env.Cluster != "" {
+		general = append(general, "--cluster", env.Cluster)
+	}
+	if len(env.Servers) > 0 {
+		general = append(general, "--mds", strings.Join(env.Servers, ","))
+	}
+	code := env.Execute(ctx, inner, append(general, args...))
+	return out.Bytes(), code
+}

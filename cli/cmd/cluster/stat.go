@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmd/license"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/print"
+	"pstorage/meta/metapb"
+)
+
+const (
+	// mostRows is how many rows of a table a terminal gets. Pipes and files get all.
+	mostRows = 20
+	// statEvents is how many of the last events stat shows.
+	statEvents = 5
+)
+
+func StatCommand(env *cmdutil.Env) *cobra.Command {
+	var hwid bool
+	cmd := &cobra.Command{
+		Use: "stat [VOLUME...]", Short: "Show the state of the cluster, or what volumes take",
+		Long: `Show the cluster's health with what it is lacking, since when, and what to do; space, chunks and servers.
+
+  healthy     nobody waits, and there are as many copies as wanted
+  degraded    fewer copies than wanted, or a server is missing
+  blocked     writes wait: too few copies, no room, or no places for copies
+  failure     data cannot be read, or the cluster has stopped mending itself
+  unknown     another metadata server has led for a few seconds only
+
+Chunks are healthy, degraded (fewer copies than wanted), blocked (too few to take writes) or offline (none can be read).
+
+Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
+
+  DATA        what is read from the volume
+  UNIQUE      of this, what was written since its newest snapshot
+  SHARED      the rest: it is in snapshots too, its own or that which it was cloned from
+  SNAPSHOTS   what was written before the newest snapshot, and is kept
+  SPACE       UNIQUE and SNAPSHOTS, times the copies of the data`,
+		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --json\n  pstorage -c pcs1 stat db logs",
+		ValidArgsFunction: env.CompleteVolumes,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			if hwid {
+				return license.ShowHWID(cmd.Context(), env)
+			}
+			if len(names) > 0 {
+				return statVolumes(env, cmd, names)
+			}
+			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
+				view, err := getStatus(ctx, env, meta, statEvents)
+				if err != nil {
+					return err
+				}
+				most := 0
+				if env.OutIsTerminal() {
+					most = mostRows
+				}
+				return env.Show(view, func(w io.Writer) error { return print.StatusText(w, view, most) })
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&hwid, "license-hwid", false, "show only the id by which licenses name the cluster")
+	return cmd
+}
+
+func VersionCommand(env *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "Show the version", Example: "  pstorage version --json", Args: cmdutil.Exactly(),
+		RunE: func(*cobra.Command, []string) error {
+			view := struct {
+				Version string `json:"version"`
+				Go      string `json:"go"`
+				System  string `json:"system"`
+			}{cmdutil.Version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
+			return env.Show(view, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "pstorage %s, %s, %s\n", view.Version, view.Go, view.System)
+				return err
+			})
+		},
+	}
+}

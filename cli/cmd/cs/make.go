@@ -1,0 +1,140 @@
+package cs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/views"
+	"pstorage/cli/cmd/drive"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cs"
+	"pstorage/cs/disk"
+	"pstorage/meta/metapb"
+	"pstorage/meta/topology"
+)
+
+func MakeCommand(env *cmdutil.Env) *cobra.Command {
+	var o cs.CreateOptions
+	var tier string
+	var journalMB int64
+	var noChecksums bool
+	cmd := &cobra.Command{
+		Use: "make-cs -r DIR [-t TIER] [-j PATH -s MB]", Short: "Create a chunk server",
+		Long: `Create a chunk server in a folder, one per disk, and make it known to the cluster. Its metadata server must be running.
+
+Where it stands, for failure domains, is read from /etc/pstorage/location (ROOM.ROW.RACK), and which machine it is on from /etc/pstorage/host_id; without
+that, the machine's name counts. It is read again as long as the server runs: one whose disk was put into another machine stands there. What is given with --location or --host stays, until csd is given
+something else. The tier cannot be changed later: remove the server and make a new one.`,
+		Example: "  pstorage -c pcs1 make-cs -r /pstorage/pcs1-cs\n  pstorage -c pcs1 make-cs -r /ssd/pcs1-cs -t 1\n  pstorage -c pcs1 csd -r /pstorage/pcs1-cs\n" +
+			"  pstorage -c pcs1 make-cs -r /pstorage/pcs1-cs -j /ssd/pcs1/cs1 -s 30720",
+		Args: cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if err := checkJournal(&o, journalMB, cmd.Flags().Changed("journal-size")); err != nil {
+				return err
+			}
+			if o.Dir, err = host.NewServer(env, o.Dir); err != nil {
+				return err
+			}
+			if noChecksums {
+				fmt.Fprintln(env.Err, "warning: -S has no effect: checksums are always on, and need no space on an SSD")
+			}
+			place := host.CSPlace{cmp.Or(o.Host, host.AsMachine), cmp.Or(o.Location, host.AsMachine)}
+			if err := placeCS(env, &o, tier); err != nil {
+				return err
+			}
+			return makeCS(env, cmd, o, place)
+		},
+	}
+	cmd.Flags().StringVarP(&o.Dir, "repository", "r", "", "`DIR` for its data")
+	cmd.Flags().StringVarP(&tier, "tier", "t", "0", "storage tier, 0 to 3")
+	cmd.Flags().StringVar(&o.Location, "location", "", "`ROOM.ROW.RACK` instead of what /etc/pstorage/location says")
+	cmd.Flags().StringVar(&o.Host, "host", "", "identity of the machine instead of what /etc/pstorage/host_id says")
+	cmd.Flags().StringVarP(&o.Journal, "journal", "j", "", "`PATH` of a folder for a write journal, best on an SSD")
+	cmd.Flags().Int64VarP(&journalMB, "journal-size", "s", 0, "size of the journal in `MB` (32 at least)")
+	cmd.Flags().BoolVarP(&noChecksums, "no-checksums", "S", false, "has no effect: checksums are always on")
+	cmd.Flags().StringVarP(&o.Address, "address", "a", "", "`HOST:PORT` for clients and other chunk servers, remembered (default: in the cluster's back network, or else where it reaches the metadata servers from, any port)")
+	env.DaemonFlags(cmd)
+	return cmd
+}
+
+// placeCS determines the host, the location and the tier of a new chunk server.
+func placeCS(env *cmdutil.Env, o *cs.CreateOptions, tier string) (err error) {
+	sent, err := cmdutil.ParseTier(tier)
+	if err != nil {
+		return err
+	}
+	o.Tier = sent - 1
+	if o.Location, err = cmdutil.PlaceFrom(o.Location, env.Layout().Location()); err != nil {
+		return err
+	}
+	if o.Location != "" {
+		if err := topology.CheckLocation(o.Location); err != nil {
+			return cmdutil.Coded(cmdutil.ExitUsage, err)
+		}
+	}
+	if o.Host == "" {
+		o.Host, err = host.MachineName(env)
+	}
+	return err
+}
+
+// isClosed asks whether the cluster answers only machines that have joined.
+func isClosed(env *cmdutil.Env, cmd *cobra.Command) (closed bool, err error) {
+	err = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
+		s, err := meta.Status(ctx, &metapb.StatusRequest{})
+		closed = s.GetProtection().GetMode() == views.ModeClosed
+		return err
+	})
+	if err != nil {
+		return false, env.Explain("cluster "+env.Cluster, err)
+	}
+	return closed, nil
+}
+
+func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host.CSPlace) (err error) {
+	env.Closed = func() (bool, error) { return isClosed(env, cmd) }
+	if err := env.CheckAddresses(o.Address); err != nil {
+		return err
+	}
+	o.Cluster = env.Cluster
+	if o.MDS, err = env.Addresses(); err != nil {
+		return err
+	}
+	if err := host.CheckUnregistered(env, cmd, o.Dir); err != nil {
+		return err
+	}
+	address, err := host.NewCSAddress(cmd.Context(), env, o.Address, o.MDS)
+	if err != nil {
+		return err
+	}
+	o.CallTime = max(env.Timeout, 1) // 0 would mean no limit
+	o.Furnish = func() error {
+		// An attempt that has failed may have left another address.
+		return errors.Join(os.RemoveAll(filepath.Join(o.Dir, host.AddressName)), address.Save(o.Dir), place.Save(o.Dir))
+	}
+	id, err := cs.Create(cmd.Context(), o)
+	if err != nil {
+		return env.Explain("create chunk server in "+o.Dir, err)
+	}
+	if err := (disk.OS{}).CheckHoles(o.Dir); err != nil {
+		fmt.Fprintf(env.Err, "warning: the first writes after a snapshot, and to clones, will be slow: %v\nbetter remove the chunk server and make it on XFS or ext4 with blocks of 4 KiB\n", err)
+	}
+	made := host.Service{Kind: "cs", ID: uint64(id), Dir: o.Dir}
+	if err := host.RecordService(env.Layout(), made); err != nil {
+		return err
+	}
+	drive.WarnOfDisks(env, o)
+	start := host.HowToStart(cmd.Context(), env, made, address.Address)
+	return env.Show(made, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, "created chunk server %d in %s\nstart it: %s\n", id, o.Dir, start)
+		return err
+	})
+}

@@ -1,0 +1,142 @@
+package drive
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/daemon"
+	"pstorage/cli/host"
+	"pstorage/cli/print"
+	"pstorage/cs/drive"
+	"pstorage/cs/hotplug"
+	"pstorage/meta/lockfile"
+)
+
+func HotplugdCommand(env *cmdutil.Env) *cobra.Command {
+	var config string
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use: "hotplugd [--dry-run]", Short: "Make, start and stop chunk servers as disks are plugged in and pulled",
+		Long: `Watch this machine's disks until SIGTERM, as /etc/pstorage/hotplug.config says. Without ENABLE_HOTPLUG=yes there, nothing is touched.
+
+An empty disk that is plugged in is partitioned and formatted, and becomes a chunk server. A disk with the label pstorage-hotplug is mounted, and its chunk server is started. When a disk is pulled, its
+chunk server is stopped. A disk that is in use, has other data or belongs to another cluster is left alone.`,
+		Example: "  pstorage hotplugd --dry-run    # what it would do with each disk\n  systemctl enable --now pstorage-hotplugd",
+		Args:    cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := hotplugConfig(env, config)
+			switch {
+			case err != nil:
+				return err
+			case !c.Enabled && !dryRun:
+				fmt.Fprintf(env.Err, "hot plugging is off: set ENABLE_HOTPLUG=yes and HOTPLUG_CLUSTER in %s\n", host.HotplugFile(env, config))
+				return daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready) // or the unit would count as failed
+			case os.Geteuid() != 0:
+				return cmdutil.Coded(cmdutil.ExitRefused, errors.New("only root can read and mount disks"))
+			}
+			if err := drive.CheckPrograms(c.Filesystem); err != nil {
+				return err
+			}
+			if dryRun {
+				return forecastHotplug(env, cmd, c)
+			}
+			return runHotplug(env, cmd, c)
+		},
+	}
+	cmd.Flags().StringVar(&config, "config", "", "`FILE` instead of /etc/pstorage/hotplug.config")
+	cmd.Flags().BoolVarP(&dryRun, "dry-run", "n", false, "say what would be done with each disk, and end")
+	env.DaemonFlags(cmd)
+	return cmd
+}
+
+// hotplugConfig reads the configuration, and makes its cluster that of the command.
+func hotplugConfig(env *cmdutil.Env, given string) (hotplug.Config, error) {
+	if _, err := os.Stat(given); given != "" && err != nil {
+		return hotplug.Config{}, cmdutil.Coded(cmdutil.ExitUsage, err)
+	}
+	c, err := hotplug.LoadConfig(host.HotplugFile(env, given))
+	if err != nil {
+		return c, cmdutil.Coded(cmdutil.ExitUsage, err)
+	}
+	if env.Cluster != "" && c.Cluster != "" && env.Cluster != c.Cluster {
+		return c, cmdutil.Usagef("-c names cluster %s, and HOTPLUG_CLUSTER names %s", env.Cluster, c.Cluster)
+	}
+	env.Cluster = cmp.Or(c.Cluster, env.Cluster)
+	c.Cluster = env.Cluster
+	return c, nil
+}
+
+func forecastHotplug(env *cmdutil.Env, cmd *cobra.Command, c hotplug.Config) error {
+	logger, err := env.Logger()
+	if err != nil {
+		return err
+	}
+	d := &hotplug.Daemon{Config: c, Cluster: &hotplugCluster{env: env, cmd: cmd}, Fstab: fstab(env), Log: logger}
+	all, err := d.DryRun(cmd.Context())
+	if err != nil {
+		return err
+	}
+	return env.Show(all, func(w io.Writer) error {
+		if len(all) == 0 {
+			_, err := fmt.Fprintln(w, "the configuration selects no disk that is present")
+			return err
+		}
+		var rows [][]string
+		for _, f := range all {
+			rows = append(rows, []string{f.Disk, f.Action, f.Reason})
+		}
+		return print.Table(w, []string{"DISK", "ACTION", "REASON"}, rows)
+	})
+}
+
+func runHotplug(env *cmdutil.Env, cmd *cobra.Command, c hotplug.Config) error {
+	out := env.Err
+	if c.LogFile != "" {
+		file, err := openLog(c.LogFile)
+		if err != nil {
+			return fmt.Errorf("HOTPLUG_LOG_FILE: %w", err)
+		}
+		defer file.Close()
+		out = io.MultiWriter(env.Err, file)
+	}
+	logger, err := env.LoggerTo(out)
+	if err != nil {
+		return err
+	}
+	// One daemon for each host, whatever the cluster: two would both take a new disk.
+	run := filepath.Dir(env.Layout().Run)
+	if err := os.MkdirAll(run, 0o755); err != nil {
+		return err
+	}
+	lock, err := lockfile.Take(filepath.Join(run, "hotplugd.lock"))
+	if err != nil {
+		return fmt.Errorf("cannot start: %w", err)
+	}
+	defer lock.Release()
+	ctx, stop := daemon.UntilSignal(cmd.Context())
+	defer stop()
+	cluster := &hotplugCluster{env: env, cmd: cmd, tier: c.Tier, log: logger}
+	runner := cluster.runner(ctx)
+	defer runner.Close()
+	d := &hotplug.Daemon{Config: c, Cluster: cluster, Runner: runner, Fstab: fstab(env), Log: logger}
+	return d.Run(ctx, func() {
+		daemon.PrintURLs(env, nil)
+		if err := daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready); err != nil {
+			logger.Warn("service manager", "error", err)
+		}
+	})
+}
+
+func openLog(path string) (*os.File, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, err
+	}
+	return os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o640)
+}

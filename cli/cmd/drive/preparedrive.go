@@ -1,0 +1,218 @@
+package drive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/size"
+	"pstorage/cli/cmdutil"
+	"pstorage/cs"
+	"pstorage/cs/drive"
+)
+
+// prepareOptions are the flags of prepare-drive.
+type prepareOptions struct {
+	ssd, noBoot, yes, force, hotplug bool
+	filesystem, mount                string
+}
+
+func PrepareDriveCommand(env *cmdutil.Env) *cobra.Command {
+	var o prepareOptions
+	cmd := &cobra.Command{
+		Use: "prepare-drive DISK [--ssd] [--noboot] [-y] [--mount DIR]", Short: "Partition and format a disk for a chunk server, journals or a cache",
+		Long: `Give a whole disk one aligned partition, with a file system that suits a chunk server. All data on the disk are destroyed. The program is also called prepare_pstorage_drive.
+
+A disk that is in use is refused. Of any other, the command says what is on it, and asks. -y answers for an empty disk; for a disk with data, only --force does.`,
+		Example: "  pstorage prepare-drive /dev/sdb --mount /pstorage/pcs1-cs1\n  prepare_pstorage_drive /dev/sdc --ssd --noboot -y",
+		Args:    cmdutil.Exactly("DISK"),
+		RunE:    func(cmd *cobra.Command, args []string) error { return prepareDrive(cmd.Context(), env, args[0], o) },
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&o.ssd, "ssd", false, "the disk is an SSD: discard all of its blocks first")
+	flags.BoolVar(&o.noBoot, "noboot", false, "leave no room for a boot loader")
+	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask if the disk is empty")
+	flags.BoolVar(&o.force, "force", false, "do not ask even if the disk has data")
+	flags.BoolVar(&o.hotplug, "hotplug", false, "label the disk for pstorage-hotplugd, which itself formats only empty disks")
+	flags.StringVar(&o.filesystem, "filesystem", "ext4", "`TYPE` of the file system: ext4 or xfs")
+	flags.StringVar(&o.mount, "mount", "", "add the file system to /etc/fstab by its UUID, and mount it at `DIR`")
+	return cmd
+}
+
+// preparedDrive is the result of prepare-drive.
+type preparedDrive struct {
+	Partition  string `json:"partition"`
+	Filesystem string `json:"filesystem"`
+	UUID       string `json:"uuid"`
+	Mounted    string `json:"mounted,omitempty"`
+	Fstab      string `json:"fstab,omitempty"` // the line; it was added if the disk is mounted
+}
+
+func fstab(env *cmdutil.Env) drive.Fstab {
+	return drive.Fstab(filepath.Join("/", env.Root(), "etc/fstab"))
+}
+
+// check refuses what would fail after the disk has been erased. It makes the mount point absolute.
+func (o *prepareOptions) check() (err error) {
+	if err := drive.CheckFilesystem(o.filesystem); err != nil {
+		return cmdutil.Coded(cmdutil.ExitUsage, err)
+	}
+	if o.mount != "" && o.hotplug {
+		return cmdutil.Usagef("--hotplug goes without --mount: pstorage-hotplugd mounts the disk")
+	}
+	if o.mount != "" {
+		if o.mount, err = filepath.Abs(o.mount); err != nil {
+			return err
+		}
+	}
+	return drive.CheckPrograms(o.filesystem)
+}
+
+// explainDrive gives the errors of package drive their exit codes.
+func explainDrive(err error) error {
+	switch {
+	case errors.Is(err, drive.ErrNoDisk), errors.Is(err, drive.ErrUnfit):
+		return cmdutil.Coded(cmdutil.ExitUsage, err)
+	case errors.Is(err, drive.ErrInUse):
+		return cmdutil.Coded(cmdutil.ExitRefused, err)
+	case errors.Is(err, os.ErrPermission) && os.Geteuid() != 0:
+		return fmt.Errorf("%w: run this as root", err)
+	}
+	return err
+}
+
+func prepareDrive(ctx context.Context, env *cmdutil.Env, path string, o prepareOptions) error {
+	if err := o.check(); err != nil {
+		return err
+	}
+	claim, err := claimDrive(ctx, path, o.mount)
+	if err != nil {
+		return explainDrive(err)
+	}
+	defer claim.Release()
+	if err := confirmDrive(env, claim, o); err != nil {
+		return err
+	}
+	how := drive.Options{Filesystem: o.filesystem, Name: drive.PlainName, Discard: o.ssd, Boot: !o.noBoot, Progress: func(step string) { env.Say("%s", step) }}
+	if o.hotplug {
+		how.Name = drive.HotplugName
+	}
+	volume, device, err := claim.Prepare(ctx, how)
+	if err != nil {
+		return explainDrive(err)
+	}
+	done := preparedDrive{Partition: device, Filesystem: volume.Type, UUID: volume.UUID, Mounted: o.mount}
+	if !o.hotplug {
+		done.Fstab = drive.FstabLine(volume, cmp.Or(o.mount, "/pstorage/"+filepath.Base(claim.Disk.Path())))
+	}
+	if o.mount != "" {
+		if err := mountDrive(ctx, env, claim, volume, o.mount); err != nil {
+			return fmt.Errorf("%s is prepared, but: %w\nits line for /etc/fstab: %s", device, err, done.Fstab)
+		}
+	}
+	return env.Show(done, done.text)
+}
+
+func claimDrive(ctx context.Context, path, mountPoint string) (*drive.Claim, error) {
+	disk, err := drive.Find(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := disk.CheckFit(); err != nil {
+		return nil, err
+	}
+	claim, err := disk.Claim(ctx)
+	if err != nil || mountPoint == "" {
+		return claim, err
+	}
+	if err := drive.CheckMountPoint(mountPoint); err != nil {
+		claim.Release()
+		return nil, err
+	}
+	return claim, nil
+}
+
+// confirmDrive says what is on the disk, and asks unless a flag has answered.
+func confirmDrive(env *cmdutil.Env, claim *drive.Claim, o prepareOptions) error {
+	disk, content := claim.Disk, claim.Content
+	name := strings.TrimSpace(disk.Model() + " " + size.Format(uint64(disk.Size())))
+	if content.HasData() && len(content.Volumes) > 0 {
+		fmt.Fprintf(env.Err, "%s (%s) has:\n", disk.Path(), name)
+		for _, v := range content.Volumes {
+			fmt.Fprintf(env.Err, "  %v, %s%s\n", v, size.Format(uint64(v.Size)), serversOn(claim, v))
+		}
+	} else {
+		fmt.Fprintf(env.Err, "%s (%s) has %v.\n", disk.Path(), name, content)
+	}
+	lines, err := fstab(env).Naming(disk, content)
+	if err != nil {
+		return err
+	}
+	for _, line := range lines {
+		fmt.Fprintf(env.Err, "warning: %s names it; a line that no disk answers to can keep this machine from starting: %s\n", fstab(env), line)
+	}
+	if o.force || o.yes && !content.HasData() {
+		return nil
+	}
+	flag := "-y"
+	if content.HasData() {
+		flag = "--force"
+	}
+	return env.Confirm(fmt.Sprintf("ALL data on %s will be completely destroyed. Are you sure to continue?", disk.Path()), flag)
+}
+
+// serversOn names the chunk servers in the root of a volume and in its folders, if it can be read.
+func serversOn(claim *drive.Claim, v drive.Volume) (text string) {
+	if drive.CheckFilesystem(v.Type) != nil {
+		return ""
+	}
+	_ = claim.Peek(v, func(root string) error {
+		entries, err := os.ReadDir(root)
+		dirs := []string{root}
+		for _, entry := range entries {
+			if entry.IsDir() {
+				dirs = append(dirs, filepath.Join(root, entry.Name()))
+			}
+		}
+		for _, dir := range dirs {
+			if id, err := cs.LoadIdentity(dir); err == nil {
+				text += fmt.Sprintf(", with chunk server %d of cluster %q", id.Server, id.Cluster)
+			}
+		}
+		return err
+	})
+	return text
+}
+
+func mountDrive(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v drive.Volume, dir string) error {
+	if err := claim.Mount(ctx, v, dir); err != nil {
+		return err
+	}
+	replaced, err := fstab(env).Add(v, dir)
+	if err != nil {
+		return err
+	}
+	for _, line := range replaced {
+		env.Say("This line of %s is a comment now: %s", fstab(env), line)
+	}
+	return nil
+}
+
+func (p preparedDrive) text(w io.Writer) (err error) {
+	switch {
+	case p.Mounted != "":
+		_, err = fmt.Fprintf(w, "Done! %s is mounted at %s, and in /etc/fstab:\n%s\n", p.Partition, p.Mounted, p.Fstab)
+	case p.Fstab != "":
+		_, err = fmt.Fprintf(w, "Done! Make a folder for it, add such a line to /etc/fstab, and mount it:\n%s\n", p.Fstab)
+	default:
+		_, err = fmt.Fprintln(w, "Done! pstorage-hotplugd takes the disk when it is plugged in again, or when the daemon is restarted.")
+	}
+	return err
+}

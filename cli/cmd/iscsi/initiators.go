@@ -1,0 +1,61 @@
+package iscsi
+
+import (
+	"net/netip"
+	"strings"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/meta/discovery"
+)
+
+// initiatorLine begins the line of /etc/iscsi/initiatorname.iscsi, which people copy as a whole.
+const initiatorLine = "initiatorname="
+
+// initiatorKinds are the prefixes of initiators' names (RFC 7143, 4.2.7).
+var initiatorKinds = []string{"iqn.", "eui.", "naa."}
+
+// parseInitiators parses the names of initiators, one or more in each text. No name, or a wildcard
+// alone, stands for all initiators. It refuses a name that no initiator can have, since a list with
+// only that name would admit nobody.
+func parseInitiators(texts []string) (names []string, err error) {
+	all := false
+	for _, word := range discovery.Entries(strings.Join(texts, "\n")) {
+		if len(word) >= len(initiatorLine) && strings.EqualFold(word[:len(initiatorLine)], initiatorLine) {
+			word = word[len(initiatorLine):]
+		}
+		if word = strings.Trim(word, `"'`); word == "" {
+			continue
+		}
+		if word == "*" || strings.EqualFold(word, "all") {
+			all = true
+			continue
+		}
+		if err := checkInitiator(word); err != nil {
+			return nil, err
+		}
+		names = append(names, word)
+	}
+	if all && len(names) > 0 {
+		return nil, cmdutil.Usagef("-i: either all initiators, or those that are named")
+	}
+	return names, nil
+}
+
+func checkInitiator(name string) error {
+	const right = "it is named as it names itself, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list)"
+	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
+		return cmdutil.Usagef("-i %s: an initiator is not known by its address: %s", name, right)
+	}
+	if _, err := netip.ParsePrefix(name); err == nil {
+		return cmdutil.Usagef("-i %s: initiators are not known by their network: %s", name, right)
+	}
+	if strings.ContainsAny(name, "*?") {
+		return cmdutil.Usagef("-i %s: initiators are named one by one, without wildcards; * alone lets in all", name)
+	}
+	for _, kind := range initiatorKinds {
+		if len(name) > len(kind) && strings.EqualFold(name[:len(kind)], kind) {
+			return nil
+		}
+	}
+	return cmdutil.Usagef("-i %s: no initiator has such a name: %s", name, right)
+}

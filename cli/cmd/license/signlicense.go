@@ -1,0 +1,120 @@
+package license
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/size"
+	"pstorage/cli/cmdutil"
+	"pstorage/meta/license"
+)
+
+// licenseFlags are the terms of a license, as a provider types them.
+type licenseFlags struct {
+	license.Terms
+	start, expires, capacity string
+	grace                    time.Duration
+}
+
+func SignCommand(env *cmdutil.Env) *cobra.Command {
+	var f licenseFlags
+	var keyFile string
+	var newKey bool
+	cmd := &cobra.Command{
+		Use: "sign-license KEY_NUMBER --key FILE [--new-key] [TERMS]", Short: "Make a license, as a provider",
+		Long: `Print a license that is signed with the provider's key. What is not named is not limited. No cluster is needed.
+
+For update-license, put it on a web server as the file licenses/KEY_NUMBER, and name that --server.`,
+		Example: `  pstorage sign-license PCSS.00000001.0000 --key provider.pem --new-key \
+      --hwid 3F96.DFF2.EAF6.CE86.DD49.786C.DC01.3D53 --capacity 500T --expires 2027-12-31 > pcsLicense`,
+		Args: cmdutil.Exactly("KEY_NUMBER"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			terms, err := f.terms(args[0], time.Now())
+			if err != nil {
+				return err
+			}
+			l, err := signLicense(terms, keyFile, newKey)
+			if err != nil {
+				return err
+			}
+			return env.Show(map[string]string{"text": l.Text, "provider_fingerprint": l.Fingerprint()}, func(w io.Writer) error {
+				_, err := fmt.Fprintln(w, l.Text)
+				return err
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&keyFile, "key", "", "`FILE` with the provider's Ed25519 key")
+	flags.BoolVar(&newKey, "new-key", false, "make that key first, unless the file is there")
+	flags.StringVar(&f.HWID, "hwid", "", "only for the cluster with this `HWID` (stat --license-hwid)")
+	flags.StringVar(&f.Server, "server", "", "the `SERVER` that update-license asks: HOST[:PORT] or a URL")
+	flags.StringVar(&f.start, "start", "", "its first `DATE`, as 2027-01-31, in UTC")
+	flags.StringVar(&f.expires, "expires", "", "its last `DATE`")
+	flags.DurationVar(&f.grace, "grace-period", 7*24*time.Hour, "for how long it holds after that")
+	flags.StringVar(&f.capacity, "capacity", "", "the `SIZE` that chunks may take, each counted once")
+	flags.Uint32Var(&f.GraceCapacity, "grace-capacity", 5, "how many `PERCENT` more they may take")
+	flags.Uint32Var(&f.Replicas, "replicas", 0, "the most replicas that a volume may be given")
+	flags.BoolVar(&f.Snapshots, "snapshots", true, "snapshots may be taken")
+	flags.BoolVar(&f.AutoRecovery, "autorecovery", true, "chunk servers that are offline are replaced without an administrator")
+	flags.BoolVar(&f.AutoRebalance, "autorebalance", true, "replicas are moved to even out the chunk servers")
+	return cmd
+}
+
+func (f *licenseFlags) terms(keyNumber string, now time.Time) (t license.Terms, err error) {
+	t = f.Terms
+	t.KeyNumber, t.HWID, t.Issued = keyNumber, strings.ToUpper(t.HWID), now.UTC()
+	if f.grace < 0 {
+		return t, cmdutil.Usagef("--grace-period %v: it cannot be negative", f.grace)
+	}
+	t.GracePeriod = uint64(f.grace / time.Second)
+	if t.Start, err = licenseDate("start", f.start, 0); err != nil {
+		return t, err
+	}
+	if t.Expiration, err = licenseDate("expires", f.expires, 24*time.Hour-time.Second); err != nil || f.capacity == "" {
+		return t, err
+	}
+	bytes, err := size.Parse(f.capacity)
+	if err != nil || bytes == 0 || bytes%license.GB != 0 {
+		return t, cmdutil.Usagef("--capacity %q: give whole gigabytes, as 500G or 2T", f.capacity)
+	}
+	t.Capacity = bytes / license.GB
+	return t, nil
+}
+
+// licenseDate returns a time of the day that a flag names; zero if it names none.
+func licenseDate(flag, text string, timeOfDay time.Duration) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	day, err := time.Parse(time.DateOnly, text)
+	if err != nil {
+		return day, cmdutil.Usagef("--%s %q: give a date, as 2027-01-31", flag, text)
+	}
+	return day.Add(timeOfDay), nil
+}
+
+func signLicense(terms license.Terms, keyFile string, newKey bool) (*license.License, error) {
+	if keyFile == "" {
+		return nil, cmdutil.Usagef("--key FILE is missing; with --new-key it is made")
+	}
+	if newKey {
+		if err := license.CreateKey(keyFile); err != nil && !errors.Is(err, fs.ErrExist) {
+			return nil, err
+		}
+	}
+	key, err := license.ReadKey(keyFile)
+	if err != nil {
+		return nil, cmdutil.Usagef("--key: %w (--new-key makes a key in a new file)", err)
+	}
+	l, err := license.Sign(terms, key)
+	if err != nil {
+		return nil, cmdutil.Coded(cmdutil.ExitUsage, err)
+	}
+	return l, nil
+}

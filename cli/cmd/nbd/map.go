@@ -1,0 +1,129 @@
+package nbd
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/daemon"
+	"pstorage/target/nbd/attach"
+)
+
+const (
+	// defaultDeadTimeout is how long the requests of a mapped disk wait for a server.
+	defaultDeadTimeout = 10 * time.Minute
+	// mostConnections is how many connections a disk may have.
+	mostConnections = 64
+)
+
+// mapOptions are the flags of map.
+type mapOptions struct {
+	servers     serversFlag
+	connections int
+	deadTimeout time.Duration
+	foreground  bool
+	cache       daemon.CacheOptions
+}
+
+func mapCommand(env *cmdutil.Env) *cobra.Command {
+	var o mapOptions
+	cmd := &cobra.Command{
+		Use: "map VOLUME[@SNAPSHOT] [--server ADDR] [--connections N]", Short: "Make a volume a disk of this host",
+		Long: `Make a volume a disk of this host and print its name. A process is left behind that sees to its connections; what it has to say is in
+` + attach.DefaultFolder + `/VOLUME.log. If that process has ended, map the volume again: the disk stays as it is, and is looked after again.
+
+With a read cache (-C) no server is needed: that process serves the disk itself, as a client of the cluster (-c). Each disk needs a file of its own.
+
+For a disk at every boot use the unit pstorage-nbd@.service, which runs it in the foreground.`,
+		Example: `  pstorage-nbd map demo
+  pstorage-nbd map demo --server 10.0.0.1:10809,10.0.0.2:10809 --insecure-network --connections 4
+  pstorage-nbd -c pcs1 map demo -C /mnt/ssd/demo.cache -R 16000`,
+		Args: cmdutil.Exactly("VOLUME"), ValidArgsFunction: cmdutil.First(env.CompleteVolumes),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.check(env); err != nil {
+				return err
+			}
+			if o.cache.Path != "" && cmd.Flags().Changed("server") {
+				return cmdutil.Usagef("-C and --server exclude each other: give the cache to the targetd that serves the disk, or leave --server out")
+			}
+			name := strings.Trim(args[0], "/")
+			if name == "" {
+				return cmdutil.Usagef("a volume needs a name")
+			}
+			if o.foreground {
+				return keepMapped(env, cmd, name, o)
+			}
+			return mapInBackground(cmd.Context(), env, name)
+		},
+	}
+	o.servers.add(cmd)
+	o.cache.Add(cmd)
+	flags := cmd.Flags()
+	flags.IntVar(&o.connections, "connections", min(4, runtime.NumCPU()), "how many connections the disk has, if the server allows several")
+	flags.DurationVar(&o.deadTimeout, "dead-timeout", defaultDeadTimeout, "how long the disk's requests wait when no server can be reached; then they fail")
+	flags.BoolVar(&o.foreground, "foreground", false, "stay until the disk is unmapped")
+	flags.StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
+	return cmd
+}
+
+func (o *mapOptions) check(env *cmdutil.Env) error {
+	switch {
+	case o.connections < 1 || o.connections > mostConnections:
+		return cmdutil.Usagef("--connections %d: must be 1 to %d", o.connections, mostConnections)
+	case o.deadTimeout < time.Second:
+		return cmdutil.Usagef("--dead-timeout %v: must be at least 1s", o.deadTimeout)
+	}
+	if err := o.cache.Check(); err != nil {
+		return err
+	}
+	return o.servers.check(env)
+}
+
+// keepMapped maps a volume and stays as the disk's supervisor.
+func keepMapped(env *cmdutil.Env, cmd *cobra.Command, name string, o mapOptions) error {
+	h, err := daemon.KernelHost()
+	if err != nil {
+		return err
+	}
+	logger, err := env.Logger()
+	if err != nil {
+		return err
+	}
+	m := attach.Mapping{Volume: name, Servers: o.servers.addresses, Connections: o.connections, DeadTimeout: o.deadTimeout, Log: logger}
+	if o.cache.Path != "" {
+		return serveMapped(env, cmd, h, m, o.cache)
+	}
+	if err := daemon.LeaveFolder(); err != nil {
+		return err
+	}
+	ctx, stop := daemon.UntilSignal(cmd.Context())
+	defer stop()
+	return daemon.MapError(h.Map(ctx, m, func(r attach.Record) {
+		fmt.Fprintln(env.Out, r.Device)
+		if err := daemon.Notify(env.Getenv("NOTIFY_SOCKET"), "READY=1"); err != nil {
+			logger.Warn("the service manager was not told", "error", err)
+		}
+	}))
+}
+
+// mapInBackground leaves a process behind that maps the volume, and is the disk's supervisor.
+func mapInBackground(ctx context.Context, env *cmdutil.Env, name string) error {
+	log := filepath.Join(attach.DefaultFolder, url.PathEscape(name)+".log")
+	defer daemon.RepeatNoCache(env, log)()
+	device, supervisor, err := daemon.StartInBackground(ctx, env, log, "--foreground")
+	if err != nil {
+		return err
+	}
+	if env.JSON {
+		return env.Show(map[string]any{"device": device, "keeper": supervisor}, nil)
+	}
+	fmt.Fprintln(env.Out, device)
+	return nil
+}

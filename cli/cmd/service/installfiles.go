@@ -1,0 +1,72 @@
+package service
+
+import (
+	"path"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/manual"
+	"pstorage/cli/packaging"
+)
+
+// InstallFilesCommand is for the Makefile and the packages' scripts.
+func InstallFilesCommand(env *cmdutil.Env, tree func() *cobra.Command) *cobra.Command {
+	var root, prefix, helpers string
+	var remove, configure, identify bool
+	cmd := &cobra.Command{
+		Use: "install-files", Short: "Install the program's other names, its units, manual pages and completions", Hidden: true,
+		Example: "  pstorage install-files --prefix /usr/local\n  pstorage install-files --configure",
+		Args:    cmdutil.Exactly(),
+		RunE: func(*cobra.Command, []string) error {
+			if !path.IsAbs(prefix) || !path.IsAbs(helpers) {
+				return cmdutil.Usagef("--prefix and --helpers must be absolute paths")
+			}
+			defer unix.Umask(unix.Umask(0o022)) // all users read these files
+			if configure {
+				return packaging.Configure(root, identify)
+			}
+			files, err := program(env, tree(), prefix, helpers).Files()
+			switch {
+			case err != nil:
+				return err
+			case remove:
+				return packaging.Uninstall(root, files)
+			}
+			return packaging.Install(root, files)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&root, "destdir", "", "`DIR` to put before all paths")
+	flags.StringVar(&prefix, "prefix", "/usr/local", "`DIR` that has bin/pstorage")
+	flags.StringVar(&helpers, "helpers", "/sbin", "`DIR` for the helpers of mount(8)")
+	flags.BoolVar(&remove, "remove", false, "remove the files")
+	flags.BoolVar(&configure, "configure", false, "only make those files in /etc/pstorage that are missing")
+	flags.BoolVar(&identify, "host-id", false, "with --configure: give a host that was never in a cluster a random host_id")
+	return cmd
+}
+
+// program describes this program for an installation. Its names follow from its commands.
+func program(env *cmdutil.Env, root *cobra.Command, prefix, helpers string) packaging.Program {
+	names := map[string]*cobra.Command{}
+	for _, command := range root.Commands() {
+		if command.IsAvailableCommand() {
+			names[manual.Name(command)] = command
+		}
+	}
+	for name, words := range cmdutil.OwnNames {
+		if command, _, err := root.Find(words); err == nil {
+			names[name] = command
+		}
+	}
+	root.InitDefaultCompletionCmd() // it gets a page, but no name
+	date := time.Now()
+	if seconds, err := strconv.ParseInt(env.Getenv("SOURCE_DATE_EPOCH"), 10, 64); err == nil {
+		date = time.Unix(seconds, 0)
+	}
+	return packaging.Program{Commands: root, Names: names, Prefix: prefix, Helpers: helpers,
+		Edition: manual.Edition{Version: cmdutil.Version, Date: date.UTC().Format(time.DateOnly)}}
+}

@@ -1,0 +1,31 @@
+package transfer
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"pstorage/cli/cmdutil"
+)
+
+// For a raw disk, nothing else tells that its end is missing.
+func TestADiskThatIsSmallerThanItsPartitionsIsWarnedOf(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "disk.img")
+	disk := make([]byte, 1<<20)
+	copy(disk[446:], []byte{0, 0, 0, 0, 0x83, 0, 0, 0, 0, 8, 0, 0, 0, 8, 0, 0}) // from 1 MiB on, 1 MiB
+	disk[510], disk[511] = 0x55, 0xaa
+	if err := os.WriteFile(file, disk, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var said strings.Builder
+	env := &cmdutil.Env{Err: &said}
+	warnOfPartitions(env, file, 2<<20)
+	if said.Len() > 0 {
+		t.Errorf("of a whole one: %s", said.String())
+	}
+	warnOfPartitions(env, file, 1<<20)
+	if !strings.Contains(said.String(), "has 1MB, and its partitions are those of a disk of 2MB") {
+		t.Errorf("%q", said.String())
+	}
+}

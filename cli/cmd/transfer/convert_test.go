@@ -1,0 +1,86 @@
+package transfer_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"pstorage/cli/clitest"
+	"pstorage/cli/cmd/transfer"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/image"
+)
+
+func TestConversionsThatMeanNothingAreRefused(t *testing.T) {
+	s := clitest.NewSession(t)
+	s.Run("", "create", "demo", "-s", "1M")
+	there := filepath.Join(t.TempDir(), "there.img")
+	if err := os.WriteFile(there, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for line, want := range map[string]struct {
+		code int
+		why  string
+	}{
+		"convert a b":                              {cmdutil.ExitUsage, "one of the two"},
+		"convert volume:a volume:b":                {cmdutil.ExitUsage, "one of the two"},
+		"convert volume:demo":                      {cmdutil.ExitUsage, "TO is missing"},
+		"convert volume:demo x --format tape":      {cmdutil.ExitUsage, "raw, qcow2, ploop, vmdk, vhd, vhdx, vdi"},
+		"convert volume:demo x.qcow2.gz":           {cmdutil.ExitUsage, "--format says"},
+		"convert volume:demo -":                    {cmdutil.ExitUsage, "is no pipe"},
+		"convert - volume:x":                       {cmdutil.ExitUsage, "is no pipe"},
+		"convert /nowhere/x.img volume:x":          {cmdutil.ExitFailure, "no such file"},
+		"convert x volume:":                        {cmdutil.ExitUsage, "needs a name"},
+		"convert volume:demo " + there:             {cmdutil.ExitRefused, "there already"},
+		"convert volume:nowhere@x x":               {cmdutil.ExitNotFound, "no such snapshot"},
+		"convert x volume:demo --replicas 1:2:3:4": {cmdutil.ExitUsage, "replicas"},
+	} {
+		if r := s.Run("", strings.Fields(line)...); r.Code != want.code || !strings.Contains(r.Err, want.why) {
+			t.Errorf("%s: exit %d, %s", line, r.Code, r.Err)
+		}
+	}
+}
+
+func TestAConversionThatCannotOpenItsVolumeLeavesNone(t *testing.T) {
+	s, tools := clitest.NewSession(t), t.TempDir()
+	if err := os.WriteFile(filepath.Join(tools, image.Tool), []byte("#!/bin/sh\necho '[{\"virtual-size\": 1048576}]'\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", tools+":"+os.Getenv("PATH"))
+	golden := filepath.Join(tools, "golden.raw")
+	if err := os.WriteFile(golden, make([]byte, 1<<20), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if r := s.Run("", "convert", golden, "volume:golden"); r.Code != cmdutil.ExitUnreachable || len(s.Meta.Files) != 0 {
+		t.Errorf("exit %d, %d volumes are left: %s", r.Code, len(s.Meta.Files), r.Err)
+	}
+}
+
+// A compressed file, or an image whose name says nothing, would become a disk that no client can
+// read.
+func TestFilesThatBeginAsSomethingElseAreNotTakenForDisks(t *testing.T) {
+	dir := t.TempDir()
+	for _, c := range []struct{ name, begins, why string }{
+		{"cloud.img", "QFI\xfb\x00\x00\x00\x03", "is a qcow2 image: --format qcow2 reads it as that"},
+		{"disk.raw", "KDMV", "--format vmdk"},
+		{"disk.qcow2", "vhdxfile", "--format vhdx"},
+		{"disk", "\x1f\x8b\x08", "packed with gzip"},
+		{"disk.qcow2.xz", "\xfd7zXZ\x00", "packed with xz"},
+		{"disk.gz", "in truth plain", "make a disk image of it first"},
+		{"demo", "PSEXPORT", "import takes it"},
+		{"page.img", "<!DOCTYPE html>", "a server has answered"},
+	} {
+		file := filepath.Join(dir, c.name)
+		if err := os.WriteFile(file, append([]byte(c.begins), make([]byte, 4096)...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		s := clitest.NewSession(t)
+		if r := s.Run("", "convert", file, "volume:v"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, c.why) || !strings.Contains(r.Err, "--format raw takes") {
+			t.Errorf("%s: exit %d, %s", c.name, r.Code, r.Err)
+		}
+		if format, err := transfer.ImageFormat("raw", file, true); format.Name != "raw" || err != nil {
+			t.Errorf("%s as it is: %s, %v", c.name, format.Name, err)
+		}
+	}
+}

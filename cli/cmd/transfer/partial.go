@@ -1,0 +1,82 @@
+package transfer
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/cli/cmdutil"
+)
+
+// claimByte is the byte that a process locks in the file that it is writing. qemu-img locks other
+// bytes. A lock on the whole file would block qemu-img on file systems where flock locks bytes too
+// (NFS).
+const claimByte = 1000
+
+// claimTries is how often a file is opened if others remove it at that moment.
+const claimTries = 10
+
+// claimPartial creates a file that will be completed later, or takes over an incomplete one that no
+// process is writing.
+func claimPartial(name string) (*os.File, error) {
+	for range claimTries {
+		f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o666)
+		if err != nil {
+			return nil, err
+		}
+		if !claim(f) {
+			f.Close()
+			return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: another command writes to it", name))
+		}
+		if isStill(name, f) {
+			return f, nil
+		}
+		f.Close()
+	}
+	return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: others make and remove it all the time", name))
+}
+
+// claim locks the file for this process, and reports whether no other process has locked it. The
+// lock ends with the file's descriptor or the process.
+func claim(f *os.File) bool {
+	lock := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart, Start: claimByte, Len: 1}
+	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &lock)
+	return !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EACCES) // on a file system without locks, no process can have one
+}
+
+// isStill reports whether the name still leads to the file.
+func isStill(name string, f *os.File) bool {
+	now, err := os.Lstat(name)
+	if err != nil {
+		return false
+	}
+	was, err := f.Stat()
+	return err == nil && os.SameFile(now, was)
+}
+
+// errClaimed: a process is writing the file.
+var errClaimed = errors.New("another process writes to the file")
+
+// removeAbandoned removes an incomplete file, unless a process is writing it (errClaimed).
+func removeAbandoned(name string) error {
+	f, err := os.OpenFile(name, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if !claim(f) {
+		return fmt.Errorf("%s: %w", name, errClaimed)
+	}
+	if !isStill(name, f) {
+		return nil
+	}
+	return os.Remove(name)
+}

@@ -1,0 +1,145 @@
+package cmdutil
+
+import (
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/size"
+	"pstorage/blockstore/block"
+	"pstorage/target/fuse"
+)
+
+// Version is what the program calls itself. Main sets it.
+var Version = "dev"
+
+// WithPort adds a default port to HOST.
+func WithPort(address string, port int) (string, error) {
+	if _, _, err := net.SplitHostPort(address); err == nil {
+		return address, nil
+	}
+	host := address
+	if in, ok := strings.CutPrefix(address, "["); ok && strings.HasSuffix(in, "]") {
+		host = strings.TrimSuffix(in, "]")
+	}
+	if net.ParseIP(host) == nil && host != "localhost" {
+		return "", Usagef("%q is not an address: HOST or HOST:PORT (example: 127.0.0.1:%d)", address, port)
+	}
+	return net.JoinHostPort(host, strconv.Itoa(port)), nil
+}
+
+// mountHelper is the name by which mount(8) starts this program.
+const mountHelper = "mount." + fuse.TypeName
+
+// VolumePath returns the path of a volume in the namespace.
+func VolumePath(name string) (string, error) {
+	path := "/" + strings.Trim(name, "/")
+	if path == "/" {
+		return "", Usagef("a volume needs a name")
+	}
+	return path, nil
+}
+
+// NewPath is volumePath for a new volume or folder. It refuses spaces around a name: they are a
+// mistake that is invisible in a list. Existing names with such spaces can still be used.
+func NewPath(name string) (string, error) {
+	path, err := VolumePath(name)
+	for part := range strings.SplitSeq(path, "/") {
+		if err == nil && part != strings.TrimSpace(part) {
+			err = Usagef("%q: a name neither begins nor ends with a space", name)
+		}
+	}
+	return path, err
+}
+
+func VolumePaths(names []string) (paths []string, err error) {
+	for _, name := range names {
+		path, err := VolumePath(name)
+		if err != nil {
+			return nil, err
+		}
+		paths = append(paths, path)
+	}
+	return paths, nil
+}
+
+// ParseVolumeSize parses the size of a volume, which must be a multiple of the sector size.
+func ParseVolumeSize(text string) (uint64, error) {
+	if text == "" {
+		return 0, Usagef("how large? Give the size with -s, for example: -s 10G")
+	}
+	n, err := size.Parse(text)
+	if err != nil {
+		return 0, Coded(ExitUsage, err)
+	}
+	if n == 0 || n%block.SectorSize != 0 {
+		return 0, Usagef("size %s: must be a multiple of %d bytes, and not 0", text, block.SectorSize)
+	}
+	return n, nil
+}
+
+const ProgramName = "pstorage"
+
+// OwnNames are other names of the binary, and the sub-commands that they stand for.
+var OwnNames = map[string][]string{
+	"ploop": {"ploop"}, "mount.ploop": {"ploop", "mount.ploop"}, "shaman": {"shaman"}, mountHelper: {"mount"},
+	"prepare_pstorage_drive": {"prepare-drive"},
+}
+
+// Exactly requires the named arguments and no others.
+func Exactly(names ...string) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		switch {
+		case len(args) < len(names):
+			return Usagef("%s is missing", names[len(args)])
+		case len(args) > len(names):
+			return Usagef("unexpected argument %q", args[len(names)])
+		}
+		return nil
+	}
+}
+
+// AtLeast requires the named arguments and allows more.
+func AtLeast(names ...string) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		if len(args) < len(names) {
+			return Usagef("%s is missing", names[len(args)])
+		}
+		return nil
+	}
+}
+
+// AtMost allows up to n arguments.
+func AtMost(n int) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		if len(args) > n {
+			return Usagef("unexpected argument %q", args[n])
+		}
+		return nil
+	}
+}
+
+// DaemonFlags adds the flags of every command that listens.
+func (env *Env) DaemonFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&env.Insecure, "insecure-network", false, "listen on, and connect to, addresses other than loopback, although connections may be neither encrypted nor authenticated")
+	cmd.Flags().StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
+}
+
+// DefaultRoomWait is shorter than the time that clients wait: by default, Linux gives up a SCSI
+// command after 30 s.
+const DefaultRoomWait = 20 * time.Second
+
+// RoomFlag adds --fail-on-nospace. Without a value it means at once.
+func RoomFlag(cmd *cobra.Command, wait *time.Duration) {
+	const name = "fail-on-nospace"
+	cmd.Flags().DurationVar(wait, name, DefaultRoomWait, "have writes fail that find the cluster full, after `TIME`, or at once if none is given (--fail-on-nospace=5m)")
+	cmd.Flags().Lookup(name).NoOptDefVal = "0s"
+}
+
+// MetricsFlag adds --metrics.
+func MetricsFlag(cmd *cobra.Command, address *string) {
+	cmd.Flags().StringVar(address, "metrics", "", "serve Prometheus /metrics and /debug/pprof at `ADDR`, HOST:PORT")
+}

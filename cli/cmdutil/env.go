@@ -1,0 +1,166 @@
+package cmdutil
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"pstorage/cli/print"
+	"pstorage/meta/client"
+	"pstorage/meta/hapb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/networks"
+	"pstorage/meta/targetpb"
+)
+
+// DefaultCallTime limits a command's calls to the metadata servers.
+const DefaultCallTime = 15 * time.Second
+
+// Env is one run of the program: its streams, and the flags that all commands share.
+type Env struct {
+	In           io.Reader
+	Out, Err     io.Writer
+	Getenv       func(string) string
+	Interactive  bool
+	ReadPassword func() ([]byte, error)
+	// Ask and askPassword take the place of the terminal when the web console runs a command.
+	Ask         func(question string) (yes bool)
+	AskPassword func() []byte
+	// Connect returns a client of the metadata servers, and the closer of its connections.
+	Connect func(env *Env) (metapb.MetaClient, io.Closer, error)
+	// ConnectTargets is connect for the registry of iSCSI targets.
+	ConnectTargets func(env *Env) (targetpb.TargetsClient, io.Closer, error)
+	// AskNetworks asks the cluster which networks it has.
+	AskNetworks func(ctx context.Context, env *Env) (networks.Texts, error)
+	// ConnectHA is connect for high availability.
+	ConnectHA func(env *Env) (hapb.HAClient, io.Closer, error)
+	// Answers reports whether a metadata server runs at an address for clients.
+	Answers func(ctx context.Context, address string) bool
+	// Hold opens volumes that no client has open, while a snapshot of them is taken.
+	Hold func(ctx context.Context, env *Env, meta metapb.MetaClient, paths []string) (io.Closer, error)
+	// StartCleaner starts the process that removes temporary resources if this one is killed. Nil:
+	// there is none.
+	StartCleaner func(env *Env) (io.WriteCloser, error)
+	// Execute runs another command line of this program, and returns its exit code.
+	Execute func(ctx context.Context, env *Env, args []string) int
+	// Hint adds what this host knows to the message that metadata servers do not answer.
+	Hint func(env *Env, s client.Silence) string
+	Args []string       // the command line, without the program's name
+	Left io.WriteCloser // standard input of that process, if it was started
+
+	Silence  atomic.Value // text: why the metadata servers have not answered a call, if the reason is known
+	Cluster  string
+	Servers  []string
+	JSON     bool
+	Timeout  time.Duration
+	Insecure bool
+	Closed   func() (bool, error) // whether the cluster protects the connections that the command makes others reach; nil: it does not
+	LogLevel string
+}
+
+// Root returns the folder below which all absolute paths of configuration and state lie.
+func (env *Env) Root() string { return env.Getenv("PSTORAGE_ROOT") }
+
+// Show writes a view as JSON if --json was given, and otherwise as text.
+func (env *Env) Show(view any, text func(io.Writer) error) error {
+	if env.JSON {
+		return print.JSON(env.Out, view)
+	}
+	return text(env.Out)
+}
+
+// Say writes a sentence for people. With --json it writes nothing, since the exit code says as
+// much.
+func (env *Env) Say(format string, args ...any) {
+	if !env.JSON {
+		fmt.Fprintf(env.Out, format+"\n", print.OneLine(args)...)
+	}
+}
+
+// WithMeta calls f with a client of the metadata servers.
+func (env *Env) WithMeta(cmd *cobra.Command, f func(context.Context, metapb.MetaClient) error) error {
+	client, closer, err := env.Connect(env)
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	ctx, cancel := context.WithTimeout(cmd.Context(), env.Timeout)
+	defer cancel()
+	return f(ctx, client)
+}
+
+// Lookup describes a volume or folder. It has a time limit, for commands without one.
+func (env *Env) Lookup(ctx context.Context, meta metapb.MetaClient, path string) (*metapb.FileInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, env.Timeout)
+	defer cancel()
+	return meta.Lookup(ctx, &metapb.LookupRequest{Path: path})
+}
+
+// Logger returns a logger that writes to standard error.
+func (env *Env) Logger() (*slog.Logger, error) { return env.LoggerTo(env.Err) }
+
+func (env *Env) LoggerTo(w io.Writer) (*slog.Logger, error) {
+	logger, err := newLogger(w, env.LogLevel)
+	if err != nil {
+		return nil, Usagef("--log-level %q: must be debug, info, warn or error", env.LogLevel)
+	}
+	return logger, nil
+}
+
+// NeedCluster fails if no cluster was named. It is for commands that store or look up something
+// under the cluster's name.
+func (env *Env) NeedCluster() error {
+	if env.Cluster == "" {
+		return Usagef("which cluster? Name it with -c, for example: pstorage -c pcs1 ...")
+	}
+	return nil
+}
+
+// Absolute returns the absolute path of a folder, which stays valid wherever a daemon is started.
+func Absolute(dir string) (string, error) {
+	if dir == "" {
+		return "", Usagef("which folder? Name it with -r DIR")
+	}
+	return filepath.Abs(dir)
+}
+
+// DataHome returns the folder for a user's own data.
+func (env *Env) DataHome() (string, error) {
+	if dir := env.Getenv("XDG_DATA_HOME"); dir != "" {
+		return filepath.Join(dir, "pstorage"), nil
+	}
+	if dir := env.Getenv("HOME"); dir != "" {
+		return filepath.Join(dir, ".local/share/pstorage"), nil
+	}
+	return "", Usagef("where to keep the data? Name a folder with --data DIR")
+}
+
+// MakeFolder makes a folder that only its owner can read.
+func MakeFolder(dir string) error { return os.MkdirAll(dir, 0o700) }
+
+func IsFolder(dir string) bool {
+	info, err := os.Stat(dir)
+	return err == nil && info.IsDir()
+}
+
+// newLogger returns a logger that writes text lines from a level on: debug, info, warn or error.
+func newLogger(w io.Writer, level string) (*slog.Logger, error) {
+	var l slog.Level
+	if err := l.UnmarshalText([]byte(level)); err != nil {
+		return nil, err
+	}
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l})), nil
+}
+
+func (env *Env) OutIsTerminal() bool {
+	f, ok := print.Unescaped(env.Out).(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}

@@ -1,0 +1,21 @@
+package cmdutil
+
+import (
+	"os"
+	"testing"
+)
+
+// Earlier versions have registered targets under the host's name, whatever it is. The first daemon
+// that reports its identity with this name gets them.
+func TestTargetsWereRegisteredByTheHostsName(t *testing.T) {
+	root := t.TempDir()
+	env := &Env{Getenv: func(string) string { return root }}
+	want, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	here, err := env.ThisHost()
+	if err != nil || here.Name != want || here.Shown != want || here.ID == "" || here.Boot == "" {
+		t.Errorf("%+v, %v", here, err)
+	}
+}

@@ -1,0 +1,133 @@
+package cmdutil
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// synonyms are names that other tools use for the same command.
+var synonyms = [][]string{
+	{"ls", "list", "show"},
+	{"rm", "delete", "remove", "del", "destroy"},
+	{"create", "add", "new"},
+	{"resize", "grow", "extend", "expand"},
+	{"stat", "status", "health"},
+	{"map", "attach", "connect"},
+	{"unmap", "detach", "disconnect"},
+	{"switch", "rollback", "revert", "restore"},
+	{"config", "get-config", "set-config"},
+}
+
+// UnknownCommand handles a name that is no sub-command of cmd.
+func (env *Env) UnknownCommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	message := fmt.Sprintf("there is no command %q", args[0])
+	if near := meant(cmd, args[0]); len(near) > 0 {
+		message += "; did you mean " + strings.Join(near, ", ") + "?"
+	}
+	return Usagef("%s", message)
+}
+
+// WrongFlag explains a flag that cannot be parsed. After the name of an unknown command, it reports
+// the name instead, since the flag belongs to that command.
+func (env *Env) WrongFlag(cmd *cobra.Command, err error) error {
+	if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 {
+		return env.UnknownCommand(cmd, cmd.Flags().Args())
+	}
+	if strings.Contains(err.Error(), "missing unit in duration") {
+		return Usagef("%w (examples: 5s, 2m)", err)
+	}
+	name, unknown := strings.CutPrefix(err.Error(), "unknown flag: --")
+	if !unknown {
+		return Coded(ExitUsage, err)
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
+	if near := alike(name, names); len(near) > 0 {
+		return Usagef("%w; did you mean --%s?", err, strings.Join(near, ", --"))
+	}
+	return Coded(ExitUsage, err)
+}
+
+// meant returns the sub-commands of cmd that mean the same as the name, or else those with similar
+// names.
+func meant(cmd *cobra.Command, name string) (names []string) {
+	var all []string
+	for _, c := range cmd.Commands() {
+		if c.IsAvailableCommand() {
+			all = append(all, c.Name())
+		}
+	}
+	for _, group := range synonyms {
+		if !slices.Contains(group, name) {
+			continue
+		}
+		for _, known := range all {
+			if slices.Contains(group, known) {
+				names = append(names, known)
+			}
+		}
+	}
+	if len(names) == 0 {
+		names = alike(name, all)
+	}
+	return names
+}
+
+// alike returns the names that begin with the given one, or else those with the fewest typing
+// errors, at most one for every three letters.
+func alike(name string, names []string) (near []string) {
+	name = strings.ToLower(name)
+	for _, n := range names {
+		if name != "" && strings.HasPrefix(n, name) {
+			near = append(near, n)
+		}
+	}
+	if len(near) > 0 {
+		return near
+	}
+	least := max(1, len(name)/3) + 1
+	for _, n := range names {
+		switch d := Slips(name, n); {
+		case d < least:
+			least, near = d, []string{n}
+		case d == least && len(near) > 0:
+			near = append(near, n)
+		}
+	}
+	return near
+}
+
+// Slips counts the typing errors between two words: letters that are missing, added, changed, or
+// swapped with a neighbour.
+func Slips(a, b string) int {
+	before, last, row := []int(nil), make([]int, len(b)+1), make([]int, len(b)+1)
+	for j := range last {
+		last[j] = j
+	}
+	for i := range len(a) {
+		row[0] = i + 1
+		for j := range len(b) {
+			changed := 1
+			if a[i] == b[j] {
+				changed = 0
+			}
+			row[j+1] = min(last[j+1]+1, row[j]+1, last[j]+changed)
+			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
+				row[j+1] = min(row[j+1], before[j-1]+1)
+			}
+		}
+		before, last, row = last, row, make([]int, len(b)+1)
+	}
+	return last[len(b)]
+}

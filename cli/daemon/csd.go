@@ -1,0 +1,117 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cs"
+	"pstorage/cs/store"
+)
+
+func CSCommand(env *cmdutil.Env) *cobra.Command {
+	var dir, address, metrics string
+	var given host.CSPlace
+	var removed removedExit
+	cmd := &cobra.Command{
+		Use: "csd -r DIR", Short: "Run a chunk server",
+		Long: `Run the chunk server made in a folder with make-cs, until SIGTERM.
+
+The address given with -a is remembered. Where this machine has other addresses than before, the server follows, if it is clear which one is in the place of the old one; else it says so, and needs -a.`,
+		Example: "  pstorage -c pcs1 csd -r /pstorage/pcs1-cs\n  pstorage -c pcs1 csd -r /pstorage/pcs1-cs --metrics 127.0.0.1:9101",
+		Args:    cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			dir, err := host.OwnFolder(env, dir, "cs")
+			if err != nil {
+				return err
+			}
+			env.Closed = func() (bool, error) { return cs.IsClosed(dir), nil }
+			mds, err := env.Addresses()
+			if err != nil {
+				return err
+			}
+			now, err := host.AddressNow(cmd.Context(), env, dir, address, mds)
+			if err != nil {
+				return err
+			}
+			if err := env.CheckAddresses(now); err != nil {
+				return err
+			}
+			cluster, _ := host.ClusterOf(dir, "cs")
+			d := Process{App: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
+			err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
+				where, err := host.ApplyPlace(env, dir, given)
+				if err != nil {
+					return nil, err
+				}
+				r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
+				if err == nil && address != "" {
+					if err := (host.SavedAddress{Address: address}).Save(dir); err != nil {
+						h.Logger.Warn("the address cannot be remembered: give it again with -a at the next start", "error", err)
+					}
+				}
+				if err == nil && address == "" {
+					r.moved = readdressed(ctx, now, func() (string, error) { return host.AddressNow(ctx, env, dir, "", mds) })
+				}
+				return r, err
+			})
+			if errors.Is(err, cs.ErrRemoved) {
+				err = errors.Join(err, host.Retire(cmd.Context(), env, cluster, dir))
+			}
+			return removed.mark(err)
+		},
+	}
+	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
+	cmd.Flags().StringVarP(&address, "address", "a", "", "`HOST:PORT` instead of the one before, remembered")
+	cmd.Flags().StringVar(&given.Host, "host", "", "`NAME` of the machine for failure domains, remembered; auto: what the machine is called")
+	cmd.Flags().StringVar(&given.Location, "location", "", "`ROOM.ROW.RACK`, remembered; auto: what /etc/pstorage/location says")
+	removed.add(cmd)
+	cmdutil.MetricsFlag(cmd, &metrics)
+	env.DaemonFlags(cmd)
+	return cmd
+}
+
+func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config) (*Service, error) {
+	config.Networks = (&host.FollowNetworks{App: env, Log: h.Logger}).Learn
+	config.Learned, config.Resolve = env.SaveAddresses(h.Logger), env.Follow()
+	config.Logger, config.Registry, config.InsecureNetwork, config.Version = h.Logger, h.Registry, env.Insecure, cmdutil.Version
+	config.Connected = h.attend
+	if id, err := cs.LoadIdentity(config.Dir); err == nil { // else Start says what is wrong
+		h.self.Daemon.Number = uint64(id.Server)
+	}
+	config.Disks = h.disks
+	told := false
+	config.Replaying = func(done, total int64) {
+		told = true
+		h.notify(Starting(views.Replay{Done: uint64(done), Total: uint64(total)}.String()))
+	}
+	server, err := cs.Start(ctx, config)
+	if told {
+		h.notify(Started)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("chunk server in %s: %w", config.Dir, ExplainJournal(config.Dir, err))
+	}
+	return &Service{Urls: []string{fmt.Sprintf("cs %d %s", server.ID(), server.Addr())}, Close: server.Close,
+		Busy: whileSyncing(server.Failed()), Failed: server.Failed()}, nil
+}
+
+// ExplainJournal says what to do about a journal that cannot be used.
+func ExplainJournal(dir string, err error) error {
+	switch {
+	case errors.Is(err, store.ErrJournal):
+		return fmt.Errorf("%w\nbring its disk back, or give the journal up: pstorage configure-cs -r %s -d --force", err, dir)
+	case errors.Is(err, store.ErrJournalBusy):
+		return fmt.Errorf("%w\nkeep the journal: it may be all that has some writes. Mend this (where space is short, make room), and start again", err)
+	case errors.Is(err, store.ErrHasJournal), errors.Is(err, fs.ErrExist):
+		return cmdutil.Coded(cmdutil.ExitRefused, err)
+	}
+	return err
+}

@@ -1,0 +1,107 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/blockstore"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/notify"
+	"pstorage/cs/smart"
+	"pstorage/meta"
+	"pstorage/meta/client"
+	"pstorage/meta/discovery"
+	"pstorage/meta/discovery/zeroconf"
+	"pstorage/meta/events"
+)
+
+// announceMDS announces the metadata server in a folder on its network, so that other machines find
+// it. The function that it returns ends the announcement and closes the server. A server that
+// cannot be announced still runs.
+func announceMDS(dir string, log *slog.Logger, closeServer func() error) func() error {
+	cluster, nameErr := meta.ClusterOf(dir)
+	address, addressErr := meta.AddressOf(dir)
+	at, parseErr := netip.ParseAddrPort(address)
+	err := errors.Join(nameErr, addressErr, parseErr)
+	var announcement *zeroconf.Announcement
+	if err == nil {
+		announcement, err = zeroconf.Announce(zeroconf.Server{Cluster: cluster, Address: at})
+	}
+	if err != nil {
+		log.Warn("the metadata server is not announced by zeroconf", "error", err)
+		return closeServer
+	}
+	return func() error { return errors.Join(announcement.Close(), closeServer()) }
+}
+
+// receivers returns those who get a cluster's events from a metadata server on this machine.
+func receivers(env *cmdutil.Env, cluster string) events.Receivers {
+	return notify.FromFile(filepath.Join(discovery.Paths(env.Root(), cluster).Etc, notify.FileName), cluster)
+}
+
+func MDSCommand(env *cmdutil.Env) *cobra.Command {
+	var dir, address, metrics string
+	var announced bool
+	var console ConsoleFlag
+	var removed removedExit
+	cmd := &cobra.Command{
+		Use: "mdsd -r DIR [-a HOST[:PORT]]", Short: "Run a metadata server",
+		Long: `Run the metadata server made in a folder with make-mds, until SIGTERM.
+
+One whose machine has another address now is started with that (-a), which it keeps. The others have to run, and follow it. If several have moved: configure-mds.`,
+		Example: "  pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds\n  pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds -a 10.10.20.2",
+		Args:    cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			dir, err := host.OwnFolder(env, dir, "mds")
+			if err = cmp.Or(err, console.Check()); err != nil {
+				return err
+			}
+			d := Process{App: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
+			err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
+				if err := host.SettleMDS(ctx, env, dir, address, h.Logger); err != nil {
+					return nil, err
+				}
+				server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure, Machine: env.MachineIn(host.ClusterName(dir)), Report: h.self.Write,
+					Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
+					TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger})})
+				if err != nil {
+					return nil, fmt.Errorf("metadata server in %s: %w", dir, host.ExplainMDS(dir, err))
+				}
+				h.self.State = func() (any, error) { return server.Describe() }
+				leader, err := client.New([]string{server.ClientAddr()}, client.WithCluster(host.ClusterName(dir)))
+				if err != nil {
+					return nil, errors.Join(err, server.Close())
+				}
+				h.self.Daemon.Number = uint64(server.ID())
+				h.attend(leader)
+				h.disks.Watch(smart.Metadata, server.ID(), dir)
+				r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(), Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
+				if at, err := meta.AddressOf(dir); err == nil && address == "" {
+					r.moved = readdressed(ctx, at, nextOfMDS(dir))
+				}
+				serveConsole(env, webConsole{at: console, server: server, cluster: host.ClusterName(dir), flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
+				if announced {
+					r.Close = announceMDS(dir, h.Logger, r.Close)
+				}
+				return r, nil
+			})
+			return removed.mark(err)
+		},
+	}
+	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
+	cmd.Flags().StringVarP(&address, "address", "a", "", "new `HOST[:PORT]`, remembered (default: the one that it has)")
+	cmd.Flags().BoolVar(&announced, "zeroconf", false, "announce the cluster's name and this address on the network that the server listens on")
+	console.add(cmd)
+	removed.add(cmd)
+	cmdutil.MetricsFlag(cmd, &metrics)
+	env.DaemonFlags(cmd)
+	return cmd
+}

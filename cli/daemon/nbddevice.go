@@ -1,0 +1,91 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/target/nbd"
+	"pstorage/target/nbd/attach"
+)
+
+// LocalNBD is where targetd serves NBD by default.
+const LocalNBD = "127.0.0.1:10809"
+
+// backendKernel is the first kernel that tells which volume a disk maps.
+var backendKernel = Kernel{Major: 5, Minor: 14}
+
+// KernelHost returns this machine, whose kernel maps volumes. It loads the kernel module if
+// necessary.
+func KernelHost() (*attach.Host, error) {
+	kernel, err := attach.LoadNetlink()
+	if err != nil {
+		return nil, err
+	}
+	running, known := ThisKernel()
+	return &attach.Host{Kernel: kernel, Sysfs: attach.DefaultSysfs, Dev: attach.DefaultDev, Folder: attach.DefaultFolder, Links: attach.DefaultLinks,
+		NoBackendName: known && running.Before(backendKernel)}, nil
+}
+
+// MapError returns an error of mapping with its exit code.
+func MapError(err error) error {
+	switch {
+	case errors.Is(err, nbd.ErrRefused): // one server refuses: the others may not have the export
+		return cmdutil.Coded(cmdutil.ExitUnreachable, err)
+	case errors.Is(err, attach.ErrNotMapped), notExported(err):
+		return cmdutil.Coded(cmdutil.ExitNotFound, err)
+	case errors.Is(err, attach.ErrMapped), errors.Is(err, attach.ErrInUse):
+		return cmdutil.Coded(cmdutil.ExitRefused, err)
+	}
+	return err
+}
+
+// notExported reports whether all servers have answered that they have no such export for the
+// kernel, which cannot encrypt. A server that does not answer may have it.
+func notExported(err error) bool {
+	if several, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(several.Unwrap(), func(one error) bool { return !notExported(one) })
+	}
+	return errors.Is(err, nbd.ErrNoExport) || errors.Is(err, nbd.ErrNeedsTLS)
+}
+
+// flushNoticeTime is after what time unmap tells the user that it is waiting for the flush.
+const flushNoticeTime = time.Second
+
+// FlushInChild flushes a disk in another process. A process that waits for a disk cannot end,
+// whatever signal it gets, before the server has answered.
+func FlushInChild(env *cmdutil.Env) func(context.Context, string, bool) error {
+	return func(ctx context.Context, device string, readOnly bool) error {
+		program, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		var said bytes.Buffer
+		child := exec.CommandContext(ctx, program, "nbd", FlushName, device, fmt.Sprintf("--read-only=%v", readOnly))
+		child.Args[0] = cmdutil.ProgramName
+		child.Stderr, child.Dir, child.SysProcAttr = &said, "/", &syscall.SysProcAttr{Setsid: true}
+		told := time.AfterFunc(flushNoticeTime, func() {
+			fmt.Fprintf(env.Err, "waiting for the server to take what was written to %s; ctrl-C leaves the disk mapped, unmap --force gives up what is not there yet\n", device)
+		})
+		defer told.Stop()
+		err = child.Run()
+		var ended *exec.ExitError
+		switch {
+		case errors.As(err, &ended) && ended.ExitCode() == cmdutil.ExitRefused:
+			return fmt.Errorf("%s: %w", device, attach.ErrInUse)
+		case errors.As(err, &ended) && said.Len() > 0:
+			return errors.New(strings.TrimSpace(strings.TrimPrefix(said.String(), cmdutil.ProgramName+": ")))
+		}
+		return err
+	}
+}
+
+const FlushName = "flush-device"

@@ -1,0 +1,64 @@
+package daemon
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/target/nbd"
+)
+
+// NBDFlags say at which addresses NBD is served, and how it is encrypted.
+type NBDFlags struct {
+	Addresses    []string
+	tls          string
+	certificates string
+	anonymous    bool
+	only         bool
+}
+
+func (f *NBDFlags) Add(cmd *cobra.Command, addresses ...string) {
+	flags := cmd.Flags()
+	flags.StringSliceVar(&f.Addresses, "nbd", addresses, "`ADDR` for NBD, HOST:PORT or unix:PATH; several apart by commas; empty: none")
+	flags.StringVar(&f.tls, "nbd-tls", "off", "encryption of NBD: off, allow or require")
+	flags.StringVar(&f.certificates, "nbd-tls-certificates", "", "`DIR` with server-cert.pem, server-key.pem and ca-cert.pem, which signs the certificates that clients show")
+	flags.BoolVar(&f.anonymous, "nbd-tls-anonymous", false, "encrypt, but let clients in without a certificate")
+}
+
+// addExports adds the flags for the front ends of a cluster.
+func (f *NBDFlags) addExports(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.only, "nbd-only-exports", false, "serve over NBD what was exported (pstorage nbd export), and nothing else")
+}
+
+// tlsModes are the values of --nbd-tls.
+var tlsModes = []string{nbd.TLSOff: "off", nbd.TLSAllow: "allow", nbd.TLSRequire: "require"}
+
+// Check checks the flags before anything is created. Addresses other than loopback require that
+// clients are authenticated.
+func (f *NBDFlags) Check(env *cmdutil.Env) (t nbd.TLS, err error) {
+	mode := slices.Index(tlsModes, f.tls)
+	switch {
+	case mode < 0:
+		return t, cmdutil.Usagef("--nbd-tls %s: must be one of %s", f.tls, strings.Join(tlsModes, ", "))
+	case mode > 0 && f.certificates == "":
+		return t, cmdutil.Usagef("--nbd-tls %s needs --nbd-tls-certificates", f.tls)
+	case mode == 0 && (f.certificates != "" || f.anonymous):
+		return t, cmdutil.Usagef("certificates are of no use without --nbd-tls allow or require")
+	}
+	if t.Mode = nbd.TLSMode(mode); mode > 0 {
+		if t.Config, err = nbd.Certificates(f.certificates, f.anonymous); err != nil {
+			return t, err
+		}
+	}
+	for _, address := range f.Addresses {
+		if strings.HasPrefix(address, "unix:") || address == "" {
+			continue
+		}
+		if err := cmdutil.CheckAddress(address, env.Insecure || t.Authenticates()); err != nil {
+			return t, cmdutil.Coded(cmdutil.ExitUsage, err)
+		}
+	}
+	return t, nil
+}

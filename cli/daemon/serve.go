@@ -1,0 +1,201 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
+	"pstorage/cli/print"
+	"pstorage/cli/report"
+	"pstorage/cs/smart"
+	"pstorage/meta/lockfile"
+	"pstorage/target"
+)
+
+// CloseTime is how long a daemon may take to end. systemd, or a script that stops it, expects that
+// within 5 s. A daemon whose flush waits for slow disks takes longer, and notifies systemd.
+const CloseTime = 4500 * time.Millisecond
+
+// Runtime is what a service gets from its process.
+type Runtime struct {
+	Logger   *slog.Logger
+	Registry *prometheus.Registry
+	notify   func(state string) // tells the service manager
+	self     *report.Process    // what the process can tell about itself
+	disks    *smart.Monitor     // is told the folders of the service
+}
+
+// Service is a service that was started.
+type Service struct {
+	Urls    []string // one line for each address
+	console string   // address of the web console; empty: there is none
+	Close   func() error
+	Busy    func() bool     // reports whether close waits for disks that are slow, but work; nil: never
+	Failed  <-chan struct{} // closed when the service cannot continue; close returns the reason. nil: it never is
+	moved   <-chan struct{} // closed when it has to be started again (readdressed). nil: it never is
+}
+
+// Process is the common part of the commands that run until a signal ends them.
+type Process struct {
+	App      *cmdutil.Env
+	Cluster  string // whose certificate of this machine it renews; empty: none
+	Name     string // tells it from other daemons of its kind on this machine
+	Lock     string // path of the file to lock; empty: none
+	Services int    // number of daemons in this process
+	Metrics  string // address of the metrics page; empty: none
+	// Until returns the context in which the service runs; nil: until a signal ends it.
+	Until func(context.Context) (context.Context, context.CancelFunc)
+}
+
+// Run starts the service, reports that, and closes the service when a signal arrives.
+func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*Service, error)) error {
+	recent := &report.Recent{}
+	logger, err := d.App.LoggerTo(io.MultiWriter(recent, d.App.Err))
+	if err != nil {
+		return err
+	}
+	WarnOfKernel(logger)
+	LimitMemory(d.Services, d.App.Getenv)
+	if d.Lock != "" {
+		lock, err := lockfile.Take(d.Lock)
+		if err != nil {
+			return fmt.Errorf("cannot start: %w", err)
+		}
+		defer lock.Release()
+	}
+	if d.Until == nil {
+		d.Until = UntilSignal
+	}
+	ctx, stop := d.Until(cmd.Context())
+	defer stop()
+	registry := NewRegistry()
+	h := Runtime{logger, registry, func(state string) {
+		if err := Notify(d.App.Getenv("NOTIFY_SOCKET"), state); err != nil {
+			logger.Warn("service manager", "error", err)
+		}
+	}, report.NewProcess(cmd.Name(), d.Name, cmdutil.Version, recent, registry), d.diskMonitor(cmd.Name(), logger)}
+	if d.Metrics != "" {
+		metrics, err := ServeMetrics(d.Metrics, d.App.Insecure, h.Registry, logger)
+		if err != nil {
+			return fmt.Errorf("metrics: %w", err)
+		}
+		defer metrics.Close()
+		logger.Info("metrics page", "url", "http://"+metrics.Addr()+"/metrics")
+		h.self.Daemon.Metrics = metrics.Addr()
+	}
+	if d.Cluster != "" {
+		if err := h.self.Listen(ctx, host.ReportSockets(d.App, d.Cluster), logger); err != nil {
+			logger.Info("make-report cannot ask this process without the metadata servers", "error", err)
+		}
+		certificate := d.App.Certificate(ctx, d.Cluster, logger)
+		certificate.Renew(ctx)
+		go certificate.Keep(ctx)
+		h.self.Expires = certificate.Expires
+	}
+	service, err := start(ctx, h)
+	if err != nil {
+		return interrupted(ctx, err)
+	}
+	go h.disks.Run(ctx)
+	return d.untilSignal(ctx, h, service)
+}
+
+// interrupted returns nil if a signal has ended the start, since that is not a failure.
+func interrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		return nil
+	}
+	return err
+}
+
+func (d Process) untilSignal(ctx context.Context, h Runtime, service *Service) error {
+	printReady(d.App, service.Urls, service.console)
+	h.notify(Ready)
+	var reason error
+	select {
+	case <-ctx.Done():
+	case <-service.Failed:
+	case <-service.moved:
+		reason = errReaddressed
+	}
+	h.notify(Stopping)
+	h.Logger.Info("stopping")
+	h.self.Leave(ctx.Err() != nil)
+	return errors.Join(reason, closeWithin(CloseTime, service.Close, h.extending(service.Busy)))
+}
+
+// extending returns busy, which also has the service manager wait longer while it reports true.
+func (h Runtime) extending(busy func() bool) func() bool {
+	if busy == nil {
+		return nil
+	}
+	logOnce := sync.OnceFunc(func() { h.Logger.Info("waiting for chunk servers to write data to disk") })
+	return func() bool {
+		if !busy() {
+			return false
+		}
+		logOnce()
+		h.notify(Flushing)
+		return true
+	}
+}
+
+// syncTimeout is how much longer than closeTime a chunk server may take to sync its dirty data.
+const syncTimeout = 30 * time.Second
+
+// whileSyncing is running.busy for chunk servers. A sync shows no progress, so it reports true for
+// syncTimeout from its first call, unless the server has failed.
+func whileSyncing(failed <-chan struct{}) func() bool {
+	began := sync.OnceValue(time.Now)
+	return func() bool {
+		select {
+		case <-failed:
+			return false
+		default:
+			return time.Since(began()) < syncTimeout
+		}
+	}
+}
+
+// PrintURLs prints the addresses of the service, and then that it is ready.
+func PrintURLs(env *cmdutil.Env, ways []string) { printReady(env, ways, "") }
+
+// printReady is printURLs for a service that may have a web console. Its address comes last, since
+// scripts take all lines before "ready" for ways to volumes.
+func printReady(env *cmdutil.Env, ways []string, console string) {
+	view, lines := map[string]any{"ready": true, "ways": ways}, append(ways[:len(ways):len(ways)], "ready")
+	if console != "" {
+		view["console"], lines = console, append(lines, console)
+	}
+	if env.JSON {
+		_ = print.JSON(env.Out, view)
+		return
+	}
+	fmt.Fprintln(env.Out, strings.Join(lines, "\n"))
+}
+
+// closeWithin gives up if closing hangs. The process is about to end, and no acknowledged write
+// depends on an orderly end.
+func closeWithin(limit time.Duration, closeAll func() error, busy func() bool) error {
+	began := time.Now()
+	done := make(chan error, 1)
+	go func() { done <- closeAll() }()
+	ctx, cancel := target.WhileBusy(context.Background(), limit, busy)
+	defer cancel()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("not everything had stopped after %v; it will recover at the next start", time.Since(began).Round(100*time.Millisecond))
+	}
+}

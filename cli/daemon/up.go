@@ -1,0 +1,186 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/console/view"
+	"pstorage/cli/embedded"
+	"pstorage/meta/discovery"
+	"pstorage/target/iscsi"
+)
+
+// upFlags are the flags of up, as given.
+type upFlags struct {
+	data, replicas, chunkSize string
+	servers                   int
+	volumes                   []string
+	mds, iscsi, metrics       string
+	nbd                       NBDFlags
+	lun                       []string
+	console                   ConsoleFlag
+	roomWait                  time.Duration
+}
+
+// firstVolume is made in a new folder if no other volume was requested.
+var firstVolume = embedded.Volume{Name: "demo", Size: 10 << 30}
+
+func UpCommand(env *cmdutil.Env) *cobra.Command {
+	var flags upFlags
+	cmd := &cobra.Command{
+		Use: "up", Short: "Run a whole cluster in this process, in one folder",
+		Long: `Run a metadata server, chunk servers and the front ends in one process, with everything in one folder. A new
+folder gets a volume demo of 10 GiB. Every address may have port 0 (a free one is taken). It prints one line for each
+way to each volume, then "ready", then a link that signs you in to the web console. SIGTERM or ctrl-C ends it,
+and the next start has everything again.`,
+		Example: `  pstorage up
+  pstorage up --data ./data --cs 3 --replicas 3:2 --volume db=100G --volume logs=1T
+  pstorage up --data ./data --nbd unix:/tmp/nbd.sock --iscsi 127.0.0.1:0 --mds 127.0.0.1:0`,
+		Args: cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error { return up(env, cmd, flags) },
+	}
+	f := cmd.Flags()
+	f.StringVar(&flags.data, "data", "", "`DIR` of the cluster, made if need be (default: pstorage in your data folder, ~/.local/share)")
+	f.IntVar(&flags.servers, "cs", 3, "`N` chunk servers; a folder that has more keeps them")
+	f.StringVar(&flags.replicas, "replicas", "", "copies of the data, `NORM[:MIN]` (default in a new folder: 3:2, or what the chunk servers allow)")
+	f.StringArrayVar(&flags.volumes, "volume", nil, "`NAME=SIZE` of a volume to make if it is not there; may be repeated (default in a new folder: demo=10G)")
+	f.StringVar(&flags.chunkSize, "chunk-size", "", "`SIZE` of the pieces of new volumes, 1M to 256M (default 64M)")
+	flags.nbd.Add(cmd, LocalNBD)
+	flags.nbd.addExports(cmd)
+	f.StringVar(&flags.iscsi, "iscsi", "127.0.0.1:3260", "`ADDR` for iSCSI, HOST:PORT; several apart by commas; empty: none")
+	f.StringSliceVar(&flags.lun, "lun", nil, "`KIND` of disk over iSCSI: "+kindsOfLUN+"; several apart by commas (default: blocks of 512 bytes)")
+	f.StringVar(&flags.mds, "mds", "127.0.0.1:2510", "`ADDR` of the metadata server: this port and the next; commands use them")
+	flags.console.add(cmd)
+	cmdutil.RoomFlag(cmd, &flags.roomWait)
+	cmdutil.MetricsFlag(cmd, &flags.metrics)
+	env.DaemonFlags(cmd)
+	return cmd
+}
+
+func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
+	config, err := upConfig(env, flags)
+	if err = cmp.Or(err, flags.console.Check()); err != nil {
+		return err
+	}
+	if err := cmdutil.MakeFolder(config.Dir); err != nil {
+		return err
+	}
+	d := Process{App: env, Lock: filepath.Join(config.Dir, "lock"), Services: config.Servers + 2, Metrics: flags.metrics}
+	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
+		config.Logger, config.Registry, config.Report, config.Disks = h.Logger, h.Registry, h.self.Write, h.disks
+		config.Version = cmdutil.Version
+		cluster, err := embedded.Start(ctx, config)
+		if err != nil {
+			return nil, err
+		}
+		ways, err := cluster.URLs(ctx)
+		if err != nil {
+			return nil, err
+		}
+		syncing := whileSyncing(nil)
+		r := &Service{Urls: ways, Close: cluster.Close, Busy: func() bool { return cluster.WaitsForDisks() || syncing() }}
+		serveConsole(env, upConsole(flags.console, config, cluster), h.Logger, r)
+		return r, nil
+	})
+}
+
+// upConsole describes the console of a cluster in this process.
+func upConsole(at ConsoleFlag, config embedded.Config, cluster *embedded.Cluster) webConsole {
+	nbd, iscsi := cluster.FrontEnds()
+	w := webConsole{at: at, server: cluster.MetadataServer(), cluster: embedded.ClusterName, link: true,
+		frontEnds: []view.FrontEnd{{Host: config.Host, URLs: frontEnds(nbd, iscsi, config.NBDTLS), OnlyExports: config.OnlyExports}}}
+	if mds := discovery.ServerAddress(w.server.ClientAddr()); mds != cmdutil.LocalMDS {
+		w.flags = []string{"-b", mds}
+	}
+	return w
+}
+
+// upConfig checks all flags before anything is created.
+func upConfig(env *cmdutil.Env, flags upFlags) (config embedded.Config, err error) {
+	config = embedded.Config{
+		Dir: flags.data, Servers: flags.servers, MDS: flags.mds, NBD: flags.nbd.Addresses, OnlyExports: flags.nbd.only, ISCSI: splitList(flags.iscsi),
+		InsecureNetwork: env.Insecure, RoomWait: flags.roomWait, DefaultVolumes: []embedded.Volume{firstVolume},
+	}
+	if config.Dir == "" {
+		if config.Dir, err = env.DataHome(); err != nil {
+			return config, err
+		}
+	}
+	if config.Dir, err = filepath.Abs(config.Dir); err != nil {
+		return config, err
+	}
+	if config.Servers < 1 || config.Servers > embedded.MaxServers {
+		return config, cmdutil.Usagef("--cs %d: must be 1 to %d", config.Servers, embedded.MaxServers)
+	}
+	if flags.replicas != "" {
+		if config.Replicas.Norm, config.Replicas.Min, err = cmdutil.ParseReplicas(flags.replicas); err != nil {
+			return config, err
+		}
+	}
+	if flags.chunkSize != "" {
+		if config.ChunkSize, err = cmdutil.ParseChunkSize(flags.chunkSize); err != nil {
+			return config, err
+		}
+	}
+	if config.Volumes, err = parseVolumes(flags.volumes); err != nil {
+		return config, err
+	}
+	host, err := env.ThisHost()
+	if err != nil {
+		return config, err
+	}
+	config.Host, config.HostID = host.Name, host.ID
+	if config.LikeLUN, err = parseLUN(flags.lun); err != nil {
+		return config, err
+	}
+	if config.NBDTLS, err = flags.nbd.Check(env); err != nil {
+		return config, err
+	}
+	return config, env.CheckAddresses(append([]string{flags.mds, flags.metrics}, config.ISCSI...)...)
+}
+
+// splitList splits a list at its commas.
+func splitList(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
+}
+
+const kindsOfLUN = "4k (blocks of 4096 bytes), 512e (of 512 in physical ones of 4096), read-only, removable (for tests)"
+
+func parseLUN(kinds []string) (l iscsi.LUN, err error) {
+	for _, kind := range kinds {
+		switch kind {
+		case "4k":
+			l.BlockSize = 4096
+		case "512e":
+			l.PhysicalBlock = 4096
+		case "read-only":
+			l.ReadOnly = true
+		case "removable":
+			l.Removable = true
+		default:
+			return l, cmdutil.Usagef("--lun %s: must be of %s", kind, kindsOfLUN)
+		}
+	}
+	return l, nil
+}
+
+func parseVolumes(texts []string) (volumes []embedded.Volume, err error) {
+	for _, text := range texts {
+		name, sizeText, ok := strings.Cut(text, "=")
+		if !ok || name == "" {
+			return nil, cmdutil.Usagef("--volume %s: must be NAME=SIZE (example: db=100G)", text)
+		}
+		bytes, err := cmdutil.ParseVolumeSize(sizeText)
+		if err != nil {
+			return nil, err
+		}
+		volumes = append(volumes, embedded.Volume{Name: strings.Trim(name, "/"), Size: bytes})
+	}
+	return volumes, nil
+}

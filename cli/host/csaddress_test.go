@@ -1,0 +1,97 @@
+package host
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"pstorage/cli/cmdutil"
+)
+
+// If a machine has a new address, its chunk server uses it only if there is no doubt which one that
+// is.
+func TestAnAddressIsFollowedWhereThatIsClear(t *testing.T) {
+	for name, c := range map[string]struct {
+		r       SavedAddress
+		towards string
+		mine    []string
+		want    string
+	}{
+		"chosen, and the metadata servers are reached": {SavedAddress{"10.0.0.5:7000", true}, "10.1.0.5", []string{"10.1.0.5", "10.2.0.5"}, "10.1.0.5:7000"},
+		"given, and there is one":                      {SavedAddress{"10.0.0.5:7000", false}, "10.1.0.5", []string{"10.1.0.5"}, "10.1.0.5:7000"},
+		"given, and there are two":                     {SavedAddress{"10.0.0.5:7000", false}, "10.1.0.5", []string{"10.1.0.5", "10.2.0.5"}, ""},
+		"chosen, no metadata server reached, and two":  {SavedAddress{"10.0.0.5:0", true}, "", []string{"10.1.0.5", "10.2.0.5"}, ""},
+		"there is none":                                {SavedAddress{"10.0.0.5:0", false}, "", nil, ""},
+		"IPv6":                                         {SavedAddress{"[fd00::5]:7000", true}, "fd00:1::5", nil, "[fd00:1::5]:7000"},
+	} {
+		got, err := c.r.current(c.towards, c.mine)
+		if got != c.want || (err == nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), "-a HOST:PORT") {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+	}
+}
+
+func TestAnAddressIsRemembered(t *testing.T) {
+	dir := t.TempDir()
+	for _, want := range []SavedAddress{{anyAddress, false}, {"10.0.0.5:7000", true}, {"10.0.0.5:7001", false}} {
+		if want.Address != anyAddress {
+			if err := want.Save(dir); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, err := loadAddress(dir); err != nil || got != want {
+			t.Errorf("%+v, %v, want %+v", got, err, want)
+		}
+	}
+}
+
+// The machine says where a chunk server stands, unless the place was given.
+func TestWhereAChunkServerStands(t *testing.T) {
+	env, dir := &cmdutil.Env{Getenv: func(string) string { return "" }}, t.TempDir()
+	root := t.TempDir()
+	env.Getenv = func(name string) string { return map[string]string{"PSTORAGE_ROOT": root}[name] }
+	machine := func(host, location string) {
+		t.Helper()
+		for path, text := range map[string]string{env.Layout().HostID(): host, env.Layout().Location(): location} {
+			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+				t.Fatal(err)
+			}
+			if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	stands := func(given CSPlace, host, location string) {
+		t.Helper()
+		where, err := ApplyPlace(env, dir, given)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if w, err := where(); err != nil || w.Host != host || w.Location == nil || *w.Location != location {
+			t.Errorf("%+v, %v, want %s in %q", w, err, host, location)
+		}
+	}
+	machine("alpha", "1.1.1")
+	if err := (CSPlace{AsMachine, AsMachine}).Save(dir); err != nil {
+		t.Fatal(err)
+	}
+	stands(CSPlace{}, "alpha", "1.1.1")
+	machine("beta", "")
+	stands(CSPlace{}, "beta", "")
+	stands(CSPlace{Host: "gamma", Location: "0.0.7"}, "gamma", "0.0.7")
+	machine("delta", "1.1.2")
+	stands(CSPlace{}, "gamma", "0.0.7")
+	stands(CSPlace{Host: AsMachine, Location: AsMachine}, "delta", "1.1.2")
+	if _, err := ApplyPlace(env, dir, CSPlace{Location: "7"}); err == nil {
+		t.Error("a bad location is taken")
+	}
+}
+
+func TestHostsWithoutANameAreNotOneHost(t *testing.T) {
+	for name, want := range map[string]bool{"localhost": true, "localhost.localdomain": true, "(none)": true, "": true, "localhost2": false, "alpha": false} {
+		if isNameless(name) != want {
+			t.Errorf("%q", name)
+		}
+	}
+}

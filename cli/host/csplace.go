@@ -1,0 +1,160 @@
+package host
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cs"
+	"pstorage/meta/discovery"
+	"pstorage/meta/smallfile"
+	"pstorage/meta/topology"
+)
+
+const (
+	// placeName is the file in a chunk server's folder that says where it stands, in the lines "host
+	// WHICH" and "location WHICH". Chunk servers of earlier versions do not have it.
+	placeName = "place"
+	// AsMachine is the value for "what this machine says at each start". It can be saved and given.
+	AsMachine = "auto"
+)
+
+// CSPlace says where a chunk server stands: by names, or asMachine. The location of a server that
+// an earlier version has made may be empty: then it does not change, unless the machine says
+// something.
+type CSPlace struct{ Host, Location string }
+
+func (p CSPlace) Save(dir string) error {
+	return replaceFile(filepath.Join(dir, placeName), "host "+p.Host+"\nlocation "+p.Location+"\n")
+}
+
+// loadPlace loads the place of a folder's chunk server. If an earlier version has made the server,
+// there is no such file. If the server is registered under this machine's name, it follows that
+// name from now on. If it is registered under another name, it keeps that one.
+func loadPlace(env *cmdutil.Env, dir string) (p CSPlace, err error) {
+	file, err := os.Open(filepath.Join(dir, placeName))
+	if err == nil {
+		defer file.Close()
+		for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
+			key, value, _ := strings.Cut(lines.Text(), " ")
+			switch key {
+			case "host":
+				p.Host = value
+			case "location":
+				p.Location = value
+			}
+		}
+		return p, nil
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return p, err
+	}
+	identity, err := cs.LoadIdentity(dir)
+	if err != nil {
+		return p, err
+	}
+	name, err := MachineName(env)
+	if err != nil {
+		return p, err
+	}
+	if identity.Host != name {
+		if isNameless(identity.Host) {
+			return CSPlace{Host: identity.Host}, nil
+		}
+		fmt.Fprintf(env.Err, "the chunk server counts at host %s, where it was made, and this machine is %s: --host auto has it count here\n", identity.Host, name)
+		return CSPlace{Host: identity.Host}, nil
+	}
+	p.Host = AsMachine
+	return p, p.Save(dir)
+}
+
+// MachineName returns the content of /etc/pstorage/host_id, or else the host's name. Chunk servers
+// with the same name are expected to fail together. A host without a name of its own is identified
+// by its identity.
+func MachineName(env *cmdutil.Env) (string, error) {
+	name, err := cmdutil.PlaceFrom("", env.Layout().HostID())
+	if err != nil || name != "" {
+		return name, err
+	}
+	if name, err = os.Hostname(); err != nil || !isNameless(name) {
+		return name, err
+	}
+	id, err := discovery.MachineID(env.Layout())
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS) {
+		return name, nil
+	}
+	return name + " " + id, err
+}
+
+// isNameless reports whether a host has a default name, which many hosts share.
+func isNameless(name string) bool {
+	first, _, _ := strings.Cut(name, ".")
+	return first == "" || first == "localhost" || first == "(none)"
+}
+
+// set applies the given values.
+func (p *CSPlace) set(given CSPlace) (changed bool, err error) {
+	if given.Location != "" && given.Location != AsMachine {
+		if err := topology.CheckLocation(given.Location); err != nil {
+			return false, cmdutil.Coded(cmdutil.ExitUsage, err)
+		}
+	}
+	was := *p
+	if given.Host != "" {
+		p.Host = given.Host
+	}
+	if given.Location != "" {
+		p.Location = given.Location
+	}
+	return *p != was, nil
+}
+
+// where returns a function that says where the chunk server stands at that moment.
+func where(env *cmdutil.Env, p CSPlace) func() (cs.FailureDomain, error) {
+	return func() (w cs.FailureDomain, err error) {
+		if w.Host = p.Host; p.Host == AsMachine {
+			if w.Host, err = MachineName(env); err != nil {
+				return w, err
+			}
+		}
+		location := p.Location
+		if location == "" || location == AsMachine {
+			if location, err = cmdutil.PlaceFrom("", env.Layout().Location()); err != nil {
+				return w, err
+			}
+			if location != "" {
+				if err := topology.CheckLocation(location); err != nil {
+					return w, cmdutil.Coded(cmdutil.ExitUsage, err)
+				}
+			}
+		}
+		if location != "" || p.Location != "" {
+			w.Location = &location
+		}
+		return w, nil
+	}
+}
+
+// ApplyPlace saves the given values, and returns the function that says where the server stands.
+func ApplyPlace(env *cmdutil.Env, dir string, given CSPlace) (func() (cs.FailureDomain, error), error) {
+	p, err := loadPlace(env, dir)
+	if err != nil {
+		return nil, err
+	}
+	changed, err := p.set(given)
+	if err == nil && changed {
+		err = p.Save(dir)
+	}
+	where := where(env, p)
+	if err == nil {
+		_, err = where()
+	}
+	return where, err
+}

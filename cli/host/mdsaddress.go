@@ -1,0 +1,120 @@
+package host
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/cs"
+	"pstorage/meta"
+	"pstorage/meta/discovery"
+	"pstorage/meta/networks"
+)
+
+// moveMDS changes the address of the metadata server in a folder permanently, to the one that it
+// was started with. With an empty address it changes nothing.
+func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
+	before, err := meta.AddressOf(dir)
+	if err != nil || address == "" {
+		return err
+	}
+	if address, err = cmdutil.WithPort(address, discovery.DefaultPort); err != nil {
+		return err
+	}
+	if address == before {
+		return nil
+	}
+	if err := cmdutil.CheckAddress(address, env.Insecure || meta.IsClosed(dir)); err != nil {
+		return cmdutil.Coded(cmdutil.ExitUsage, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(env.Timeout, cmdutil.DefaultCallTime))
+	defer cancel()
+	if err := meta.Move(ctx, dir, address); err != nil {
+		if errors.Is(err, unix.EADDRNOTAVAIL) {
+			return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("this machine has no address %s: %w", address, err))
+		}
+		return env.Explain("move the metadata server", fmt.Errorf("%w (if others have moved, too: configure-mds)", err))
+	}
+	env.Cluster = cmp.Or(env.Cluster, ClusterName(dir))
+	return ReaddressBootstrap(env, []meta.Relocation{{From: before, To: address}})
+}
+
+// ExplainMDS tells the administrator what to do if this machine no longer has the metadata server's
+// address.
+func ExplainMDS(dir string, err error) error {
+	if address, unknown := meta.AddressOf(dir); unknown == nil && errors.Is(err, unix.EADDRNOTAVAIL) {
+		return fmt.Errorf("%w: this machine has no address %s any more. Say its new one with -a, if the other metadata servers run, or configure-mds if several have moved", err, address)
+	}
+	return err
+}
+
+// StartLine returns the command that starts the daemon of a new server, to listen at an address.
+func StartLine(env *cmdutil.Env, command, dir, address string) string {
+	line := fmt.Sprintf("pstorage -c %s %s -r %s", cmp.Or(env.Cluster, ClusterName(dir)), command, dir)
+	if address != "" && cmdutil.CheckAddress(address, false) != nil && !meta.IsClosed(dir) && !cs.IsClosed(dir) {
+		line += " --insecure-network"
+	}
+	return line
+}
+
+// settleTime is how long a metadata server that moves to the back network waits for the others to
+// agree.
+const settleTime = 5 * time.Second
+
+// SettleMDS gives a metadata server another address before it starts: the given one, or this host's
+// own address in the back network, if the server's is not there.
+//
+// That needs the consent of the others. If they do not run either, as after a power cut, the server
+// starts where they know it; else nobody could agree to anything.
+func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *slog.Logger) error {
+	t, err := meta.NetworksOf(dir)
+	if err != nil {
+		return err
+	}
+	here, err := ParseNetworks(t)
+	if err != nil {
+		return err
+	}
+	if given != "" {
+		if given, err = cmdutil.WithPort(given, discovery.DefaultPort); err == nil {
+			err = here.CheckBack(given)
+		}
+		if err != nil {
+			return err
+		}
+		return moveMDS(ctx, env, dir, given)
+	}
+	before, err := meta.AddressOf(dir)
+	if err != nil || here.keeps(before) {
+		return err
+	}
+	_, port, err := net.SplitHostPort(before)
+	if err != nil {
+		return err
+	}
+	now, err := here.OnBack(port)
+	if errors.Is(err, networks.ErrNone) {
+		err = fmt.Errorf("%w; if the setting is wrong, and no metadata server runs, change it with configure-mds --net-back", err)
+	}
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	defer cancel()
+	err = moveMDS(ctx, env, dir, now)
+	switch {
+	case cmdutil.ExitCode(err) != cmdutil.ExitUnreachable:
+		return err
+	case NotLocal(before):
+		return cmdutil.Coded(cmdutil.ExitUnreachable, fmt.Errorf("too few of the others run to agree that this server is at %s now, and not at %s: start them; if they have moved, too, use configure-mds on all: %w", now, before, err))
+	}
+	log.Warn("the metadata server stays outside the back network: the others do not answer, and would not find it; restart it once they run", "address", before, "would be", now)
+	return nil
+}

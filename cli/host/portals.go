@@ -1,0 +1,102 @@
+package host
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/meta/networks"
+	"pstorage/meta/targetpb"
+)
+
+// ParsePortal parses IP[:PORT][,GROUP].
+func ParsePortal(text string) (*targetpb.Portal, error) {
+	address, group, grouped := strings.Cut(text, ",")
+	p := &targetpb.Portal{}
+	if grouped {
+		n, err := strconv.ParseUint(group, 10, 16)
+		if err != nil || n == 0 {
+			return nil, cmdutil.Usagef("-a %s: a group of portals is a number from 1 to 65535", text)
+		}
+		p.Group = uint32(n)
+	}
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		host, port = address, ""
+		if in, ok := strings.CutPrefix(address, "["); ok && strings.HasSuffix(in, "]") {
+			host = strings.TrimSuffix(in, "]")
+		}
+	} else if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+		return nil, cmdutil.Usagef("-a %s: a port is a number from 1 to 65535", text)
+	}
+	ip, err := netip.ParseAddr(host)
+	if err != nil {
+		return nil, cmdutil.Usagef("-a %s: must be an IP address, with :PORT if it is not 3260 (IPv6: [ADDRESS]:PORT)", text)
+	}
+	if p.Address = ip.String(); port != "" {
+		p.Address = net.JoinHostPort(p.Address, port)
+	}
+	return p, nil
+}
+
+// NewPortals returns the portals of a new target. Without addresses, it gets this host's own one in
+// each front network.
+func NewPortals(ctx context.Context, env *cmdutil.Env, given []string) ([]*targetpb.Portal, error) {
+	if len(given) > 0 {
+		return Portals(ctx, env, given)
+	}
+	here, err := LoadNetworks(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	if len(here.Front) == 0 {
+		return nil, cmdutil.Usagef("a target needs an address: -a IP (or set the cluster's front network: set-config net.front=CIDR)")
+	}
+	return here.portals([]string{networks.All})
+}
+
+// Portals returns a target's portals.
+func Portals(ctx context.Context, env *cmdutil.Env, given []string) ([]*targetpb.Portal, error) {
+	if len(given) == 0 {
+		return nil, nil
+	}
+	here, err := LoadNetworks(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	return here.portals(given)
+}
+
+// portals parses IP[:PORT][,GROUP], where the name of a front network may be in the place of IP.
+func (n Networks) portals(given []string) (portals []*targetpb.Portal, err error) {
+	for _, text := range given {
+		address, group, grouped := strings.Cut(text, ",")
+		addresses, port, err := n.named(address)
+		if err != nil {
+			return nil, err
+		}
+		if len(addresses) == 0 {
+			addresses, port = []string{address}, ""
+		}
+		for _, at := range addresses {
+			if port != "" {
+				at = net.JoinHostPort(at, port)
+			}
+			if grouped {
+				at += "," + group
+			}
+			p, err := ParsePortal(at)
+			if err == nil {
+				err = n.checkFront(p.Address)
+			}
+			if err != nil {
+				return nil, err
+			}
+			portals = append(portals, p)
+		}
+	}
+	return portals, nil
+}

@@ -1,0 +1,174 @@
+package host
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"pstorage/cli/cmdutil"
+	"pstorage/meta"
+	"pstorage/meta/client"
+	"pstorage/meta/discovery"
+	"pstorage/meta/smallfile"
+)
+
+// ReportSockets is the folder of the sockets through which the daemons on this machine make
+// reports.
+func ReportSockets(env *cmdutil.Env, cluster string) string {
+	return filepath.Join(discovery.Paths(env.Root(), cluster).Run, "report")
+}
+
+// UnreachableHint returns what this host knows about why metadata servers do not answer.
+func UnreachableHint(env *cmdutil.Env, s client.Silence) (text string) {
+	if len(s.Silent) == s.Known {
+		text = pathOf(s.Silent)
+	}
+	return text + fullMetadataDisks(env)
+}
+
+// fullMetadataDisks names this host's metadata servers whose disks are full. Without a quorum no
+// server can report that.
+func fullMetadataDisks(env *cmdutil.Env) (text string) {
+	all, _ := ReadServices(env.Layout()) // it only adds a hint
+	for _, s := range all {
+		if s.Kind == "mds" && meta.DiskIsFull(s.Dir) {
+			text += fmt.Sprintf("; the disk of metadata server %d on this host is full: free space in %s, then start mdsd", s.ID, s.Dir)
+		}
+	}
+	return text
+}
+
+// LockName is the name of the file in a server's folder that its daemon locks.
+const LockName = "daemon.lock"
+
+// Service is a line of services.list: a server that was made on this machine.
+type Service struct {
+	Kind string `json:"type"` // mds or cs
+	ID   uint64 `json:"id"`
+	Dir  string `json:"path"`
+	// Running says that its daemon runs. PID is the daemon's process id. It is 0 if there is none,
+	// or if it could not be saved, as on a full disk.
+	Running bool `json:"running"`
+	PID     int  `json:"pid"`
+	// State is the state of a chunk server in the cluster; empty if the cluster was not asked, or
+	// does not answer.
+	State string `json:"state,omitempty"`
+}
+
+func ServicesFile(l discovery.Layout) string { return filepath.Join(l.Etc, "services.list") }
+
+// RecordService records a new server, so that list-services and the service manager find it.
+func RecordService(l discovery.Layout, s Service) error {
+	return withServices(l, func(path string) error { return AppendLine(path, s.line()) })
+}
+
+// ForgetService removes the lines of a folder, and reports whether there were any.
+func ForgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
+	err = withServices(l, func(path string) error {
+		text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		kept := strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(text)), func(line string) bool {
+			s, ok := parseService(strings.TrimRight(line, "\r\n"))
+			return ok && s.Dir == dir
+		}), "")
+		if err != nil || kept == text {
+			return err
+		}
+		forgotten = true
+		return replaceFile(path, kept)
+	})
+	return forgotten && err == nil, err
+}
+
+// withServices lets one process at a time change services.list. It locks the folder, since the file
+// may be replaced.
+func withServices(l discovery.Layout, change func(path string) error) error {
+	if err := os.MkdirAll(l.Etc, 0o755); err != nil {
+		return err
+	}
+	folder, err := os.Open(l.Etc)
+	if err != nil {
+		return err
+	}
+	defer folder.Close()
+	if err := syscall.Flock(int(folder.Fd()), syscall.LOCK_EX); err != nil {
+		return fmt.Errorf("locking %s: %w", l.Etc, err)
+	}
+	return change(ServicesFile(l))
+}
+
+func (s Service) line() string { return fmt.Sprintf("%s %d %s", s.Kind, s.ID, s.Dir) }
+
+// AppendLine appends a line to a text file, durably. It creates the file and its folder if
+// necessary. The last newline may be missing: people edit these files too, and a full disk may have
+// cut off a line.
+func AppendLine(path, line string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	before, err := smallfile.Read(path, smallfile.DefaultLimit)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	text := smallfile.Decode(before)
+	if text != "" && !strings.HasSuffix(text, "\n") {
+		line = "\n" + line
+	}
+	if text != string(before) { // UTF-8 cannot be appended to UTF-16
+		return replaceFile(path, text+line+"\n")
+	}
+	file, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(line + "\n")
+	return errors.Join(err, file.Sync(), file.Close(), smallfile.SyncDir(filepath.Dir(path)))
+}
+
+// ReadServices reads services.list. If several lines have the same folder, the last one counts.
+func ReadServices(l discovery.Layout) ([]Service, error) {
+	file, err := os.Open(ServicesFile(l))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	var found []Service
+	for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
+		if s, ok := parseService(lines.Text()); ok {
+			found = append(Without(found, s.Dir), s)
+		}
+	}
+	return found, nil
+}
+
+func Without(list []Service, dir string) (rest []Service) {
+	for _, s := range list {
+		if s.Dir != dir {
+			rest = append(rest, s)
+		}
+	}
+	return rest
+}
+
+func parseService(line string) (s Service, ok bool) {
+	kind, rest, _ := strings.Cut(line, " ")
+	number, dir, ok := strings.Cut(rest, " ")
+	id, err := strconv.ParseUint(number, 10, 64)
+	return Service{Kind: kind, ID: id, Dir: dir}, ok && err == nil && !strings.HasPrefix(line, "#")
+}
+
+// StateTime limits how long list-services waits for a cluster, which it can do without.
+const StateTime = 2 * time.Second
