@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"pstorage/meta/retry"
 )
 
 // timeoutJitter keeps followers from standing for election at the same moment.
@@ -20,9 +22,7 @@ func (n *node) watchLeader() {
 			n.checkLeader()
 			wait = heartbeatTimeout
 		}
-		select {
-		case <-time.After(wait + rand.N(timeoutJitter)):
-		case <-n.transport.closed:
+		if !retry.Wait(n.transport.closed, wait+rand.N(timeoutJitter)) {
 			return
 		}
 	}

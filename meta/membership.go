@@ -22,6 +22,7 @@ import (
 	"pstorage/meta/health"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/trust/transport"
 )
 
@@ -365,10 +366,8 @@ func (m *membership) gone(ctx context.Context, id uint64) error {
 		if !there {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(goneRetry):
+		if err := retry.Sleep(ctx, goneRetry); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/trust/transport"
 )
 
@@ -115,10 +116,8 @@ func (m *membership) strangersLeft(ctx context.Context) error {
 		return nil
 	}
 	m.t.protection.endpoint.EndPlain() // of machines, too, that have joined since they were last ended
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(returnTime):
+	if err := retry.Sleep(ctx, returnTime); err != nil {
+		return err
 	}
 	if who := m.t.strangers.list(); len(who) > 0 {
 		return status.Errorf(codes.FailedPrecondition, "machines that have not joined would be cut off: %s (auth-node lets them join; -f cuts them off)", strings.Join(who, ", "))
@@ -144,10 +143,8 @@ func (m *membership) dataExposed(ctx context.Context) error {
 		case late:
 			return status.Errorf(codes.FailedPrecondition, "machines that read or write data would be cut off: %s (upgrade what runs there, and let them join with auth-node; -f cuts them off)", strings.Join(hosts, ", "))
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(followPoll):
+		if err := retry.Sleep(ctx, followPoll); err != nil {
+			return err
 		}
 	}
 }

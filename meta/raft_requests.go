@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"pstorage/meta/raftstore"
+	"pstorage/meta/retry"
 )
 
 // Consumer returns the requests of other servers, except those that this server must refuse.
@@ -100,9 +101,7 @@ func (g *raftTransport) awaitClaim(id raft.ServerID) error {
 		if time.Since(began) >= claimTime {
 			return errUnheard
 		}
-		select {
-		case <-time.After(claimPause):
-		case <-g.closed:
+		if !retry.Wait(g.closed, claimPause) {
 			return errShut
 		}
 	}

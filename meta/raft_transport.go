@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"pstorage/meta/retry"
 )
 
 // preVotePause is between two requests for a pre-vote.
@@ -193,9 +195,7 @@ func (g *raftTransport) untilFree(in *raft.RequestPreVoteRequest, out *raft.Requ
 		if err != nil || out.Granted || out.Term > in.Term || time.Since(began) >= electionTimeout {
 			return err
 		}
-		select {
-		case <-time.After(preVotePause):
-		case <-g.closed:
+		if !retry.Wait(g.closed, preVotePause) {
 			return errShut
 		}
 	}

@@ -3,6 +3,8 @@ package target
 import (
 	"context"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 const (
@@ -23,9 +25,7 @@ func WhileBusy(ctx context.Context, timeout time.Duration, busy func() bool) (co
 	go func() {
 		defer cancel()
 		for wait := timeout; ; {
-			select {
-			case <-time.After(wait):
-			case <-ctx.Done():
+			if !retry.Wait(ctx.Done(), wait) {
 				return
 			}
 			switch {

@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -205,12 +206,8 @@ func whileBusy(ctx context.Context, wait time.Duration, call func() error) error
 		if Errno(err) != syscall.EBUSY || !time.Now().Before(end) {
 			return err
 		}
-		t := time.NewTimer(heldPause)
-		select {
-		case <-ctx.Done():
-			t.Stop()
+		if !retry.Wait(ctx.Done(), heldPause) {
 			return err
-		case <-t.C:
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -33,15 +34,17 @@ var (
 
 // attend attends the leader until Stop.
 func (a *Agent) attend() {
-	wait, said := firstPause, ""
+	backoff, said := retry.NewBackoff(firstPause, lastPause), ""
 	for a.ctx.Err() == nil {
 		heard, err := a.attendOnce()
 		if heard {
-			wait, said = firstPause, ""
+			backoff.Reset()
+			said = ""
 		}
 		if a.ctx.Err() != nil {
 			return
 		}
+		wait := backoff.NextBackOff()
 		if status.Code(err) == codes.Unimplemented {
 			wait = olderPause
 		}
@@ -49,17 +52,7 @@ func (a *Agent) attend() {
 			a.log.Info("the leading metadata server is not attended", "error", err)
 			said = text
 		}
-		a.sleep(wait)
-		wait = min(2*wait, lastPause)
-	}
-}
-
-func (a *Agent) sleep(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-a.ctx.Done():
+		retry.Wait(a.ctx.Done(), wait)
 	}
 }
 

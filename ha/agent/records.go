@@ -27,7 +27,7 @@ type Records interface {
 }
 
 // Folder keeps Records in a folder that the host empties when it boots, as nothing of a resource
-// outlasts that. So nothing is synced.
+// outlasts that.
 type Folder string
 
 const recordSuffix = ".order"
@@ -46,11 +46,7 @@ func (f Folder) Save(order *hapb.Order) error {
 	if err := os.MkdirAll(string(f), 0o700); err != nil {
 		return err
 	}
-	path := f.path(order.GetResource().GetName())
-	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return smallfile.Replace(f.path(order.GetResource().GetName()), data, 0o600)
 }
 
 // Remove implements Records.

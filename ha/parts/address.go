@@ -9,6 +9,7 @@ import (
 
 	"pstorage/ha/address"
 	"pstorage/ha/agent"
+	"pstorage/meta/retry"
 )
 
 // tickles are the times after which the clients of the node before are reset. A frame may be lost,
@@ -123,10 +124,8 @@ const rightPoll = 20 * time.Millisecond
 // awaitRight waits for the next renewal of a lease that is too short for the kernel.
 func (s *sharedAddress) awaitRight(ctx context.Context) error {
 	for left := s.host.Left(); left > 0 && left < address.MinRight+rightPoll; left = s.host.Left() {
-		select {
-		case <-time.After(rightPoll):
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := retry.Sleep(ctx, rightPoll); err != nil {
+			return err
 		}
 	}
 	return nil

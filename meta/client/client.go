@@ -304,15 +304,3 @@ func (c *Client) learn(address string) bool {
 	c.list = append(c.list, address)
 	return true
 }
-
-// pause waits before the next round, unless the context ends first.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

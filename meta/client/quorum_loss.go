@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 const (
@@ -43,7 +45,7 @@ func (c *Client) watchSilence(ctx context.Context) (end func()) {
 				c.toldSilence.Do(func() { c.silence(s) })
 				return
 			}
-			if pause(ctx, silenceEvery) != nil {
+			if retry.Sleep(ctx, silenceEvery) != nil {
 				return
 			}
 		}

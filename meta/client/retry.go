@@ -12,6 +12,7 @@ import (
 
 	"pstorage/meta/metapb"
 	"pstorage/meta/requestid"
+	"pstorage/meta/retry"
 )
 
 // Invoke makes a unary call, and repeats it until a leader has answered or the context has ended.
@@ -28,7 +29,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 // round.
 func (c *Client) repeat(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) error {
 	defer c.watchSilence(ctx)()
-	wait, hops := firstPause, 0
+	backoff, hops := retry.NewBackoff(firstPause, lastPause), 0
 	for {
 		address := c.Leader()
 		conn, err := c.conn(address)
@@ -63,10 +64,10 @@ func (c *Client) repeat(ctx context.Context, call func(context.Context, *grpc.Cl
 		if hops++; !wrapped && hops < maxLearned {
 			continue
 		}
-		if pause(ctx, jitter(wait)) != nil {
+		if retry.Sleep(ctx, jitter(backoff.NextBackOff())) != nil {
 			return gaveUp(ctx, err)
 		}
-		wait, hops = min(2*wait, lastPause), 0
+		hops = 0
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -59,7 +60,7 @@ func (c *Client) awaitOther(ctx context.Context, address string) string {
 		if l := c.askAll(ctx, address); l != "" && l != address {
 			return l
 		}
-		if pause(ctx, askEvery) != nil {
+		if retry.Sleep(ctx, askEvery) != nil {
 			break
 		}
 	}
@@ -212,7 +213,7 @@ func (c *Client) newStream(ctx context.Context, address string, open func(contex
 // server has just died.
 func (c *Client) watchOver(ctx context.Context, address string, cancel context.CancelCauseFunc) {
 	opened := time.Now()
-	for interval := askAfter; pause(ctx, interval) == nil; {
+	for interval := askAfter; retry.Sleep(ctx, interval) == nil; {
 		if time.Since(opened) >= streamAskEvery {
 			interval = streamAskEvery
 		}

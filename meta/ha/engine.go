@@ -17,6 +17,7 @@ import (
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -198,10 +199,8 @@ func (s *Service) commitOne(ctx context.Context, e *fsmpb.PlaceResource) outcome
 	out := outcome{PlaceResource: e, event: proto.CloneOf(e.Event)}
 	_, out.err = s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_PlaceResource{PlaceResource: e}})
 	for errors.Is(out.err, leader.ErrDeposed) && s.leader.Barrier(ctx) != nil {
-		select {
-		case <-s.leader.Done():
+		if !retry.Wait(s.leader.Done(), lookEvery) {
 			return out
-		case <-time.After(lookEvery):
 		}
 	}
 	return out

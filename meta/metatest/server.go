@@ -8,6 +8,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 
@@ -82,10 +83,7 @@ func (s *Server) Start() {
 			if l := s.c.Leader(); l != nil {
 				p.attach(ctx, l.Attach)
 			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(100 * time.Millisecond):
-			}
+			retry.Wait(ctx.Done(), 100*time.Millisecond)
 		}
 	}()
 }

@@ -101,6 +101,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 	"pstorage/meta/sessions"
 )
@@ -206,23 +207,13 @@ func (e *Engine) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		start := time.Now()
 		e.pass(ctx)
-		rest(ctx, min(time.Since(start), tick))
+		retry.Wait(ctx.Done(), min(time.Since(start), tick)) // so that others can work
 		select {
 		case <-ctx.Done():
 		case <-e.kicked:
 			e.place, e.count = fsm.ChunkKey{}, 0 // the most urgent first
 		case <-timer.C:
 		}
-	}
-}
-
-// rest waits as long as a pass has taken, so that others can work.
-func rest(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 
@@ -255,7 +256,7 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 		e.mu.Lock()
 		e.waits[a.key] = a.version
 		e.mu.Unlock()
-		rest(ctx, tick)
+		retry.Wait(ctx.Done(), tick)
 		return nil
 	case errors.As(err, &refused):
 		e.log.Warn("an unverified replica cannot be the source", "server", a.source, "file", a.key.File, "chunk", a.key.Index, "error", err)

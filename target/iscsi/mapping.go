@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 	"pstorage/target/scsi"
 )
 
@@ -225,13 +226,13 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 	go func() {
 		defer s.ways.Done()
 		defer s.srv.releaseUnit(u)
-		for wait := reopenTime; ; wait = min(2*wait, reopenMost) {
+		for backoff := retry.NewBackoff(reopenTime, reopenMost); ; {
 			err := u.lu.SaveRecognitions()
 			if err == nil {
 				return
 			}
 			s.log.Warn("it cannot be kept which volume an initiator means", "lun", p.lun.Number, "volume", p.lun.Volume, "err", err)
-			if !p.pause(wait) {
+			if retry.Sleep(p.ctx, backoff.NextBackOff()) != nil {
 				return
 			}
 		}

@@ -13,6 +13,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire/polling"
+	"pstorage/meta/retry"
 	"pstorage/target/scsi"
 )
 
@@ -135,7 +136,7 @@ func (s *Server) Serve(l net.Listener) error {
 		return ErrClosed
 	}
 	defer s.removeListener(l)
-	var wait time.Duration
+	backoff := retry.NewBackoff(5*time.Millisecond, time.Second)
 	for {
 		c, err := l.Accept()
 		switch {
@@ -147,26 +148,15 @@ func (s *Server) Serve(l net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return err
 		case err != nil: // out of descriptors, or a connection that is closed already
-			wait = min(max(2*wait, 5*time.Millisecond), time.Second)
+			wait := backoff.NextBackOff()
 			s.log.Warn("accept failed", "err", err, "retry", wait)
-			if !s.pause(wait) {
+			if !retry.Wait(s.ctx.Done(), wait) {
 				return ErrClosed
 			}
 		default:
-			wait = 0
+			backoff.Reset()
 			s.serveConn(polling.Take(c))
 		}
-	}
-}
-
-func (s *Server) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-s.ctx.Done():
-		return false
 	}
 }
 

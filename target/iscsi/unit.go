@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 	"pstorage/target/scsi"
 )
 
@@ -226,7 +227,7 @@ func (s *session) newPath(l LUN, first chan<- error) *path {
 func (p *path) open(first chan<- error) {
 	defer close(p.ended)
 	defer p.identifyInBackground()()
-	for wait := reopenTime; ; wait = min(2*wait, reopenMost) {
+	for backoff := retry.NewBackoff(reopenTime, reopenMost); ; {
 		u, err := p.sess.srv.openUnit(p.ctx, p.lun)
 		if err == nil {
 			err = p.saveIdentified(u)
@@ -238,20 +239,9 @@ func (p *path) open(first chan<- error) {
 			first <- err
 			first = nil
 		}
-		if err == nil || p.ctx.Err() != nil || !p.pause(wait) {
+		if err == nil || retry.Sleep(p.ctx, backoff.NextBackOff()) != nil {
 			return
 		}
-	}
-}
-
-func (p *path) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-p.ctx.Done():
-		return false
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 	"pstorage/target/scsi"
 )
 
@@ -34,7 +35,7 @@ func (p *path) identify() {
 			p.identity.Store(&info)
 			return
 		}
-		if !p.pause(identifyAfter) {
+		if retry.Sleep(p.ctx, identifyAfter) != nil {
 			return
 		}
 	}

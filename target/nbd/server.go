@@ -17,6 +17,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/clock"
 	"pstorage/cs/wire/polling"
+	"pstorage/meta/retry"
 )
 
 // acceptPause is how long Serve waits after an error, such as too few file descriptors.
@@ -109,10 +110,7 @@ func (s *Server) Serve(l net.Listener) error {
 			return err
 		default:
 			s.log.Warn("nbd: cannot accept a connection", "listener", l.Addr(), "error", err)
-			select {
-			case <-time.After(acceptPause):
-			case <-s.ctx.Done():
-			}
+			retry.Wait(s.ctx.Done(), acceptPause)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
 )
 
@@ -28,26 +29,16 @@ var errChanged = errors.New("there is news to tell")
 
 // follow calls the metadata servers until Stop.
 func (a *Agent) follow() {
-	pause := firstPause
+	backoff := retry.NewBackoff(firstPause, lastPause)
 	for a.ctx.Err() == nil {
 		err := a.sync()
 		a.reconcile()
 		switch {
 		case err == nil:
-			pause = firstPause
+			backoff.Reset()
 		case !errors.Is(err, errChanged):
-			a.wait(pause)
-			pause = min(2*pause, lastPause)
+			retry.Wait(a.ctx.Done(), backoff.NextBackOff())
 		}
-	}
-}
-
-func (a *Agent) wait(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-a.ctx.Done():
 	}
 }
 

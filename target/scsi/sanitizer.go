@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -196,22 +197,11 @@ func (u *LU) saveUntilDone(s Sanitization) error {
 		if err := u.wait(probe); DeviceLost(err) {
 			return err
 		}
-		if !u.sanitizer.pause(sanitizeRetry) {
+		if !retry.Wait(u.sanitizer.ctx.Done(), sanitizeRetry) {
 			return errHalted
 		}
 	}
 	return nil
-}
-
-func (z *sanitizer) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-z.ctx.Done():
-		return false
-	}
 }
 
 // tell updates the progress.

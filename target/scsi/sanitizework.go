@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 )
 
 // completion gets the completion of one request at a time.
@@ -60,7 +61,7 @@ func (w *sanitizeRun) pass() error {
 		}
 		switch {
 		case errors.Is(err, block.ErrUnavailable):
-			w.u.sanitizer.pause(sanitizeRetry)
+			retry.Wait(w.u.sanitizer.ctx.Done(), sanitizeRetry)
 		case err != nil:
 			return err
 		}
@@ -85,7 +86,7 @@ func (w *sanitizeRun) piece(size int64) error {
 	if w.next = w.next.Add(time.Duration(r.Length * int64(time.Second) / overwriteRate)); w.next.Before(now) {
 		w.next = now
 	}
-	w.u.sanitizer.pause(w.next.Sub(now))
+	retry.Wait(w.u.sanitizer.ctx.Done(), w.next.Sub(now))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"pstorage/meta/retry"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
@@ -44,10 +45,8 @@ func keep(ctx context.Context, current func() (*trust.Credentials, error), renew
 				warned = tried
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Wait(ctx.Done(), checkInterval) {
 			return
-		case <-time.After(checkInterval):
 		}
 	}
 }

@@ -60,7 +60,7 @@ func TestAVolumeIsNotTakenForMappedWhileSomebodyLooks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		time.AfterFunc(lockPause/2, func() { who.Close() })
+		time.AfterFunc(lockTimeout/4, func() { who.Close() })
 		lock, err := h.lock("v")
 		if err != nil {
 			t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/meta/lockfile"
+	"pstorage/meta/retry"
 	"pstorage/meta/smallfile"
 )
 
@@ -104,12 +106,9 @@ func (h *Host) readOnly(index uint32) (bool, error) {
 	return strings.TrimSpace(string(text)) == "1", err
 }
 
-// A process that checks whether a volume has a supervisor (supervised) holds the volume's lock for
-// an instant, so lock tries several times.
-const (
-	lockTries = 50
-	lockPause = time.Millisecond
-)
+// lockTimeout is how long to wait for a volume's lock or its device, which other processes take for
+// an instant to test them.
+const lockTimeout = 100 * time.Millisecond
 
 // lock makes the caller the supervisor of a volume for as long as the file is open.
 func (h *Host) lock(volume string) (*os.File, error) {
@@ -120,15 +119,9 @@ func (h *Host) lock(volume string) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	for range lockTries {
-		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
-			break
-		}
-		time.Sleep(lockPause)
-	}
-	if err != nil {
+	if err := lockfile.Await(context.Background(), f, lockTimeout); err != nil {
 		f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
+		if errors.Is(err, lockfile.ErrHeld) {
 			return nil, fmt.Errorf("%s: %w, by another process", volume, ErrMapped)
 		}
 		return nil, fmt.Errorf("%s: %w", h.lockPath(volume), err)
@@ -177,12 +170,8 @@ func (h *Host) status(record string) (s Status, ok bool, err error) {
 
 // supervised reports whether a volume has a supervisor.
 func (h *Host) supervised(volume string) bool {
-	f, err := os.Open(h.lockPath(volume))
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB), unix.EWOULDBLOCK)
+	_, held := lockfile.Held(h.lockPath(volume))
+	return held
 }
 
 // Unmap ends a device and its supervisor. name is the volume, the device's path or a link. Without
@@ -240,16 +229,13 @@ func FlushUnused(path string, readOnly bool) error {
 // Another call of checkUnused also has it open exclusively for an instant, so it tries several
 // times.
 func checkUnused(path string) error {
-	for try := range lockTries {
+	for end := time.Now().Add(lockTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_EXCL, 0)
 		if err == nil {
 			return f.Close()
 		}
 		if !errors.Is(err, unix.EBUSY) {
 			return err
-		}
-		if try < lockTries-1 {
-			time.Sleep(lockPause)
 		}
 	}
 	return fmt.Errorf("%s: %w", path, ErrInUse)
@@ -271,10 +257,8 @@ func (h *Host) disconnect(ctx context.Context, s Status) error {
 		if up, err := h.Kernel.Connected(s.Index); err != nil || !up {
 			return errors.Join(err, h.forget(s.Volume))
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Wait(ctx.Done(), pollEnds) {
 			return fmt.Errorf("%s: the kernel has not given it up: %w", s.Device, ctx.Err())
-		case <-time.After(pollEnds):
 		}
 	}
 }
@@ -305,9 +289,5 @@ func (h *Host) remember(r Record) error {
 	if err != nil {
 		return err
 	}
-	path := h.recordPath(r.Volume)
-	if err := os.WriteFile(path+".new", append(text, '\n'), 0o644); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return smallfile.Replace(h.recordPath(r.Volume), append(text, '\n'), 0o644)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/meta/retry"
 	"pstorage/meta/smallfile"
 	"pstorage/target/nbd"
 )
@@ -246,7 +247,7 @@ func (k *supervisor) finish(ctx context.Context, err error) error {
 
 // reconnectAll gives the kernel new connections for all that have ended.
 func (k *supervisor) reconnectAll(ctx context.Context) error {
-	pause, told := firstPause, ""
+	backoff, told := retry.NewBackoff(firstPause, longestPause), ""
 	for {
 		err := k.reconnect(ctx)
 		switch {
@@ -256,7 +257,8 @@ func (k *supervisor) reconnectAll(ctx context.Context) error {
 			return cmp.Or(ctx.Err(), err)
 		case err == nil:
 			k.log.Info("reconnected")
-			pause, told = firstPause, ""
+			backoff.Reset()
+			told = ""
 			continue
 		}
 		if text := err.Error(); text != told {
@@ -266,11 +268,7 @@ func (k *supervisor) reconnectAll(ctx context.Context) error {
 		if up, err := k.Kernel.Connected(k.index); err == nil && !up {
 			return ErrGone
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
-		pause = min(2*pause, longestPause)
+		retry.Wait(ctx.Done(), backoff.NextBackOff())
 	}
 }
 
