@@ -3,26 +3,26 @@
 //
 // # Folder
 //
-//	mds.json        identity of this server (identity.go); written last
+//	mds.json        identity of this server (datadir_identity.go); written last
 //	peers.json      client addresses of the other metadata servers in the last run
 //	addresses.json  addresses of metadata servers that have moved, until Raft's configuration has
-//	                them (routes.go)
+//	                them (raft_routes.go)
 //	removed         exists once the server has learned that it was removed from the cluster
 //	raft.db         the Raft log and Raft's own values (package raftstore)
 //	snapshots/      Raft's snapshots of the state machine
 //	fsm.db          the state machine (package fsm): recreated at each start from the newest
 //	                snapshot and the log
 //	lock            held by the process that runs
-//	protection.json who may connect to the cluster, as the state last said (protection.go)
-//	networks.json   the cluster's networks, as the state last said (networks.go)
+//	protection.json who may connect to the cluster, as the state last said (auth_protection.go)
+//	networks.json   the cluster's networks, as the state last said (datadir_networks.go)
 //	console.pem     the web console's certificate and key (console.go)
-//	secret.key      the key that the secrets of accounts are sealed with (key.go), mode 0600: in the
+//	secret.key      the key that the secrets of accounts are sealed with (datadir_key.go), mode 0600: in the
 //	                folders of metadata servers, and nowhere else
 //
 // # Who answers
 //
 //  1. Raft elects a leader.
-//  2. The elected server waits until it is known to have every committed entry (votefloor.go), and
+//  2. The elected server waits until it is known to have every committed entry (raft_votefloor.go), and
 //     its state machine has applied them.
 //  3. It creates a leader.Leader for this term, which answers clients and chunk servers.
 //  4. All other servers answer with the leader's address.
@@ -32,11 +32,11 @@
 // # Who is a member
 //
 // The list of metadata servers is in the state machine (fsm/members.go), and Raft's configuration
-// follows it (reconcile.go). So a join or removal that is interrupted goes on later.
+// follows it (members_reconcile.go). So a join or removal that is interrupted goes on later.
 //
-//  1. make-mds gets a number for the new server (join.go).
+//  1. make-mds gets a number for the new server (datadir_join.go).
 //  2. The new server presents itself to the leader when it starts, and every second from then on
-//     (presence.go).
+//     (members_presence.go).
 //  3. The leader adds it to Raft without a vote.
 //  4. It gets its vote when it has caught up.
 //
@@ -54,7 +54,7 @@
 // leader.Leader) and one presents this server. While the server leads, one more makes Raft's
 // configuration follow the list of members, and one delivers events.
 //
-// Nothing is called under membership.mu, load.mu and passwords.mu. The current leader is an atomic
+// Nothing is called under membership.mu and passwords.mu. The current leader is an atomic
 // pointer.
 package meta
 
@@ -81,6 +81,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha"
 	"pstorage/meta/leader"
+	"pstorage/meta/load"
 	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
@@ -154,7 +155,7 @@ type Server struct {
 	metrics  *metrics
 	leader   atomic.Pointer[leading]
 	asking   sync.WaitGroup // questions to Raft, which leaves some unanswered when it shuts down
-	load     *load
+	load     *load.Meter
 	routes   *routes
 	key      *clusterKey
 	calls    activeCalls
@@ -248,7 +249,7 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 		return s, err
 	}
 	s.node.transport.resyncs.Store(new(s.resynced))
-	s.load = newLoad(s.node.watched.Written)
+	s.load = load.NewMeter(s.node.watched.Written)
 	s.metrics = newMetrics(s)
 	if err := s.metrics.register(c.Registry); err != nil {
 		return s, err

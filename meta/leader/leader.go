@@ -15,7 +15,7 @@
 //
 // # Where to look
 //
-//	leases.go             how long each lease may be live; nodeleases.go: those of nodes
+//	leases.go             how long each lease may be live; ha_leases.go: those of nodes
 //	namespace.go, files.go, chunks.go, cluster.go
 //	                      answer clients
 //	attach.go             serves chunk servers (package sessions)

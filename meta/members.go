@@ -39,7 +39,7 @@ const (
 )
 
 // membership is the leader's knowledge of the metadata servers, in one term. Who is a member is in
-// the state machine; Raft's configuration is made to follow that (reconcile.go), by one goroutine.
+// the state machine; Raft's configuration is made to follow that (members_reconcile.go), by one goroutine.
 // What is heard from members is memory of this leader alone.
 type membership struct {
 	t      *term
@@ -394,7 +394,7 @@ func (m *membership) list() (out []*metapb.Mds) {
 func (m *membership) describe(member *fsmpb.Member, s raft.Server) *metapb.Mds {
 	d := &metapb.Mds{Id: fsm.MemberNumber(member.Id), Address: member.Address, ClientAddress: member.ClientAddress, Version: member.Version}
 	if raft.ServerID(member.Id) == m.t.node.id {
-		d.Leader, d.State, d.Load = true, metapb.Mds_AVAIL, m.t.load.measure()
+		d.Leader, d.State, d.Load = true, metapb.Mds_AVAIL, m.t.load.Measure()
 		return d
 	}
 	m.mu.Lock()

@@ -6,13 +6,14 @@ import (
 	"net"
 	"strconv"
 
+	"pstorage/meta/raftlog"
 	"pstorage/meta/raftstore"
 	"pstorage/meta/trust/transport"
 )
 
 // listen opens both ports and starts Raft.
 func (s *Server) listen() error {
-	log := newRaftLogger(s.log)
+	log := raftlog.New(s.log)
 	members, address := s.config.Transport, s.config.Address
 	if members == nil {
 		if err := s.checkAddress(address); err != nil {

@@ -53,7 +53,7 @@ type judgement struct {
 	Sealed      []byte      `json:"sealed,omitempty"`      // its private key
 	Revoked     []uuid.UUID `json:"revoked,omitempty"`     // sorted by bytes
 	// Next and Former are authorities before and after they sign, and Generation counts their changes
-	// (rotation.go).
+	// (auth_rotation.go).
 	Next       *sealedAuthority `json:"next,omitempty"`
 	Former     *sealedAuthority `json:"former,omitempty"`
 	Leaving    bool             `json:"leaving,omitempty"` // all nodes still accept the former one

@@ -98,7 +98,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	defer cancel()
 	in := &metapb.PresentMdsRequest{
 		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
-		Applied: s.node.raft.AppliedIndex(), Load: s.load.measure(), Protection: s.protection.proves(), Node: s.machine(),
+		Applied: s.node.raft.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
 		UnheardMs: uint32(min(s.unheard(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}
 	s.key.offer(in)

@@ -100,7 +100,7 @@ func makeJoined(dir string, o JoinOptions, reply *metapb.JoinMdsReply) error {
 	if err := writePeers(dir, reply.ClientAddresses); err != nil {
 		return err
 	}
-	if len(reply.Key) > 0 { // else the server is handed it later (presence.go)
+	if len(reply.Key) > 0 { // else the server is handed it later (members_presence.go)
 		if err := writeKey(dir, reply.Key); err != nil {
 			return err
 		}

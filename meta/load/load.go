@@ -1,4 +1,5 @@
-package meta
+// Package load measures the processor time, memory and log writes of a metadata server.
+package load
 
 import (
 	"os"
@@ -15,8 +16,8 @@ import (
 // loadEvery is the shortest time that a load is measured over.
 const loadEvery = 3 * time.Second
 
-// load measures the work of a metadata server.
-type load struct {
+// Meter measures the work of a metadata server.
+type Meter struct {
 	written func() (uint64, time.Duration) // of the log's store
 	started time.Time
 
@@ -28,14 +29,15 @@ type load struct {
 	last   *metapb.MdsLoad
 }
 
-func newLoad(written func() (uint64, time.Duration)) *load {
-	l := &load{written: written, started: time.Now(), at: time.Now(), cpu: processorTime()}
+// NewMeter starts measuring. written returns the number of log writes so far, and their duration.
+func NewMeter(written func() (uint64, time.Duration)) *Meter {
+	l := &Meter{written: written, started: time.Now(), at: time.Now(), cpu: processorTime()}
 	l.writes, l.took = written()
 	return l
 }
 
-// measure returns the load over the last seconds.
-func (l *load) measure() *metapb.MdsLoad {
+// Measure returns the load over the last seconds.
+func (l *Meter) Measure() *metapb.MdsLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()

@@ -27,12 +27,12 @@ const (
 	keyFile       = "secret.key"     // the key that secrets are sealed with: 64 hexadecimal digits; nowhere else
 	peersFile     = "peers.json"     // client addresses of the other metadata servers in the last run: a JSON list of strings
 	removedFile   = "removed"        // exists once the server has learned that it was removed from the cluster
-	routesFile    = "addresses.json" // addresses of metadata servers that have moved (routes.go), until Raft's configuration has them
+	routesFile    = "addresses.json" // addresses of metadata servers that have moved (raft_routes.go), until Raft's configuration has them
 	verifyingFile = "doubt"          // exists from Recover until chunk servers have reported what the metadata miss
 	seenFile      = "seen"           // what the server has seen committed (package position)
 
-	networksFile     = "networks.json"     // the cluster's networks, as the state last said (networks.go)
-	protectionFile   = "protection.json"   // who may connect, as the state last said (protection.go)
+	networksFile     = "networks.json"     // the cluster's networks, as the state last said (datadir_networks.go)
+	protectionFile   = "protection.json"   // who may connect, as the state last said (auth_protection.go)
 	chunkServersFile = "chunkservers.json" // names of the chunk servers that report what they have seen committed: a JSON list of strings
 )
 
