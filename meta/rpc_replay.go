@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
@@ -47,7 +46,7 @@ func emptyReply(method string) (proto.Message, error) {
 	return t.New().Interface(), nil
 }
 
-// replay is the replayer for requests about metadata servers, machines and console accounts.
+// replay is the replayer for requests about metadata servers and machines.
 func (m *membership) replay(ctx context.Context, req, _ any) (proto.Message, error) {
 	switch in := req.(type) {
 	case *metapb.RemoveMdsRequest:
@@ -55,17 +54,6 @@ func (m *membership) replay(ctx context.Context, req, _ any) (proto.Message, err
 	case *metapb.RevokeNodeRequest:
 		servers, _ := m.storedOn(ctx, in.Id) // only advice: the machine is revoked
 		return &metapb.RevokeNodeReply{Servers: servers}, nil
-	case *metapb.SetConsoleAccountRequest:
-		reply := &metapb.ConsoleAccount{Name: in.Name, Role: in.Role} // it may have been deleted since
-		err := m.t.View(func(v *fsm.View) error {
-			for _, a := range v.ConsoleAccounts() {
-				if a.Name == in.Name {
-					reply = withoutHash(a)
-				}
-			}
-			return nil
-		})
-		return reply, err
 	}
 	return nil, nil
 }

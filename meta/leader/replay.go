@@ -13,7 +13,7 @@ import (
 // Replay builds the reply to a call that was already executed, from the result of its command. It
 // returns nil, nil for the requests of other services and for empty replies.
 func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, error) {
-	switch req.(type) {
+	switch in := req.(type) {
 	case *metapb.CreateRequest, *metapb.SetAttributesRequest, *metapb.ResizeRequest, *metapb.SetQuotaRequest,
 		*metapb.SetScheduleRequest, *metapb.SetIncomingRequest, *metapb.SetLengthRequest, *metapb.SwitchSnapshotRequest,
 		*metapb.CloneRequest, *metapb.FlattenRequest:
@@ -24,6 +24,8 @@ func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, er
 		return exportOut(result.(*fsmpb.Export)), nil
 	case *metapb.ProtectSnapshotRequest:
 		return l.replayProtection(result.(*fsmpb.Snapshot))
+	case *metapb.SetConsoleAccountRequest:
+		return l.replayConsoleAccount(in)
 	case *metapb.CreateServerRequest:
 		return l.serverCreated(result.(*fsmpb.Server))
 	case *metapb.SetConfigRequest:
