@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -81,8 +82,28 @@ func newStock() *stock {
 type servedTarget struct {
 	*iscsi.Server
 	t         *testing.T
-	targets   *iscsi.MemoryTargets
+	targets   targetMap
 	addresses []string
+}
+
+// targetMap implements iscsi.Targets.
+type targetMap struct{ sync.Map }
+
+func (m *targetMap) put(t iscsi.TargetInfo) { m.Store(t.Name, t) }
+
+func (m *targetMap) List(context.Context) (all []iscsi.TargetInfo, err error) {
+	for _, t := range m.Range {
+		all = append(all, t.(iscsi.TargetInfo))
+	}
+	slices.SortFunc(all, func(a, b iscsi.TargetInfo) int { return strings.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+func (m *targetMap) Lookup(_ context.Context, name string) (iscsi.TargetInfo, error) {
+	if t, ok := m.Load(strings.ToLower(name)); ok {
+		return t.(iscsi.TargetInfo), nil
+	}
+	return iscsi.TargetInfo{}, block.ErrNotFound
 }
 
 // serve starts a server with two portals for the volumes in stock. One target needs CHAP; the other
@@ -103,14 +124,9 @@ func (s *stock) serve(t *testing.T) *servedTarget {
 	}
 	host := iscsi.Account{User: "host", Secret: iscsi.NewSecret([]byte(hostSecret))}
 	us := iscsi.Account{User: "target", Secret: iscsi.NewSecret([]byte(ourSecret))}
-	var err error
-	x.targets, err = iscsi.NewMemoryTargets(
-		iscsi.TargetInfo{Name: iqnGuarded, LUNs: []iscsi.LUN{{Number: 1, Volume: "a"}}, Accounts: []iscsi.Account{host}, Mutual: &us, Portals: portals},
-		iscsi.TargetInfo{Name: iqnPlain, LUNs: []iscsi.LUN{{Number: 0, Volume: "a"}, {Number: 1, Volume: "b"}}, Portals: portals})
-	if err != nil {
-		t.Fatal(err)
-	}
-	x.Server = iscsi.New(iscsi.Config{Catalog: s, Targets: x.targets, Reservations: s})
+	x.targets.put(iscsi.TargetInfo{Name: iqnGuarded, LUNs: []iscsi.LUN{{Number: 1, Volume: "a"}}, Accounts: []iscsi.Account{host}, Mutual: &us, Portals: portals})
+	x.targets.put(iscsi.TargetInfo{Name: iqnPlain, LUNs: []iscsi.LUN{{Number: 0, Volume: "a"}, {Number: 1, Volume: "b"}}, Portals: portals})
+	x.Server = iscsi.New(iscsi.Config{Catalog: s, Targets: &x.targets, Reservations: s})
 	for _, l := range listeners {
 		go x.Serve(l)
 	}
@@ -238,7 +254,8 @@ func (x *servedTarget) setStates(states ...scsi.AccessState) {
 	for i, state := range states {
 		info.Groups = append(info.Groups, scsi.PortGroup{Tag: uint16(i + 1), State: state})
 	}
-	if err := errors.Join(x.targets.Put(info), x.Changed(x.t.Context(), iqnPlain)); err != nil {
+	x.targets.put(info)
+	if err := x.Changed(x.t.Context(), iqnPlain); err != nil {
 		x.t.Fatal(err)
 	}
 }
