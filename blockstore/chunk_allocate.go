@@ -9,6 +9,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // allocator has the metadata servers create chunks before their first write. Chunks that are wanted
@@ -59,7 +60,7 @@ func (a *allocator) run() {
 func (a *allocator) allocate(wanted []uint32) {
 	v := a.v
 	ahead := a.ahead(wanted)
-	for backoff := firstBackoff; v.ctx.Err() == nil && !v.lease.lost.Load(); backoff = min(2*backoff, lastBackoff) {
+	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); v.ctx.Err() == nil && !v.lease.lost.Load(); {
 		rep, err := v.allocateCall(append(ahead, wanted...))
 		if err == nil {
 			v.applyMaps(rep.Chunks, rep.Servers)
@@ -77,7 +78,7 @@ func (a *allocator) allocate(wanted []uint32) {
 			continue
 		}
 		v.warner.warn(v.log, "chunks not allocated", "chunks", wanted, "error", err)
-		v.sleep(backoff)
+		v.sleep(backoff.NextBackOff())
 	}
 	a.done(wanted, ahead, nil)
 }

@@ -15,6 +15,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // flattenRate is how many bytes per second flattening copies at most, also if recovery has no
@@ -115,7 +116,7 @@ func (f *flattener) goesOn() bool {
 func (f *flattener) run() {
 	v := f.v
 	v.log.Info("flattening begins")
-	for backoff := firstBackoff; f.goesOn(); {
+	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); f.goesOn(); {
 		err := f.copyAll()
 		if err == nil {
 			f.reportDone()
@@ -124,8 +125,7 @@ func (f *flattener) run() {
 		}
 		if !errors.Is(err, errFlattenEnds) {
 			v.warner.warn(v.log, "flattening is held up", "error", err)
-			v.sleep(backoff)
-			backoff = min(2*backoff, lastBackoff)
+			v.sleep(backoff.NextBackOff())
 		}
 	}
 }
@@ -317,7 +317,7 @@ func (f *flattener) pace(next *time.Time, copied int64) {
 func (f *flattener) reportDone() {
 	v := f.v
 	f.telling.Store(true)
-	for backoff := firstBackoff; !v.lease.lost.Load() && v.ctx.Err() == nil; backoff = min(2*backoff, lastBackoff) {
+	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); !v.lease.lost.Load() && v.ctx.Err() == nil; {
 		ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 		_, err := v.c.meta.Flattened(ctx, &metapb.FlattenedRequest{Client: v.c.me, File: v.file, Epoch: v.epoch})
 		cancel()
@@ -332,6 +332,6 @@ func (f *flattener) reportDone() {
 			return
 		}
 		v.warner.warn(v.log, "not reported as flattened", "error", err)
-		v.sleep(backoff)
+		v.sleep(backoff.NextBackOff())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -38,10 +39,7 @@ func (c *Client) takeOrders(ctx context.Context) {
 		if status.Code(c.receiveOrders(ctx)) == codes.Unimplemented {
 			wait = ordersUnknown
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		_ = retry.Sleep(ctx, wait)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 )
 
 // maxImmediateRounds is how many rounds of repair a chunk gets without a pause while they fail.
@@ -14,15 +15,14 @@ const maxImmediateRounds = 3
 // all chunks in repair together. What a round could not repair waits for the next one. The pause
 // between rounds grows, and ends early when a link or the lease changes.
 func (v *Volume) repairLoop() {
-	backoff := firstBackoff
+	backoff := retry.NewBackoff(firstBackoff, lastBackoff)
+	backoff.NextBackOff() // the shortest delay is for rounds that are asked for
 	for v.ctx.Err() == nil {
 		left := v.repairRound()
 		if v.retryNow.Load() || left == 0 {
-			backoff = firstBackoff
-		} else {
-			backoff = min(2*backoff, v.maxBackoff())
+			backoff.Reset()
 		}
-		v.awaitWork(left > 0, backoff)
+		v.awaitWork(left > 0, min(backoff.NextBackOff(), v.maxBackoff()))
 	}
 }
 

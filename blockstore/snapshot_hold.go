@@ -10,6 +10,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -128,7 +129,7 @@ func (h *snapshotHold) quiesce() error {
 // ends, and with it the snapshots.
 func (h *snapshotHold) confirmFlushed(layer uint32) error {
 	v := h.v
-	for backoff := firstBackoff; ; backoff = min(2*backoff, lastBackoff) {
+	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); ; {
 		err := h.flush(v.ctx)
 		if err == nil {
 			err = h.reportFlushed(layer)
@@ -144,7 +145,7 @@ func (h *snapshotHold) confirmFlushed(layer uint32) error {
 			return err
 		}
 		v.warner.warn(v.log, "a snapshot is not flushed yet", "error", err)
-		v.sleep(backoff)
+		v.sleep(backoff.NextBackOff())
 	}
 }
 
@@ -200,7 +201,7 @@ func (h *snapshotHold) flush(ctx context.Context) error {
 // hold, since the snapshot may have been taken already.
 func (h *snapshotHold) awaitAnswer() (*metapb.HoldReply, error) {
 	v := h.v
-	for backoff := firstBackoff; ; backoff = min(2*backoff, lastBackoff) {
+	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); ; {
 		ctx, cancel := context.WithTimeout(v.ctx, holdTimeout)
 		rep, err := v.c.meta.Hold(ctx, &metapb.HoldRequest{Client: v.c.me, Request: h.request, File: v.file, Epoch: v.epoch, Late: h.flushLater, Length: v.notedLength()})
 		cancel()
@@ -218,7 +219,7 @@ func (h *snapshotHold) awaitAnswer() (*metapb.HoldReply, error) {
 			return nil, errOldMetadata
 		}
 		v.warner.warn(v.log, "writes are held back until the metadata servers answer", "error", err)
-		v.sleep(backoff)
+		v.sleep(backoff.NextBackOff())
 	}
 }
 

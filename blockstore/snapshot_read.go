@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
+	"pstorage/meta/retry"
 )
 
 // read reads data at an offset.
@@ -107,17 +107,8 @@ func (s *Snapshot) ask(ctx context.Context, index uint32, w *wire.Call) (there b
 		case ctx.Err() != nil:
 			return true, block.ErrUnavailable
 		case same:
-			s.pause(ctx)
+			_ = retry.Sleep(ctx, snapshotRetry)
 		}
-	}
-}
-
-func (s *Snapshot) pause(ctx context.Context) {
-	t := time.NewTimer(snapshotRetry)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

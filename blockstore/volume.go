@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore/cache"
 	"pstorage/cs/wire"
 	"pstorage/meta/activity"
+	"pstorage/meta/retry"
 )
 
 // Volume is an open file: a block device made of the file's chunks.
@@ -298,14 +299,7 @@ func (v *Volume) markUnclean(ch *chunkState) {
 func (v *Volume) allServers() []*volumeServer { return *v.servers.Load() }
 
 // sleep waits for d, or until the volume is closed.
-func (v *Volume) sleep(d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-v.ctx.Done():
-	}
-}
+func (v *Volume) sleep(d time.Duration) { retry.Wait(v.ctx.Done(), d) }
 
 // OnWanted has f called whenever another client wants the volume, for instance to remove it, until
 // stop is called. The other client waits a moment. A user that no longer needs the volume should

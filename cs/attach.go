@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -49,7 +50,7 @@ type attachment struct {
 
 // attach keeps the server attached until ctx ends.
 func (s *Server) attach(ctx context.Context) {
-	wait, said := firstBackoff, ""
+	backoff, said := retry.NewBackoff(firstBackoff, lastBackoff), ""
 	for ctx.Err() == nil {
 		admitted, err := s.attachOnce(ctx)
 		if ctx.Err() != nil {
@@ -62,8 +63,10 @@ func (s *Server) attach(ctx context.Context) {
 			return
 		}
 		if admitted {
-			wait, said = firstBackoff, ""
+			backoff.Reset()
+			said = ""
 		}
+		wait := backoff.NextBackOff()
 		if errors.Is(err, ErrCopy) {
 			wait = copyBackoff
 			err = errors.Join(err, s.generation.refused())
@@ -72,11 +75,7 @@ func (s *Server) attach(ctx context.Context) {
 			s.log.Warn("not attached to the metadata servers", "error", err, "again in", wait)
 			said = text
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait/2 + rand.N(wait)):
-		}
-		wait = min(2*wait, lastBackoff)
+		_ = retry.Sleep(ctx, wait/2+rand.N(wait))
 	}
 }
 

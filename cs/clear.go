@@ -10,6 +10,7 @@ import (
 	"pstorage/cs/store"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // otherTimeout bounds the wait for one block from another replica.
@@ -120,7 +121,7 @@ func (o *others) ask(addr string, layer, block uint32) (data []byte, err error) 
 		case c == nil:
 			return nil, errSilent
 		case c.Status == wire.NotAdmitted: // the server has just restarted
-			if sleep(ctx, admissionPause) != nil {
+			if retry.Sleep(ctx, admissionPause) != nil {
 				return nil, errSilent
 			}
 		case c.Status == wire.StaleVersion && c.Aux0 < version:

@@ -4,15 +4,19 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
+
+	"pstorage/meta/retry"
 )
 
 // limiter limits the rate of copying; the zero value does not limit. All rebuilds of a server share
-// one.
+// one. Unlike with a plain rate.Limiter, a request may exceed the burst: the next one pays for it.
 type limiter struct {
-	mu    sync.Mutex
-	rate  uint64 // bytes per second
-	burst uint64 // bytes that may be moved at once after a pause
-	next  time.Time
+	mu     sync.Mutex
+	rate   uint64 // bytes per second
+	burst  int    // bytes that may be moved at once after a pause
+	bucket *rate.Limiter
 }
 
 // set changes the rate from now on.
@@ -23,7 +27,7 @@ func (l *limiter) set(rate uint64) {
 }
 
 // wait waits until n more bytes may be moved.
-func (l *limiter) wait(ctx context.Context, n int) error { return sleep(ctx, l.reserve(n)) }
+func (l *limiter) wait(ctx context.Context, n int) error { return awaitTurn(ctx, l.reserve(n)) }
 
 // reserve returns how long to wait before moving n more bytes, and counts them.
 func (l *limiter) reserve(n int) time.Duration {
@@ -32,31 +36,22 @@ func (l *limiter) reserve(n int) time.Duration {
 	if l.rate == 0 {
 		return 0
 	}
+	if l.bucket == nil {
+		l.bucket = rate.NewLimiter(rate.Limit(l.rate), l.burst)
+	}
 	now := time.Now()
-	if full := now.Add(-l.time(l.burst)); l.next.Before(full) {
-		l.next = full
-	}
-	delay := l.next.Sub(now)
-	l.next = l.next.Add(l.time(uint64(n)))
-	return delay
+	l.bucket.SetLimitAt(now, rate.Limit(l.rate))
+	debt := l.bucket.ReserveN(now, 0).DelayFrom(now)
+	l.bucket.SetBurstAt(now, l.burst+n) // ReserveN refuses more than the burst
+	l.bucket.ReserveN(now, n)
+	l.bucket.SetBurstAt(now, l.burst)
+	return debt
 }
 
-// time returns how long n bytes take at this rate.
-func (l *limiter) time(n uint64) time.Duration {
-	return time.Duration(float64(n) / float64(l.rate) * float64(time.Second))
-}
-
-// sleep waits, unless the context ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
+// awaitTurn is retry.Sleep for the copy path: it needs no timer if d is 0, and returns why ctx ended.
+func awaitTurn(ctx context.Context, d time.Duration) error {
+	if d > 0 && retry.Sleep(ctx, d) != nil {
 		return context.Cause(ctx)
 	}
+	return ctx.Err()
 }

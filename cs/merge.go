@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -95,7 +96,7 @@ func (a *attachment) startMerge(cmd uint64, m *metapb.Merge) {
 				a.result(cmd, []error{nil})
 				return
 			}
-			if sleep(a.ctx, mergedEvery) != nil {
+			if retry.Sleep(a.ctx, mergedEvery) != nil {
 				return // the attachment has ended, and the command with it
 			}
 		}

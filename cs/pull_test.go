@@ -362,8 +362,8 @@ func TestClearingWaitsForThoseThatMayHaveABlock(t *testing.T) {
 
 func TestPullsAreLimitedInNumberAndSpeed(t *testing.T) {
 	l := limiter{}
-	if err := l.wait(context.Background(), 1<<40); err != nil || !l.next.IsZero() {
-		t.Errorf("no limit: %v, %v", err, l.next)
+	if err := l.wait(context.Background(), 1<<40); err != nil || l.bucket != nil {
+		t.Errorf("no limit: %v, %v", err, l.bucket)
 	}
 	l.rate = 1 << 20
 	if err := l.wait(context.Background(), 1<<20); err != nil {

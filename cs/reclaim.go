@@ -3,6 +3,8 @@ package cs
 import (
 	"context"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 const (
@@ -44,5 +46,5 @@ func (s *Server) letClients(ctx context.Context) error {
 	if !s.throttle.busy() {
 		return ctx.Err()
 	}
-	return sleep(ctx, reclaimPause)
+	return retry.Sleep(ctx, reclaimPause)
 }

@@ -103,5 +103,5 @@ func (p *throttle) wait(ctx context.Context, n int, sourceBusy bool, set *limite
 	}
 	p.throughput.end()
 	defer p.throughput.begin()
-	return sleep(ctx, delay)
+	return awaitTurn(ctx, delay)
 }

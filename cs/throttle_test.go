@@ -26,7 +26,7 @@ func moved(t *testing.T, p *throttle, spent, sourceBusy bool, do func()) (bytes 
 	p.busy()
 	time.Sleep(loadEvery)
 	if spent {
-		p.busyLimit.next = time.Now()
+		spendBurst(p)
 	}
 	for end := time.Now().Add(time.Second); time.Now().Before(end) && bytes < 4*minBusyRate; bytes += step {
 		if err := p.wait(t.Context(), step, sourceBusy, &limiter{}); err != nil {
@@ -77,7 +77,7 @@ func TestBesideClientsRebuildsMoveAShareOfWhatTheyCould(t *testing.T) {
 	for could, want := range map[int]int{64 << 20: minBusyRate, 1 << 30: 1 << 30 / busyShare} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newThrottle(func() (uint64, uint64) { return 0, 0 })
-			p.busyLimit.next = time.Now() // the burst is used up
+			spendBurst(p)
 			defer p.work()()
 			began, bytes := time.Now(), 0
 			for time.Since(began) < time.Minute {
@@ -120,4 +120,10 @@ func TestAnEffortIsMeasuredWhileSomebodyIsAtWork(t *testing.T) {
 			t.Errorf("%v bytes a second after ten seconds of 1000 a second", speed)
 		}
 	})
+}
+
+// spendBurst leaves the limit beside busy clients with neither credit nor debt.
+func spendBurst(p *throttle) {
+	p.busyLimit.bucket = nil
+	p.busyLimit.reserve(rebuildBurst)
 }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/meta/lockfile"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )
@@ -168,9 +169,9 @@ func (f Folder) Lock() (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := lockfile.TryLock(lock); err != nil {
 		lock.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
+		if errors.Is(err, lockfile.ErrHeld) {
 			return nil, fmt.Errorf("%s: another command changes it: %w", f, image.ErrBusy)
 		}
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/lockfile"
 )
 
 const (
@@ -21,7 +22,6 @@ const (
 	minAutoSize = 1 << 30
 	// lockWait is how long Open waits for a process that is still closing the cache.
 	lockWait = 5 * time.Second
-	lockPoll = 50 * time.Millisecond
 	fileMode = 0o600 // the file has users' data in plain
 )
 
@@ -108,15 +108,11 @@ func isOwnFile(info os.FileInfo) bool {
 }
 
 func lock(f *os.File) error {
-	for end := time.Now().Add(lockWait); ; time.Sleep(lockPoll) {
-		err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return err
-		}
-		if time.Now().After(end) {
-			return ErrInUse
-		}
+	err := lockfile.Await(context.Background(), f, lockWait)
+	if errors.Is(err, lockfile.ErrHeld) {
+		return ErrInUse
 	}
+	return err
 }
 
 // protect keeps other users from reading a file that an administrator has created empty.

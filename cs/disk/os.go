@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/smallfile"
 )
 
 const (
@@ -86,17 +88,7 @@ func (OS) List(name string) ([]string, error) {
 }
 
 // SyncDir implements FS.
-func (OS) SyncDir(name string) error {
-	d, err := os.Open(name)
-	if err != nil {
-		return mapError(err)
-	}
-	err = d.Sync()
-	if e := d.Close(); err == nil {
-		err = e
-	}
-	return mapError(err)
-}
+func (OS) SyncDir(name string) error { return mapError(smallfile.SyncDir(name)) }
 
 // Allocated implements FS.
 func (OS) Allocated(name string) (int64, error) {

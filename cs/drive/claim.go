@@ -1,6 +1,7 @@
 package drive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +11,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/lockfile"
 )
 
 const (
 	// lockTime is how long a claim waits for udev, which locks a disk while it examines it.
-	lockTime  = 10 * time.Second
-	lockPause = 50 * time.Millisecond
+	lockTime = 10 * time.Second
 )
 
 // Claim is a disk that nobody else uses, until Release.
@@ -45,7 +47,9 @@ func (c *Claim) take(ctx context.Context) (err error) {
 	if c.lock, err = os.Open(c.Disk.Path()); err != nil {
 		return err
 	}
-	if err := c.awaitLock(ctx); err != nil {
+	if err := cmp.Or(ctx.Err(), lockfile.Await(ctx, c.lock, lockTime)); errors.Is(err, lockfile.ErrHeld) {
+		return errors.Join(ctx.Err(), c.inUse("another program has locked it"))
+	} else if err != nil {
 		return err
 	}
 	if err := c.exclude(); err != nil {
@@ -60,15 +64,6 @@ func (c *Claim) take(ctx context.Context) (err error) {
 
 func (c *Claim) inUse(how string) error {
 	return fmt.Errorf("%s is %w: %s", c.Disk.Path(), ErrInUse, how)
-}
-
-func (c *Claim) awaitLock(ctx context.Context) error {
-	for end := time.Now().Add(lockTime); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(lockPause) {
-		if err := unix.Flock(int(c.lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
-			return err
-		}
-	}
-	return errors.Join(ctx.Err(), c.inUse("another program has locked it"))
 }
 
 // exclude opens the disk exclusively. It does so for reading only: when a disk that was open for

@@ -13,6 +13,8 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/lockfile"
 )
 
 // Errors that callers handle differently, besides ErrCode.
@@ -48,7 +50,7 @@ func Dial(ctx context.Context, server string, code Code, dir string, m Machine) 
 	if c.dir, err = os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0); err != nil {
 		return nil, err
 	}
-	if err = unix.Flock(int(c.dir.Fd()), unix.LOCK_EX|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+	if err = lockfile.TryLock(c.dir); errors.Is(err, lockfile.ErrHeld) {
 		err = ErrBusy
 	}
 	if err == nil {

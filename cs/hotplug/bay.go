@@ -10,6 +10,7 @@ import (
 
 	"pstorage/cs"
 	"pstorage/cs/drive"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -64,7 +65,7 @@ func (b *bay) resume() {
 func (b *bay) persist(ctx context.Context) {
 	var busy int
 	var logged string
-	for wait := settleTime; pause(ctx, wait); wait = retryTime {
+	for wait := settleTime; retry.Sleep(ctx, wait) == nil; wait = retryTime {
 		err := b.serve(ctx)
 		if errors.Is(err, drive.ErrInUse) {
 			busy++
@@ -80,15 +81,6 @@ func (b *bay) persist(ctx context.Context) {
 			b.log.Warn("the disk does not serve yet; trying again", "error", err)
 		}
 	}
-}
-
-// pause waits, and reports whether the context is still live.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
 
 // serve takes the steps that are left: format, mount, create the chunk server, start it.

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 // Runner keeps chunk servers running.
@@ -67,7 +69,7 @@ func (c *Children) Start(dir string) error {
 func (c *Children) supervise(ctx context.Context, dir string) {
 	runtime.LockOSThread() // the parent-death signal comes when this thread ends
 	defer runtime.UnlockOSThread()
-	for wait := firstPause; ; wait = min(2*wait, longestPause) {
+	for backoff := retry.NewBackoff(firstPause, longestPause); ; {
 		command, began := c.Command(ctx, dir), time.Now()
 		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
 		command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
@@ -77,10 +79,11 @@ func (c *Children) supervise(ctx context.Context, dir string) {
 			return
 		}
 		if time.Since(began) > longestPause {
-			wait = firstPause
+			backoff.Reset()
 		}
+		wait := backoff.NextBackOff()
 		c.Log.Warn("the chunk server has ended, and will be started again", "folder", dir, "error", err, "after", wait)
-		if !pause(ctx, wait) {
+		if retry.Sleep(ctx, wait) != nil {
 			return
 		}
 	}

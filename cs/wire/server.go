@@ -12,6 +12,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
 	"pstorage/cs/wire/polling"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -119,10 +120,7 @@ func (s *Server) Serve(l net.Listener) error {
 			return s.listenerEnd(l, err)
 		default:
 			s.log.Warn("accept failed", "address", l.Addr(), "error", err)
-			select {
-			case <-s.stop:
-			case <-time.After(acceptPause):
-			}
+			retry.Wait(s.stop, acceptPause)
 		}
 	}
 }

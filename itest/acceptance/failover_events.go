@@ -8,7 +8,7 @@ import (
 
 	"pstorage/itest/harness/failover"
 	"pstorage/itest/harness/hosts"
-	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 // Limits of what an initiator waits.
@@ -71,7 +71,7 @@ func hang(ctx context.Context, _ *failoverTrial, n *failover.Node) error {
 	if err := n.Hang(); err != nil {
 		return err
 	}
-	_ = workload.Wait(ctx, hangTime)
+	_ = retry.Sleep(ctx, hangTime)
 	return n.Wake()
 }
 
@@ -88,7 +88,7 @@ func isolate(cut func(*failover.Node) error) func(context.Context, *failoverTria
 	return func(ctx context.Context, t *failoverTrial, n *failover.Node) error {
 		err := cut(n)
 		if err == nil {
-			err = workload.Wait(ctx, haCutTime)
+			err = retry.Sleep(ctx, haCutTime)
 		}
 		return errors.Join(err, t.Heal())
 	}

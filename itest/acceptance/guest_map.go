@@ -11,6 +11,7 @@ import (
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/hosts"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -172,10 +173,8 @@ func (m *mappedDisk) cut(ctx context.Context) error {
 	if err := m.net.CutAddress(m.net.Host(0).Address()); err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
+	if retry.Sleep(ctx, mapCut) != nil {
 		return ctx.Err()
-	case <-time.After(mapCut):
 	}
 	return m.net.Heal()
 }

@@ -13,6 +13,7 @@ import (
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -163,7 +164,7 @@ func poll(ctx context.Context, look func() (done bool, err error)) error {
 		if done, err := look(); done || err != nil {
 			return err
 		}
-		if err := pause(ctx, 100*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

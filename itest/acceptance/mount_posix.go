@@ -18,6 +18,7 @@ import (
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
 	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 // mountFlags are the flags of the trials of mounts.
@@ -98,7 +99,7 @@ func (t *posixTrial) run(ctx context.Context, f mountFlags) error {
 		}
 		if f.cores > 0 {
 			due := time.Duration(float64(t.processorTime()-before) / f.cores)
-			if err := pause(ctx, due-time.Since(began)); err != nil {
+			if err := retry.Sleep(ctx, due-time.Since(began)); err != nil {
 				return err
 			}
 		}
@@ -121,16 +122,6 @@ func (t *posixTrial) processorTime() (sum time.Duration) {
 		}
 	}
 	return sum
-}
-
-// pause waits for some time, or until the context ends.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // round runs all programs side by side in a new folder, compares its files, and removes it.
@@ -198,9 +189,9 @@ func (t *posixTrial) fsstress(ctx context.Context, folder, seed string) error {
 
 // kill kills a chunk server after a while, and starts it again after as long.
 func (t *posixTrial) kill(ctx context.Context, server int, delay time.Duration) error {
-	if err := pause(ctx, delay); err != nil {
+	if err := retry.Sleep(ctx, delay); err != nil {
 		return err
 	}
 	t.c.CS[server].Kill()
-	return errors.Join(pause(ctx, delay), t.c.StartCS(ctx, server))
+	return errors.Join(retry.Sleep(ctx, delay), t.c.StartCS(ctx, server))
 }

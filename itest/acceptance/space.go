@@ -11,6 +11,7 @@ import (
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -98,10 +99,8 @@ func (s *spaceTrial) await(ctx context.Context, step spaceStep) error {
 		case time.Since(began) > giveBack:
 			return fmt.Errorf("%s: %d bytes are taken after %v, %.1f %% of all that was written too much", step.name, n, giveBack, 100*over)
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, 200*time.Millisecond) != nil {
 			return ctx.Err()
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }
@@ -153,10 +152,8 @@ func (s *spaceTrial) remove(volume string) func(context.Context) error {
 			if err == nil || time.Now().After(end) {
 				return err
 			}
-			select {
-			case <-ctx.Done():
+			if retry.Sleep(ctx, 200*time.Millisecond) != nil {
 				return err
-			case <-time.After(200 * time.Millisecond):
 			}
 		}
 	}

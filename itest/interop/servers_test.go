@@ -23,8 +23,8 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/ports"
-	"pstorage/itest/harness/workload"
 	"pstorage/meta/client"
+	"pstorage/meta/retry"
 )
 
 // disk is an open volume with the blocking calls that both libraries want.
@@ -142,6 +142,6 @@ func awaitListener(t testing.TB, address string) {
 			must(t, conn.Close())
 			return
 		}
-		must(t, workload.Wait(ctx, 10*time.Millisecond))
+		must(t, retry.Sleep(ctx, 10*time.Millisecond))
 	}
 }

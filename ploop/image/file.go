@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/lockfile"
 )
 
 // File is what an image is stored in. All methods but Close may be called concurrently.
@@ -47,11 +49,11 @@ func OpenFile(name string, write bool) (File, error) {
 // LockFile makes a File of an open file. It closes the file and fails with ErrBusy if another
 // process has it open for writing, or if write is set and another has it open at all.
 func LockFile(f *os.File, write bool) (File, error) {
-	lock := unix.LOCK_SH
+	lock := lockfile.TryRLock
 	if write {
-		lock = unix.LOCK_EX
+		lock = lockfile.TryLock
 	}
-	err := unix.Flock(int(f.Fd()), lock|unix.LOCK_NB)
+	err := lock(f)
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.ENOLCK) {
 		f.Close()
 		return nil, fmt.Errorf("%s: %w", f.Name(), ErrBusy)
@@ -86,7 +88,7 @@ func (f osFile) Zero(offset, length int64) error {
 
 // Share lets others open the file for reading.
 func (f osFile) Share() error {
-	err := unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	err := lockfile.TryRLock(f.File)
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOLCK) {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/hosts"
-	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -148,7 +148,7 @@ func await(ctx context.Context, f func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTime)
 	defer cancel()
 	for {
-		if err := f(); err == nil || workload.Wait(ctx, 500*time.Millisecond) != nil {
+		if err := f(); err == nil || retry.Sleep(ctx, 500*time.Millisecond) != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pstorage/itest/harness/iscsi"
-	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 // The use of a LUN. The last LUN is scratch space, whose data are not verified.
@@ -84,7 +84,7 @@ func (b *abuser) run(ctx context.Context, round func(*abuser, context.Context) e
 		if err := round(b, ctx); err != nil {
 			return err
 		}
-		if workload.Wait(ctx, rand.N(300*time.Millisecond)) != nil {
+		if retry.Sleep(ctx, rand.N(300*time.Millisecond)) != nil {
 			return nil
 		}
 	}
@@ -150,7 +150,7 @@ func (b *abuser) readSlowly(ctx context.Context) error {
 		}
 	}
 	for range b.random.IntN(100) {
-		if _, err := s.Take(make([]byte, 100)); err != nil || workload.Wait(ctx, 20*time.Millisecond) != nil {
+		if _, err := s.Take(make([]byte, 100)); err != nil || retry.Sleep(ctx, 20*time.Millisecond) != nil {
 			return nil
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
-	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 // By how much a process's resources may exceed those before the trial. That is enough for its
@@ -49,7 +49,7 @@ func (l *Lab) Stable(ctx context.Context) (now cluster.Resources, err error) {
 		if same(last, now) || time.Now().After(limit) {
 			return now, nil
 		}
-		if err := workload.Wait(ctx, time.Second); err != nil {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
 			return now, err
 		}
 	}
@@ -73,7 +73,7 @@ func (l *Lab) AwaitSteady(ctx context.Context, before cluster.Resources) (now cl
 		if time.Now().After(limit) {
 			return now, fmt.Errorf("%s did not come back: %v before, %v after", what, before, now)
 		}
-		if err := workload.Wait(ctx, time.Second); err != nil {
+		if err := retry.Sleep(ctx, time.Second); err != nil {
 			return now, err
 		}
 	}

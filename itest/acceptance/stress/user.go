@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/iscsi"
-	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -138,7 +138,7 @@ func (l *Lab) enter(ctx context.Context, name string) (*iscsi.Session, error) {
 		if err == nil || !disconnected(err) || time.Now().After(limit) {
 			return s, err
 		}
-		if err := workload.Wait(ctx, 10*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("%w: %w", errEnd, err)
 		}
 	}

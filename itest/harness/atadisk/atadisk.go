@@ -5,11 +5,12 @@ package atadisk
 import (
 	"encoding/binary"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pstorage/meta/smallfile"
 )
 
 // What all these disks have in common.
@@ -60,10 +61,7 @@ func (p *Program) Answer(d Disk) {
 }
 
 func (p *Program) write(path, text string) {
-	if err := os.WriteFile(path+".new", []byte(text), 0o700); err != nil {
-		p.t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
+	if err := smallfile.Replace(path, []byte(text), 0o700); err != nil {
 		p.t.Fatal(err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 // lookPause is the interval at which the state of the metadata servers is checked.
@@ -63,10 +65,8 @@ func (c *Cluster) AwaitMDS(ctx context.Context, count int) error {
 		if err == nil && up == count {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, lookPause) != nil {
 			return fmt.Errorf("%d of %d metadata servers are up (%+v, %v): %w", up, count, states, err, ctx.Err())
-		case <-time.After(lookPause):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/meta/retry"
 )
 
 // State returns the output of `stat`.
@@ -84,10 +85,8 @@ func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Contex
 		case ctx.Err() == nil:
 			lacks = err
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, pollEvery) != nil {
 			return fmt.Errorf("not whole after %v: %w", time.Since(began).Round(time.Second), lacks)
-		case <-time.After(pollEvery):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/hosts"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -185,10 +186,8 @@ func (l *Lab) await(ctx context.Context, wanted func(views.HA) (*Node, error)) (
 				return n, nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, lookPause) != nil {
 			return nil, fmt.Errorf("after %v: %w", readyTime, err)
-		case <-time.After(lookPause):
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/iscsi"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -89,10 +90,8 @@ func (u *User) reserve() error {
 func (u *User) run() {
 	defer close(u.ended)
 	for n := int64(0); ; n++ {
-		select {
-		case <-u.stop:
+		if !retry.Wait(u.stop, requestPause) {
 			return
-		case <-time.After(requestPause):
 		}
 		began := time.Now()
 		err := u.request(n, began)
@@ -199,10 +198,8 @@ func (u *User) Await(ctx context.Context) error {
 		case done >= begun+steady:
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, lookPause) != nil {
 			return fmt.Errorf("%d requests since a while: %w", done-begun, ctx.Err())
-		case <-time.After(lookPause):
 		}
 	}
 }

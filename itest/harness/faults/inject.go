@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
 )
 
 // Plan says which faults to inject, and when.
@@ -67,13 +67,13 @@ func (l *Lab) inject(ctx context.Context, p Plan, kind Kind, dice func(int) int)
 		p.Log(fmt.Sprintf("%s: %s", kind.Name, v.name()))
 	}
 	err = kind.do(ctx, l, v)
-	_ = workload.Wait(ctx, p.Hold) // if the context ends, the fault is undone sooner
+	_ = retry.Sleep(ctx, p.Hold) // if the context ends, the fault is undone sooner
 	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
 	defer cancel()
 	if err = errors.Join(err, kind.undo(undo, l, v)); err != nil {
 		return s, fmt.Errorf("%s: %s: %w", kind.Name, v.name(), err)
 	}
-	_ = workload.Wait(ctx, time.Until(s.At.Add(p.Every)))
+	_ = retry.Sleep(ctx, time.Until(s.At.Add(p.Every)))
 	return s, errors.Join(ctx.Err(), l.allRun())
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/nbd"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -75,10 +76,8 @@ func StartProbe(uri string, used, chunk int64, seed uint64) (*Probe, error) {
 func (p *Probe) run() {
 	defer close(p.done)
 	for {
-		select {
-		case <-p.stop:
+		if !retry.Wait(p.stop, probePause) {
 			return
-		case <-time.After(probePause):
 		}
 		began := time.Now()
 		what, err := p.request()

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"time"
 
 	"pstorage/itest/harness/nbd"
 )
@@ -72,16 +71,4 @@ func Scatter(uri string, bytes int64, writes int, seed uint64) error {
 		}
 	}
 	return client.Flush()
-}
-
-// Wait waits for d, or until the context ends.
-func Wait(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/nbd"
+	"pstorage/meta/retry"
 )
 
 // Recovered is how fast the replicas of a lost chunk server were rebuilt.
@@ -175,7 +176,7 @@ func timeRecovery(ctx context.Context, c *cluster.Cluster) (time.Duration, error
 		if !began.IsZero() && degraded+syncing == 0 {
 			return time.Since(began), nil
 		}
-		if err := Wait(ctx, look); err != nil {
+		if err := retry.Sleep(ctx, look); err != nil {
 			return 0, fmt.Errorf("%.0f chunks degraded, %.0f syncing: %w", degraded, syncing, err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
+	"pstorage/meta/retry"
 )
 
 // Resynced is how much was copied until a chunk server that had been away was in sync again.
@@ -35,7 +36,7 @@ func Resync(ctx context.Context, c *cluster.Cluster, bytes, written int64, away 
 	if err := Scatter(c.NBD("v"), bytes, int(written/4096), seed); err != nil {
 		return r, err
 	}
-	if err := Wait(ctx, time.Until(back)); err != nil {
+	if err := retry.Sleep(ctx, time.Until(back)); err != nil {
 		return r, err
 	}
 	began := time.Now()
