@@ -60,7 +60,7 @@ type badPart struct {
 
 // Verify reads all data of a replica in sync from the disk, and compares them with their checksums.
 // It calls pace before each read, and ends if that returns an error. It reports bad parts and, if
-// how is given, repairs them from other replicas (verify_mend.go). It records the date durably.
+// how is given, repairs them from other replicas (verify_repair.go). It records the date durably.
 func (s *Store) Verify(id chunk.ID, pace func(bytes int) error, how *Mending) (Verified, error) {
 	if s.closed.Load() {
 		return Verified{}, ErrClosed

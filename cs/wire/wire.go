@@ -107,7 +107,7 @@
 //     (R2session).
 //   - New sessions, fences, and clients that begin to read a snapshot are served only once the
 //     metadata servers have confirmed, after the request came, that the server is current
-//     (standing.go, R6revert).
+//     (confirmation.go, R6revert).
 //   - The fields that belong to the reader of a server's connection (see serverConn) may only be
 //     used by the goroutine that owns the connection (package handoff).
 //   - Memory is bounded: the client's by the calls that it was given, the server's by its limits on
