@@ -74,8 +74,8 @@ func changedFrom(t testing.TB, d block.Device, touched []block.Extent) Changed {
 			}
 		}
 	}
-	return func(_ context.Context, offset, length int64, most int) (out []block.Extent, _ error) {
-		for end := offset + length; offset < end && len(out) < most; {
+	return func(_ context.Context, offset, length int64, limit int) (out []block.Extent, _ error) {
+		for end := offset + length; offset < end && len(out) < limit; {
 			first := blocks[offset/block.Size]
 			x := block.Extent{Offset: offset, Allocated: first != 0, Zero: first == zero}
 			for ; offset < end && blocks[offset/block.Size] == first; offset = min((offset/block.Size+1)*block.Size, end) {
@@ -196,7 +196,8 @@ func TestAStreamThatIsNotWholeEndsAnImport(t *testing.T) {
 	for name, c := range map[string]struct {
 		p    []byte
 		want error
-	}{"whole": {whole, nil}, "cut": {whole[:len(whole)-1], stream.ErrTruncated}, "cut in the middle": {whole[:len(whole)/2], stream.ErrTruncated}, "damaged": {damaged, stream.ErrFormat}} {
+	}{"whole": {whole, nil}, "cut": {whole[:len(whole)-1], stream.ErrTruncated},
+		"cut in the middle": {whole[:len(whole)/2], stream.ErrTruncated}, "damaged": {damaged, stream.ErrFormat}} {
 		r, err := stream.NewReader(bytes.NewReader(c.p))
 		must(t, err)
 		target, upto := block.NewMemory(source.Size()), int64(0)

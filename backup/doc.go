@@ -76,4 +76,4 @@ func (p *transfer) wait() error {
 
 // Changed describes where a snapshot may differ from its base, in the form of block.Device.Extents:
 // Allocated means that the range may differ, Zero that it reads as zeros.
-type Changed func(ctx context.Context, offset, length int64, most int) ([]block.Extent, error)
+type Changed func(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error)

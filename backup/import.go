@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// noteEvery is how many bytes are imported between two notes.
-	noteEvery = 256 << 20
+	// checkpointInterval is how many bytes are imported between two notes.
+	checkpointInterval = 256 << 20
 	// maxZeros is the most bytes that one request zeroes.
 	maxZeros = 256 << 20
 )
@@ -111,7 +111,7 @@ func (i *importer) apply(p *transfer, rec stream.Record) error {
 	if i.Progress != nil {
 		i.Progress(i.next)
 	}
-	if i.taken += rec.Length; i.taken < noteEvery {
+	if i.taken += rec.Length; i.taken < checkpointInterval {
 		return nil
 	}
 	return i.checkpoint()

@@ -160,7 +160,7 @@ func (ch *chunkState) awaitsDrop() bool {
 }
 
 // clearAnsweredDrops forgets the requests that a new map has answered. Requests for damage that a
-// read found stay: no other change of the map mends it. ch.mu is held.
+// read found stay: no other change of the map repairs it. ch.mu is held.
 func (ch *chunkState) clearAnsweredDrops() {
 	ch.dropRequests = slices.DeleteFunc(ch.dropRequests, func(c dropRequest) bool {
 		return c.reason != failedSum || !contains(ch.insync, c.vs)

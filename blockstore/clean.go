@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	cleanBatch       = 16      // chunks marked at a time while the volume is in use
-	mostUnreconciled = 1 << 16 // most unreconciled chunks that one renewal names
+	cleanBatch      = 16      // chunks marked at a time while the volume is in use
+	maxUnreconciled = 1 << 16 // maximum of unreconciled chunks that one renewal names
 )
 
 // cleanLoop finds chunks that have been idle for a while, and tells their servers that they are
 // clean (R5open). The servers take them out of their activity logs, so that they need not be
 // compared after a crash.
 func (v *Volume) cleanLoop() {
-	tick := time.NewTicker(cleanEvery)
+	tick := time.NewTicker(cleanInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -170,7 +170,7 @@ func (f *flattener) copyPart(u *parent, at, n int64, pace *time.Time) error {
 	}
 	ctx, cancel := context.WithTimeout(v.filler.ctx, snapshotWait)
 	defer cancel()
-	below := extents{most: int(roundUp(n)/block.Size) + maxDepth} // a snapshot may end within a block
+	below := extents{limit: int(roundUp(n)/block.Size) + maxDepth} // a snapshot may end within a block
 	if err := u.addExtents(ctx, &below, at, n); err != nil {
 		return err
 	}
@@ -287,9 +287,9 @@ func (f *flattener) enterGate() bool {
 	return false
 }
 
-// mostCopied returns how many bytes per second flattening may copy: flattenRate, or the limit of
+// maxCopied returns how many bytes per second flattening may copy: flattenRate, or the limit of
 // recovery if that is lower.
-func (c *Client) mostCopied() int64 {
+func (c *Client) maxCopied() int64 {
 	if limit := c.copyRate.Load(); limit > 0 {
 		return int64(min(limit, flattenRate))
 	}
@@ -303,10 +303,10 @@ func (f *flattener) pace(next *time.Time, copied int64) {
 	if now := time.Now(); next.Before(now) {
 		*next = now
 	}
-	rate := v.c.mostCopied()
+	rate := v.c.maxCopied()
 	*next = next.Add(time.Duration(float64(copied) / float64(rate) * float64(time.Second)))
 	for time.Until(*next) > firstBackoff {
-		if v.sleep(min(time.Until(*next), renewEvery)); rate != v.c.mostCopied() || !f.isWanted() {
+		if v.sleep(min(time.Until(*next), renewInterval)); rate != v.c.maxCopied() || !f.isWanted() {
 			*next = time.Now()
 		}
 	}

@@ -217,7 +217,7 @@ func TestFlatteningKeepsToTheLimitOfRecovery(t *testing.T) {
 		s := newCloneCase(t)
 		defer s.close(t)
 		s.meta.set(func() { s.meta.copyRate = block.Size })
-		time.Sleep(2 * renewEvery)
+		time.Sleep(2 * renewInterval)
 		s.k.tree.order(s.meta, false)
 		time.Sleep(10 * time.Second)
 		if _, _, on := s.v.Flattening(); !on {

@@ -54,7 +54,7 @@ func TestAVolumeOpenedAgainByItsClientEndsTheOlderOne(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(2 * renewEvery)
+			time.Sleep(2 * renewInterval)
 			if !older.lease.lost.Load() || newer.lease.lost.Load() {
 				t.Errorf("the older has lost its lease: %v, the newer: %v", older.lease.lost.Load(), newer.lease.lost.Load())
 			}

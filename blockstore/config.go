@@ -21,15 +21,15 @@ import (
 // received the last renewal, the holder from when it sent that. So the holder stops well before
 // another client gets the lease.
 const (
-	defaultLease  = 6 * time.Second
-	renewEvery    = time.Second
-	renewTimeout  = time.Second // of one attempt
-	callDeadline  = 3 * time.Second
-	slowDeadline  = 20 * time.Second // of calls that wait for a disk, while the server answers pings
-	redialTimeout = 500 * time.Millisecond
-	redialEvery   = time.Second // pause before an unreachable server is dialled again
-	shortLife     = 2 * time.Second
-	watchEvery    = 250 * time.Millisecond
+	defaultLease   = 6 * time.Second
+	renewInterval  = time.Second
+	renewTimeout   = time.Second // of one attempt
+	callDeadline   = 3 * time.Second
+	slowDeadline   = 20 * time.Second // of calls that wait for a disk, while the server answers pings
+	redialTimeout  = 500 * time.Millisecond
+	redialInterval = time.Second // pause before an unreachable server is dialled again
+	shortLife      = 2 * time.Second
+	watchInterval  = 250 * time.Millisecond
 	// admissionGrace is how long the client waits for a server that is restarting, or is up and not
 	// admitted yet, before it gives up the replicas there.
 	admissionGrace = 1500 * time.Millisecond
@@ -37,12 +37,12 @@ const (
 	firstBackoff   = 10 * time.Millisecond
 	lastBackoff    = 500 * time.Millisecond
 	stuckBackoff   = 250 * time.Millisecond // the longest, while a chunk is stuck
-	// A chunk is marked clean when it has been idle for cleanTicks times cleanEvery. Marking syncs
+	// A chunk is marked clean when it has been idle for cleanTicks times cleanInterval. Marking syncs
 	// its files, and the next write waits for that. By then the kernel's own writeback (30 s on
 	// Linux) has left little to sync.
-	cleanEvery   = time.Second
-	cleanTicks   = 40
-	closeTimeout = 4 * time.Second // for requests in flight
+	cleanInterval = time.Second
+	cleanTicks    = 40
+	closeTimeout  = 4 * time.Second // for requests in flight
 )
 
 // Limits.

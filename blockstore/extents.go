@@ -12,25 +12,26 @@ import (
 
 // Extents implements block.Device. It reads the chunks' tables, with as many blocks as one call can
 // return.
-func (v *Volume) Extents(ctx context.Context, offset, length int64, most int) ([]block.Extent, error) {
+func (v *Volume) Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 	length = min(length, v.Size()-offset)
-	if offset < 0 || length <= 0 || most < 1 {
+	if offset < 0 || length <= 0 || limit < 1 {
 		return nil, v.named(fmt.Errorf("extents of %d bytes at %d: %w", length, offset, block.ErrRange))
 	}
 	if v.closed.Load() {
 		return nil, v.named(block.ErrClosed)
 	}
 	u := v.parent.Load()
-	list, err := v.extentsWith(ctx, u, offset, length, most)
-	if err != nil && u != nil && (v.parent.Load() == nil || errors.Is(err, block.ErrClosed) && v.flatten.telling.Load()) { // flattened meanwhile: the clone has all blocks itself
-		return v.extentsWith(ctx, nil, offset, length, most)
+	list, err := v.extentsWith(ctx, u, offset, length, limit)
+	// flattened meanwhile: the clone has all blocks itself
+	if err != nil && u != nil && (v.parent.Load() == nil || errors.Is(err, block.ErrClosed) && v.flatten.telling.Load()) {
+		return v.extentsWith(ctx, nil, offset, length, limit)
 	}
 	return list, err
 }
 
 // extentsWith is Extents for a volume with this parent.
-func (v *Volume) extentsWith(ctx context.Context, u *parent, offset, length int64, most int) ([]block.Extent, error) {
-	e := extents{most: most}
+func (v *Volume) extentsWith(ctx context.Context, u *parent, offset, length int64, limit int) ([]block.Extent, error) {
+	e := extents{limit: limit}
 	for at, end := offset, offset+length; at < end && !e.full; {
 		in := at & (v.chunkSize() - 1)
 		n := min(end-at, v.chunkSize()-in, wire.MaxSums*block.Size-at%block.Size)
@@ -44,15 +45,15 @@ func (v *Volume) extentsWith(ctx context.Context, u *parent, offset, length int6
 
 // extents is a list of extents. It merges neighbours of the same status.
 type extents struct {
-	list []block.Extent
-	most int
-	full bool
+	list  []block.Extent
+	limit int
+	full  bool
 }
 
 func (e *extents) add(offset, length int64, data bool) {
 	if k := len(e.list) - 1; k >= 0 && e.list[k].Allocated == data {
 		e.list[k].Length += length
-	} else if e.full = len(e.list) == e.most; !e.full {
+	} else if e.full = len(e.list) == e.limit; !e.full {
 		e.list = append(e.list, block.Extent{Offset: offset, Length: length, Allocated: data, Zero: !data})
 	}
 }

@@ -32,7 +32,7 @@ type fakeMeta struct {
 	reconciledAt      uint64          // epoch
 	behind            map[uint32]bool // chunks that the holder of epoch behindAt has not reconciled, though it has others
 	behindAt          uint64
-	unheard           uint64 // losses that users may not have heard of
+	unreported        uint64 // losses that users may not have learned of
 	stuck             bool   // nothing is committed
 	clean             bool
 	norm              int
@@ -46,10 +46,10 @@ type fakeMeta struct {
 }
 
 const (
-	fakeFile  = 7
-	fakeLayer = 1
-	fakeLease = 6 * time.Second
-	fakeMost  = 4096 // chunks that a request may list; real servers take more
+	fakeFile      = 7
+	fakeLayer     = 1
+	fakeLease     = 6 * time.Second
+	fakeMaxChunks = 4096 // chunks that a request may list; real servers take more
 )
 
 func newFakeMeta(servers []*fakeServer, size int64, norm, least int, chunkSize uint64) *fakeMeta {
@@ -156,7 +156,7 @@ func (m *fakeMeta) Settled(_ context.Context, in *metapb.SettledRequest, _ ...gr
 	}
 	m.reconciledAt = in.Epoch
 	if in.Heard > 0 {
-		m.unheard = m.info.Losses - in.Heard
+		m.unreported = m.info.Losses - in.Heard
 	}
 	return &metapb.SettledReply{}, nil
 }
@@ -208,7 +208,7 @@ func (m *fakeMeta) GetChunks(_ context.Context, in *metapb.GetChunksRequest, _ .
 		return nil, err
 	}
 	defer m.mu.Unlock()
-	rep := &metapb.GetChunksReply{Servers: m.list(), Losses: m.info.Losses, Unheard: m.unheard}
+	rep := &metapb.GetChunksReply{Servers: m.list(), Losses: m.info.Losses, Unheard: m.unreported}
 	var indices []uint32
 	for i := range m.chunks {
 		if i >= in.From && (len(in.Only) == 0 || slices.Contains(in.Only, i)) {
@@ -287,7 +287,7 @@ func (m *fakeMeta) Drop(ctx context.Context, in *metapb.DropRequest, _ ...grpc.C
 	if err := m.isHolder(in.Client, in.Epoch); err != nil {
 		return nil, err
 	}
-	if len(in.Indices) > fakeMost {
+	if len(in.Indices) > fakeMaxChunks {
 		return nil, status.Error(codes.InvalidArgument, "too many chunks")
 	}
 	rep := &metapb.DropReply{}

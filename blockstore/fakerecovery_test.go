@@ -79,7 +79,7 @@ func (m *fakeMeta) makeSource(c *metapb.Chunk, all []*fakeServer) {
 		if r.forgot {
 			c.Losses++
 			m.info.Losses++
-			m.unheard++
+			m.unreported++
 			c.Version++
 		}
 		if c.Insync = []uint32{source.id}; len(all) > 1 {

@@ -310,8 +310,8 @@ func (s *fakeServer) hangUp() {
 	}
 }
 
-func randomDelay(r *rand.Rand, most time.Duration) func(*wire.Call) time.Duration {
-	return func(*wire.Call) time.Duration { return time.Duration(r.Int64N(int64(most))) }
+func randomDelay(r *rand.Rand, limit time.Duration) func(*wire.Call) time.Duration {
+	return func(*wire.Call) time.Duration { return time.Duration(r.Int64N(int64(limit))) }
 }
 
 // isOpen reports whether the server has the chunk in its activity log.

@@ -30,22 +30,22 @@ import (
 //
 // A user may have written through an earlier holder, and continue here without noticing the change
 // (Resumed). This client does not know the losses of those writes by chunk. But the metadata
-// servers also count the losses of a file that users may not have heard of, until a holder reports
-// that its users have flushed since. The first round that a user waits for asks for that count. If
-// there was a loss, the client tells it to users that resume, and to no others.
+// servers also count the losses of a file that users may not have learned of, until a holder
+// reports that its users have flushed since. The first round that a user waits for asks for that
+// count. If there was a loss, the client tells it to users that resume, and to no others.
 type losses struct {
-	begun   atomic.Uint64 // number of the last round that began
-	flushed atomic.Uint64 // number of the last round that succeeded, or reported losses
-	ended   atomic.Uint64 // number of the last round that ended, with whatever result
-	asks    atomic.Uint64 // rounds up to this one have to ask about losses
-	lost    atomic.Uint64 // rounds up to this one cover lost writes, if they have not ended
-	untold  atomic.Bool   // a loss that watchers have not been told of
-	file    atomic.Uint64 // the file's count of losses, from the last renewal
-	heard   atomic.Bool   // file has grown: the maps of all chunks are needed
+	begun     atomic.Uint64 // number of the last round that began
+	flushed   atomic.Uint64 // number of the last round that succeeded, or reported losses
+	ended     atomic.Uint64 // number of the last round that ended, with whatever result
+	asks      atomic.Uint64 // rounds up to this one have to ask about losses
+	lost      atomic.Uint64 // rounds up to this one cover lost writes, if they have not ended
+	untold    atomic.Bool   // a loss that watchers have not been told of
+	file      atomic.Uint64 // the file's count of losses, from the last renewal
+	increased atomic.Bool   // file has grown: the maps of all chunks are needed
 
-	unheard   atomic.Uint64 // losses of the file that users may not have heard of, as the metadata servers last said
-	report    atomic.Uint64 // the value of unheard when the maps of all chunks were last read: to be reported as heard
-	confirmed atomic.Bool   // a round that a user waited for has succeeded
+	unreported atomic.Uint64 // losses of the file that users may not have learned of, as the metadata servers last said
+	report     atomic.Uint64 // the value of unreported when the maps of all chunks were last read: to be acknowledged
+	confirmed  atomic.Bool   // a round that a user waited for has succeeded
 
 	// Guarded by flusher.mu.
 	resumed   bool // a user of an earlier holder continues here
@@ -136,7 +136,7 @@ func (v *Volume) askLosses(all bool) (asked bool) {
 			return false
 		}
 		if report {
-			v.losses.report.Store(v.losses.unheard.Load())
+			v.losses.report.Store(v.losses.unreported.Load())
 			report = false
 		}
 	}
@@ -147,7 +147,7 @@ func (v *Volume) askLosses(all bool) (asked bool) {
 // hearLosses takes the file's count of losses from a renewal.
 func (v *Volume) hearLosses(n uint64) {
 	if v.losses.file.Swap(n) < n {
-		v.losses.heard.Store(true)
+		v.losses.increased.Store(true)
 		v.retryRepairs()
 	} else if v.losses.past() {
 		v.retryRepairs()
@@ -158,10 +158,10 @@ func (v *Volume) hearLosses(n uint64) {
 // it. The first successful round that a user waits for calls it. flusher.mu is held.
 func (v *Volume) inheritLosses(round uint64) {
 	l := &v.losses
-	if l.unheard.Load() == 0 {
+	if l.unreported.Load() == 0 {
 		return
 	}
-	l.heard.Store(true) // the repair goroutine reads all maps, and can then report
+	l.increased.Store(true) // the repair goroutine reads all maps, and can then report
 	v.retryRepairs()
 	switch {
 	case round <= l.lost.Load(): // the round reports a loss anyway
@@ -173,13 +173,13 @@ func (v *Volume) inheritLosses(round uint64) {
 	}
 }
 
-// past reports whether there are losses that every user here has heard of, or need not hear of, so
-// that the metadata servers can be told.
+// past reports whether there are losses that every user here has learned of, or need not learn of,
+// so that the metadata servers can be told.
 func (l *losses) past() bool {
 	return l.report.Load() > 0 && l.confirmed.Load() && l.lost.Load() <= l.flushed.Load()
 }
 
-// reportLosses tells the metadata servers that users have heard of the losses, or have flushed
+// reportLosses tells the metadata servers that users have learned of the losses, or have flushed
 // since. So a user that resumes with a later holder is not told again.
 func (v *Volume) reportLosses() {
 	n := v.losses.report.Load()
@@ -195,12 +195,12 @@ func (v *Volume) reportLosses() {
 	v.losses.report.Store(0)
 }
 
-// checkLosses reads the maps of all chunks if the volume has heard of losses. left is not 0 if it
+// checkLosses reads the maps of all chunks if the volume has learned of losses. left is not 0 if it
 // has to try again. It reads all maps because of chunks that were recreated as lost: servers that
 // were dropped by force may still serve the old replicas to this client.
 func (v *Volume) checkLosses() (left int) {
-	if v.losses.heard.Swap(false) && !v.askLosses(true) {
-		v.losses.heard.Store(true)
+	if v.losses.increased.Swap(false) && !v.askLosses(true) {
+		v.losses.increased.Store(true)
 		return 1
 	}
 	v.tellLosses() // the losses that the round has found

@@ -47,7 +47,7 @@ func watch(v *Volume) *atomic.Int64 {
 	return n
 }
 
-// R9loss: users hear of a loss only if writes were lost that were acknowledged and not flushed.
+// R9loss: users learn of a loss only if writes were lost that were acknowledged and not flushed.
 func TestNobodyIsAlarmedUnlessAcknowledgedWritesAreLost(t *testing.T) {
 	for _, x := range []struct {
 		name string
@@ -194,8 +194,8 @@ func TestALossIsToldToWhoResumes(t *testing.T) {
 				}
 				time.Sleep(10 * time.Second)
 				v.Resumed()
-				if err := flush(v); err != nil || k.meta.unheard > 0 {
-					t.Errorf("the next flush: %v; losses on record as not heard of: %d", err, k.meta.unheard)
+				if err := flush(v); err != nil || k.meta.unreported > 0 {
+					t.Errorf("the next flush: %v; losses on record as not heard of: %d", err, k.meta.unreported)
 				}
 			})
 		})
@@ -488,7 +488,7 @@ func TestAVolumeIsGivenUpWhenChunksOfItAreForgotten(t *testing.T) {
 			t.Fatalf("%v, %d losses told", err, told.Load())
 		}
 		k.meta.set(func() { delete(k.meta.chunks, 0) })
-		time.Sleep(2 * renewEvery)
+		time.Sleep(2 * renewInterval)
 		r := submit(v, blocktest.Write(0, blocktest.Bytes(2, 4096)))
 		if !r.within(time.Second) || !errors.Is(r.Err, block.ErrLostLease) || told.Load() != 1 {
 			t.Errorf("a write to a chunk that is forgotten: %v, %d losses told", r.Err, told.Load())

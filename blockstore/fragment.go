@@ -36,7 +36,7 @@ const (
 type request struct {
 	v               *Volume
 	r               *block.Request
-	team            *handoff.Team // goroutines that may do the request's work; nil: none
+	pool            *handoff.Team // goroutines that may do the request's work; nil: none
 	pending         atomic.Int32  // fragments not done; one more while the request is being split
 	err             atomic.Pointer[error]
 	start           int64
@@ -203,7 +203,7 @@ func (f *fragment) blocks() (offset, length uint32) {
 
 func (v *Volume) newRequest(b *batch, r *block.Request) *request {
 	q := v.requests.Get().(*request)
-	q.r, q.team, q.start = r, block.TeamOf(r), b.now
+	q.r, q.pool, q.start = r, block.TeamOf(r), b.now
 	q.pending.Store(1)
 	return q
 }
@@ -275,7 +275,7 @@ func (v *Volume) releaseRequest(b *batch, q *request) {
 		v.gate.leave()
 	}
 	q.first.reset()
-	q.r, q.team, q.codes, q.granted, q.rangeLocked, q.counted = nil, nil, nil, nil, false, false
+	q.r, q.pool, q.codes, q.granted, q.rangeLocked, q.counted = nil, nil, nil, nil, false, false
 	q.err.Store(nil)
 	v.requests.Put(q)
 	b.done = append(b.done, r)

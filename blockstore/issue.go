@@ -135,7 +135,7 @@ func (f *fragment) makeCalls(n int) {
 }
 
 func (v *Volume) writeTo(b *batch, f *fragment, c *call, vs *volumeServer) {
-	c.Op, c.Data, c.Sums, c.Buffer, c.Team = wire.OpWrite, f.data, f.sums, f.q.r.Buffer, f.q.team
+	c.Op, c.Data, c.Sums, c.Buffer, c.Team = wire.OpWrite, f.data, f.sums, f.q.r.Buffer, f.q.pool
 	bytes := int64(f.length)
 	if f.kind == kindZero {
 		c.Op, c.Data, c.Sums, c.Buffer = wire.OpZero, nil, nil, nil
@@ -193,7 +193,7 @@ func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 
 func (v *Volume) readFrom(b *batch, f *fragment, c *call, vs *volumeServer) {
 	v.address(f, c)
-	c.Data, c.Sums, c.Dst, c.Team = nil, nil, nil, f.q.team
+	c.Data, c.Sums, c.Dst, c.Team = nil, nil, nil, f.q.pool
 	c.Offset, c.Length = f.blocks()
 	if f.kind == kindTable {
 		c.Op = wire.OpTable

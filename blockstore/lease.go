@@ -58,7 +58,7 @@ func (c *Client) renewSoon() {
 
 // renewLoop renews all leases, once a second.
 func (c *Client) renewLoop() {
-	tick := time.NewTicker(renewEvery)
+	tick := time.NewTicker(renewInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -76,7 +76,7 @@ func (c *Client) renewLoop() {
 func (c *Client) renew() {
 	req := &metapb.RenewRequest{Client: c.me, Protection: new(c.guard.Mark())}
 	held := c.held()
-	chunks, room := map[*Volume]uint64{}, mostUnreconciled
+	chunks, room := map[*Volume]uint64{}, maxUnreconciled
 	for _, v := range held {
 		chunks[v] = v.chunks.Load()
 		h := &metapb.Held{File: v.file, Epoch: v.epoch, Layer: v.layer.Load(), Waiting: uint32(v.spaceWaits.count())}

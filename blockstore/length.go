@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// mostCleared is the most bytes that one request clears when a volume is opened.
-	mostCleared = 1 << 40
+	// maxCleared is the most bytes that one request clears when a volume is opened.
+	maxCleared = 1 << 40
 	// settleLimit is how long opening a volume may take that has to be cleared first.
 	settleLimit = 30 * time.Second
 )
@@ -123,7 +123,7 @@ func (v *Volume) clearBeyond(ctx context.Context, from int64) error {
 		}
 	}
 	for at, end := wholeBlocks(from), v.Size(); at < end; {
-		n := min(end-at, mostCleared)
+		n := min(end-at, maxCleared)
 		if err := v.do(ctx, &block.Request{Op: block.Discard, Offset: at, Length: n}); err != nil {
 			return err
 		}

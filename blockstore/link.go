@@ -115,7 +115,7 @@ func (l *link) run(ctx context.Context) {
 			if l.become(linkDead) && ctx.Err() == nil {
 				l.c.log.Warn("chunk server cannot be reached", "server", l.id, "error", err)
 			}
-			wait = redialEvery
+			wait = redialInterval
 		} else {
 			wait = l.use(ctx, s)
 		}
@@ -181,7 +181,7 @@ func (l *link) use(ctx context.Context, s *session) time.Duration {
 	if silence >= slowDeadline { // a new session would only have its calls wait as long
 		l.shortSessions = 0
 		l.become(linkDead)
-		return redialEvery
+		return redialInterval
 	}
 	life := time.Since(s.since)
 	if life-silence >= shortLife {
@@ -193,7 +193,7 @@ func (l *link) use(ctx context.Context, s *session) time.Duration {
 	if l.shortSessions > 1 { // it accepts sessions and then hangs up, or stays silent
 		l.unresponsive.Store(silence > 0)
 		l.become(linkDead)
-		return redialEvery
+		return redialInterval
 	}
 	l.become(linkTrying)
 	return 0
@@ -202,7 +202,7 @@ func (l *link) use(ctx context.Context, s *session) time.Duration {
 // watch ends the session when a call has waited too long, and returns how long that was. It is
 // slowDeadline or more if the server's disk hangs, though the server itself may answer pings.
 func (l *link) watch(ctx context.Context, s *session) (silence time.Duration) {
-	tick := time.NewTicker(watchEvery)
+	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
 	for {
 		select {

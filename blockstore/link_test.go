@@ -40,7 +40,7 @@ func TestAServerThatOnlySmallPacketsReachHoldsUpWritersForLongOnlyOnce(t *testin
 		s := k.servers[1]
 		s.set(func() { s.narrow = true })
 		w := submit(v, blocktest.Write(0, make([]byte, 4096)))
-		if !w.within(callDeadline+redialTimeout+probeTimeout+2*watchEvery) || w.Err != nil {
+		if !w.within(callDeadline+redialTimeout+probeTimeout+2*watchInterval) || w.Err != nil {
 			t.Fatalf("the write still waits for the server: %v", w.Err)
 		}
 		for range 20 {
@@ -90,9 +90,9 @@ func TestALateFlushDoesNotProlongASilence(t *testing.T) {
 		defer k.end(v)
 		k.servers[1].goDeaf()
 		w := submit(v, blocktest.Write(0, make([]byte, 4096)))
-		time.Sleep(callDeadline - watchEvery)
+		time.Sleep(callDeadline - watchInterval)
 		f := submit(v, &block.Request{Op: block.Flush})
-		if !w.within(callDeadline/3 + 3*watchEvery + redialTimeout) {
+		if !w.within(callDeadline/3 + 3*watchInterval + redialTimeout) {
 			t.Error("the write still waits for the server")
 		}
 		if !f.within(callDeadline) {

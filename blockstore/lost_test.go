@@ -40,7 +40,7 @@ func (k *cluster) losesBlock(no uint32) (refused *atomic.Int32) {
 // Only requests that need the data of a lost block fail, and they fail at once. No replica is
 // dropped for it. The block is good again when it is written as a whole.
 func TestLostBlockFailsWhatNeedsIt(t *testing.T) {
-	for name, mend := range map[string]*block.Request{
+	for name, repair := range map[string]*block.Request{
 		"written": blocktest.Write(block.Size, make([]byte, block.Size)),
 		"zeroed":  blocktest.Zero(block.WriteZeroes, block.Size, block.Size),
 	} {
@@ -62,7 +62,7 @@ func TestLostBlockFailsWhatNeedsIt(t *testing.T) {
 					}
 				}
 				for _, r := range []*block.Request{blocktest.Read(0, block.Size), blocktest.Read(2*block.Size, 2*block.Size),
-					blocktest.Write(2*block.Size+512, make([]byte, 512)), mend, blocktest.Read(0, 4*block.Size)} {
+					blocktest.Write(2*block.Size+512, make([]byte, 512)), repair, blocktest.Read(0, 4*block.Size)} {
 					if blocktest.Do(v, r); r.Err != nil {
 						t.Errorf("%v of %d bytes at %d: %v", r.Op, r.Length, r.Offset, r.Err)
 					}

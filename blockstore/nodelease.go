@@ -66,7 +66,7 @@ func (n *NodeLease) Unbind() {
 	n.limit.Store(math.MaxInt64)
 }
 
-// Confirmed extends the lease: the leader has heard what was sent at that time.
+// Confirmed extends the lease: the leader has received what was sent at that time.
 func (n *NodeLease) Confirmed(sent, hold time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

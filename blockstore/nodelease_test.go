@@ -54,7 +54,7 @@ func TestAnOldRenewalDoesNotCountWhenTheNodeLivesAgain(t *testing.T) {
 			t.Errorf("a read was served before the volume's lease was renewed: %v", r.Err)
 		}
 		k.meta.set(func() { k.meta.down = false })
-		if !r.within(2*renewEvery) || r.Err != nil {
+		if !r.within(2*renewInterval) || r.Err != nil {
 			t.Errorf("the read does not go on: %v", r.Err)
 		}
 	})

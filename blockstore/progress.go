@@ -22,5 +22,5 @@ func (c *Client) WaitsForDisks() bool {
 // responsive reports false if the server has left a ping unanswered for some time.
 func (s *session) responsive(now int64) bool {
 	sent := s.pinged.Load()
-	return sent == 0 || time.Duration(now-sent) < 2*watchEvery
+	return sent == 0 || time.Duration(now-sent) < 2*watchInterval
 }

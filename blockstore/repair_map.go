@@ -34,11 +34,11 @@ func (v *Volume) refresh(only []uint32) bool {
 		return false
 	}
 	v.applyMaps(rep.Chunks, rep.Servers)
-	unheard := uint64(0)
+	unreported := uint64(0)
 	if rep.Unheard > 0 {
-		unheard = rep.Losses
+		unreported = rep.Losses
 	}
-	v.losses.unheard.Store(unheard)
+	v.losses.unreported.Store(unreported)
 	for _, i := range only {
 		ch := v.table.get(i)
 		ch.mu.Lock()

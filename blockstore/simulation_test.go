@@ -71,7 +71,7 @@ func simulate(t *testing.T, seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 100+uint64(w)))
 		workers.Go(func() { m.write(w, r) })
 	}
-	rest.Go(m.mend)
+	rest.Go(m.heal)
 	m.faults()
 	m.set(func() { m.stop = true })
 	hung := time.AfterFunc(2*time.Minute, func() { panic(m.v.stuckSummary()) })
@@ -95,9 +95,9 @@ func (m *simulation) volume() (v *Volume, stop bool) {
 	return m.v, m.stop
 }
 
-// mend does the metadata servers' work: it admits servers, resolves unverified replicas and
+// heal does the metadata servers' work: it admits servers, resolves unverified replicas and
 // rebuilds.
-func (m *simulation) mend() {
+func (m *simulation) heal() {
 	for v, _ := m.volume(); v != nil; v, _ = m.volume() {
 		m.k.meta.resolve()
 		m.k.meta.rebuild(func() { time.Sleep(2 * time.Millisecond) })
@@ -284,14 +284,17 @@ func (m *simulation) check() {
 // stuckSummary returns what the volume's chunks wait for.
 func (v *Volume) stuckSummary() (out string) {
 	for _, vs := range v.allServers() {
-		out += fmt.Sprintf("server %d: link %d fenced %v dirty %v to be dropped %v\n", vs.id, vs.link.state.Load(), vs.fenced.Load(), vs.dirty.Load(), vs.dropAll.Load())
+		out += fmt.Sprintf("server %d: link %d fenced %v dirty %v to be dropped %v\n", vs.id, vs.link.state.Load(),
+			vs.fenced.Load(), vs.dirty.Load(), vs.dropAll.Load())
 	}
 	v.table.each(func(ch *chunkState) bool {
 		ids := ""
 		ch.members(func(vs *volumeServer) { ids += fmt.Sprint(" ", vs.id) })
 		out += fmt.Sprintf("chunk %d: version %d of%s, needs %b, few %v, stuck %v, tries %d, allocating %v, %d complaints, %d active, parked %v, waiting %v\n",
-			ch.index, ch.version, ids, ch.needs, ch.belowMin, ch.inRepair, ch.tries, ch.allocating, len(ch.dropRequests), len(ch.active), ch.parked.head != nil, ch.waiting.head != nil)
+			ch.index, ch.version, ids, ch.needs, ch.belowMin, ch.inRepair, ch.tries, ch.allocating,
+			len(ch.dropRequests), len(ch.active), ch.parked.head != nil, ch.waiting.head != nil)
 		return true
 	})
-	return out + fmt.Sprintf("flush stalled %v running %v, %d in flight, lease %v lost %v\n", v.flusher.stalled, v.flusher.running, v.inflight.Load(), v.leaseValid(), v.lease.lost.Load())
+	return out + fmt.Sprintf("flush stalled %v running %v, %d in flight, lease %v lost %v\n",
+		v.flusher.stalled, v.flusher.running, v.inflight.Load(), v.leaseValid(), v.lease.lost.Load())
 }

@@ -18,17 +18,17 @@ var ErrNotComparable = errors.New("not an older snapshot of the same volume")
 var errMerged = errors.New("a layer was merged")
 
 // Changed returns what was written in the range since an older snapshot of the same volume was
-// taken. The changes are in order and without gaps, and there are no more than most.
+// taken. The changes are in order and without gaps, and there are no more than limit.
 //
 // It compares the layers that only one of the two snapshots has, block by block (snapshot_diff.go).
 // It reports every block that differs, and also blocks that were overwritten with the same data.
 // Deleting other snapshots makes no difference. But when since is deleted, its layer is merged with
 // the next one, and Changed fails with ErrSnapshotDeleted, which names it.
-func (s *Snapshot) Changed(ctx context.Context, since *Snapshot, offset, length int64, most int) ([]block.Change, error) {
+func (s *Snapshot) Changed(ctx context.Context, since *Snapshot, offset, length int64, limit int) ([]block.Change, error) {
 	length = min(length, s.size-offset)
 	f := diffOf(s, since)
 	switch {
-	case offset < 0 || length <= 0 || most < 1:
+	case offset < 0 || length <= 0 || limit < 1:
 		return nil, s.named(fmt.Errorf("changes of %d bytes at %d: %w", length, offset, block.ErrRange))
 	case f == nil:
 		return nil, s.named(fmt.Errorf("%s is %w", since.name, ErrNotComparable))
@@ -38,7 +38,7 @@ func (s *Snapshot) Changed(ctx context.Context, since *Snapshot, offset, length 
 	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	c := changeList{most: most}
+	c := changeList{limit: limit}
 	for at, end := offset, offset+length; at < end && !c.full; {
 		n := min(end-at, compareSpan-at%compareSpan)
 		if f.empty(at, n) {
@@ -55,15 +55,15 @@ func (s *Snapshot) Changed(ctx context.Context, since *Snapshot, offset, length 
 
 // changeList is a list of changes. It merges neighbours of the same kind.
 type changeList struct {
-	list []block.Change
-	most int
-	full bool
+	list  []block.Change
+	limit int
+	full  bool
 }
 
 func (c *changeList) add(offset, length int64, changed, zero bool) {
 	if k := len(c.list) - 1; k >= 0 && c.list[k].Changed == changed && c.list[k].Zero == zero {
 		c.list[k].Length += length
-	} else if c.full = len(c.list) == c.most; !c.full {
+	} else if c.full = len(c.list) == c.limit; !c.full {
 		c.list = append(c.list, block.Change{Offset: offset, Length: length, Changed: changed, Zero: zero})
 	}
 }

@@ -83,7 +83,7 @@ func TestChangesBetweenSnapshots(t *testing.T) {
 		for _, c := range []struct {
 			newer, older   int
 			offset, length int64
-			most           int
+			limit          int
 			want           []block.Change
 		}{
 			{1, 0, 0, testSize, 99, second},
@@ -92,9 +92,10 @@ func TestChangesBetweenSnapshots(t *testing.T) {
 			{1, 0, b + 512, 1024, 9, []block.Change{is(b+512, 1024, false, false)}},
 			{1, 0, far + 512, b, 9, []block.Change{is(far+512, b-512, true, false), is(far+b, 512, false, false)}},
 			{2, 1, 0, 4 * b, 9, []block.Change{is(0, b, true, false), is(b, b, false, false), is(2*b, b, true, false), is(3*b, b, false, false)}},
-			{2, 0, 0, 7 * b, 9, []block.Change{is(0, b, true, false), is(b, b, false, false), is(2*b, b, true, false), is(3*b, 2*b, false, false), is(5*b, b, true, true), is(6*b, b, false, false)}},
+			{2, 0, 0, 7 * b, 9, []block.Change{is(0, b, true, false), is(b, b, false, false), is(2*b, b, true, false),
+				is(3*b, 2*b, false, false), is(5*b, b, true, true), is(6*b, b, false, false)}},
 		} {
-			got, err := s[c.newer].Changed(context.Background(), s[c.older], c.offset, c.length, c.most)
+			got, err := s[c.newer].Changed(context.Background(), s[c.older], c.offset, c.length, c.limit)
 			if err != nil || !slices.Equal(got, c.want) {
 				t.Errorf("%+v:\n%v, %v", c, got, err)
 			}
@@ -215,10 +216,12 @@ func TestChangesSinceAnotherStateOfTheVolume(t *testing.T) {
 			want         []block.Change
 		}{
 			{2, 0, []block.Change{is(0, 3*b, false, false), is(3*b, b, true, false), is(4*b, testSize-4*b, false, false)}},
-			{2, 1, []block.Change{is(0, b, false, false), is(b, b, true, false), is(2*b, b, false, false), is(3*b, b, true, false), is(4*b, b, false, false), is(5*b, b, true, true),
+			{2, 1, []block.Change{is(0, b, false, false), is(b, b, true, false), is(2*b, b, false, false),
+				is(3*b, b, true, false), is(4*b, b, false, false), is(5*b, b, true, true),
 				is(6*b, testChunk-6*b, false, false), is(testChunk, b, true, true), is(testChunk+b, testSize-testChunk-b, false, false)}},
 			{3, 1, []block.Change{is(0, 5*b, false, false), is(5*b, b, true, false), is(6*b, testSize-6*b, false, false)}},
-			{3, 2, []block.Change{is(0, b, false, false), is(b, b, true, false), is(2*b, b, false, false), is(3*b, b, true, true), is(4*b, b, false, false), is(5*b, b, true, false),
+			{3, 2, []block.Change{is(0, b, false, false), is(b, b, true, false), is(2*b, b, false, false),
+				is(3*b, b, true, true), is(4*b, b, false, false), is(5*b, b, true, false),
 				is(6*b, testChunk-6*b, false, false), is(testChunk, b, true, false), is(testChunk+b, testSize-testChunk-b, false, false)}},
 		} {
 			if got, err := s[x.newer].Changed(context.Background(), s[x.older], 0, testSize, 99); err != nil || !slices.Equal(got, x.want) {

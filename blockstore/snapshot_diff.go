@@ -101,12 +101,12 @@ func (f *snapshotDiff) codes(ctx context.Context, at, n int64) ([]uint32, error)
 	if !hidden {
 		return codes, nil
 	}
-	e := extents{most: len(codes) + maxDepth} // a file's end may lie within a block
+	e := extents{limit: len(codes) + maxDepth} // a file's end may lie within a block
 	if err := f.newer.addExtents(ctx, &e, at, n); err != nil {
 		return nil, f.newer.named(err)
 	}
 	if e.full { // blocks left out would count as unchanged
-		return nil, f.newer.named(fmt.Errorf("%d bytes at %d are in more than %d parts", n, at, e.most))
+		return nil, f.newer.named(fmt.Errorf("%d bytes at %d are in more than %d parts", n, at, e.limit))
 	}
 	for _, zeros := range []bool{true, false} { // data last: a block that has some is not zeros
 		for _, x := range e.list {

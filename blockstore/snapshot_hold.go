@@ -183,7 +183,7 @@ func (v *Volume) needsReconcile() bool {
 	return false
 }
 
-// flush flushes for the snapshot (R11flush). Lost writes do not make it fail: users hear of them
+// flush flushes for the snapshot (R11flush). Lost writes do not make it fail: users learn of them
 // with their own next flush, and a snapshot of the remaining data can still be taken.
 func (h *snapshotHold) flush(ctx context.Context) error {
 	v := h.v
@@ -203,7 +203,8 @@ func (h *snapshotHold) awaitAnswer() (*metapb.HoldReply, error) {
 	v := h.v
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); ; {
 		ctx, cancel := context.WithTimeout(v.ctx, holdTimeout)
-		rep, err := v.c.meta.Hold(ctx, &metapb.HoldRequest{Client: v.c.me, Request: h.request, File: v.file, Epoch: v.epoch, Late: h.flushLater, Length: v.notedLength()})
+		rep, err := v.c.meta.Hold(ctx, &metapb.HoldRequest{Client: v.c.me, Request: h.request,
+			File: v.file, Epoch: v.epoch, Late: h.flushLater, Length: v.notedLength()})
 		cancel()
 		switch code := status.Code(err); {
 		case v.ctx.Err() != nil:

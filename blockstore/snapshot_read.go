@@ -198,15 +198,15 @@ func (s *Snapshot) call(l *link, ch *snapshotChunk, index uint32, w *wire.Call) 
 }
 
 // Extents implements block.Device. It reads the chunks' tables.
-func (s *Snapshot) Extents(ctx context.Context, offset, length int64, most int) ([]block.Extent, error) {
+func (s *Snapshot) Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 	length = min(length, s.size-offset)
-	if offset < 0 || length <= 0 || most < 1 {
+	if offset < 0 || length <= 0 || limit < 1 {
 		return nil, s.named(fmt.Errorf("extents of %d bytes at %d: %w", length, offset, block.ErrRange))
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	e := extents{most: most}
+	e := extents{limit: limit}
 	if err := s.addExtents(ctx, &e, offset, length); err != nil {
 		return nil, s.named(err)
 	}

@@ -63,8 +63,8 @@ func (l *load) end() error {
 }
 
 // check compares a snapshot with the writes that were acknowledged before it was requested (least),
-// and those submitted by the time it was taken (most).
-func (l *load) check(k *cluster, layer uint32, least, most [8]uint64) error {
+// and those submitted by the time it was taken (highest).
+func (l *load) check(k *cluster, layer uint32, least, highest [8]uint64) error {
 	have, err := k.frozen(layer)
 	if err != nil {
 		return err
@@ -72,11 +72,11 @@ func (l *load) check(k *cluster, layer uint32, least, most [8]uint64) error {
 	for i := range least {
 		b := have[uint32(i/2)][uint32(i%2)]
 		ok := false
-		for n := least[i]; n <= most[i]; n++ {
+		for n := least[i]; n <= highest[i]; n++ {
 			ok = ok || n == 0 && b == nil || string(b) == string(blocktest.Bytes(n, block.Size))
 		}
 		if !ok {
-			return fmt.Errorf("block of writer %d is none of the writes %d to %d", i, least[i], most[i])
+			return fmt.Errorf("block of writer %d is none of the writes %d to %d", i, least[i], highest[i])
 		}
 	}
 	return nil
@@ -101,8 +101,8 @@ func TestSnapshotsHaveWhatWasAcknowledgedAndNothingLater(t *testing.T) {
 			}
 			l := startLoad(v)
 			type taken struct {
-				layer       uint32
-				least, most [8]uint64
+				layer          uint32
+				least, highest [8]uint64
 			}
 			var all []taken
 			for n := range 6 {
@@ -115,14 +115,14 @@ func TestSnapshotsHaveWhatWasAcknowledgedAndNothingLater(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				most, _ := l.state()
-				all = append(all, taken{layer, least, most})
+				highest, _ := l.state()
+				all = append(all, taken{layer, least, highest})
 			}
 			if err := l.end(); err != nil {
 				t.Fatal(err)
 			}
 			for _, s := range all {
-				if err := l.check(k, s.layer, s.least, s.most); err != nil {
+				if err := l.check(k, s.layer, s.least, s.highest); err != nil {
 					t.Errorf("seed %d, layer %d: %v", seed, s.layer, err)
 				}
 			}

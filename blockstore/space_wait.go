@@ -22,9 +22,9 @@ import (
 // snapshot may contain a part of it, as of any unacknowledged write, but the same part on all
 // replicas.
 const (
-	spaceRetryEvery = 500 * time.Millisecond // pause between attempts, unless a write has found space
-	spaceRetryBytes = 4 << 20                // sent in one attempt
-	shortageMemory  = time.Minute            // a shortage ends when no write has met it for so long
+	spaceRetryInterval = 500 * time.Millisecond // pause between attempts, unless a write has found space
+	spaceRetryBytes    = 4 << 20                // sent in one attempt
+	shortageMemory     = time.Minute            // a shortage ends when no write has met it for so long
 )
 
 // spaceWaits holds the writes of a volume that wait for space. The time that writes may wait counts
@@ -130,7 +130,7 @@ func (s *spaceWaits) startLoop() {
 
 func (s *spaceWaits) loop() {
 	v := s.v
-	t := time.NewTicker(spaceRetryEvery)
+	t := time.NewTicker(spaceRetryInterval)
 	defer t.Stop()
 	for more := true; more; {
 		select {

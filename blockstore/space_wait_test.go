@@ -138,7 +138,7 @@ func TestWhatWaitsForRoomEndsWithTheVolume(t *testing.T) {
 				w := submit(v, blocktest.Write(2*block.Size, blocktest.Bytes(2, 4*block.Size)))
 				part := submit(v, blocktest.Compare(8*block.Size, make([]byte, 512), blocktest.Bytes(5, 512)))
 				behind := submit(v, blocktest.Read(2*block.Size, block.Size))
-				time.Sleep(6*spaceRetryEvery + spaceRetryEvery/2) // between two attempts: one in progress would end as usual
+				time.Sleep(6*spaceRetryInterval + spaceRetryInterval/2) // between two attempts: one in progress would end as usual
 				c.end(v)
 				for _, a := range []*async{w, part} {
 					if !a.within(3*time.Second) || !errors.Is(a.Err, c.want) {

@@ -168,8 +168,8 @@ func TestAChunkWhoseOnlyReplicaRefusesIsTriedNowAndThen(t *testing.T) {
 		}
 		reads := 0
 		only.set(func() { reads = only.ops[wire.OpRead] })
-		if most := int(seconds*time.Second/stuckBackoff) + 20; reads < seconds || reads > most {
-			t.Errorf("asked %d times in %d s, want %d to %d", reads, seconds, seconds, most)
+		if limit := int(seconds*time.Second/stuckBackoff) + 20; reads < seconds || reads > limit {
+			t.Errorf("asked %d times in %d s, want %d to %d", reads, seconds, seconds, limit)
 		}
 		only.set(func() { only.replica(0).state = store.InSync })
 		if !r.within(2*stuckBackoff) || r.Err != nil {
@@ -207,7 +207,7 @@ func TestAFullReplicaIsDroppedWhileOthersTakeTheWrite(t *testing.T) {
 	})
 }
 
-// If every replica has a bad block, none is dropped until they have mended each other, which may
+// If every replica has a bad block, none is dropped until they have repaired each other, which may
 // never happen. Requests that need no bad block go on meanwhile.
 func TestOneBadBlockInEveryReplicaDoesNotKeepOthersFromBeingWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -243,7 +243,7 @@ func TestOneBadBlockInEveryReplicaDoesNotKeepOthersFromBeingWritten(t *testing.T
 // One request may touch many chunks, and a server may fail it in all of them.
 func TestReplicasOfAnyNumberOfChunksAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const chunks = fakeMost + 1
+		const chunks = fakeMaxChunks + 1
 		k := newCluster(2, chunks*testChunk, 2, 1)
 		for i := range uint32(chunks) {
 			k.meta.chunks[i] = &metapb.Chunk{Index: i, Version: 1, Insync: []uint32{k.servers[0].id, k.servers[1].id}}
@@ -463,13 +463,13 @@ func syncFails(t *testing.T, failed uint32, test func(k *cluster, v *Volume, bad
 		}
 		bad, other := k.servers[0], k.servers[1]
 		k.meta.set(func() { k.meta.drop(k.meta.chunks[1], other.id) })
-		unheard := 5 // flushes that fail before the server knows that the replica was dropped
+		failures := 5 // flushes that fail before the server knows that the replica was dropped
 		bad.set(func() {
 			bad.fail = func(w *wire.Call) wire.Status {
-				if w.Op != wire.OpFlush || bad.replica(failed).state == store.Stale && unheard == 0 {
+				if w.Op != wire.OpFlush || bad.replica(failed).state == store.Stale && failures == 0 {
 					return wire.OK
 				}
-				unheard = max(unheard-1, 0)
+				failures = max(failures-1, 0)
 				w.Aux1 = uint64(failed) + 1
 				return wire.IOError
 			}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// warnEvery is how often the same warning is logged, as the client retries many times a minute.
-const warnEvery = 10 * time.Second
+// warnInterval is how often the same warning is logged, as the client retries many times a minute.
+const warnInterval = 10 * time.Second
 
 // warner logs warnings that may repeat.
 type warner struct {
@@ -17,7 +17,7 @@ type warner struct {
 
 func (w *warner) warn(log *slog.Logger, msg string, args ...any) {
 	w.mu.Lock()
-	again := time.Since(w.last[msg]) < warnEvery
+	again := time.Since(w.last[msg]) < warnInterval
 	if !again {
 		if w.last == nil {
 			w.last = map[string]time.Time{}

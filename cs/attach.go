@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// heartbeatEvery is agreed with the metadata servers, which call a server inactive after five
+	// heartbeatInterval is agreed with the metadata servers, which call a server inactive after five
 	// missed heartbeats.
-	heartbeatEvery = time.Second
+	heartbeatInterval = time.Second
 	// firstBackoff and lastBackoff bound the pause between two attempts to attach. It is short because
 	// a new leader allocates no chunks before its chunk servers are attached.
 	firstBackoff = 50 * time.Millisecond
@@ -226,7 +226,7 @@ func (a *attachment) enqueue(m *metapb.FromServer) {
 // sender writes everything that goes to the stream: messages, questions, reports of bad replicas,
 // heartbeats.
 func (a *attachment) sender() {
-	beat := time.NewTicker(heartbeatEvery)
+	beat := time.NewTicker(heartbeatInterval)
 	defer beat.Stop()
 	err := a.st.Send(a.s.heartbeat())
 	for err == nil {

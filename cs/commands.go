@@ -119,7 +119,7 @@ func (a *attachment) execute(batch []*metapb.Command) {
 	case *metapb.Command_Verify:
 		a.startVerify(c.Id, k.Verify)
 	case *metapb.Command_Mend:
-		a.startMend(c.Id, k.Mend)
+		a.startRepair(c.Id, k.Mend)
 	case *metapb.Command_Merge:
 		a.startMerge(c.Id, k.Merge)
 	default:
@@ -204,7 +204,9 @@ func (a *attachment) prepare(batch []*metapb.Command) {
 		a.s.forgetReports(list[i].ID)
 	}
 	durable := make(chan error, 1)
-	go func() { durable <- a.s.committed.Sync() }() // in parallel with the replicas' syncs: a server with replicas of a new volume must remember that the volume was committed
+	// in parallel with the replicas' syncs: a server with replicas of a new volume must remember that
+	// the volume was committed
+	go func() { durable <- a.s.committed.Sync() }()
 	errs := a.s.engine.Prepare(list)
 	if err := <-durable; err != nil {
 		for i := range errs {

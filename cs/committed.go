@@ -15,9 +15,9 @@ import (
 	"pstorage/meta/rules"
 )
 
-// syncCommittedEvery is how often the server makes its record of the committed position durable,
+// syncCommittedInterval is how often the server makes its record of the committed position durable,
 // apart from the syncs that come with Prepare commands.
-const syncCommittedEvery = 10 * time.Second
+const syncCommittedInterval = 10 * time.Second
 
 // claimOf wraps a committed position with the identity of the chunk server that has seen it.
 func claimOf(id Identity, p position.Position) position.Claim {
@@ -77,7 +77,7 @@ func (s *Server) checkCommitted(m *metapb.ToServer, first bool) error {
 
 // syncCommitted makes the recorded position durable from time to time, until ctx ends.
 func (s *Server) syncCommitted(ctx context.Context) {
-	tick := time.NewTicker(syncCommittedEvery)
+	tick := time.NewTicker(syncCommittedInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -8,7 +8,7 @@ import "sync/atomic"
 // more. So each time a client begins to use the server (wire.ServerConfig.Ask), the server asks the
 // leader over its attachment whether it is current, and serves the client once the answer has come.
 // An attachment that is out of step brings no answer. To get a new attachment, the server has to
-// report its state, which is older than what the leader has heard before (R6revert).
+// report its state, which is older than what the leader has received before (R6revert).
 
 // questions numbers the server's questions to the leader.
 type questions struct {

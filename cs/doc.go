@@ -36,7 +36,7 @@
 //   - The server takes no command from a leader whose metadata end before the committed position
 //     that the server has seen (committed.go).
 //   - Each start of the server has a token, which is durable in the folder before the metadata
-//     servers hear of it. Changes that a start makes before it was admitted do not make the folder
+//     servers learn of it. Changes that a start makes before it was admitted do not make the folder
 //     count as newer (R6folder).
 //   - A heartbeat counts only writes that are older than the folder's last change. That change is
 //     durable, and the heartbeat reports its time too. So the metadata servers know a copy of the

@@ -26,12 +26,12 @@ type generation struct {
 	changing sync.Mutex   // held while the generation in the folder changes
 	admitted atomic.Bool  // the folder records that this start was admitted
 
-	mu      sync.Mutex
-	token   uint64
-	started int64
-	said    int64  // time of the folder's last change that was reported last
-	asked   uint64 // number of the question that was sent with it (confirm.go)
-	heard   int64  // latest reported time that the metadata servers have confirmed
+	mu           sync.Mutex
+	token        uint64
+	started      int64
+	said         int64  // time of the folder's last change that was reported last
+	asked        uint64 // number of the question that was sent with it (confirm.go)
+	acknowledged int64  // latest reported time that the metadata servers have confirmed
 
 	place        uint64
 	folder, host string
@@ -107,7 +107,7 @@ func (g *generation) confirm(question uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if question >= g.asked {
-		g.heard = max(g.heard, g.said)
+		g.acknowledged = max(g.acknowledged, g.said)
 	}
 }
 
@@ -122,9 +122,9 @@ func (g *generation) refused() error {
 	g.changing.Lock()
 	defer g.changing.Unlock()
 	g.mu.Lock()
-	token, heard := g.token, g.heard
+	token, acknowledged := g.token, g.acknowledged
 	g.mu.Unlock()
-	if err := g.store.SetGeneration(g.store.Generation().Offer(token, heard-1)); err != nil {
+	if err := g.store.SetGeneration(g.store.Generation().Offer(token, acknowledged-1)); err != nil {
 		return fmt.Errorf("generation of the folder: %w", err)
 	}
 	g.admitted.Store(false)
@@ -177,7 +177,8 @@ var errAnotherToken = errors.New("another process has a copy of the folder: atta
 // duplicate logs that a process with a copy of this server's folder has asked to be admitted, and
 // takes a new token if the leader asks for that.
 func (a *attachment) duplicate(m *metapb.Duplicate) error {
-	a.s.log.Error("a copy of this chunk server's folder is in use, and is refused: stop that process, and remove the copy", "host", m.Host, "folder", m.Folder, "address", m.Address,
+	a.s.log.Error("a copy of this chunk server's folder is in use, and is refused: stop that process, and remove the copy",
+		"host", m.Host, "folder", m.Folder, "address", m.Address,
 		"since", time.Unix(m.SinceUnix, 0).UTC(), "copied at", time.Unix(m.AsOfUnix, 0).UTC())
 	if !m.Renew || a.s.generation.store == nil {
 		return nil

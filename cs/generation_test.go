@@ -29,7 +29,8 @@ func TestTheNextStartKnowsTheOneThatWasAdmitted(t *testing.T) {
 		n.open(t)
 		f, r, _ := n.mds.introduced()
 		g := r.Generation
-		if g.Token == last.Token || !slices.Contains(g.Known, first.Generation.Token) || g.Changed < again.Generation.Changed || g.Admitted != first.Generation.Started || g.Place != last.Place {
+		if g.Token == last.Token || !slices.Contains(g.Known, first.Generation.Token) ||
+			g.Changed < again.Generation.Changed || g.Admitted != first.Generation.Started || g.Place != last.Place {
 			t.Errorf("after %v comes %v", last, g)
 		}
 		if last != again.Generation && g.Changed != last.Changed {
@@ -41,7 +42,7 @@ func TestTheNextStartKnowsTheOneThatWasAdmitted(t *testing.T) {
 }
 
 // Writes to an open chunk, and flushes, change only the chunk's file. Nevertheless the folder gets
-// a later time of its last change before the metadata servers hear of them. Without writes and
+// a later time of its last change before the metadata servers learn of them. Without writes and
 // flushes, the time stays.
 func TestTheFolderHasALaterChangeAfterEachWriteThatIsTold(t *testing.T) {
 	n := create(t, 1025)
@@ -75,7 +76,7 @@ func TestTheFolderHasALaterChangeAfterEachWriteThatIsTold(t *testing.T) {
 }
 
 // A process that was set back with its machine receives nothing from the leader any more. It must
-// not make its folder newer than the leader has heard.
+// not make its folder newer than the leader has been notified.
 func TestAProcessThatHearsNothingDoesNotMakeItsFolderNewer(t *testing.T) {
 	n := create(t, 1025)
 	f, _, _ := n.mds.introduced()

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// mergeEvery is how often the server looks for layers to merge without being told: for merges that
-	// failed before, and for replicas that were rebuilt.
-	mergeEvery = 10 * time.Second
-	// mergedEvery is how often a Merge command checks whether all replicas of its file are merged.
-	mergedEvery = 200 * time.Millisecond
+	// mergeInterval is how often the server looks for layers to merge without being told: for merges
+	// that failed before, and for replicas that were rebuilt.
+	mergeInterval = 10 * time.Second
+	// mergedInterval is how often a Merge command checks whether all replicas of its file are merged.
+	mergedInterval = 200 * time.Millisecond
 )
 
 // merger merges the layers of deleted snapshots, one replica at a time.
@@ -37,7 +37,7 @@ func (m *merger) wanted() {
 // merge merges layers until ctx ends. It works without commands, because the store records which
 // layers are gone.
 func (s *Server) merge(ctx context.Context) {
-	tick := time.NewTicker(mergeEvery)
+	tick := time.NewTicker(mergeInterval)
 	defer tick.Stop()
 	for {
 		ready, _ := s.engine.Unmerged(0)
@@ -96,7 +96,7 @@ func (a *attachment) startMerge(cmd uint64, m *metapb.Merge) {
 				a.result(cmd, []error{nil})
 				return
 			}
-			if retry.Sleep(a.ctx, mergedEvery) != nil {
+			if retry.Sleep(a.ctx, mergedInterval) != nil {
 				return // the attachment has ended, and the command with it
 			}
 		}

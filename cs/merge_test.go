@@ -186,12 +186,12 @@ func TestAMergeWaitsForARebuild(t *testing.T) {
 // A rebuild begins with a list of layers. When snapshots are taken and deleted meanwhile, blocks
 // may move into a layer that is not in the list, and either server may be the first to know.
 func TestWhatIsMergedDuringARebuildComesThrough(t *testing.T) {
-	for name, heard := range map[string]bool{"the source has heard": false, "both have": true} {
-		t.Run(name, func(t *testing.T) { testWhatIsMergedDuringARebuild(t, heard) })
+	for name, notified := range map[string]bool{"the source has heard": false, "both have": true} {
+		t.Run(name, func(t *testing.T) { testWhatIsMergedDuringARebuild(t, notified) })
 	}
 }
 
-func testWhatIsMergedDuringARebuild(t *testing.T, heard bool) {
+func testWhatIsMergedDuringARebuild(t *testing.T, notified bool) {
 	p := newStoredPair(t)
 	p.fromF.must(prepareCommand(testChunk, 1, false, 1))
 	for block := range uint32(60) {
@@ -204,13 +204,13 @@ func testWhatIsMergedDuringARebuild(t *testing.T, heard bool) {
 	}
 	p.fromF.must(mergeCommand(1, 2))
 	var merge uint64
-	if heard {
+	if notified {
 		merge = p.toF.command(mergeCommand(1, 2))
 		p.toF.must(prepareCommand(chunk.ID{File: testChunk.File, Index: 99}, 1, false, 1, 2, 3)) // the merge has begun, but has not ended
 	}
 	p.toF.must(pullCommand(testChunk, 2, p.from, 1))
 	p.toF.must(promoteCommand(testChunk, 2))
-	if heard {
+	if notified {
 		if r := <-p.toF.result; r.Id != merge || r.Error != "" {
 			t.Errorf("%v", r)
 		}

@@ -23,7 +23,7 @@ type collector struct {
 	journal, journalEvents          *prometheus.Desc
 }
 
-type scrubDescs struct{ replicas, bytes, bad, mended, disk *prometheus.Desc }
+type scrubDescs struct{ replicas, bytes, bad, repaired, disk *prometheus.Desc }
 
 func newCollector(s *Server) *collector {
 	labels := prometheus.Labels{"cs": strconv.FormatUint(uint64(s.id.Server), 10)}
@@ -53,7 +53,7 @@ func newCollector(s *Server) *collector {
 			replicas: desc("verified_replicas_total", "Replicas verified."),
 			bytes:    desc("verified_bytes_total", "Bytes read to verify replicas."),
 			bad:      desc("bad_blocks_total", "Blocks found by verification that do not match their sums, or cannot be read."),
-			mended:   desc("mended_blocks_total", "Bad blocks replaced from other replicas."),
+			repaired: desc("mended_blocks_total", "Bad blocks replaced from other replicas."),
 			disk:     desc("disk_errors_total", "Replicas that the disk has failed: reads, writes, syncs."),
 		},
 		journal:       desc("journal_bytes", "Bytes of the write journal; not there without one.", "kind"),
@@ -105,7 +105,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	counter(c.scrub.replicas, n.scrubbed.replicas.Load())
 	counter(c.scrub.bytes, n.scrubbed.bytes.Load())
 	counter(c.scrub.bad, n.scrubbed.bad.Load())
-	counter(c.scrub.mended, n.scrubbed.mended.Load())
+	counter(c.scrub.repaired, n.scrubbed.repaired.Load())
 	counter(c.scrub.disk, n.diskErrors.Load())
 	unaligned, rewritten := c.s.unaligned()
 	counter(c.unaligned, unaligned)

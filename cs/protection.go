@@ -18,8 +18,8 @@ import (
 // protectionName is the file in which the folder keeps how connections are protected.
 const protectionName = "protection.json"
 
-// loadRules reads how the folder's server protects its connections, as far as it has heard. One
-// that has heard nothing yet talks to everybody: it serves nobody before it has.
+// loadRules reads how the folder's server protects its connections, as far as it has been notified.
+// One that has received nothing yet talks to everybody: it serves nobody before it has.
 func loadRules(dir string) (access.Rules, error) {
 	text, err := smallfile.Read(filepath.Join(dir, protectionName), smallfile.DefaultLimit)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -16,8 +16,8 @@ const (
 	DefaultPullStreams = 8
 	// maxPulls bounds the rebuilds that run or wait.
 	maxPulls = 8192
-	// progressEvery is how often the server reports the progress of a long command.
-	progressEvery = time.Second
+	// progressInterval is how often the server reports the progress of a long command.
+	progressInterval = time.Second
 )
 
 // pulls manages the rebuilds (and clearings) of the attachment, and records the state of the
@@ -181,7 +181,7 @@ func (a *attachment) startPull(cmd uint64, m *metapb.Pull) {
 func (a *attachment) reportProgress(cmd uint64, blocks, bytes *atomic.Uint64) (stop func()) {
 	done := make(chan struct{})
 	go func() {
-		tick := time.NewTicker(progressEvery)
+		tick := time.NewTicker(progressInterval)
 		defer tick.Stop()
 		for {
 			select {

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// reclaimEvery is how often the server looks for space to reclaim after discards.
-	reclaimEvery = 10 * time.Second
+	// reclaimInterval is how often the server looks for space to reclaim after discards.
+	reclaimInterval = 10 * time.Second
 	// reclaimPause is the pause between two ranges of a replica while clients are busy. Reclaiming a
 	// range holds up requests for some ten microseconds, or for milliseconds if the file system passes
 	// discards on to the disk at once.
@@ -18,7 +18,7 @@ const (
 
 // reclaim returns the space of discarded blocks to the file system, one replica at a time.
 func (s *Server) reclaim(ctx context.Context) {
-	tick := time.NewTicker(reclaimEvery)
+	tick := time.NewTicker(reclaimInterval)
 	defer tick.Stop()
 	for {
 		select {

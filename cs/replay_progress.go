@@ -9,9 +9,9 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// replayReportEvery is how often a starting server reports the progress of its journal replay: as
-// often as running servers send heartbeats.
-const replayReportEvery = heartbeatEvery
+// replayReportInterval is how often a starting server reports the progress of its journal replay:
+// as often as running servers send heartbeats.
+const replayReportInterval = heartbeatInterval
 
 // replayReporter reports the progress of the write journal's replay to the process that starts the
 // server, and to the metadata servers.
@@ -54,8 +54,8 @@ func (t *replayReporter) run(ctx context.Context) {
 		return
 	case <-t.started:
 	}
-	every := time.NewTicker(replayReportEvery)
-	defer every.Stop()
+	ticker := time.NewTicker(replayReportInterval)
+	defer ticker.Stop()
 	for last := int64(-1); ; {
 		done, total := t.done.Load(), t.total.Load()
 		if t.s.cfg.Replaying != nil && done != last { // a replay that hangs is not reported as progress
@@ -66,7 +66,7 @@ func (t *replayReporter) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-every.C:
+		case <-ticker.C:
 		}
 	}
 }
@@ -74,8 +74,9 @@ func (t *replayReporter) run(ctx context.Context) {
 // reportToCluster reports to the metadata servers, for status commands. Errors are ignored: the
 // server starts without metadata servers too.
 func (t *replayReporter) reportToCluster(ctx context.Context, done, total int64) {
-	ctx, cancel := context.WithTimeout(ctx, replayReportEvery)
+	ctx, cancel := context.WithTimeout(ctx, replayReportInterval)
 	defer cancel()
 	id := t.s.id
-	_, _ = t.s.meta.Starting(ctx, &metapb.StartingRequest{Id: id.Server, ClusterId: id.ClusterID[:], Replay: &metapb.Replay{Done: uint64(done), Total: uint64(total)}})
+	_, _ = t.s.meta.Starting(ctx, &metapb.StartingRequest{Id: id.Server, ClusterId: id.ClusterID[:],
+		Replay: &metapb.Replay{Done: uint64(done), Total: uint64(total)}})
 }

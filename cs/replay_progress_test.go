@@ -30,7 +30,8 @@ func killedStore(t *testing.T) (dir string, m *disk.Mem) {
 	err := errors.Join(store.Create(m, at), store.AddJournal(m, at, "ssd", 1<<20))
 	s, openErr := store.Open(m, at, store.Options{})
 	if err = errors.Join(err, openErr); err == nil {
-		err = errors.Join(s.Prepare([]store.Preparation{{ID: testChunk, Blocks: testBlocks, Layers: []uint32{2}, Epoch: testEpoch, Version: 1, State: store.InSync}})...)
+		err = errors.Join(s.Prepare([]store.Preparation{{ID: testChunk, Blocks: testBlocks, Layers: []uint32{2},
+			Epoch: testEpoch, Version: 1, State: store.InSync}})...)
 	}
 	if err == nil {
 		err = s.Write(testChunk, store.Access{Epoch: testEpoch, Version: 1, Layer: 2}, 0, data, []uint32{chunk.BlockSum(testChunk, 0, data)}, true)
@@ -48,12 +49,12 @@ func TestAServerThatReplaysItsJournalSaysSo(t *testing.T) {
 	mds := newFakeMDS(t)
 	var all sync.WaitGroup
 	all.Add(2)
-	heard := sync.OnceFunc(all.Done)
+	reported := sync.OnceFunc(all.Done)
 	mds.starting = func(in *metapb.StartingRequest) {
 		if in.Id != 1027 || in.Replay == nil {
 			t.Errorf("told %v", in)
 		}
-		heard()
+		reported()
 	}
 	m.Fails(func(s disk.Step) error {
 		if s.Op == disk.OpSync && strings.Contains(s.Name, "chunks") {

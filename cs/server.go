@@ -42,7 +42,7 @@ type Engine interface {
 	// its files are set aside when it is removed (R10).
 	Quarantine(id chunk.ID) error
 	// Verify reads a replica in sync from the disk and compares it with its sums. It calls pace before
-	// each read. If how is given, it also mends bad blocks.
+	// each read. If how is given, it also repairs bad blocks.
 	Verify(id chunk.ID, pace func(bytes int) error, how *store.Mending) (store.Verified, error)
 	// NextToVerify returns at most n replicas to verify next. Dates returns, by file, when its
 	// replicas here were verified.
@@ -207,7 +207,8 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if err = s.openEngine(ctx); err != nil {
 		return err
 	}
-	s.data = wire.NewServer(wire.ServerConfig{Engine: s.engine, ClusterID: s.id.ClusterID, Server: s.id.Server, Logger: s.log, LeftOut: s.cfg.LeftOut, Busy: func() bool { return s.throttle.busy() }, Ask: s.questions.ask, Permit: s.guard.Permit,
+	s.data = wire.NewServer(wire.ServerConfig{Engine: s.engine, ClusterID: s.id.ClusterID, Server: s.id.Server,
+		Logger: s.log, LeftOut: s.cfg.LeftOut, Busy: func() bool { return s.throttle.busy() }, Ask: s.questions.ask, Permit: s.guard.Permit,
 		MaxConns: transport.Fitting(wire.DefaultMaxConns, wire.FilesPerConn, store.MostFiles+otherFiles, s.log)})
 	s.throttle = newThrottle(func() (uint64, uint64) { return clientLoad(s.data.Stats()) })
 	s.peers = newPeers(wire.Hello{ClusterID: s.id.ClusterID, Incarnation: s.born, Peer: true}, s.dial)
@@ -244,7 +245,8 @@ func (s *Server) openEngine(ctx context.Context) error {
 		s.meters.watchDisk(folder)
 		s.watchHealth(folder, st.JournalDir())
 		if disk.Unjournaled(folder) {
-			s.log.Warn("the file system has no journal: whole files may be missing after a power cut, and with them copies of data", "folder", folder, "advice", "give it one (tune2fs -j), or use XFS")
+			s.log.Warn("the file system has no journal: whole files may be missing after a power cut, and with them copies of data",
+				"folder", folder, "advice", "give it one (tune2fs -j), or use XFS")
 		}
 	}
 	s.close = slices.Insert(s.close, 0, io.Closer(st))
@@ -262,7 +264,8 @@ func (s *Server) openMeta() error {
 	if s.meta = s.cfg.Meta; s.meta != nil {
 		return nil
 	}
-	c, err := client.New(s.cfg.MDS, client.WithNode(discovery.Paths("", s.id.Cluster)), client.WithLearned(s.cfg.Learned), client.WithNetworks(s.cfg.Networks), client.WithResolver(s.cfg.Resolve))
+	c, err := client.New(s.cfg.MDS, client.WithNode(discovery.Paths("", s.id.Cluster)),
+		client.WithLearned(s.cfg.Learned), client.WithNetworks(s.cfg.Networks), client.WithResolver(s.cfg.Resolve))
 	if err != nil {
 		return err
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// loadEvery is the least time between two looks at the clients' load. Clients then count as busy
-	// for busyFor.
-	loadEvery = 100 * time.Millisecond
-	busyFor   = 300 * time.Millisecond
+	// loadInterval is the least time between two looks at the clients' load. Clients then count as
+	// busy for busyFor.
+	loadInterval = 100 * time.Millisecond
+	busyFor      = 300 * time.Millisecond
 	// Clients are busy if they exceed one of these rates per second. A client that waits for a rebuild
 	// sends nothing, so it does not slow that rebuild down.
 	busyOps   = 500
@@ -73,7 +73,7 @@ func (p *throttle) busy() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	if since := now.Sub(p.at); since >= loadEvery {
+	if since := now.Sub(p.at); since >= loadInterval {
 		ops, bytes := p.load()
 		if float64(ops-p.ops) > busyOps*since.Seconds() || float64(bytes-p.bytes) > busyBytes*since.Seconds() {
 			p.busyUntil = now.Add(busyFor)

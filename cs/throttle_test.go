@@ -22,9 +22,9 @@ func moved(t *testing.T, p *throttle, spent, sourceBusy bool, do func()) (bytes 
 			}
 		}
 	}()
-	time.Sleep(loadEvery)
+	time.Sleep(loadInterval)
 	p.busy()
-	time.Sleep(loadEvery)
+	time.Sleep(loadInterval)
 	if spent {
 		spendBurst(p)
 	}

@@ -23,7 +23,8 @@ var (
 	errTooManyToVerify = fmt.Errorf("more than %d replicas to verify at once", maxVerify)
 )
 
-// notWhole is the number of bad blocks that could not be mended, because no other replica has them.
+// notWhole is the number of bad blocks that could not be repaired, because no other replica has
+// them.
 type notWhole uint64
 
 func (n notWhole) Error() string {
@@ -53,14 +54,14 @@ func (s *scrubs) pass() { <-s.turn }
 
 // scrubbed counts the results of verifications since the start.
 type scrubbed struct {
-	replicas, bytes, bad, mended atomic.Uint64
+	replicas, bytes, bad, repaired atomic.Uint64
 }
 
 func (c *scrubbed) add(v store.Verified) {
 	c.replicas.Add(1)
 	c.bytes.Add(v.Bytes)
 	c.bad.Add(v.Bad)
-	c.mended.Add(v.Mended)
+	c.repaired.Add(v.Mended)
 }
 
 // scrub runs do when no other verification runs, and then reports the counters and dates of
@@ -110,8 +111,8 @@ func (a *attachment) startVerify(cmd uint64, m *metapb.Verify) {
 	})
 }
 
-// startMend replaces the bad blocks of a replica by good ones from other replicas.
-func (a *attachment) startMend(cmd uint64, m *metapb.Mend) {
+// startRepair replaces the bad blocks of a replica by good ones from other replicas.
+func (a *attachment) startRepair(cmd uint64, m *metapb.Mend) {
 	id, version := chunkOf(m.Chunk), m.Chunk.GetVersion()
 	a.scrub(cmd, m.BytesPerSecond, func(pace func(int) error) error {
 		o := &others{s: a.s, ctx: a.ctx, id: id, version: a.s.versionOf(id, version), addrs: m.Others}
@@ -172,7 +173,7 @@ func (a *attachment) sayDates() {
 // scrubbing returns the totals of the server's verifications.
 func (s *Server) scrubbing(dates map[uint64]store.Dates) *metapb.Scrubbing {
 	n := &s.count.scrubbed
-	out := &metapb.Scrubbing{Replicas: n.replicas.Load(), Bytes: n.bytes.Load(), Bad: n.bad.Load(), Mended: n.mended.Load()}
+	out := &metapb.Scrubbing{Replicas: n.replicas.Load(), Bytes: n.bytes.Load(), Bad: n.bad.Load(), Mended: n.repaired.Load()}
 	for _, d := range dates {
 		out.Never += d.Never
 		if d.Oldest != 0 && (out.OldestUnix == 0 || d.Oldest < out.OldestUnix) {
@@ -183,7 +184,7 @@ func (s *Server) scrubbing(dates map[uint64]store.Dates) *metapb.Scrubbing {
 }
 
 // quarantine marks the replicas that the metadata servers know to be corrupt. A client may have
-// found the damage, of which the store has not heard.
+// found the damage, of which the store has not been notified.
 func (a *attachment) quarantine(chunks []*metapb.ChunkAt) {
 	for _, c := range chunks {
 		if !c.Corrupt {

@@ -12,7 +12,7 @@ func verifyCommand(due uint32, chunks ...*metapb.ChunkAt) *metapb.Command {
 	return &metapb.Command{Command: &metapb.Command_Verify{Verify: &metapb.Verify{Due: due, Chunks: chunks}}}
 }
 
-func mendCommand(others ...string) *metapb.Command {
+func repairCommand(others ...string) *metapb.Command {
 	return &metapb.Command{Command: &metapb.Command_Mend{Mend: &metapb.Mend{Chunk: at(testChunk, 1), Others: others}}}
 }
 
@@ -66,11 +66,11 @@ func TestABadReplicaIsMendedFromOthers(t *testing.T) {
 	p.to.engine.Damage(testChunk, 2, 3, store.Sound)
 	p.from.engine.Damage(testChunk, 2, 4, store.Sound)
 	p.to.onBadReplica(testChunk, "block 3", true)
-	if r := p.toF.do(mendCommand("127.0.0.1:1")); r.Error == "" {
+	if r := p.toF.do(repairCommand("127.0.0.1:1")); r.Error == "" {
 		t.Error("mended by nobody")
 	}
-	p.toF.must(mendCommand("127.0.0.1:1", p.from.Addr()))
-	p.fromF.must(mendCommand(p.to.Addr()))
+	p.toF.must(repairCommand("127.0.0.1:1", p.from.Addr()))
+	p.fromF.must(repairCommand(p.to.Addr()))
 	p.same(t, 1)
 	p.to.mu.Lock()
 	defer p.to.mu.Unlock()

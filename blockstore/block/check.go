@@ -22,8 +22,8 @@ func Check(r *Request, size int64) error {
 	return bad(r, ErrInvalid)
 }
 
-func checkData(r *Request, size, most int64) error {
-	if int64(len(r.Data)) != r.Length || r.Length > most {
+func checkData(r *Request, size, limit int64) error {
+	if int64(len(r.Data)) != r.Length || r.Length > limit {
 		return bad(r, ErrInvalid)
 	}
 	return checkRange(r, size)

@@ -11,7 +11,7 @@ type Lossy interface {
 	// learn of it: the next Flush has to fail as well. A Completer may call it.
 	Unheard()
 	// Resumed tells the device that a user continues here who may have written through another
-	// process, and not heard of losses since. If there is such a loss, the next Flush fails.
+	// process, and not learned of losses since. If there is such a loss, the next Flush fails.
 	Resumed()
 }
 

@@ -225,9 +225,9 @@ func Mismatch(a, b []byte) int {
 }
 
 // Extents implements Device. It skips units that do not exist.
-func (m *Memory) Extents(ctx context.Context, offset, length int64, most int) ([]Extent, error) {
+func (m *Memory) Extents(ctx context.Context, offset, length int64, limit int) ([]Extent, error) {
 	length = min(length, m.Size()-offset)
-	if offset < 0 || length <= 0 || most < 1 {
+	if offset < 0 || length <= 0 || limit < 1 {
 		return nil, fmt.Errorf("extents of %d bytes at %d: %w", length, offset, ErrRange)
 	}
 	var out []Extent
@@ -237,7 +237,7 @@ func (m *Memory) Extents(ctx context.Context, offset, length int64, most int) ([
 		e := Extent{Offset: offset, Length: next - offset, Allocated: data, Zero: !data}
 		if k := len(out) - 1; k >= 0 && out[k].Zero == e.Zero {
 			out[k].Length += e.Length
-		} else if len(out) == most {
+		} else if len(out) == limit {
 			return out, nil
 		} else {
 			out = append(out, e)

@@ -8,10 +8,10 @@ import (
 
 type readerOfConnection struct {
 	recorder
-	team handoff.Team
+	pool handoff.Team
 }
 
-func (r *readerOfConnection) ReaderTeam() *handoff.Team { return &r.team }
+func (r *readerOfConnection) ReaderTeam() *handoff.Team { return &r.pool }
 
 type recorder struct{}
 
@@ -31,7 +31,7 @@ func TestTheTeamIsTheCompletersUnlessTheRequestHasOne(t *testing.T) {
 		r    *Request
 		want *handoff.Team
 	}{
-		"a connection's":                    {&Request{Done: reader}, &reader.team},
+		"a connection's":                    {&Request{Done: reader}, &reader.pool},
 		"the deprecated field":              {&Request{Done: reader, Team: own}, own},
 		"a completer without a connection":  {&Request{Done: recorder{}}, nil},
 		"a completer that embeds a request": {itself.Request, nil},

@@ -94,8 +94,8 @@ func (m Model) draw(t *rapid.T) *block.Request {
 	op := rapid.SampledFrom([]block.Op{block.Write, block.Write, block.Write, block.Read, block.Read, block.WriteZeroes,
 		block.Discard, block.CompareAndWrite, block.Flush}).Draw(t, "op")
 	sectors := int64(len(m) / sector)
-	most := int64(rapid.SampledFrom([]int{1, 8, 24, 128}).Draw(t, "most"))
-	n := rapid.Int64Range(1, most).Draw(t, "sectors")
+	limit := int64(rapid.SampledFrom([]int{1, 8, 24, 128}).Draw(t, "most"))
+	n := rapid.Int64Range(1, limit).Draw(t, "sectors")
 	if op == block.WriteZeroes || op == block.Discard {
 		n *= rapid.SampledFrom([]int64{1, 8, 64}).Draw(t, "times")
 	}

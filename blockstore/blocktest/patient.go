@@ -2,7 +2,7 @@ package blocktest
 
 import "pstorage/blockstore/block"
 
-// Patient is a device that leaves writes to the team that reads the requests' connection
+// Patient is a device that leaves writes to the pool that reads the requests' connection
 // (block.ConnectionReader), as a device on disks does.
 type Patient struct {
 	block.Device
@@ -21,7 +21,7 @@ func (p *Patient) Submit(batch []*block.Request) {
 	}
 }
 
-// patience is a write that waits for a goroutine of the team.
+// patience is a write that waits for a goroutine of the pool.
 type patience struct {
 	device *Patient
 	r      *block.Request

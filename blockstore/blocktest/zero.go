@@ -13,7 +13,8 @@ func zeroedReadsZeros(t *testing.T, make Factory) {
 	d := open(t, make, large)
 	const base, length = 64<<20 - 128<<10, 256 << 10 // across the border of a chunk
 	for _, op := range []block.Op{block.WriteZeroes, block.Discard} {
-		for _, c := range []struct{ from, to int64 }{{0, length}, {4096, 8192}, {sector, 4096}, {4096 - sector, 3*4096 + sector}, {128<<10 - sector, 128<<10 + sector}} {
+		for _, c := range []struct{ from, to int64 }{{0, length}, {4096, 8192}, {sector, 4096},
+			{4096 - sector, 3*4096 + sector}, {128<<10 - sector, 128<<10 + sector}} {
 			for _, flags := range []block.Flags{0, block.NoUnmap, block.FUA} {
 				want := Bytes(uint64(c.from), length)
 				z := Zero(op, base+c.from, c.to-c.from)
@@ -50,11 +51,11 @@ func extentsCover(t *testing.T, make Factory) {
 	for i := range int64(8) {
 		Must(t, d, Write(1<<20+i*16384, Bytes(uint64(i), 8192)))
 	}
-	for _, most := range []int{1, 3, 1000} {
+	for _, limit := range []int{1, 3, 1000} {
 		offset := int64(1<<20 - 4096 + sector)
-		got, err := d.Extents(context.Background(), offset, 200<<10, most)
-		if err != nil || len(got) == 0 || len(got) > most {
-			t.Fatalf("%d extents, at most %d: %v", len(got), most, err)
+		got, err := d.Extents(context.Background(), offset, 200<<10, limit)
+		if err != nil || len(got) == 0 || len(got) > limit {
+			t.Fatalf("%d extents, at most %d: %v", len(got), limit, err)
 		}
 		at := offset
 		for _, e := range got {
@@ -66,7 +67,7 @@ func extentsCover(t *testing.T, make Factory) {
 		if at > offset+200<<10 {
 			t.Errorf("extents reach %d, beyond what was asked", at)
 		}
-		if most == 1000 && at != offset+200<<10 {
+		if limit == 1000 && at != offset+200<<10 {
 			t.Errorf("extents end at %d", at)
 		}
 	}

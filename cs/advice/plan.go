@@ -87,7 +87,8 @@ func best(shares []Share, score func(Share) int64) *Share {
 func (s *Share) sizeJournals(bytes int64) error {
 	spare := bytes - int64(len(s.Journals))*store.MinJournal
 	if spare < 0 {
-		return fmt.Errorf("%s has too little free space for %d journals of at least %d MB, beside the tenth that stays free", s.Dir, len(s.Journals), store.MinJournal/megabyte)
+		return fmt.Errorf("%s has too little free space for %d journals of at least %d MB, beside the tenth that stays free",
+			s.Dir, len(s.Journals), store.MinJournal/megabyte)
 	}
 	var disks float64
 	for _, j := range s.Journals {
@@ -102,11 +103,11 @@ func (s *Share) sizeJournals(bytes int64) error {
 
 // addCache leaves the journals at most half of the SSD, and gives the rest to the cache, unless
 // that would be too little for either.
-func (s *Share) addCache(most int64) {
+func (s *Share) addCache(limit int64) {
 	halved := *s
 	halved.Journals = slices.Clone(s.Journals)
 	if halved.sizeJournals(s.usable()/2) == nil && halved.left() >= minCache {
-		halved.Cache = min(halved.left(), most) / megabyte * megabyte
+		halved.Cache = min(halved.left(), limit) / megabyte * megabyte
 		*s = halved
 	}
 }

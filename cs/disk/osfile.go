@@ -101,14 +101,14 @@ func (f *osFile) WritevAt(bufs [][]byte, off int64) (int, error) {
 // write writes the whole range by calls of part, which are limited to maxWrite bytes where larger
 // ones would slow down later writes.
 func (f *osFile) write(length int, off int64, part func(from, to int) (int, error)) (int, error) {
-	most := length
+	limit := length
 	if f.blocky && length > maxWrite && !f.recent.add(off, int64(length)) {
-		most = maxWrite
+		limit = maxWrite
 	}
 	f.reserve(off, int64(length))
 	done := 0
 	for done < length {
-		n, err := part(done, min(length, done+most))
+		n, err := part(done, min(length, done+limit))
 		switch {
 		case err == unix.EINTR:
 			continue

@@ -15,9 +15,9 @@ const (
 	// scheduler, which sometimes has to wait for its end.
 	ringReads = 64
 	ringBytes = 256 << 10
-	// mostRings bounds the rings, and so the reads by rings at one time, whatever the number of
+	// maxRings bounds the rings, and so the reads by rings at one time, whatever the number of
 	// processors. Further readers do without a ring.
-	mostRings = 64
+	maxRings = 64
 )
 
 // ring is an io_uring (io_uring(7), linux/io_uring.h): requests and results lie in memory that is
@@ -72,8 +72,8 @@ const (
 )
 
 var (
-	rings    = make(chan *ring, mostRings) // idle rings
-	ringsOut atomic.Int32                  // number of rings made; mostRings if the kernel has none
+	rings    = make(chan *ring, maxRings) // idle rings
+	ringsOut atomic.Int32                 // number of rings made; maxRings if the kernel has none
 )
 
 // readByRing executes the first reads of the list, and returns how many. That is none if the kernel
@@ -100,12 +100,12 @@ func takeRing() *ring {
 		return r
 	default:
 	}
-	if n := ringsOut.Load(); int(n) >= min(mostRings, runtime.GOMAXPROCS(0)) || !ringsOut.CompareAndSwap(n, n+1) {
+	if n := ringsOut.Load(); int(n) >= min(maxRings, runtime.GOMAXPROCS(0)) || !ringsOut.CompareAndSwap(n, n+1) {
 		return nil
 	}
 	r, err := newRing()
 	if err != nil {
-		ringsOut.Store(mostRings) // do not try again
+		ringsOut.Store(maxRings) // do not try again
 		return nil
 	}
 	return r

@@ -16,10 +16,10 @@ const (
 	// costs more, as the scheduler's watchdog thread then checks for calls that take longer than
 	// twenty.
 	smallWrite = 512 << 10
-	// stallTime is the duration from which a small write counts as stalled by the file system. The
-	// kernel pauses a process that writes faster than the disk for longer than that. A thread that
+	// stallThreshold is the duration from which a small write counts as stalled by the file system.
+	// The kernel pauses a process that writes faster than the disk for longer than that. A thread that
 	// waits for a processor mostly waits for less.
-	stallTime = 5 * time.Millisecond
+	stallThreshold = 5 * time.Millisecond
 	// stallMemory is how many writes after a stall are announced to the Go scheduler.
 	stallMemory = 1000
 )
@@ -53,7 +53,7 @@ func (s *stalls) expected() bool { return s.wary.Load() > 0 }
 
 // seen records how long a write took.
 func (s *stalls) seen(took time.Duration) {
-	if took >= stallTime {
+	if took >= stallThreshold {
 		s.wary.Store(stallMemory)
 	} else if s.expected() {
 		s.wary.Add(-1)

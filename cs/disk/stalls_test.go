@@ -4,11 +4,11 @@ import "testing"
 
 func TestWritesAreAnnouncedForAWhileAfterAStall(t *testing.T) {
 	var s stalls
-	s.seen(stallTime - 1)
+	s.seen(stallThreshold - 1)
 	if s.expected() {
 		t.Error("after a quick write")
 	}
-	s.seen(stallTime)
+	s.seen(stallThreshold)
 	for n := range stallMemory {
 		if !s.expected() {
 			t.Fatalf("forgotten after %d writes", n)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// lockTime is how long a claim waits for udev, which locks a disk while it examines it.
-	lockTime = 10 * time.Second
+	// lockTimeout is how long a claim waits for udev, which locks a disk while it examines it.
+	lockTimeout = 10 * time.Second
 )
 
 // Claim is a disk that nobody else uses, until Release.
@@ -47,7 +47,7 @@ func (c *Claim) take(ctx context.Context) (err error) {
 	if c.lock, err = os.Open(c.Disk.Path()); err != nil {
 		return err
 	}
-	if err := cmp.Or(ctx.Err(), lockfile.Await(ctx, c.lock, lockTime)); errors.Is(err, lockfile.ErrHeld) {
+	if err := cmp.Or(ctx.Err(), lockfile.Await(ctx, c.lock, lockTimeout)); errors.Is(err, lockfile.ErrHeld) {
 		return errors.Join(ctx.Err(), c.inUse("another program has locked it"))
 	} else if err != nil {
 		return err

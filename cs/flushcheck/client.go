@@ -67,7 +67,7 @@ func (c *Client) connect(ctx context.Context, server string, code Code) error {
 	if err != nil {
 		return err
 	}
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: handshakeTime}, Config: config}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: handshakeTimeout}, Config: config}
 	conn, err := dialer.DialContext(ctx, "tcp", server)
 	switch {
 	case errors.Is(err, ErrCode):

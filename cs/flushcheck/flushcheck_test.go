@@ -175,9 +175,9 @@ func TestOnlyWhoHasTheCodeIsServed(t *testing.T) {
 }
 
 func TestOneAddressHasOnlySoManyConnectionsWithoutTheCode(t *testing.T) {
-	s := &Server{strangers: map[string]int{"192.0.2.1": maxStrangers}}
-	if s.admit(t.Context(), nil, "192.0.2.1") || s.strangers["192.0.2.1"] != maxStrangers {
-		t.Errorf("admitted, or counted: %v", s.strangers)
+	s := &Server{unauthenticated: map[string]int{"192.0.2.1": maxUnauthenticated}}
+	if s.admit(t.Context(), nil, "192.0.2.1") || s.unauthenticated["192.0.2.1"] != maxUnauthenticated {
+		t.Errorf("admitted, or counted: %v", s.unauthenticated)
 	}
 }
 

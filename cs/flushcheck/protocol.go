@@ -24,8 +24,8 @@ const (
 	// silence is how long either side waits for the other. A client needs the most for filling its
 	// files.
 	silence = 5 * time.Minute
-	// handshakeTime is how long a stranger may hold a connection.
-	handshakeTime = 10 * time.Second
+	// handshakeTimeout is how long an unauthenticated client may hold a connection.
+	handshakeTimeout = 10 * time.Second
 )
 
 // request is a message of the client. One field is set.

@@ -15,10 +15,10 @@ const (
 	// maxConnections and maxRounds are enough for all disks of a few racks at once.
 	maxConnections = 1000
 	maxRounds      = 10_000
-	// maxStrangers is how many connections from one address may be in their handshake. So one host
-	// that has not the code cannot keep the others out.
-	maxStrangers = 64
-	acceptPause  = 100 * time.Millisecond
+	// maxUnauthenticated is how many connections from one address may be in their handshake. So one
+	// host that has not the code cannot keep the others out.
+	maxUnauthenticated = 64
+	acceptPause        = 100 * time.Millisecond
 )
 
 // Server remembers what the disks of its clients have flushed. It forgets that when it ends.
@@ -28,9 +28,9 @@ type Server struct {
 	// called by one goroutine at a time.
 	Report func(line string)
 
-	mu        sync.Mutex
-	rounds    []*round
-	strangers map[string]int // connections in their handshake, by address
+	mu              sync.Mutex
+	rounds          []*round
+	unauthenticated map[string]int // connections in their handshake, by address
 }
 
 // round is one run of a client, from its beginning to the verdict.
@@ -49,7 +49,7 @@ func (s *Server) Serve(ctx context.Context, listener net.Listener) error {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { listener.Close() })()
-	s.strangers = map[string]int{}
+	s.unauthenticated = map[string]int{}
 	var sessions sync.WaitGroup
 	defer sessions.Wait()
 	slots := make(chan struct{}, maxConnections)
@@ -65,7 +65,7 @@ func (s *Server) Serve(ctx context.Context, listener net.Listener) error {
 		select {
 		case slots <- struct{}{}:
 			sessions.Go(func() {
-				s.attend(ctx, tls.Server(conn, config))
+				s.serveConn(ctx, tls.Server(conn, config))
 				<-slots
 			})
 		default:
@@ -74,7 +74,7 @@ func (s *Server) Serve(ctx context.Context, listener net.Listener) error {
 	}
 }
 
-func (s *Server) attend(ctx context.Context, conn *tls.Conn) {
+func (s *Server) serveConn(ctx context.Context, conn *tls.Conn) {
 	defer conn.NetConn().Close()
 	defer context.AfterFunc(ctx, func() { conn.NetConn().Close() })()
 	address, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
@@ -101,21 +101,21 @@ func (s *Server) attend(ctx context.Context, conn *tls.Conn) {
 
 // admit reports whether the peer has the code.
 func (s *Server) admit(ctx context.Context, conn *tls.Conn, address string) bool {
-	defer s.countStrangers(address, -1)
-	if s.countStrangers(address, 1) > maxStrangers {
+	defer s.countUnauthenticated(address, -1)
+	if s.countUnauthenticated(address, 1) > maxUnauthenticated {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	return conn.HandshakeContext(ctx) == nil
 }
 
-func (s *Server) countStrangers(address string, more int) int {
+func (s *Server) countUnauthenticated(address string, more int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.strangers[address] + more
-	if s.strangers[address] = n; n == 0 {
-		delete(s.strangers, address)
+	n := s.unauthenticated[address] + more
+	if s.unauthenticated[address] = n; n == 0 {
+		delete(s.unauthenticated, address)
 	}
 	return n
 }

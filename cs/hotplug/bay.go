@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// settleTime lets udev's rules claim a new disk first, for multipath, LVM or an array.
-	settleTime = time.Second
-	// retryTime is the pause after a failure, such as a cluster that does not answer.
-	retryTime = 5 * time.Second
+	// settleDelay lets udev's rules claim a new disk first, for multipath, LVM or an array.
+	settleDelay = time.Second
+	// retryInterval is the pause after a failure, such as a cluster that does not answer.
+	retryInterval = 5 * time.Second
 	// busyTries is how often a disk is tried that is in use: others may only be examining it.
 	busyTries = 3
 )
@@ -65,7 +65,7 @@ func (b *bay) resume() {
 func (b *bay) persist(ctx context.Context) {
 	var busy int
 	var logged string
-	for wait := settleTime; retry.Sleep(ctx, wait) == nil; wait = retryTime {
+	for wait := settleDelay; retry.Sleep(ctx, wait) == nil; wait = retryInterval {
 		err := b.serve(ctx)
 		if errors.Is(err, drive.ErrInUse) {
 			busy++

@@ -15,9 +15,9 @@ import (
 	"pstorage/cs/drive"
 )
 
-// lookEvery is how often the disks are compared without a uevent. Udev makes its links after the
+// pollInterval is how often the disks are compared without a uevent. Udev makes its links after the
 // kernel's event, and a disk can go offline without one.
-const lookEvery = 2 * time.Second
+const pollInterval = 2 * time.Second
 
 // errPulled ends the context of a disk that is gone.
 var errPulled = errors.New("the disk was pulled")
@@ -72,7 +72,7 @@ func (d *Daemon) Run(ctx context.Context, ready func()) (err error) {
 	d.releaseLeftovers()
 	var goroutines sync.WaitGroup
 	defer goroutines.Wait()
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	known := map[drive.Disk]*tended{}
 	for {

@@ -120,7 +120,7 @@ func (b *bay) findServer(ctx context.Context, dir string) (folder string, id *cs
 }
 
 // checkCluster refuses a chunk server of another cluster. While the cluster does not answer, the
-// name decides: its metadata servers admit no stranger in any case.
+// name decides: its metadata servers admit no unauthenticated client in any case.
 func (b *bay) checkCluster(ctx context.Context, id cs.Identity) error {
 	if id.Cluster != b.Config.Cluster {
 		return refusef("it has chunk server %d of cluster %s", id.Server, id.Cluster)

@@ -23,8 +23,8 @@ type Runner interface {
 }
 
 const (
-	// stopTime is how long a child has to end after SIGTERM, and then after SIGKILL.
-	stopTime = 6 * time.Second
+	// stopTimeout is how long a child has to end after SIGTERM, and then after SIGKILL.
+	stopTimeout = 6 * time.Second
 	// A child that fails is started again after a pause, which doubles up to longestPause.
 	firstPause   = time.Second
 	longestPause = time.Minute
@@ -73,7 +73,7 @@ func (c *Children) supervise(ctx context.Context, dir string) {
 		command, began := c.Command(ctx, dir), time.Now()
 		command.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
 		command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
-		command.WaitDelay = stopTime
+		command.WaitDelay = stopTimeout
 		err := command.Run()
 		if ctx.Err() != nil {
 			return
@@ -101,7 +101,7 @@ func (c *Children) Stop(dir string) error {
 	stopped.stop()
 	select {
 	case <-stopped.done:
-	case <-time.After(2 * stopTime):
+	case <-time.After(2 * stopTimeout):
 		c.Log.Warn("the chunk server was killed, and still waits for its disk", "folder", dir)
 	}
 	return nil

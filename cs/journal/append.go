@@ -27,12 +27,12 @@ const patience = 5 * time.Millisecond
 // Otherwise they would fill the ring and then stop until the checkpoint ends, and their clients
 // would take the server for dead. The caller holds mu.
 func (j *Journal) allowed() int64 {
-	most := j.capacity()
+	limit := j.capacity()
 	if j.done == j.all {
-		return most
+		return limit
 	}
-	from := max(j.base, most/2)
-	return from + (most-from)*int64(j.done+1)/int64(j.all+1)
+	from := max(j.base, limit/2)
+	return from + (limit-from)*int64(j.done+1)/int64(j.all+1)
 }
 
 // Proceeds reports the progress of a checkpoint: done of all files are durable. A checkpoint begins

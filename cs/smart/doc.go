@@ -9,7 +9,7 @@
 // # DESIGN
 //
 // Invariant: nothing that smartctl or a disk does holds up the daemon or its reports. A check that
-// has no result never ends a warning, since a disk that stops answering is not mended.
+// has no result never ends a warning, since a disk that stops answering is not repaired.
 //
 // One goroutine reports, and reads only sysfs. Another one runs smartctl, for one disk at a time. A
 // smartctl that cannot be killed keeps a goroutine, and no other is started for its disk meanwhile.

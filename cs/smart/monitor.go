@@ -23,9 +23,9 @@ import (
 const (
 	// CheckEvery is how often smartctl is asked about each disk.
 	CheckEvery = 10 * time.Minute
-	// reportEvery is how often the leader hears of the disks. A new leader has to know them before it
-	// says in events which conditions have ended.
-	reportEvery = 5 * time.Second
+	// reportInterval is how often the leader hears of the disks. A new leader has to know them before
+	// it says in events which conditions have ended.
+	reportInterval = 5 * time.Second
 )
 
 // Use is what a daemon keeps in a folder. Programs read these words, so they never change.
@@ -135,9 +135,9 @@ func (m *Monitor) Run(ctx context.Context) {
 	wg.Wait()
 }
 
-// repeat calls f every reportEvery, and when it is woken, until the context ends.
+// repeat calls f every reportInterval, and when it is woken, until the context ends.
 func repeat(ctx context.Context, wake <-chan struct{}, f func(context.Context)) {
-	tick := time.NewTicker(reportEvery)
+	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -157,7 +157,7 @@ func (m *Monitor) report(ctx context.Context) {
 	if meta == nil || len(in.Disks) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, reportEvery)
+	ctx, cancel := context.WithTimeout(ctx, reportInterval)
 	defer cancel()
 	if _, err := (*meta).ReportDisks(ctx, in); err != nil {
 		m.config.Logger.Debug("the leading metadata server has not taken the report about disks", "error", err)
@@ -265,6 +265,6 @@ func (m *Monitor) note(d *disk, began time.Time, r result, err error) {
 		r.smart.Error, r.smart.Off = err.Error(), errors.Is(err, errOff)
 	}
 	d.result = result{cmp.Or(r.model, d.result.model), cmp.Or(r.serial, d.result.serial), r.smart}
-	d.due = began.Add(CheckEvery - reportEvery) // the next look at the clock may be so much later
+	d.due = began.Add(CheckEvery - reportInterval) // the next look at the clock may be so much later
 	signal(m.changed)
 }

@@ -93,7 +93,7 @@ func TestOnlyACheckOrAnotherDiskEndsAWarning(t *testing.T) {
 		}
 		h.answers(sound)
 		h.write("sys/block/sda/diskseq", "27\n")
-		if d := l.after(reportEvery, "sda"); d.Smart.GetState() != metapb.Smart_OK || d.Smart.Error != "" {
+		if d := l.after(reportInterval, "sda"); d.Smart.GetState() != metapb.Smart_OK || d.Smart.Error != "" {
 			t.Errorf("replaced: %v", d)
 		}
 	})

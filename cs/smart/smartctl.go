@@ -14,8 +14,8 @@ import (
 const (
 	// patience is how long smartctl may take. A disk that fails needs many seconds for a command.
 	patience = time.Minute
-	// mostOutput bounds what is kept of smartctl's output, which usually has 10 KB.
-	mostOutput = 1 << 20
+	// maxOutput bounds what is kept of smartctl's output, which usually has 10 KB.
+	maxOutput = 1 << 20
 )
 
 var (
@@ -91,12 +91,12 @@ func (s *smartctl) stuck(device string) bool {
 	}
 }
 
-// limitedBuffer keeps the first mostOutput bytes, and refuses more.
+// limitedBuffer keeps the first maxOutput bytes, and refuses more.
 type limitedBuffer struct{ kept bytes.Buffer }
 
 // Write implements io.Writer.
 func (b *limitedBuffer) Write(p []byte) (int, error) {
-	if b.kept.Len()+len(p) > mostOutput {
+	if b.kept.Len()+len(p) > maxOutput {
 		return 0, fs.ErrInvalid
 	}
 	return b.kept.Write(p)

@@ -58,8 +58,10 @@ func TestWhatWasFrozenStaysAsItWas(t *testing.T) {
 		for i := range 3 {
 			l.addHome(i)
 		}
-		t.Repeat(map[string]func(*rapid.T){"write": l.write, "write more": l.write, "flush": l.flush, "mark clean": l.markClean, "begin": l.begin, "freeze": l.freeze, "delete": l.delete, "order": l.order, "order another": l.order,
-			"merge": l.merge, "merge another": l.merge, "leave": l.leave, "join": l.join, "move": l.move, "move on": l.moveOn, "retire": l.retire, "checkpoint": l.checkpoint, "crash": l.crash, "": l.check})
+		t.Repeat(map[string]func(*rapid.T){"write": l.write, "write more": l.write, "flush": l.flush, "mark clean": l.markClean,
+			"begin": l.begin, "freeze": l.freeze, "delete": l.delete, "order": l.order, "order another": l.order,
+			"merge": l.merge, "merge another": l.merge, "leave": l.leave, "join": l.join, "move": l.move,
+			"move on": l.moveOn, "retire": l.retire, "checkpoint": l.checkpoint, "crash": l.crash, "": l.check})
 		for _, h := range l.homes {
 			must(t, h.s.Close())
 			_, err := Check(h.m, "cs", func(p Problem) {
@@ -164,15 +166,15 @@ func (l *lives) freeze(t *rapid.T) {
 }
 
 func (l *lives) delete(t *rapid.T) {
-	if standing := l.standing(); len(standing) > 2 {
-		layer := rapid.SampledFrom(standing[:len(standing)-1]).Draw(t, "layer")
+	if remaining := l.remaining(); len(remaining) > 2 {
+		layer := rapid.SampledFrom(remaining[:len(remaining)-1]).Draw(t, "layer")
 		l.deleted = append(l.deleted, layer)
 		slices.Sort(l.deleted)
 		delete(l.frozen, layer)
 	}
 }
 
-func (l *lives) standing() []uint32 {
+func (l *lives) remaining() []uint32 {
 	return slices.DeleteFunc(slices.Clone(l.listed), func(layer uint32) bool { return slices.Contains(l.deleted, layer) })
 }
 
@@ -277,7 +279,7 @@ func (l *lives) join(t *rapid.T) {
 	l.version++
 	l.bump(t)
 	from := rapid.SampledFrom(l.insync).Draw(t, "source")
-	l.moving = &moving{to: to, from: from, listed: l.standing()}
+	l.moving = &moving{to: to, from: from, listed: l.remaining()}
 	must(t, to.s.MarkUnlisted(7, l.moving.listed))
 }
 
@@ -363,7 +365,7 @@ func (l *lives) peer() Access {
 
 // retire keeps the file only for its snapshots.
 func (l *lives) retire(t *rapid.T) {
-	if !l.retired && len(l.standing()) > 1 {
+	if !l.retired && len(l.remaining()) > 1 {
 		l.flush(t)
 		l.markClean(t)
 		l.retired = true
@@ -397,7 +399,8 @@ func (l *lives) restart(t *rapid.T, h *home, power bool) {
 
 // clearUnverified clears unverified replicas as the metadata servers would (R6).
 func (l *lives) clearUnverified(t *rapid.T) {
-	if m := l.moving; m != nil && (inventory(m.to.s)[idA].Unverified != Sound || inventory(m.from.s)[idA].Unverified != Sound || m.to.s.lookup(idA).rebuild == nil) {
+	if m := l.moving; m != nil && (inventory(m.to.s)[idA].Unverified != Sound ||
+		inventory(m.from.s)[idA].Unverified != Sound || m.to.s.lookup(idA).rebuild == nil) {
 		l.drop(t)
 	}
 	var sound, unverified []*home

@@ -27,21 +27,21 @@ func unsyncable(t *testing.T, o Options) (*Store, *disk.Mem) {
 // afterSyncFailed is the content that such a store must have.
 func afterSyncFailed() []byte { return append(pattern(1, 16*bs)[:8*bs:8*bs], pattern(2, 8*bs)...) }
 
-// mended repairs the replica as the last one of its chunk.
-func mended(s *Store) (Verified, error) {
+// repaired repairs the replica as the last one of its chunk.
+func repaired(s *Store) (Verified, error) {
 	return s.Verify(idA, atOnce, &Mending{Member: func(uint32, uint32) []byte { return nil }, Version: 1})
 }
 
 func TestTheLastReplicaIsRewrittenWhenItsSyncHasFailed(t *testing.T) {
 	s, m := unsyncable(t, Options{})
-	_, err := mended(s)
+	_, err := repaired(s)
 	wantErr(t, err, ErrIO) // the disk has not recovered
 	m.Fails(nil)
 	_, err = s.Verify(idA, atOnce, nil) // the store does not know that this is the last replica
 	if err == nil {
 		t.Error("a failed replica is verified")
 	}
-	v, err := mended(s)
+	v, err := repaired(s)
 	must(t, err)
 	if v.Bad != 0 || v.Blocks != 16 {
 		t.Errorf("%+v", v)
@@ -71,7 +71,7 @@ func TestTheLastReplicaIsRewrittenBeforeTheStoreIsClosed(t *testing.T) {
 		must(t, write(s, idB, access, 0, pattern(2, bs)))
 		failing(m, disk.OpSync, "00000000.", disk.ErrIO)
 		wantErr(t, s.syncLayer(s.lookup(idA).top()), ErrIO)
-		_, err := mended(s)
+		_, err := repaired(s)
 		wantErr(t, err, ErrIO)
 		m.Fails(nil)
 		must(t, s.Close())
@@ -100,7 +100,7 @@ func TestTheLastReplicaIsRewrittenOnAFullDisk(t *testing.T) {
 	wantErr(t, s.Flush(7, 1), ErrIO)
 	m.Fails(nil)
 	limited(t, m, s, 0)
-	_, err := mended(s)
+	_, err := repaired(s)
 	must(t, err)
 	wantBytes(t, s, idA, access, 0, pattern(1, 16*bs))
 }
@@ -116,7 +116,7 @@ func TestTheLastReplicaIsRewrittenWhenClosingItsFileHasFailed(t *testing.T) {
 		t.Fatal("the file is still open")
 	}
 	m.Fails(nil)
-	_, err := mended(s)
+	_, err := repaired(s)
 	must(t, err)
 	must(t, s.Flush(7, 1))
 	m.Forgets(true)
@@ -143,7 +143,7 @@ func TestTheLastReplicaIsRewrittenWhenTablesWereShort(t *testing.T) {
 		}
 		wantErr(t, s.Flush(7, 1), ErrIO)
 		m.Fails(nil)
-		_, err := mended(s)
+		_, err := repaired(s)
 		must(t, err)
 		wantBytes(t, s, idA, access, 0, pattern(1, 8*bs))
 	}
@@ -156,7 +156,7 @@ func TestWhatTheKernelHasDroppedStaysBad(t *testing.T) {
 	if _, err := l.f.WriteAt(pattern(1, 16*bs)[9*bs:10*bs], dataAt(9)); err != nil { // the disk's own
 		t.Fatal(err)
 	}
-	v, err := mended(s)
+	v, err := repaired(s)
 	must(t, err)
 	if v.Bad != 1 || v.Mended != 0 {
 		t.Errorf("%+v", v)
@@ -180,7 +180,7 @@ func TestWhatHasFailedOtherwiseOrIsNoMemberIsNotRewritten(t *testing.T) {
 			s, m := unsyncable(t, Options{})
 			m.Fails(nil)
 			must(t, spoil(s, m))
-			if v, err := mended(s); err == nil {
+			if v, err := repaired(s); err == nil {
 				t.Errorf("%+v", v)
 			}
 			if _, err := readAll(s, idA, access, 0, bs); err == nil {
@@ -201,7 +201,7 @@ func TestWhatTheJournalHadIsRewrittenToo(t *testing.T) {
 	must(t, s.checkpoint())
 	m.Fails(nil)
 	wantErr(t, s.Flush(7, 1), ErrIO)
-	_, err := mended(s)
+	_, err := repaired(s)
 	must(t, err)
 	must(t, write(s, idA, access, 0, pattern(2, bs)))
 	must(t, s.Flush(7, 1))
@@ -225,11 +225,11 @@ func TestLayersThatAFailedFlushHasLeftOutAreSyncedToo(t *testing.T) {
 		wantErr(t, s.Flush(7, 1), ErrIO)
 		if again {
 			failing(m, disk.OpSync, "00000000.00000004", disk.ErrIO)
-			_, err := mended(s)
+			_, err := repaired(s)
 			wantErr(t, err, ErrIO)
 		}
 		m.Fails(nil)
-		_, err := mended(s)
+		_, err := repaired(s)
 		must(t, err)
 		must(t, write(s, idA, above, 2*bs, pattern(3, bs)))
 		must(t, s.Flush(7, 1))
@@ -271,7 +271,7 @@ func TestASyncUnderWayMayFailWhileAReplicaIsRewritten(t *testing.T) {
 	})
 	done := make(chan error, 1)
 	go func() {
-		_, err := mended(s)
+		_, err := repaired(s)
 		done <- err
 	}()
 	for waits := false; !waits && len(done) == 0; runtime.Gosched() {
@@ -307,7 +307,7 @@ func TestALayerThatWaitedWhileAnotherFailedIsSyncedToo(t *testing.T) {
 	m.Fails(nil)
 	upper.syncing.Unlock()
 	wantErr(t, <-second, ErrIO)
-	_, err := mended(s)
+	_, err := repaired(s)
 	must(t, err)
 	must(t, s.Flush(7, 1))
 	m.Forgets(true)
@@ -342,7 +342,7 @@ func TestTheLastReplicaIsRewrittenWhenASyncOverAFrozenLayerHasFailed(t *testing.
 			failing(m, disk.OpSync, "00000000.", disk.ErrIO)
 			wantErr(t, c.change(s), ErrIO)
 			m.Fails(nil)
-			_, err = mended(s)
+			_, err = repaired(s)
 			if wantErr(t, err, c.want); err == nil {
 				must(t, c.change(s))
 				wantBytes(t, s, idA, above, 3*bs, pattern(1, 4*bs)[3*bs:])

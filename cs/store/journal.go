@@ -11,8 +11,8 @@ import (
 	"pstorage/cs/journal"
 )
 
-// checkpointEvery is how long records stay in a journal that is less than half full.
-const checkpointEvery = 30 * time.Second
+// checkpointInterval is how long records stay in a journal that is less than half full.
+const checkpointInterval = 30 * time.Second
 
 // checkpointer frees space in the journal. It has a goroutine; other goroutines may call checkpoint
 // too.
@@ -36,7 +36,7 @@ func (k *checkpointer) wanted() {
 
 func (s *Store) checkpointLoop() {
 	defer close(s.checkpointer.done)
-	ticker := time.NewTicker(checkpointEvery)
+	ticker := time.NewTicker(checkpointInterval)
 	defer ticker.Stop()
 	for {
 		select {

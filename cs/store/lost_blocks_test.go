@@ -111,9 +111,9 @@ func TestLostBlockIsGoodAgainWhenAllOfItIsWritten(t *testing.T) {
 // if a replica that may have it does not answer.
 func TestNoBlockIsLostThatNeedNotBe(t *testing.T) {
 	for _, c := range []struct {
-		name         string
-		how          func(s *Store, good []byte) *Mending
-		mended, lost uint64
+		name           string
+		how            func(s *Store, good []byte) *Mending
+		repaired, lost uint64
 	}{
 		{"nothing is to be given up", func(*Store, []byte) *Mending { return &Mending{Member: nobody} }, 0, 0},
 		{"not all have answered", func(*Store, []byte) *Mending {
@@ -139,7 +139,7 @@ func TestNoBlockIsLostThatNeedNotBe(t *testing.T) {
 			flip(t, m, s.layerName(idA, 1), dataAt(3))
 			v, err := s.Verify(idA, atOnce, c.how(s, data[3*bs:4*bs]))
 			must(t, err)
-			if v.Bad != 1 || v.Mended != c.mended || v.Lost != c.lost || codeOf(t, s, 3) == chunk.Lost {
+			if v.Bad != 1 || v.Mended != c.repaired || v.Lost != c.lost || codeOf(t, s, 3) == chunk.Lost {
 				t.Errorf("%+v, code %x", v, codeOf(t, s, 3))
 			}
 			must(t, s.Close())

@@ -128,7 +128,8 @@ func TestSetsOfLayers(t *testing.T) {
 	if back, err := decodeGone(g.encode()); err != nil || !slices.Equal(back, g) {
 		t.Errorf("read back: %v, %v", back, err)
 	}
-	for _, bad := range [][]byte{{}, {1}, LayerSet{{9, noLayer}, {1, 2}}.encode(), LayerSet{{9, noLayer - 1}}.encode(), LayerSet{{3, 2}}.encode(), LayerSet{{0, 2}}.encode(), LayerSet{{4, 5}, {6, 7}}.encode(), LayerSet{{4, 5}, {1, 2}}.encode()} {
+	for _, bad := range [][]byte{{}, {1}, LayerSet{{9, noLayer}, {1, 2}}.encode(), LayerSet{{9, noLayer - 1}}.encode(),
+		LayerSet{{3, 2}}.encode(), LayerSet{{0, 2}}.encode(), LayerSet{{4, 5}, {6, 7}}.encode(), LayerSet{{4, 5}, {1, 2}}.encode()} {
 		if _, err := decodeGone(bad); !errors.Is(err, ErrFormat) {
 			t.Errorf("% x is read: %v", bad, err)
 		}
@@ -143,7 +144,8 @@ func TestRecordsTellWhichFileALayerHas(t *testing.T) {
 		t.Errorf("encoded as\n%s\nwant\n%s", got, want)
 	}
 	back, err := decodeRecord(b)
-	if err != nil || back.old != 5 || back.file(2) != 2 || back.file(5) != 3 || !slices.Equal(back.layers, rec.layers) || !slices.Equal(back.fileNums(), []uint32{2, 3, 5}) {
+	if err != nil || back.old != 5 || back.file(2) != 2 || back.file(5) != 3 || !slices.Equal(back.layers, rec.layers) ||
+		!slices.Equal(back.fileNums(), []uint32{2, 3, 5}) {
 		t.Errorf("read back: %+v, %v", back, err)
 	}
 	for _, file := range []byte{0, 6} {
@@ -205,16 +207,16 @@ func testMergingGivesSpaceBack(t *testing.T) {
 			moved := 0
 			must(t, s.Merge(idA, func(n int) error { moved += n / bs; return nil }))
 			wantBytes(t, s, idA, top, 0, want)
-			if most := int(min(c.lower, c.upper)); moved > most {
-				t.Errorf("%s: %d blocks were moved, where %d would do", name, moved, most)
+			if limit := int(min(c.lower, c.upper)); moved > limit {
+				t.Errorf("%s: %d blocks were moved, where %d would do", name, moved, limit)
 			}
 			used := int64(0)
 			for _, num := range []uint32{1, 2} {
 				n, _ := m.Allocated(s.layerName(idA, num))
 				used += n
 			}
-			if most := int64(c.lower+c.upper-c.overlap)*bs + chunk.HeaderSize + chunk.TableSize(testBlocks); used > most {
-				t.Errorf("%s: %d bytes are used, want %d at most", name, used, most)
+			if limit := int64(c.lower+c.upper-c.overlap)*bs + chunk.HeaderSize + chunk.TableSize(testBlocks); used > limit {
+				t.Errorf("%s: %d bytes are used, want %d at most", name, used, limit)
 			}
 			must(t, s.Close())
 			_, err = Check(m, "cs", func(p Problem) { t.Errorf("%s: %s", name, p) })

@@ -206,7 +206,7 @@ func (r *repairer) layer(h chunk.Header) error {
 	if _, err := checkHeader(f, h); err == nil {
 		return nil
 	}
-	did, err := mendFile(f, h)
+	did, err := repairFile(f, h)
 	if did != "" {
 		r.done.Mended++
 		r.say("chunk %s, layer %d: %s", h.ID, h.Layer, did)
@@ -214,10 +214,10 @@ func (r *repairer) layer(h chunk.Header) error {
 	return err
 }
 
-// mendFile repairs a file that has its whole table. Blocks beyond the old end then do not match
+// repairFile repairs a file that has its whole table. Blocks beyond the old end then do not match
 // their checksums. If the table itself was cut off, the file stays as it is, since the missing part
 // would read as zeros.
-func mendFile(f disk.File, h chunk.Header) (did string, err error) {
+func repairFile(f disk.File, h chunk.Header) (did string, err error) {
 	size, err := f.Size()
 	if err != nil || size < chunk.HeaderSize+chunk.TableSize(h.Blocks) {
 		return "", nil

@@ -16,7 +16,7 @@ func tornStore(t *testing.T) (*Store, *disk.Mem, Access) {
 	top := access
 	top.Layer = 2
 	must(t, write(s, idA, top, 0, pattern(2, 4*bs)))
-	checkpointed(t, s) // else the journal mends them
+	checkpointed(t, s) // else the journal repairs them
 	tear := func(layer, block uint32) {
 		f := s.lookup(idA).layer(layer).f
 		_, err := f.WriteAt([]byte("torn"), dataAt(block)+512)

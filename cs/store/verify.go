@@ -79,7 +79,7 @@ func (s *Store) Verify(id chunk.ID, pace func(bytes int) error, how *Mending) (V
 		err = v.all()
 	}
 	if err == nil && how != nil {
-		err = v.mend()
+		err = v.repair()
 	}
 	if err == nil && !r.log.open.Load() {
 		err = s.reclaim(r, pace) // an earlier process may have left discarded data, and no client is held up

@@ -23,7 +23,7 @@ type Mending struct {
 	Version uint64
 }
 
-// mend repairs bad blocks one by one, with the help of other replicas.
+// repair repairs bad blocks one by one, with the help of other replicas.
 //
 // This does not change the content of the replica, so versions and epochs do not matter. Either the
 // block's data are replaced by data that match its code here. Or its code is replaced by that of
@@ -31,15 +31,15 @@ type Mending struct {
 // different places, all of them can be repaired.
 //
 // Former members may have missed writes. Their blocks are used only if they match the code here.
-func (v *verifying) mend() error {
+func (v *verifying) repair() error {
 	var left []badPart
 	touched := map[*layer]bool{}
 	for _, b := range v.bad {
-		err := v.mendPart(b)
+		err := v.repairPart(b)
 		switch {
 		case err == nil:
 			touched[b.l] = true
-		case !errors.Is(err, errNotMended):
+		case !errors.Is(err, errNotRepaired):
 			return err
 		default:
 			left = append(left, b)
@@ -55,25 +55,25 @@ func (v *verifying) mend() error {
 			return err
 		}
 	}
-	mended, err := v.confirm(left)
-	v.sum.Mended += mended
+	repaired, err := v.confirm(left)
+	v.sum.Mended += repaired
 	if err == nil && v.sum.Mended == v.sum.Bad {
 		err = v.s.clearDamage(v.r)
 	}
 	return err
 }
 
-var errNotMended = errors.New("no other replica has it")
+var errNotRepaired = errors.New("no other replica has it")
 
-func (v *verifying) mendPart(b badPart) error {
+func (v *verifying) repairPart(b badPart) error {
 	if b.page {
-		return v.mendPage(b)
+		return v.repairPage(b)
 	}
-	err := error(errNotMended)
+	err := error(errNotRepaired)
 	if good := v.how.Member(b.l.num, b.block); len(good) == chunk.BlockSize {
-		err = v.alone(b.l, func() error { return v.mendBlock(b.l, b.block, good) })
+		err = v.alone(b.l, func() error { return v.repairBlock(b.l, b.block, good) })
 	}
-	if !errors.Is(err, errNotMended) {
+	if !errors.Is(err, errNotRepaired) {
 		return err
 	}
 	good, answered, err := v.former(b)
@@ -85,7 +85,7 @@ func (v *verifying) mendPart(b badPart) error {
 	case answered && v.how.Lose:
 		return v.giveUp(b)
 	}
-	return errNotMended
+	return errNotRepaired
 }
 
 // former asks former members for a bad block.
@@ -105,14 +105,14 @@ func (v *verifying) former(b badPart) (good []byte, answered bool, err error) {
 // holds r.mu exclusively.
 func (v *verifying) restore(l *layer, block uint32, good []byte) error {
 	if !chunk.Verify(v.r.id, block, l.code(block), good) {
-		return errNotMended
+		return errNotRepaired
 	}
 	_, err := l.f.WriteAt(good, l.offset(block))
 	return v.written(l, err)
 }
 
-// mendPage rewrites a page of the table from memory.
-func (v *verifying) mendPage(b badPart) error {
+// repairPage rewrites a page of the table from memory.
+func (v *verifying) repairPage(b badPart) error {
 	return v.alone(b.l, func() error {
 		end := min(b.block+tablePage, v.blocks)
 		_, err := b.l.f.WriteAt(b.l.table[b.block*chunk.CodeSize:end*chunk.CodeSize], chunk.CodeOffset(b.block))
@@ -120,8 +120,8 @@ func (v *verifying) mendPage(b badPart) error {
 	})
 }
 
-// mendBlock repairs a bad block by another member's copy. The caller holds r.mu exclusively.
-func (v *verifying) mendBlock(l *layer, block uint32, good []byte) error {
+// repairBlock repairs a bad block by another member's copy. The caller holds r.mu exclusively.
+func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
 	code, sum := l.code(block), chunk.BlockSum(v.r.id, block, good)
 	if code == sum {
 		_, err := l.f.WriteAt(good, l.offset(block))
@@ -131,7 +131,7 @@ func (v *verifying) mendBlock(l *layer, block uint32, good []byte) error {
 		return nil // discarded meanwhile
 	}
 	if _, err := l.f.ReadAt(v.block, l.offset(block)); err != nil {
-		return errNotMended
+		return errNotRepaired
 	}
 	switch chunk.BlockSum(v.r.id, block, v.block) {
 	case code:
@@ -144,7 +144,7 @@ func (v *verifying) mendBlock(l *layer, block uint32, good []byte) error {
 		}
 		return v.written(l, err)
 	}
-	return errNotMended
+	return errNotRepaired
 }
 
 // written handles the result of a repair's write. If it failed, the bad block stays bad, and the
@@ -152,15 +152,15 @@ func (v *verifying) mendBlock(l *layer, block uint32, good []byte) error {
 func (v *verifying) written(l *layer, err error) error {
 	if err != nil {
 		v.s.logger.Warn("a bad block cannot be replaced", "chunk", v.r.id.String(), "layer", l.num, "error", err)
-		return errNotMended
+		return errNotRepaired
 	}
 	v.s.markDirty(l)
 	return nil
 }
 
-// confirm reads all mended parts from the disk again, which are the bad ones without those in left,
-// and returns how many match.
-func (v *verifying) confirm(left []badPart) (mended uint64, err error) {
+// confirm reads all repaired parts from the disk again, which are the bad ones without those in
+// left, and returns how many match.
+func (v *verifying) confirm(left []badPart) (repaired uint64, err error) {
 	open := map[badPart]bool{}
 	for _, b := range left {
 		open[b] = true
@@ -171,13 +171,13 @@ func (v *verifying) confirm(left []badPart) (mended uint64, err error) {
 		}
 		good, err := v.confirmPart(b)
 		if err != nil {
-			return mended, err
+			return repaired, err
 		}
 		if good {
-			mended++
+			repaired++
 		}
 	}
-	return mended, nil
+	return repaired, nil
 }
 
 func (v *verifying) confirmPart(b badPart) (good bool, err error) {

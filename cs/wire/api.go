@@ -19,7 +19,7 @@ type Call struct {
 	Sums    []uint32      // OpWrite: one per block touched; OpAtomic: codes
 	Data    []byte        // OpWrite, OpAtomic: the data; not copied, so the caller must not change them until Done
 	Buffer  Buffer        // OpWrite: the buffer that has Data, if it may be retained (InProcessConn); else nil
-	Team    *handoff.Team // nil, or the team that may do an OpWrite itself (InProcessConn), or read the reply inline (inline_read.go)
+	Team    *handoff.Team // nil, or the pool that may do an OpWrite itself (InProcessConn), or read the reply inline (inline_read.go)
 	Body    []byte        // other payloads: encoded lists
 	Done    Completer
 	Owner   any

@@ -16,11 +16,11 @@ const confirmWait = 200 * time.Millisecond
 // errUnconfirmed becomes the status NotAdmitted.
 var errUnconfirmed = errors.New("wire: the metadata servers have not confirmed that this server is current")
 
-// standing records up to which question the metadata servers have confirmed that the server is
+// confirmation records up to which question the metadata servers have confirmed that the server is
 // current (R6revert). Questions have rising numbers. Each session begins with a question, and is
 // served once that is confirmed, also while the metadata servers are away later. So a request costs
 // only one comparison.
-type standing struct {
+type confirmation struct {
 	confirmed atomic.Uint64 // 0: the server is not admitted; always: it need not ask
 
 	mu   sync.Mutex
@@ -32,7 +32,7 @@ const (
 	always = math.MaxUint64
 )
 
-func (s *standing) set(n uint64) {
+func (s *confirmation) set(n uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.confirmed.Store(n)
@@ -43,11 +43,11 @@ func (s *standing) set(n uint64) {
 }
 
 // covers tells whether the question was confirmed.
-func (s *standing) covers(question uint64) bool { return s.confirmed.Load() >= question }
+func (s *confirmation) covers(question uint64) bool { return s.confirmed.Load() >= question }
 
 // await waits for a short time until the question is confirmed, and tells whether it was. It does
 // not wait if the server is not admitted.
-func (s *standing) await(question uint64) bool {
+func (s *confirmation) await(question uint64) bool {
 	if s.covers(question) {
 		return true
 	}
@@ -75,15 +75,15 @@ func (s *standing) await(question uint64) bool {
 // Admit sets whether the server serves requests, regardless of questions.
 func (s *Server) Admit(yes bool) {
 	if yes {
-		s.standing.set(always)
+		s.confirmation.set(always)
 	} else {
-		s.standing.set(never)
+		s.confirmation.set(never)
 	}
 }
 
 // Confirm lets the server serve all sessions that began with this question of ServerConfig.Ask, or
 // with an earlier one.
-func (s *Server) Confirm(question uint64) { s.standing.set(question) }
+func (s *Server) Confirm(question uint64) { s.confirmation.set(question) }
 
 // ask sends a question to the metadata servers, and returns its number.
 func (s *Server) ask() uint64 {

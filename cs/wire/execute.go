@@ -97,7 +97,7 @@ func (sc *serverConn) refusal(r *request) Status {
 	switch {
 	case r.op == OpPing:
 		return OK
-	case !sc.srv.standing.covers(sc.question):
+	case !sc.srv.confirmation.covers(sc.question):
 		return NotAdmitted
 	case !r.fits():
 		return BadRequest
@@ -160,7 +160,7 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 	a := r.access()
 	switch r.op {
 	case OpPing:
-		if r.flags&FlagFrozen != 0 && !sc.srv.standing.await(sc.srv.ask()) {
+		if r.flags&FlagFrozen != 0 && !sc.srv.confirmation.await(sc.srv.ask()) {
 			return errUnconfirmed
 		}
 	case OpRead, OpReadLayer:
@@ -183,7 +183,7 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 		rep.aux1 = failedChunk(err)
 		return err
 	case OpFence:
-		if !sc.srv.standing.await(sc.srv.ask()) { // needed although the session was confirmed: the machine may have been set back since
+		if !sc.srv.confirmation.await(sc.srv.ask()) { // needed although the session was confirmed: the machine may have been set back since
 			return errUnconfirmed
 		}
 		return w.fence(e, r, rep)

@@ -12,12 +12,12 @@ import (
 // partlyCached is an engine in which reads at some offsets have to wait for the disk.
 type partlyCached struct {
 	*wiretest.Engine
-	late map[uint32]bool
-	most atomic.Int32 // reads that came together
+	late    map[uint32]bool
+	largest atomic.Int32 // reads that came together
 }
 
 func (e *partlyCached) ReadNow(reads []store.Read) {
-	e.most.Store(max(e.most.Load(), int32(len(reads)))) // one connection reads
+	e.largest.Store(max(e.largest.Load(), int32(len(reads)))) // one connection reads
 	e.Engine.ReadNow(reads)
 	for i := range reads {
 		if r := &reads[i]; e.late[r.Off] {
@@ -42,9 +42,9 @@ func TestReadsThatComeTogetherAreAnsweredEachByItself(t *testing.T) {
 	hole := newCall(OpRead, 128<<10, 4096)
 	calls := []*Call{newCall(OpRead, 0, 8192), hole, newCall(OpRead, 8192, 4096), newCall(OpRead, 12288, 16384), stale, newCall(OpRead, 4096, 4096),
 		writeCall(256<<10, data[:4096]), newCall(OpRead, 20480, 4096), newCall(OpPing, 0, 0), newCall(OpRead, 16384, 32768)}
-	for round := 0; engine.most.Load() < 5; round++ { // the requests may arrive in several reads
+	for round := 0; engine.largest.Load() < 5; round++ { // the requests may arrive in several reads
 		if round == 1000 {
-			t.Fatalf("at most %d reads of %d are done together", engine.most.Load(), len(calls))
+			t.Fatalf("at most %d reads of %d are done together", engine.largest.Load(), len(calls))
 		}
 		do(c, calls...)
 		for i, call := range calls {

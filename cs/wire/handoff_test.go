@@ -174,7 +174,7 @@ func TestAServerIsNotClosedBeforeBlockingSectionsHaveEnded(t *testing.T) {
 }
 
 // TestSyncsOfAnyLengthLoseNoRequest relieves goroutines at every possible moment: syncs end before,
-// with and after the ticks of the team's timer.
+// with and after the ticks of the pool's timer.
 func TestSyncsOfAnyLengthLoseNoRequest(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		var syncs atomic.Int64

@@ -23,7 +23,7 @@ import (
 // Only one goroutine at a time may use the reader's fields. The field reader says which, and
 // changes only with Conn.mu held. So there is always a goroutine that waits for outstanding
 // replies, or soon will: an inline reader may have to wait for three servers, one after the other.
-// If that takes long, its team passes the rest on (package handoff).
+// If that takes long, its pool passes the rest on (package handoff).
 type inlineReads struct {
 	reader     replyReader
 	streak     int           // calls in a row that could have been read inline
@@ -50,8 +50,9 @@ const (
 	// time.
 	minStreak = 3
 	maxStreak = 1024
-	// pauseTime is how often the pausing reader goroutine checks whether the connection has ended.
-	pauseTime = 100 * time.Millisecond
+	// pauseCheckInterval is how often the pausing reader goroutine checks whether the connection has
+	// ended.
+	pauseCheckInterval = 100 * time.Millisecond
 )
 
 func (r *inlineReads) init() { r.pauseAfter, r.wake = minStreak, make(chan struct{}, 1) }
@@ -59,7 +60,7 @@ func (r *inlineReads) init() { r.pauseAfter, r.wake = minStreak, make(chan struc
 var _ handoff.Work = (*Conn)(nil)
 
 // chooseReader decides which goroutine will read the replies to calls that are about to be sent. It
-// returns true if that is an inline reader, provided that the call's team accepts the connection.
+// returns true if that is an inline reader, provided that the call's pool accepts the connection.
 // mu is held.
 func (c *Conn) chooseReader(calls []*Call) bool {
 	if !c.blocks {
@@ -154,7 +155,7 @@ func (c *Conn) pauseReading() error {
 		return nil
 	}
 	r.reader, r.streak = noReader, 0
-	tick := time.NewTicker(pauseTime)
+	tick := time.NewTicker(pauseCheckInterval)
 	defer tick.Stop()
 	for closed := c.closed; r.reader != readerGoroutine; {
 		seen, look := r.count, false

@@ -11,7 +11,7 @@ import (
 	"pstorage/cs/wire/handoff"
 )
 
-// soleForTest is enough single requests to make a team patient.
+// soleForTest is enough single requests to make a pool patient.
 const soleForTest = 20
 
 var errOverNow = errors.New("the front end's connection is over")
@@ -19,10 +19,10 @@ var errOverNow = errors.New("the front end's connection is over")
 // frontEnd sends n calls, each after the reply to the one before. That is how a front end behaves
 // if its client waits for each request.
 func frontEnd(c *Conn, n int, next func(i int) *Call) {
-	var team handoff.Team
+	var pool handoff.Team
 	back := make(collector, 1)
 	i := 0
-	_ = team.Run(func() error {
+	_ = pool.Run(func() error {
 		if i > 0 {
 			<-back
 		}
@@ -30,11 +30,11 @@ func frontEnd(c *Conn, n int, next func(i int) *Call) {
 			return errOverNow
 		}
 		call := next(i)
-		call.Done, call.Team = back, &team
+		call.Done, call.Team = back, &pool
 		i++
-		team.Open(true)
+		pool.Open(true)
 		c.Send([]*Call{call})
-		return team.Work()
+		return pool.Work()
 	})
 }
 

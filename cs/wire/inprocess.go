@@ -64,7 +64,7 @@ func (s *Server) readNow(calls []*Call, question uint64) (done int) {
 	t := directReadPool.Get().(*directRead)
 	defer t.giveBack()
 	for i, call := range calls {
-		if s.standing.covers(question) && readable(call) {
+		if s.confirmation.covers(question) && readable(call) {
 			t.add(call, i)
 		}
 	}
@@ -81,8 +81,8 @@ func (s *Server) readNow(calls []*Call, question uint64) (done int) {
 		call.Err, call.Status, call.Aux0, call.Aux1 = nil, OK, 0, 0
 		scatterInPlace(call)
 		s.stats.count(&request{op: OpRead, length: call.Length}, OK)
-		if k%sampleEvery == 0 {
-			s.stats.measured(OpRead, time.Since(begin), min(sampleEvery, len(t.from)-k))
+		if k%sampleInterval == 0 {
+			s.stats.measured(OpRead, time.Since(begin), min(sampleInterval, len(t.from)-k))
 		}
 		calls[done], calls[i] = call, calls[done]
 		done++

@@ -27,8 +27,8 @@ func (sc *serverConn) delegate(r *request, payload []byte, here bool) error {
 		}
 	}
 	j.payload = append(j.payload, payload...)
-	if here && j.only && !sc.team.Tired() {
-		return sc.team.Blocking(j.run)
+	if here && j.only && !sc.pool.Tired() {
+		return sc.pool.Blocking(j.run)
 	}
 	sc.srv.startWorker(j)
 	return nil

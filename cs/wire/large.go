@@ -11,10 +11,10 @@ import (
 const (
 	keepScratch = 64 << 10
 	leastLarge  = 17 // bits: 128 KiB
-	mostLarge   = 21 // 2 MiB: the largest payload and its header
+	maxLarge    = 21 // 2 MiB: the largest payload and its header
 )
 
-var large [mostLarge + 1]sync.Pool // of *[]byte of 1<<index bytes
+var large [maxLarge + 1]sync.Pool // of *[]byte of 1<<index bytes
 
 // bufferFor returns b, which is empty, or another buffer if b has no room for n bytes.
 func bufferFor(b []byte, n int) []byte {
@@ -23,7 +23,7 @@ func bufferFor(b []byte, n int) []byte {
 	}
 	recycle(b)
 	class := max(bits.Len(uint(n-1)), leastLarge)
-	if n <= keepScratch || class > mostLarge {
+	if n <= keepScratch || class > maxLarge {
 		return make([]byte, 0, n)
 	}
 	if got, ok := large[class].Get().(*[]byte); ok {
@@ -37,7 +37,7 @@ func recycle(b []byte) []byte {
 	if cap(b) <= keepScratch {
 		return b[:0]
 	}
-	if class := bits.Len(uint(cap(b))) - 1; 1<<class == cap(b) && class <= mostLarge {
+	if class := bits.Len(uint(cap(b))) - 1; 1<<class == cap(b) && class <= maxLarge {
 		large[class].Put(&b)
 	}
 	return nil

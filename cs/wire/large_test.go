@@ -3,7 +3,7 @@ package wire
 import "testing"
 
 func TestAJobKeepsSmallMemoryAndSharesLarge(t *testing.T) {
-	for _, n := range []int{1, keepScratch, keepScratch + 1, 1 << leastLarge, 1<<leastLarge + 1, ReplySize + MaxPayload, 1 << mostLarge, 1<<mostLarge + 1} {
+	for _, n := range []int{1, keepScratch, keepScratch + 1, 1 << leastLarge, 1<<leastLarge + 1, ReplySize + MaxPayload, 1 << maxLarge, 1<<maxLarge + 1} {
 		b := bufferFor(nil, n)
 		if len(b) != 0 || cap(b) < n {
 			t.Fatalf("%d bytes: length %d, capacity %d", n, len(b), cap(b))

@@ -59,18 +59,18 @@ type readier interface {
 // Server serves the data path of one engine on any number of listeners. Until Admit(true), or a
 // Confirm, it answers NotAdmitted.
 type Server struct {
-	cfg         ServerConfig
-	log         *slog.Logger
-	ready       readier           // nil: the engine does not know, and every write is done in place
-	batchWriter store.BatchWriter // nil: the engine has no batches
-	stats       Stats
-	standing    standing
-	sessions    sessions
-	turningAway chan struct{}              // holds one element for each connection that is told that there are too many
-	complained  atomic.Int64               // when the log had a line about that (Unix time, ns)
-	working     chan struct{}              // holds one element for each running worker, a goroutine for one request
-	lastReader  atomic.Pointer[serverConn] // the connection that has read last
-	directReads sync.RWMutex               // held shared while a sender reads from the engine itself (InProcessConn), and exclusively by Close, for good
+	cfg          ServerConfig
+	log          *slog.Logger
+	ready        readier           // nil: the engine does not know, and every write is done in place
+	batchWriter  store.BatchWriter // nil: the engine has no batches
+	stats        Stats
+	confirmation confirmation
+	sessions     sessions
+	turningAway  chan struct{}              // holds one element for each connection that is told that there are too many
+	complained   atomic.Int64               // when the log had a line about that (Unix time, ns)
+	working      chan struct{}              // holds one element for each running worker, a goroutine for one request
+	lastReader   atomic.Pointer[serverConn] // the connection that has read last
+	directReads  sync.RWMutex               // held shared while a sender reads from the engine itself (InProcessConn), and exclusively by Close, for good
 
 	mu        sync.Mutex
 	closed    bool

@@ -109,7 +109,7 @@ func TestConnectionsBeyondTheLimitAreRefused(t *testing.T) {
 
 // A chunk server of a large cluster has ten thousand of them, and few do anything at a time.
 func TestAnIdleConnectionTakesLittleMemory(t *testing.T) {
-	const count, most = 200, 64 << 10 // for both sides; 41 KiB on Linux, amd64
+	const count, limit = 200, 64 << 10 // for both sides; 41 KiB on Linux, amd64
 	f := newFixtureOn(t, "unix", nil)
 	used := func() uint64 {
 		runtime.GC()
@@ -122,8 +122,8 @@ func TestAnIdleConnectionTakesLittleMemory(t *testing.T) {
 	for i := range count {
 		f.dial(Hello{Client: [16]byte{1, byte(i)}})
 	}
-	if each := (used() - before) / count; each > most {
-		t.Errorf("%d bytes for a connection, and no more than %d are expected", each, most)
+	if each := (used() - before) / count; each > limit {
+		t.Errorf("%d bytes for a connection, and no more than %d are expected", each, limit)
 	}
 }
 

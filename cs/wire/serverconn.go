@@ -38,7 +38,7 @@ type serverConn struct {
 	ended      atomic.Bool   // nothing more may be applied
 	writesDone chan struct{} // closed when no request that changes data is being applied any more
 	allDone    chan struct{} // closed when no request is being applied any more
-	team       handoff.Team
+	pool       handoff.Team
 	// question is the number of the question that the metadata servers were asked when the session
 	// began. Nothing is served before it is confirmed.
 	question uint64
@@ -144,7 +144,7 @@ func (sc *serverConn) handshake() error {
 	}
 	status := sc.enterSession()
 	if status == OK {
-		sc.srv.standing.await(sc.question) // if it is not confirmed in time, the first requests are refused
+		sc.srv.confirmation.await(sc.question) // if it is not confirmed in time, the first requests are refused
 	} else {
 		sc.srv.stats.Refused.Add(1)
 	}
@@ -204,8 +204,8 @@ func (sc *serverConn) answerHello(id uint64, status Status) error {
 func (sc *serverConn) serve() error {
 	sc.in.buf = make([]byte, firstBuffer)
 	sc.intake.init(sc.nc, sc.out, sc.idle)
-	sc.team.Relieved = func() { sc.srv.stats.Relieved.Add(1) }
-	return sc.team.Run(sc.serveOnce)
+	sc.pool.Relieved = func() { sc.srv.stats.Relieved.Add(1) }
+	return sc.pool.Run(sc.serveOnce)
 }
 
 // idle tells whether no worker has a request of the connection.
@@ -288,8 +288,8 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 
 // sample tells for how many requests the next one stands; 0: it is not measured.
 func (sc *serverConn) sample() int {
-	if sc.counter++; sc.counter%sampleEvery == 0 {
-		return sampleEvery
+	if sc.counter++; sc.counter%sampleInterval == 0 {
+		return sampleInterval
 	}
 	return 0
 }

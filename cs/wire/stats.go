@@ -12,8 +12,8 @@ const (
 	latencyShift = 10
 	// LatencyBuckets is the number of buckets: the last but one ends at about 17 s.
 	LatencyBuckets = 26
-	// sampleEvery: a connection measures the duration of one request in so many.
-	sampleEvery = 16
+	// sampleInterval: a connection measures the duration of one request in so many.
+	sampleInterval = 16
 )
 
 // Histogram counts durations in buckets whose bounds double.
@@ -46,7 +46,7 @@ type Stats struct {
 	Ops     [NumOps]atomic.Uint64
 	Bytes   [NumOps]atomic.Uint64 // length of the requested ranges
 	Status  [NumStatuses]atomic.Uint64
-	Latency [NumOps]Histogram // of one request in sampleEvery, and of all that workers execute
+	Latency [NumOps]Histogram // of one request in sampleInterval, and of all that workers execute
 	// Time is what all requests have taken together, in nanoseconds. Each one that is measured stands
 	// for those that are not.
 	Time atomic.Uint64

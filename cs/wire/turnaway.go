@@ -10,8 +10,8 @@ const (
 	// maxTurnedAway is how many connections beyond the limit are answered at a time. Further ones are
 	// closed at once.
 	maxTurnedAway = 64
-	// turnAwayTime is how long one may take for that.
-	turnAwayTime = time.Second
+	// turnAwayTimeout is how long one may take for that.
+	turnAwayTimeout = time.Second
 	// complaintPause is between two lines in the log about it.
 	complaintPause = time.Second
 )
@@ -33,7 +33,7 @@ func (s *Server) turnAway(nc net.Conn) {
 		defer nc.Close()
 		var b [RequestSize + helloSize]byte
 		var r request
-		if nc.SetDeadline(time.Now().Add(turnAwayTime)) != nil {
+		if nc.SetDeadline(time.Now().Add(turnAwayTimeout)) != nil {
 			return
 		}
 		if _, err := io.ReadFull(nc, b[:]); err != nil || r.get(b[:RequestSize]) != nil || r.op != OpHello {

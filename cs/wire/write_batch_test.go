@@ -91,7 +91,7 @@ func TestWritesThatFollowEachOtherAreDoneAtOnce(t *testing.T) {
 			calls, batches := followers(network == "in-process")
 			if network == "in-process" {
 				n := f.inProcess(Hello{})
-				sendWithTeam(t, n, calls)
+				sendWithPool(t, n, calls)
 				checkFollowers(t, n.Conn, calls, e, batches)
 				return
 			}
@@ -101,19 +101,19 @@ func TestWritesThatFollowEachOtherAreDoneAtOnce(t *testing.T) {
 	}
 }
 
-// sendWithTeam sends calls like the goroutine that reads a client's connection.
-func sendWithTeam(t *testing.T, n *InProcessConn, calls []*Call) {
+// sendWithPool sends calls like the goroutine that reads a client's connection.
+func sendWithPool(t *testing.T, n *InProcessConn, calls []*Call) {
 	t.Helper()
-	var team handoff.Team
+	var pool handoff.Team
 	back := make(collector, len(calls))
 	for _, call := range calls {
-		call.Done, call.Team = back, &team
+		call.Done, call.Team = back, &pool
 	}
 	over := errors.New("over")
-	if err := team.Run(func() error {
-		team.Open(false)
+	if err := pool.Run(func() error {
+		pool.Open(false)
 		n.Send(slices.Clone(calls))
-		return errors.Join(team.Work(), over)
+		return errors.Join(pool.Work(), over)
 	}); !errors.Is(err, over) {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ const queueLeast = 32 << 10
 type writeQueue struct {
 	sc   *serverConn
 	base time.Time
-	team handoff.Team // does the tasks that were passed on
+	pool handoff.Team // does the tasks that were passed on
 
 	mu     sync.Mutex
 	wake   sync.Cond    // signals tasks for run, or the end of the queue
@@ -107,12 +107,12 @@ func (l *writeQueue) job(call *Call) *job {
 // run does the tasks that were passed on, until the queue has ended and none is left. A task that
 // takes long does not hold up the others, which may be of other volumes.
 func (l *writeQueue) run() {
-	_ = l.team.Run(func() error {
+	_ = l.pool.Run(func() error {
 		e := l.next()
 		if e == nil {
 			return errOver
 		}
-		return l.team.Blocking(e.Do)
+		return l.pool.Blocking(e.Do)
 	})
 }
 
@@ -142,8 +142,8 @@ func (l *writeQueue) task() *writeTask {
 	return &writeTask{queue: l}
 }
 
-// begin gives the task to the team or, if that accepts none, to the queue's own goroutine.
-func (e *writeTask) begin(team *handoff.Team) {
+// begin gives the task to the pool or, if that accepts none, to the queue's own goroutine.
+func (e *writeTask) begin(pool *handoff.Team) {
 	l := e.queue
 	l.mu.Lock()
 	e.first, e.sent = l.count, time.Since(l.base)
@@ -154,7 +154,7 @@ func (e *writeTask) begin(team *handoff.Team) {
 	switch {
 	case over:
 		e.finish()
-	case !team.Take(e):
+	case !pool.Take(e):
 		e.Pass()
 	}
 }
@@ -172,8 +172,8 @@ func (e *writeTask) Pass() {
 func (e *writeTask) Do() {
 	for i := 0; i < len(e.list); {
 		standsFor := 0
-		if (e.first+uint32(i))%sampleEvery == 0 {
-			standsFor = sampleEvery
+		if (e.first+uint32(i))%sampleInterval == 0 {
+			standsFor = sampleInterval
 		}
 		if n := e.takeBatch(i); n > 0 {
 			e.writes.execute(e.queue.sc, standsFor)

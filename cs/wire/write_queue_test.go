@@ -67,27 +67,27 @@ func TestInProcessWritesNeedNoFrames(t *testing.T) {
 func TestWhoReadsAConnectionDoesItsWrites(t *testing.T) {
 	f, engine := newClogged(t)
 	n := f.inProcess(Hello{})
-	var team handoff.Team
+	var pool handoff.Team
 	back := make(collector, 10)
 	write := func(block uint32) *Call {
 		call := writeCall(block*4096, random(uint64(block), 4096))
-		call.Done, call.Team = back, &team
+		call.Done, call.Team = back, &pool
 		return call
 	}
 	over := errors.New("over")
 	turns := 0
-	err := team.Run(func() error {
+	err := pool.Run(func() error {
 		switch turns++; turns {
 		case 1:
-			team.Open(false)
+			pool.Open(false)
 			n.Send([]*Call{write(0), write(1)})
 			n.Send([]*Call{write(2)})
 			if len(engine.begun) != 0 {
 				t.Error("a write begins before the reader comes to it")
 			}
-			return team.Work()
+			return pool.Work()
 		case 2:
-			n.Send([]*Call{write(3)}) // by the connection, as the team is tired
+			n.Send([]*Call{write(3)}) // by the connection, as the pool is tired
 			return nil
 		}
 		return over
@@ -132,13 +132,13 @@ func TestAnInProcessWriteThatWaitsHoldsUpNoOther(t *testing.T) {
 	n.Send([]*Call{slow})
 
 	over := errors.New("over")
-	var team handoff.Team
+	var pool handoff.Team
 	other := writeCall(20*4096, random(2, 4096))
-	other.Done, other.Team = back, &team
-	if err := team.Run(func() error {
-		team.Open(false)
+	other.Done, other.Team = back, &pool
+	if err := pool.Run(func() error {
+		pool.Open(false)
 		n.Send([]*Call{other})
-		team.Pass() // its reader has to wait for something else
+		pool.Pass() // its reader has to wait for something else
 		return over
 	}); err != over {
 		t.Error(err)

@@ -21,8 +21,8 @@ import (
 //     UnmapUntilEnd has UNMAP with ones in the data make zeros, but the standard ones.
 const (
 	leastPassed = 224
-	mostFailed  = 1
-	mostSkipped = 5
+	maxFailed   = 1
+	maxSkipped  = 5
 )
 
 // disks lists the disks that the suite runs against, each with the tests that only such a disk can
@@ -51,8 +51,8 @@ func (j *runner) conformance(ctx context.Context) (string, error) {
 	for _, line := range c.Lines {
 		fmt.Println("      " + line)
 	}
-	if c.Passed < leastPassed || c.Failed > mostFailed || c.Skipped > mostSkipped || c.Crashed > 0 {
-		err = fmt.Errorf("%v; at least %d must pass, at most %d fail and %d be skipped, none crash", c, leastPassed, mostFailed, mostSkipped)
+	if c.Passed < leastPassed || c.Failed > maxFailed || c.Skipped > maxSkipped || c.Crashed > 0 {
+		err = fmt.Errorf("%v; at least %d must pass, at most %d fail and %d be skipped, none crash", c, leastPassed, maxFailed, maxSkipped)
 	}
 	return c.String(), err
 }

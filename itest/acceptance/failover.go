@@ -16,8 +16,8 @@ import (
 
 const (
 	haNodes = 3
-	// recoveryTime is how long one event may take with all that belongs to it.
-	recoveryTime = 10 * time.Minute
+	// recoveryTimeout is how long one event may take with all that belongs to it.
+	recoveryTimeout = 10 * time.Minute
 )
 
 // failoverTrial lets hosts take over from each other while an initiator writes.
@@ -93,7 +93,8 @@ func (j *runner) withFailover(ctx context.Context, do func(*failoverTrial) (stri
 	requests, userErr := t.user.Stop()
 	answers, watchErr := watch.Stop()
 	err = errors.Join(err, userErr, watchErr, t.table(), t.over())
-	return fmt.Sprintf("%s%d blocks written and read without an error; of %d answers to who has the address, no two came from two hosts at the same time; the reservation was kept",
+	return fmt.Sprintf("%s%d blocks written and read without an error; "+
+		"of %d answers to who has the address, no two came from two hosts at the same time; the reservation was kept",
 		said, requests, answers), err
 }
 
@@ -138,7 +139,7 @@ func (t *failoverTrial) rounds(ctx context.Context, e haEvent, rounds int) error
 // round lets an event happen to the host that serves the target, and returns how long the initiator
 // waited at most until everything was as before.
 func (t *failoverTrial) round(ctx context.Context, e haEvent) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTime)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	node, err := t.place(ctx, e.leads)
 	if err != nil {

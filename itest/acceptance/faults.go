@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	faultEvery = 10 * time.Second
-	faultRest  = faultEvery - 6500*time.Millisecond // least time from the end of a fault to the next one
+	faultInterval = 10 * time.Second
+	faultRest     = faultInterval - 6500*time.Millisecond // least time from the end of a fault to the next one
 	// faultBytes is how much fio writes in a round. A round has to be shorter than the run.
 	faultBytes = 256 << 20
 )
@@ -25,7 +25,7 @@ func (j *runner) faultPlan() (p faults.Plan, err error) {
 	if err != nil {
 		return p, err
 	}
-	p = faults.Plan{For: j.faultTime, Every: max(faultEvery, j.faultHold+faultRest), Hold: j.faultHold, Seed: j.seed}
+	p = faults.Plan{For: j.faultTime, Every: max(faultInterval, j.faultHold+faultRest), Hold: j.faultHold, Seed: j.seed}
 	p.Log = func(line string) { fmt.Println("      " + time.Now().Format(time.TimeOnly) + " " + line) }
 	for _, kind := range faults.Kinds(j.mds) {
 		if match.MatchString(kind.Name) {

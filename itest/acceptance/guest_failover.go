@@ -92,7 +92,7 @@ func (p *guestProbe) end(ctx context.Context) (time.Duration, error) {
 // guestFailoverReservations has two guests take a disk from each other, as in guest-reservations,
 // while its target moves: by plan whenever a reservation has changed, and once as its host dies.
 func (j *runner) guestFailoverReservations(ctx context.Context) (said string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	if err := guestImage(ctx); err != nil {
 		return "", err
@@ -113,7 +113,8 @@ func (j *runner) guestFailoverReservations(ctx context.Context) (said string, er
 		}
 	}
 	moves, err := playWhileMoving(ctx, lab, guests)
-	return fmt.Sprintf("two guests, %d steps with a reservation of type 5, and %d moves between them, one after a power cut: who may write was as it has to be", len(takeOver), moves), err
+	return fmt.Sprintf("two guests, %d steps with a reservation of type 5, and %d moves between them, one after a power cut: "+
+		"who may write was as it has to be", len(takeOver), moves), err
 }
 
 // playWhileMoving runs the steps of takeOver, and moves the target after each that changes a

@@ -78,7 +78,7 @@ const preemptAbort = "pr --out --preempt-abort --param-rk=0xb2 --param-sark=0xa1
 
 // guestReservations lets two guests reserve a disk that they share.
 func (j *runner) guestReservations(ctx context.Context) (said string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	if err := guestImage(ctx); err != nil {
 		return "", err
@@ -148,6 +148,7 @@ func play(ctx context.Context, guests map[string]*cluster.Shell) (string, error)
 			aborted = time.Since(began)
 		}
 	}
-	return fmt.Sprintf("two guests, %d steps with reservations of types 5, 1 and 3: who may write or read was as it has to be; while a wrote b preempted and aborted it in %v, and nothing of a's came later",
+	return fmt.Sprintf("two guests, %d steps with reservations of types 5, 1 and 3: "+
+		"who may write or read was as it has to be; while a wrote b preempted and aborted it in %v, and nothing of a's came later",
 		len(steps), aborted.Round(time.Millisecond)), nil
 }

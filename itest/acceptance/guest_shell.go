@@ -31,13 +31,13 @@ func (j *runner) bootShell(ctx context.Context, enter []string, name, script str
 	return cluster.BootShell(ctx, enter, guestFolder, filepath.Join(j.dir, name), script, options...)
 }
 
-// guestTime bounds a trial with such a guest.
-const guestTime = 15 * time.Minute
+// guestTimeout bounds a trial with such a guest.
+const guestTimeout = 15 * time.Minute
 
 // withGuestNetwork runs a trial in which a guest and the host that serves its disk are on a switch
 // of their own.
 func withGuestNetwork(ctx context.Context, do func(context.Context, *hosts.Net) (string, error)) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	if err := guestImage(ctx); err != nil {
 		return "", err

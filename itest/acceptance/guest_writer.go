@@ -13,9 +13,9 @@ import (
 const (
 	// guestWriter is the script that writes in a guest.
 	guestWriter = guestFolder + "/writer.sh"
-	// pathTime is how long it may take until a path has failed, or is used again: the iSCSI
+	// pathTimeout is how long it may take until a path has failed, or is used again: the iSCSI
 	// initiator tries every 30 s, multipathd checks every 20 s.
-	pathTime = 3 * time.Minute
+	pathTimeout = 3 * time.Minute
 	// cutWrites is how many writes are acknowledged between two steps.
 	cutWrites = 20
 )
@@ -46,7 +46,7 @@ func (w *writer) more(ctx context.Context) error {
 
 // wait waits until a command in the guest prints the wanted number, and returns how long that took.
 func (w *writer) wait(ctx context.Context, command string, want int) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, pathTime)
+	ctx, cancel := context.WithTimeout(ctx, pathTimeout)
 	defer cancel()
 	began := time.Now()
 	for {

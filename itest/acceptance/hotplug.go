@@ -10,8 +10,8 @@ import (
 	"pstorage/itest/harness/cluster"
 )
 
-// plugTime is how long a disk may take from being plugged in until it serves.
-const plugTime = time.Minute
+// plugTimeout is how long a disk may take from being plugged in until it serves.
+const plugTimeout = time.Minute
 
 var hotplugGuest = []string{"env", guestDebian + "=trixie", "GUEST_CPUS=1", "GUEST_MEMORY=1024", "GUEST_PACKAGES=systemd,fdisk"}
 
@@ -30,7 +30,7 @@ func (j *runner) hotplug(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	guest, err := j.bootShell(ctx, hotplugGuest, "guest", "hotplug.sh", "-f", root+".tar", "-d", disks[0], "-d", disks[1])
 	if err != nil {
@@ -43,8 +43,8 @@ func (j *runner) hotplug(ctx context.Context) (string, error) {
 		return "", errors.Join(err, why)
 	}
 	said := fmt.Sprintf("a new disk served after %v; pulled and returned twice with its data; disks in use were left alone", took.Round(time.Second))
-	if took > plugTime {
-		return said, tooSlow{fmt.Errorf("a new disk took %v, over %v", took, plugTime)}
+	if took > plugTimeout {
+		return said, tooSlow{fmt.Errorf("a new disk took %v, over %v", took, plugTimeout)}
 	}
 	return said, nil
 }

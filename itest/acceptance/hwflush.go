@@ -62,7 +62,7 @@ func (j *runner) hwflush(ctx context.Context) (said string, err error) {
 // round powers guest and disk on, checks what the client says of the last round, lets it write, and
 // cuts the power.
 func (b flushBench) round(ctx context.Context, cache string, want ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	socket := filepath.Join(b.dir, "disk.sock")
 	stop, err := serveCachedDisk(ctx, socket, filepath.Join(b.dir, "disk"), cache)

@@ -19,9 +19,9 @@ import (
 const (
 	rootDisk = "root.qcow2"
 	// filesBetween is how many files the guest syncs before the next thing happens to it.
-	filesBetween  = 4
-	migrationTime = 30 * time.Minute // of the whole trial
-	refusal       = "Device or resource busy"
+	filesBetween     = 4
+	migrationTimeout = 30 * time.Minute // of the whole trial
+	refusal          = "Device or resource busy"
 )
 
 // hypervisor runs a guest on the hosts of a migratedGuest, which it names by their indexes.
@@ -67,7 +67,7 @@ func (j *runner) mountMigration(ctx context.Context) (string, error) {
 // migrate installs a guest on a mount, migrates it again and again, and cuts its host's power in
 // the middle.
 func (j *runner) migrate(ctx context.Context, with func(context.Context, *migratedGuest) (hypervisor, error)) (said string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, migrationTime)
+	ctx, cancel := context.WithTimeout(ctx, migrationTimeout)
 	defer cancel()
 	c, err := cluster.New(ctx, j.binary, j.dir, cluster.Options{})
 	if err != nil {

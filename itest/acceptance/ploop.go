@@ -18,7 +18,7 @@ var serverGuest = []string{"env", guestDebian + "=trixie", "GUEST_MEMORY=1536", 
 
 // guestPloop mounts ploop disks with the kernel's NBD client.
 func (j *runner) guestPloop(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	err := runTail(ctx, "unshare", "--net", guestScript, "run", "-f", j.binary, filepath.Join(guestFolder, "ploop.sh"))
 	return "ext4 on /dev/nbdN: snapshots, sizes, discards, a slow and a dead server; a loop device without the module", err
@@ -36,11 +36,12 @@ func runTail(ctx context.Context, line ...string) error {
 
 // withClusterClient runs a trial in a server guest that is a client of a cluster on this machine.
 // The script's function prepare gets the address of the metadata server.
-func (j *runner) withClusterClient(ctx context.Context, script string, files []string, do func(context.Context, *cluster.Shell) (string, error)) (said string, err error) {
+func (j *runner) withClusterClient(ctx context.Context, script string, files []string,
+	do func(context.Context, *cluster.Shell) (string, error)) (said string, err error) {
 	if err := runTail(ctx, append(serverGuest, guestScript, "image")...); err != nil {
 		return "", fmt.Errorf("guest's image: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, guestTime)
+	ctx, cancel := context.WithTimeout(ctx, guestTimeout)
 	defer cancel()
 	net, err := hosts.New(3)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"pstorage/ploop/descriptor"
 )
 
-// ploopCommandTime bounds each command of the trial.
-const ploopCommandTime = 3 * time.Minute
+// ploopCommandTimeout bounds each command of the trial.
+const ploopCommandTimeout = 3 * time.Minute
 
 // ploopStates has the sorted names of the files in each state of a disk.
 type ploopStates map[descriptor.GUID][]string
@@ -66,13 +66,14 @@ func (j *runner) ploopPower(ctx context.Context) (said string, err error) {
 			return "", fmt.Errorf("round %d: %w", round+1, err)
 		}
 	}
-	return fmt.Sprintf("power cut %d times, %d of them before the command had ended; check found only images that were not closed; all states had their files and passed e2fsck",
+	return fmt.Sprintf("power cut %d times, %d of them before the command had ended; "+
+		"check found only images that were not closed; all states had their files and passed e2fsck",
 		j.cuts, d.interrupted), nil
 }
 
 // run calls a function of the trial's script.
 func (d *cutDisk) run(ctx context.Context, command string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, ploopCommandTime)
+	ctx, cancel := context.WithTimeout(ctx, ploopCommandTimeout)
 	defer cancel()
 	out, err := d.namespace.Run(ctx, d.dir, fmt.Sprintf("bash -c '. %q; %s' 2>&1", d.functions, command))
 	return strings.TrimSpace(out), err

@@ -13,11 +13,11 @@ import (
 
 // Limits of what snapshots and clones may cost.
 const (
-	longestPause  = 50 * time.Millisecond
-	leastAfter    = .7 // of the writes per second before a snapshot
-	leastDeep     = .8 // of the reads per second without snapshots
-	mostCloneTime = 5 * time.Second
-	mostOver      = .1
+	longestPause = 50 * time.Millisecond
+	leastAfter   = .7 // of the writes per second before a snapshot
+	leastDeep    = .8 // of the reads per second without snapshots
+	maxCloneTime = 5 * time.Second
+	maxOver      = .1
 )
 
 const (
@@ -77,10 +77,10 @@ func (j *runner) snapshotClones(ctx context.Context) (string, error) {
 	r, err := workload.GoldenImage(ctx, c, "image", imageSize, cloneCount, j.seed)
 	switch {
 	case err != nil:
-	case r.Created > mostCloneTime:
-		err = fmt.Errorf("%v: over %v", r, mostCloneTime)
-	case r.Over() > mostOver:
-		err = fmt.Errorf("%v: over %.0f %%", r, 100*mostOver)
+	case r.Created > maxCloneTime:
+		err = fmt.Errorf("%v: over %v", r, maxCloneTime)
+	case r.Over() > maxOver:
+		err = fmt.Errorf("%v: over %.0f %%", r, 100*maxOver)
 	}
 	return r.String(), errors.Join(err, c.Stop())
 }

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// mostMoved is how many times the written bytes a resync may copy. It is above 1, as a chunk
+	// maxMoved is how many times the written bytes a resync may copy. It is above 1, as a chunk
 	// server that comes back cannot know which of the writes in flight it has.
-	mostMoved = 2
+	maxMoved = 2
 	// leastOfCopy is the fraction of cp's speed that a recovery must reach, and leastLeft the
 	// fraction of their speed that it must leave to users.
 	leastOfCopy = .6
@@ -39,8 +39,8 @@ func (j *runner) resync(ctx context.Context) (string, error) {
 		return "", errors.Join(err, c.Stop())
 	}
 	r, err := workload.Resync(ctx, c, stored, j.written, j.away, j.seed)
-	if err == nil && r.Moved > mostMoved*r.Written {
-		err = fmt.Errorf("%v: more than %d times", r, mostMoved)
+	if err == nil && r.Moved > maxMoved*r.Written {
+		err = fmt.Errorf("%v: more than %d times", r, maxMoved)
 	}
 	return r.String(), errors.Join(err, c.Stop())
 }

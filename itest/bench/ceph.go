@@ -23,8 +23,8 @@ const (
 	osdBytes = 16 << 30
 	// placementGroups is the number of placement groups of the images' pool.
 	placementGroups = 32
-	// cephTime is how long Ceph may take until all of its placement groups are clean.
-	cephTime = time.Minute
+	// cephTimeout is how long Ceph may take until all of its placement groups are clean.
+	cephTimeout = time.Minute
 )
 
 // ceph is a small cluster on the loopback: one monitor, one manager, and OSDs that keep their data
@@ -98,7 +98,8 @@ func (s *ceph) start(ctx context.Context, port int) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.run(ctx, "ceph", "osd", "pool", "create", "rbd", strconv.Itoa(placementGroups)), s.run(ctx, "rbd", "pool", "init", "rbd")); err != nil {
+	if err := errors.Join(s.run(ctx, "ceph", "osd", "pool", "create", "rbd", strconv.Itoa(placementGroups)),
+		s.run(ctx, "rbd", "pool", "init", "rbd")); err != nil {
 		return err
 	}
 	return s.awaitClean(ctx)
@@ -137,7 +138,7 @@ func (s *ceph) serve(name string, args ...string) error {
 }
 
 func (s *ceph) awaitClean(ctx context.Context) error {
-	for deadline := time.Now().Add(cephTime); ; time.Sleep(time.Second) {
+	for deadline := time.Now().Add(cephTimeout); ; time.Sleep(time.Second) {
 		out, err := s.output(ctx, "ceph", "pg", "dump", "pgs_brief", "-f", "json")
 		if err != nil {
 			return err
@@ -147,7 +148,7 @@ func (s *ceph) awaitClean(ctx context.Context) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("the placement groups are not clean after %v: %s", cephTime, out)
+			return fmt.Errorf("the placement groups are not clean after %v: %s", cephTimeout, out)
 		}
 	}
 }

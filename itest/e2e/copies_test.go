@@ -162,7 +162,7 @@ func restoredServesNothingOld(t *testing.T, running bool) {
 	if err := c.WaitWhole(ctx, time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	untilHeard(t, c, 0, run)
+	untilReported(t, c, 0, run)
 	c.CS[0].Kill()
 	if err := os.RemoveAll(c.CSDir(0)); err != nil {
 		t.Fatal(err)
@@ -192,9 +192,9 @@ func restoredServesNothingOld(t *testing.T, running bool) {
 	}
 }
 
-// untilHeard writes until the metadata servers have heard of a write that was made after the call.
-// The first heartbeats may still report earlier writes, or those that were in flight.
-func untilHeard(t *testing.T, c *cluster.Cluster, i int, write func()) {
+// untilReported writes until the metadata servers have learned of a write that was made after the
+// call. The first heartbeats may still report earlier writes, or those that were in flight.
+func untilReported(t *testing.T, c *cluster.Cluster, i int, write func()) {
 	t.Helper()
 	told := uint64(0)
 	for heartbeats := 0; heartbeats < 4; {

@@ -33,8 +33,8 @@ func joined(t *testing.T, ctx context.Context, c *cluster.Cluster, name, roles s
 	return &trust.Node{Credentials: trust.NewFile(discovery.Paths(root, cluster.Name), slog.Default()).Credentials}
 }
 
-// stranger is a machine that has not joined.
-var stranger = &trust.Node{Credentials: func() (*trust.Credentials, error) { return nil, trust.ErrNoCredentials }}
+// anonymous is a machine that has not joined.
+var anonymous = &trust.Node{Credentials: func() (*trust.Credentials, error) { return nil, trust.ErrNoCredentials }}
 
 // session opens a session with the first chunk server, as a machine that goes by the rules.
 func session(ctx context.Context, c *cluster.Cluster, as *trust.Node, rules access.Rules) (*access.Conn, error) {
@@ -66,7 +66,7 @@ func TestDataAreProtectedWhileTheyAreUsed(t *testing.T) {
 		}
 		t.Logf("%s: the longest request took %v", what, volume.Longest(since, time.Now()).Took)
 	}
-	s, err := session(ctx, c, stranger, access.Rules{}) // an open cluster serves everybody
+	s, err := session(ctx, c, anonymous, access.Rules{}) // an open cluster serves everybody
 	must(t, err)
 	began := time.Now()
 	if err := c.Protect(ctx); err == nil || !strings.Contains(err.Error(), "machines that read or write data would be cut off: 127.0.0.1") {
@@ -91,7 +91,7 @@ func TestDataAreProtectedWhileTheyAreUsed(t *testing.T) {
 			return err
 		})
 	}
-	refused("a machine that has not joined", stranger, access.Rules{}, "the connection is plain")
+	refused("a machine that has not joined", anonymous, access.Rules{}, "the connection is plain")
 	refused("another cluster's machine", trusttest.New(t, "other").Join("other", trust.Everything), closed, "bad certificate")
 	refused("a machine that may only look", joined(t, ctx, c, "viewer", "viewer"), closed, "the roles viewer")
 

@@ -15,8 +15,8 @@ import (
 
 const (
 	journalMB = 32
-	// wholeTime is how long the cluster may take until no chunk is degraded.
-	wholeTime = 90 * time.Second
+	// wholeTimeout is how long the cluster may take until no chunk is degraded.
+	wholeTimeout = 90 * time.Second
 )
 
 // verifiedUnderLoad calls do while a volume is written to and read, and verifies the volume
@@ -42,7 +42,7 @@ func verifiedUnderLoad(t *testing.T, c *cluster.Cluster, volume string, model *e
 
 func whole(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	if err := c.WaitWhole(newContext(t), wholeTime); err != nil {
+	if err := c.WaitWhole(newContext(t), wholeTimeout); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -67,7 +67,7 @@ func TestServersTakeTenThousandConnections(t *testing.T) {
 
 // hold opens connections to a server, and fails the test if each takes more than so many bytes
 // there.
-func hold(t *testing.T, server *cluster.Process, count int, most float64, dial dialing) {
+func hold(t *testing.T, server *cluster.Process, count int, limit float64, dial dialing) {
 	t.Helper()
 	used := func() float64 {
 		bytes, err := server.Metric(newContext(t), "process_resident_memory_bytes")
@@ -100,8 +100,8 @@ func hold(t *testing.T, server *cluster.Process, count int, most float64, dial d
 	}
 	each := (used() - before) / float64(count)
 	t.Logf("%s: %d connections, %.0f KiB each", server.Name, count, each/1024)
-	if each > most {
-		t.Errorf("that is more than the %.0f KiB that are expected", most/1024)
+	if each > limit {
+		t.Errorf("that is more than the %.0f KiB that are expected", limit/1024)
 	}
 	for _, c := range conns {
 		if c != nil {

@@ -150,7 +150,7 @@ func TestOthersGetNothingButARefusal(t *testing.T) {
 	network, all := newNamedHosts(t, ctx, 3)
 	closedCluster(t, ctx, all)
 	authority := authorityOf(t, ctx, all[0])
-	stranger, err := trust.NewAuthority(uuid.New(), "pcs1", time.Now())
+	otherCA, err := trust.NewAuthority(uuid.New(), "pcs1", time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestOthersGetNothingButARefusal(t *testing.T) {
 		t.Fatal(err)
 	}
 	foreign := node.Identity
-	foreign.Cluster = uuid.MustParse(mustParse(t, stranger).URIs[0].Host)
+	foreign.Cluster = uuid.MustParse(mustParse(t, otherCA).URIs[0].Host)
 	all[2].paste(t, ctx, "pstorage -c pcs1 -b 10.30.100.101 auth-node --password-file /run/password")
 	lost, err := trust.ParseCredentials([]byte(all[2].paste(t, ctx, "cat /etc/pstorage/clusters/pcs1/auth_digest.key")))
 	if err != nil {
@@ -176,7 +176,7 @@ func TestOthersGetNothingButARefusal(t *testing.T) {
 		logged string // if the visitor does not believe the server either, that is all that the server hears
 	}{
 		{"no credentials", nil, trust.ErrAnonymous, trust.ErrAnonymous.Error()},
-		{"another cluster's", certified(t, stranger, foreign, nil), trust.ErrForeign, "bad certificate"},
+		{"another cluster's", certified(t, otherCA, foreign, nil), trust.ErrForeign, "bad certificate"},
 		{"an expired certificate", certified(t, authority, node.Identity, expired), trust.ErrExpired, trust.ErrExpired.Error()},
 		{"a revoked node", lost, trust.ErrRevoked, trust.ErrRevoked.Error()},
 	} {
@@ -203,7 +203,8 @@ func TestOthersGetNothingButARefusal(t *testing.T) {
 		"pstorage -c pcs1 rm-cs -f 1025":                                           "the roles client",
 		"setpriv --reuid=65534 --regid=65534 --clear-groups pstorage -c pcs1 stat": trust.ErrNoRight.Error(),
 	} {
-		if out := all[2].paste(t, ctx, command+" 2>&1 || echo exit $?"); !strings.Contains(out, reason) || !strings.Contains(out, "exit 5") || strings.Contains(out, "healthy") {
+		if out := all[2].paste(t, ctx, command+" 2>&1 || echo exit $?"); !strings.Contains(out, reason) ||
+			!strings.Contains(out, "exit 5") || strings.Contains(out, "healthy") {
 			t.Errorf("%s: %s; want %q and exit 5", command, out, reason)
 		}
 	}

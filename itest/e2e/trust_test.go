@@ -45,7 +45,8 @@ func TestOnlyMachinesThatHaveJoinedAreAnswered(t *testing.T) {
 	all[1].start(t, ctx, "^ready", "pstorage -c pcs1 csd")
 
 	token := all[0].paste(t, ctx, "pstorage -c pcs1 make-token --roles client")
-	all[2].paste(t, ctx, "echo "+strings.TrimSpace(token)+" >/run/token; pstorage -c pcs1 -b 10.30.100.101 auth-node --token-file /run/token; pstorage -c pcs1 stat")
+	all[2].paste(t, ctx, "echo "+strings.TrimSpace(token)+
+		" >/run/token; pstorage -c pcs1 -b 10.30.100.101 auth-node --token-file /run/token; pstorage -c pcs1 stat")
 	refused(2, "pstorage -c pcs1 auth-node --token-file /run/token", "the token is unknown, was used or has expired")
 	refused(2, "pstorage -c pcs1 rm-cs -f 1025", "the roles client")
 	all[0].paste(t, ctx, "pstorage -c pcs1 revoke-node host3")
@@ -85,9 +86,9 @@ func TestARunningClusterIsClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stranger := exec.CommandContext(newContext(t), binary, "-c", cluster.Name, "-b", strings.Join(strings.Fields(string(list)), ","), "stat")
-	stranger.Env = append(os.Environ(), "PSTORAGE_ROOT="+t.TempDir())
-	if out, err := stranger.CombinedOutput(); err == nil || stranger.ProcessState.ExitCode() != 5 {
+	anonymous := exec.CommandContext(newContext(t), binary, "-c", cluster.Name, "-b", strings.Join(strings.Fields(string(list)), ","), "stat")
+	anonymous.Env = append(os.Environ(), "PSTORAGE_ROOT="+t.TempDir())
+	if out, err := anonymous.CombinedOutput(); err == nil || anonymous.ProcessState.ExitCode() != 5 {
 		t.Errorf("a machine that has not joined: %v, %s", err, out)
 	}
 }

@@ -62,10 +62,10 @@ func readExt(b []byte) Usage {
 func readXFS(b []byte) Usage {
 	long := func(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
 	block, blocks, free := int64(binary.BigEndian.Uint32(b[4:])), long(8), long(144)
-	inodes, perBlock, most := long(128), int64(1)<<(b[123]&0xf), int64(b[127])
+	inodes, perBlock, limit := long(128), int64(1)<<(b[123]&0xf), int64(b[127])
 	all := inodes + free*perBlock // new ones take free blocks, up to a part of the disk
-	if most != 0 {
-		all = min(all, max(inodes, blocks*most/100*perBlock))
+	if limit != 0 {
+		all = min(all, max(inodes, blocks*limit/100*perBlock))
 	}
 	used := inodes - long(136)
 	log := int64(binary.BigEndian.Uint32(b[96:]))

@@ -63,9 +63,9 @@ func Check(file File) (*Report, error) {
 	return &c.Report, nil
 }
 
-// Repair mends an image file, and returns what Check would have said before. If findings are fatal,
-// it changes nothing unless force is set: then clusters without good data read as zeros, or as what
-// the image below has.
+// Repair repairs an image file, and returns what Check would have said before. If findings are
+// fatal, it changes nothing unless force is set: then clusters without good data read as zeros, or
+// as what the image below has.
 func Repair(file File, force bool) (*Report, error) {
 	c, err := examine(file)
 	if err != nil {
@@ -74,7 +74,7 @@ func Repair(file File, force bool) (*Report, error) {
 	if c.Fatal() && !force {
 		return &c.Report, damaged("%s", c.Findings[slices.IndexFunc(c.Findings, func(f Finding) bool { return f.Fatal })].Text)
 	}
-	return &c.Report, c.mend()
+	return &c.Report, c.repair()
 }
 
 func examine(file File) (*check, error) {
@@ -167,8 +167,8 @@ func (c *check) extension() {
 	}
 }
 
-// mend writes a table without mistakes.
-func (c *check) mend() error {
+// repair writes a table without mistakes.
+func (c *check) repair() error {
 	end := c.slots.start + c.slots.count*c.slots.cluster
 	for _, cluster := range c.twice { // each gets data of its own, the same for all
 		from, _ := c.place(cluster)

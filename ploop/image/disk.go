@@ -205,9 +205,9 @@ func closeAll(files []File) (err error) {
 }
 
 // Extents implements block.Device. It knows clusters only.
-func (d *Disk) Extents(ctx context.Context, offset, length int64, most int) ([]block.Extent, error) {
+func (d *Disk) Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 	length = min(length, d.Size()-offset)
-	if offset < 0 || length <= 0 || most < 1 {
+	if offset < 0 || length <= 0 || limit < 1 {
 		return nil, fmt.Errorf("extents of %d bytes at %d: %w", length, offset, block.ErrRange)
 	}
 	var out []block.Extent
@@ -219,7 +219,7 @@ func (d *Disk) Extents(ctx context.Context, offset, length int64, most int) ([]b
 		data := d.stored(offset / d.cluster)
 		if k := len(out) - 1; k >= 0 && out[k].Allocated == data {
 			out[k].Length += next - offset
-		} else if len(out) == most {
+		} else if len(out) == limit {
 			return out, nil
 		} else {
 			out = append(out, block.Extent{Offset: offset, Length: next - offset, Allocated: data, Zero: !data})

@@ -52,9 +52,9 @@ func (m *Disk) Resize(size int64) {
 
 // Change does a random write, discard or zeroing of whole sectors. It reports whether the device
 // has done it. If not, the sectors may have changed or not.
-func (m *Disk) Change(rnd *rand.Rand, d block.Device, most int64) error {
+func (m *Disk) Change(rnd *rand.Rand, d block.Device, limit int64) error {
 	from := rnd.Int64N(int64(len(m.Now)))
-	n := 1 + rnd.Int64N(min(most, int64(len(m.Now))-from))
+	n := 1 + rnd.Int64N(min(limit, int64(len(m.Now))-from))
 	r := blocktest.Zero(block.Discard, from*block.SectorSize, n*block.SectorSize)
 	stamp := uint32(0)
 	switch rnd.IntN(6) {

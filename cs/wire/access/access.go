@@ -41,7 +41,7 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// settle is how long after a change all processes of a cluster have heard of it.
+// settle is how long after a change all processes of a cluster have learned of it.
 const settle = 2 * time.Second
 
 // Guard has the rules of a process. It must not be copied.

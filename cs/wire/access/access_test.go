@@ -19,7 +19,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-var stranger = &trust.Node{Credentials: func() (*trust.Credentials, error) { return nil, trust.ErrNoCredentials }}
+var anonymous = &trust.Node{Credentials: func() (*trust.Credentials, error) { return nil, trust.ErrNoCredentials }}
 
 // server is a chunk server on loopback.
 type server struct {
@@ -48,7 +48,7 @@ func serve(t *testing.T, node *trust.Node) *server {
 	return s
 }
 
-// tell has a guard hear of a change.
+// tell has a guard learn of a change.
 func (s *server) tell(g *Guard, p *metapb.Protection) {
 	s.mark++
 	p.Mark = s.mark
@@ -93,7 +93,7 @@ func TestTheRolesSayWhoMayDoWhat(t *testing.T) {
 		{"chunk server", ours.Join("d", trust.Chunks), nil, wire.ErrRefused},
 		{"viewer", ours.Join("e", trust.Viewer), trust.ErrRole, trust.ErrRole},
 		{"machine of another cluster", others.Join("f", trust.Everything), trust.ErrForeign, trust.ErrForeign},
-		{"machine that has not joined", stranger, trust.ErrNoCredentials, trust.ErrNoCredentials},
+		{"machine that has not joined", anonymous, trust.ErrNoCredentials, trust.ErrNoCredentials},
 	} {
 		g := New(test.node, Rules{Mode: transport.Closed}, quiet)
 		if _, err := dial(t, g, s.address, wire.Hello{}); !errors.Is(err, test.user) {
@@ -135,7 +135,7 @@ func TestConnectionsFollowTheCluster(t *testing.T) {
 	if c.Outdated() {
 		t.Error("a connection is replaced by a plain one")
 	}
-	plain, err := dial(t, New(stranger, Rules{}, quiet), s.address, wire.Hello{Server: 0})
+	plain, err := dial(t, New(anonymous, Rules{}, quiet), s.address, wire.Hello{Server: 0})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +148,7 @@ func TestConnectionsFollowTheCluster(t *testing.T) {
 	c = speaks(trust.DataCRC)
 	s.tell(s.Guard, &metapb.Protection{Mode: uint32(transport.Closed)})
 	ended(t, c)
-	c = speaks(trust.Data) // the client has not heard yet
+	c = speaks(trust.Data) // the client has not been notified yet
 	credentials, err := g.endpoint.Node.Credentials()
 	if err != nil {
 		t.Fatal(err)
@@ -160,8 +160,8 @@ func TestConnectionsFollowTheCluster(t *testing.T) {
 	}
 }
 
-// When data need not be encrypted any more, connections change once everybody has heard, and one
-// whose server encrypts all the same stays.
+// When data need not be encrypted any more, connections change once everybody has been notified,
+// and one whose server encrypts all the same stays.
 func TestEncryptionEndsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := New(trusttest.New(t, "pcs1").Join("client", trust.Client), Rules{Mode: transport.Closed}, quiet)

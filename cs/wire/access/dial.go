@@ -78,15 +78,15 @@ func (g *Guard) protocol(address string) (string, error) {
 // Outdated tells whether to replace the connection, as the next one would be made in another way:
 //
 //   - a plain one, as soon as both sides can prove who they are;
-//   - one that is encrypted, when that is not wanted any more. The server may hear of it later, and
-//     encrypts until then. So this is so once, when everybody has heard.
+//   - one that is encrypted, when that is not wanted any more. The server may learn of it later,
+//     and encrypts until then. So this is so once, when everybody has been notified.
 func (c *Conn) Outdated() bool {
 	protocol, err := c.guard.protocol(c.Addr())
 	if err != nil || protocol == "" || protocol == c.protocol || isUnix(c.Addr()) {
 		return false
 	}
-	heard := c.guard.now.Load().since.Add(settle)
-	return c.protocol == "" || c.since.Before(heard) && time.Now().After(heard)
+	settled := c.guard.now.Load().since.Add(settle)
+	return c.protocol == "" || c.since.Before(settled) && time.Now().After(settled)
 }
 
 func isUnix(address string) bool {

@@ -17,8 +17,8 @@ const (
 	mayRead = trust.Chunks
 )
 
-// maxStrangers is how many of them are named.
-const maxStrangers = 16
+// maxUnauthenticated is how many of them are named.
+const maxUnauthenticated = 16
 
 // Listen accepts connections that may be.
 func (g *Guard) Listen(l net.Listener) net.Listener {
@@ -64,7 +64,7 @@ func Strangers(conns []net.Conn) (hosts []string) {
 			continue
 		}
 		host, _, err := net.SplitHostPort(c.RemoteAddr().String())
-		if err == nil && !slices.Contains(hosts, host) && len(hosts) < maxStrangers {
+		if err == nil && !slices.Contains(hosts, host) && len(hosts) < maxUnauthenticated {
 			hosts = append(hosts, host)
 		}
 	}

@@ -6,9 +6,9 @@ const (
 	// soleEnough is how many requests in a row must have come one at a time before the reader also
 	// waits for other servers to answer a request.
 	soleEnough = 16
-	// lookEvery makes an exception for one request in so many. The reader then returns to the
+	// probeInterval makes an exception for one request in so many. The reader then returns to the
 	// connection at once, and notices if the client has begun to send more requests at a time.
-	lookEvery = 64
+	probeInterval = 64
 )
 
 // habit tells whether a client waits for each request before it sends the next.
@@ -23,10 +23,10 @@ func (h *habit) note(sole bool) {
 	} else {
 		h.streak++
 	}
-	h.patient.Store(h.streak > soleEnough && h.streak%lookEvery != 0)
+	h.patient.Store(h.streak > soleEnough && h.streak%probeInterval != 0)
 }
 
 // Patient tells whether Take would accept work that waits for another server rather than for a
 // processor. It does if the client has one request in flight, and usually waits for each. A nil
-// team is never patient.
+// pool is never patient.
 func (t *Team) Patient() bool { return t.Willing() && t.habit.patient.Load() }

@@ -9,11 +9,11 @@
 //
 //  1. The reader takes a request off the connection and does its work itself, as a blocking
 //     section.
-//  2. A timer checks the team every 5 ms. If it finds the same blocking section twice, it starts
+//  2. A timer checks the pool every 5 ms. If it finds the same blocking section twice, it starts
 //     another goroutine, which goes on reading.
 //  3. The relieved goroutine finishes the work in progress and ends. Work that it has accepted but
 //     not begun is passed on.
-//  4. The team accepts no work for some time after that, since the next request would probably wait
+//  4. The pool accepts no work for some time after that, since the next request would probably wait
 //     for the same disk.
 //
 // # Invariants
@@ -21,9 +21,9 @@
 //   - One goroutine at a time owns the connection: the last one that has read, until it begins a
 //     blocking section. After that, whoever makes Team.section even owns it: the goroutine itself
 //     at the end of the blocking section, or the timer before that.
-//   - Work that a team has accepted is either done or passed on, exactly once. Work that a relieved
+//   - Work that a pool has accepted is either done or passed on, exactly once. Work that a relieved
 //     reader has not begun is passed on.
-//   - An idle team costs nothing: the timer stops after a while without blocking sections.
+//   - An idle pool costs nothing: the timer stops after a while without blocking sections.
 package handoff
 
 import (
@@ -34,17 +34,17 @@ import (
 )
 
 const (
-	// tick is how often the timer checks a team. A reader is relieved after one to two ticks in the
+	// tick is how often the timer checks a pool. A reader is relieved after one to two ticks in the
 	// same blocking section.
 	tick = 5 * time.Millisecond
 	// idleTicks is how many ticks without a blocking section stop the timer.
 	idleTicks = 20
-	// leastRest and mostRest bound the rest after a relief, in ticks, during which the team accepts no
+	// leastRest and maxRest bound the rest after a relief, in ticks, during which the pool accepts no
 	// work: it would probably wait for the same disk, and hold up the connection. Each relief doubles
 	// the rest, and an equally long time without one halves it, as a reader may also have lost its
 	// processor for a moment.
 	leastRest = 4
-	mostRest  = 256
+	maxRest   = 256
 )
 
 // errRelieved ends the turn of a goroutine that does not own the connection any more.
@@ -58,7 +58,7 @@ type Work interface {
 	Pass()
 }
 
-// Team is the group of goroutines that may read one connection. The zero value accepts no work
+// Team is the pool of goroutines that may read one connection. The zero value accepts no work
 // until Run has begun. Only the reader may call its methods, except for Run, Take and Tired.
 type Team struct {
 	// Relieved, if set before Run, is called each time a reader is relieved.
@@ -104,7 +104,7 @@ func (t *Team) read() {
 	}
 }
 
-// Open announces that the reader will soon call Work. Until then the team accepts work. sole: the
+// Open announces that the reader will soon call Work. Until then the pool accepts work. sole: the
 // request that was just read is the client's only one in flight.
 func (t *Team) Open(sole bool) {
 	t.habit.note(sole)
@@ -113,10 +113,10 @@ func (t *Team) Open(sole bool) {
 	}
 }
 
-// Willing tells whether Take would accept work now. A nil team never does.
+// Willing tells whether Take would accept work now. A nil pool never does.
 func (t *Team) Willing() bool { return t != nil && t.open.Load() }
 
-// Take gives work to the reader. It returns false if the team accepts none now. Any goroutine may
+// Take gives work to the reader. It returns false if the pool accepts none now. Any goroutine may
 // call it.
 func (t *Team) Take(w Work) bool {
 	if !t.Willing() {
@@ -131,7 +131,7 @@ func (t *Team) Take(w Work) bool {
 	return true
 }
 
-// Work does the work that the team has accepted, as a blocking section, and then accepts no more.
+// Work does the work that the pool has accepted, as a blocking section, and then accepts no more.
 func (t *Team) Work() error {
 	w := t.next(t.section.Load())
 	if w == nil {
@@ -145,7 +145,7 @@ func (t *Team) Work() error {
 }
 
 // next takes work off the list, unless the blocking section is over. When the list is empty, the
-// team stops accepting work.
+// pool stops accepting work.
 func (t *Team) next(section uint64) (w Work) {
 	if !t.open.Load() && section%2 == 0 {
 		return nil
@@ -249,7 +249,7 @@ func (t *Team) relieve(section uint64) {
 	if !t.section.CompareAndSwap(section, section+1) {
 		return
 	}
-	t.pause, t.calm = min(max(2*t.pause, leastRest), mostRest), 0
+	t.pause, t.calm = min(max(2*t.pause, leastRest), maxRest), 0
 	t.rest.Store(int32(t.pause))
 	if t.Relieved != nil {
 		t.Relieved()

@@ -33,24 +33,24 @@ func (c *chore) want(t *testing.T, what string, done, passed int32) {
 
 func TestTheReaderDoesWhatWasLeftToIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var team Team
-		if team.Open(false); team.Willing() {
+		var pool Team
+		if pool.Open(false); pool.Willing() {
 			t.Error("a team that reads nothing takes work")
 		}
 		var early, first, second, late chore
-		err := team.Run(func() error {
-			if team.Take(&early) {
+		err := pool.Run(func() error {
+			if pool.Take(&early) {
 				t.Error("work is taken that nobody has promised to do")
 			}
-			team.Open(false)
-			if !team.Take(&first) || !team.Take(&second) {
+			pool.Open(false)
+			if !pool.Take(&first) || !pool.Take(&second) {
 				t.Error("no work is taken")
 			}
 			first.want(t, "before the reader has come to it", 0, 0)
-			if err := team.Work(); err != nil {
+			if err := pool.Work(); err != nil {
 				return err
 			}
-			if team.Take(&late) {
+			if pool.Take(&late) {
 				t.Error("work is taken after the end of the reader's")
 			}
 			return errEnd
@@ -64,16 +64,16 @@ func TestTheReaderDoesWhatWasLeftToIt(t *testing.T) {
 }
 
 func TestWhatIsLeftIsPassedOnWhenTheReaderHasToWait(t *testing.T) {
-	var team Team
+	var pool Team
 	var c chore
-	_ = team.Run(func() error {
-		team.Open(false)
-		team.Take(&c)
-		team.Pass()
-		if team.Willing() {
+	_ = pool.Run(func() error {
+		pool.Open(false)
+		pool.Take(&c)
+		pool.Pass()
+		if pool.Willing() {
 			t.Error("work is taken that the reader will not do")
 		}
-		return errors.Join(team.Work(), errEnd)
+		return errors.Join(pool.Work(), errEnd)
 	})
 	c.want(t, "what was left", 0, 1)
 }
@@ -81,28 +81,28 @@ func TestWhatIsLeftIsPassedOnWhenTheReaderHasToWait(t *testing.T) {
 func TestAReaderThatTakesLongIsRelieved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var relieved atomic.Int32
-		team := Team{Relieved: func() { relieved.Add(1) }}
+		pool := Team{Relieved: func() { relieved.Add(1) }}
 		slow, next := chore{takes: time.Minute}, chore{}
 		began, turns := time.Now(), 0
-		err := team.Run(func() error {
+		err := pool.Run(func() error {
 			switch turns++; turns {
 			case 1:
-				team.Open(false)
-				team.Take(&slow)
-				team.Take(&next)
-				return team.Work()
+				pool.Open(false)
+				pool.Take(&slow)
+				pool.Take(&next)
+				return pool.Work()
 			case 2:
 				if waited := time.Since(began); waited > 2*tick {
 					t.Errorf("somebody reads on after %v", waited)
 				}
-				if team.Open(false); team.Willing() || !team.Tired() {
+				if pool.Open(false); pool.Willing() || !pool.Tired() {
 					t.Error("work is taken right after a relief")
 				}
 				time.Sleep((leastRest + 1) * tick)
-				if team.Open(false); !team.Willing() {
+				if pool.Open(false); !pool.Willing() {
 					t.Error("no work is taken for long after a relief")
 				}
-				return team.Work()
+				return pool.Work()
 			}
 			return errEnd
 		})
@@ -121,11 +121,11 @@ func TestOneGoroutineAtATimeHasTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(1, 2))
 		var reliefs atomic.Int32
-		team := Team{Relieved: func() { reliefs.Add(1) }}
+		pool := Team{Relieved: func() { reliefs.Add(1) }}
 		var reading atomic.Int32
 		var all []*chore
 		turns := 0
-		err := team.Run(func() error {
+		err := pool.Run(func() error {
 			if reading.Add(1) != 1 {
 				t.Error("two goroutines read")
 			}
@@ -133,25 +133,25 @@ func TestOneGoroutineAtATimeHasTheConnection(t *testing.T) {
 			if turns == 10_000 {
 				return errEnd
 			}
-			team.Open(false)
+			pool.Open(false)
 			for range r.IntN(3) {
 				c := &chore{takes: time.Duration(r.IntN(4)) * tick / 2}
 				if r.IntN(50) == 0 {
 					c.takes *= 4
 				}
-				if team.Take(c) {
+				if pool.Take(c) {
 					all = append(all, c)
 				}
 			}
 			if r.IntN(10) == 0 {
-				team.Pass()
+				pool.Pass()
 			}
 			reading.Add(-1)
 			if r.IntN(10) == 0 {
 				takes := time.Duration(r.IntN(4)) * tick
-				return team.Blocking(func() { time.Sleep(takes) })
+				return pool.Blocking(func() { time.Sleep(takes) })
 			}
-			return team.Work()
+			return pool.Work()
 		})
 		if err != errEnd || reliefs.Load() == 0 {
 			t.Errorf("ended with %v after %d reliefs", err, reliefs.Load())
@@ -167,11 +167,11 @@ func TestOneGoroutineAtATimeHasTheConnection(t *testing.T) {
 
 func TestATeamThatIsRelievedOftenRestsLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var team Team
+		var pool Team
 		rests, slow := []time.Duration{}, 12
-		err := team.Run(func() error {
+		err := pool.Run(func() error {
 			began := time.Now()
-			for team.Tired() {
+			for pool.Tired() {
 				time.Sleep(tick)
 			}
 			if rest := time.Since(began); rest > 0 {
@@ -180,9 +180,9 @@ func TestATeamThatIsRelievedOftenRestsLonger(t *testing.T) {
 			if slow--; slow < 0 {
 				return errEnd
 			}
-			return team.Blocking(func() { time.Sleep(time.Second) })
+			return pool.Blocking(func() { time.Sleep(time.Second) })
 		})
-		if first, last := rests[0], rests[len(rests)-1]; err != errEnd || first > (leastRest+1)*tick || last < (mostRest-1)*tick || last > (mostRest+1)*tick {
+		if first, last := rests[0], rests[len(rests)-1]; err != errEnd || first > (leastRest+1)*tick || last < (maxRest-1)*tick || last > (maxRest+1)*tick {
 			t.Errorf("%v; rested %v", err, rests)
 		}
 		time.Sleep(time.Minute)
@@ -191,18 +191,18 @@ func TestATeamThatIsRelievedOftenRestsLonger(t *testing.T) {
 
 func TestNobodyWatchesAnIdleTeam(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var team Team
+		var pool Team
 		turns := 0
-		_ = team.Run(func() error {
+		_ = pool.Run(func() error {
 			switch turns++; turns {
 			case 1:
-				return team.Blocking(func() {})
+				return pool.Blocking(func() {})
 			case 2:
 				time.Sleep((idleTicks + 2) * tick)
-				if team.watched.Load() {
+				if pool.watched.Load() {
 					t.Error("it is still being watched")
 				}
-				return team.Blocking(func() { time.Sleep(time.Second) }) // the reader is relieved all the same
+				return pool.Blocking(func() { time.Sleep(time.Second) }) // the reader is relieved all the same
 			}
 			return errEnd
 		})
@@ -214,15 +214,15 @@ func TestNobodyWatchesAnIdleTeam(t *testing.T) {
 }
 
 func TestATeamIsPatientWithAClientThatWaitsForEachRequest(t *testing.T) {
-	var team Team
+	var pool Team
 	if (*Team)(nil).Patient() {
 		t.Error("nobody is")
 	}
 	turns, patient, last := 0, 0, 0
-	_ = team.Run(func() error {
+	_ = pool.Run(func() error {
 		turns++
 		sole := turns != 500 // then the client sends two requests at a time
-		if team.Open(sole); team.Patient() {
+		if pool.Open(sole); pool.Patient() {
 			if !sole {
 				t.Error("patient though there is more to come")
 			}
@@ -234,12 +234,12 @@ func TestATeamIsPatientWithAClientThatWaitsForEachRequest(t *testing.T) {
 		if turns == 500+soleEnough {
 			return errEnd
 		}
-		return team.Work()
+		return pool.Work()
 	})
 	if last != 499 {
 		t.Errorf("last patient in turn %d of %d", last, turns)
 	}
-	if looked := 500 - soleEnough - patient; looked < 500/lookEvery {
+	if looked := 500 - soleEnough - patient; looked < 500/probeInterval {
 		t.Errorf("a client that has changed its habit is looked for %d times in 500 turns", looked)
 	}
 }

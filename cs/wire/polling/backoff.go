@@ -1,7 +1,7 @@
 package polling
 
-// mostSkipped bounds how many waits in a row skip a method that has failed.
-const mostSkipped = 63
+// maxSkipped bounds how many waits in a row skip a method that has failed.
+const maxSkipped = 63
 
 // backoff decides when to try a way of waiting again that was in vain before. Each failure doubles
 // the number of waits that skip it.
@@ -21,6 +21,6 @@ func (b *backoff) due() bool {
 func (b *backoff) succeeded() { b.next /= 2 }
 
 func (b *backoff) failed() {
-	b.next = min(2*b.next+1, mostSkipped)
+	b.next = min(2*b.next+1, maxSkipped)
 	b.skip = b.next
 }

@@ -11,9 +11,9 @@ const (
 	// blockingTime is the longest wait in one system call. After 10 ms the Go scheduler's watchdog
 	// takes the goroutine's processor away, and begins to check every 20 us again.
 	blockingTime = 8 * time.Millisecond
-	// yieldEvery is how often a waiting goroutine yields. One that has not been scheduled for 10 ms
+	// yieldInterval is how often a waiting goroutine yields. One that has not been scheduled for 10 ms
 	// loses its processor in every system call.
-	yieldEvery = 4 * time.Millisecond
+	yieldInterval = 4 * time.Millisecond
 )
 
 // blockingReaders counts the process's readers that wait in a system call.
@@ -45,7 +45,7 @@ func (d *BlockingReader) Receive(fd uintptr, p []byte) (int, syscall.Errno) {
 	if int(blockingReaders.Add(1)) > runtime.GOMAXPROCS(0)/2 {
 		return 0, syscall.EAGAIN
 	}
-	if now := time.Now(); now.Sub(d.yielded) >= yieldEvery {
+	if now := time.Now(); now.Sub(d.yielded) >= yieldInterval {
 		d.yielded = now
 		runtime.Gosched()
 	}

@@ -49,7 +49,7 @@ func TestADozerSoonGivesUpOnASilentClient(t *testing.T) {
 			}
 		}
 	}
-	if d.backoff.next != mostSkipped {
+	if d.backoff.next != maxSkipped {
 		t.Errorf("sleeps through %d waits", d.backoff.next)
 	}
 	say1(t, other)

@@ -36,7 +36,7 @@ func TestNobodyStaysAwakeWhereOthersNeedTheProcessor(t *testing.T) {
 func TestWhoGathersNoticesThatOthersNeedTheProcessor(t *testing.T) {
 	for _, interrupted := range []bool{false, true} {
 		alone(t)
-		s := speaker{clock: time.Unix(1e9, 0), gap: 10 * time.Microsecond, most: 32}
+		s := speaker{clock: time.Unix(1e9, 0), gap: 10 * time.Microsecond, largest: 32}
 		g := gatherer{busy: true, listen: s.clock.Add(time.Hour)}
 		looks := 0
 		g.wait(func() time.Time {

@@ -10,9 +10,9 @@ const (
 	// gatherTime is how long the reader lets requests come together. Some clients send two or three in
 	// that time.
 	gatherTime = 30 * time.Microsecond
-	// listenEvery is how often the reader finds out whether a client has many requests in flight. It
-	// is rare because no request is answered meanwhile.
-	listenEvery = 50 * time.Millisecond
+	// listenInterval is how often the reader finds out whether a client has many requests in flight.
+	// It is rare because no request is answered meanwhile.
+	listenInterval = 50 * time.Millisecond
 	// many is how many requests have to arrive one after the other, without any being answered, for a
 	// client to count as busy.
 	many = 8
@@ -39,7 +39,7 @@ func (g *gatherer) wait(now func() time.Time, waiting func() int) {
 	begin := now()
 	if !begin.Before(g.listen) {
 		g.busy = manyCome(begin, now, waiting)
-		g.listen = begin.Add(listenEvery)
+		g.listen = begin.Add(listenInterval)
 		return
 	}
 	for last := begin; last.Sub(begin) < gatherTime; {

@@ -8,10 +8,10 @@ import (
 // speaker is a client in virtual time: it sends a request every gap until so many are unanswered.
 // Looking at the clock or at the socket takes a microsecond.
 type speaker struct {
-	clock time.Time
-	gap   time.Duration
-	most  int
-	burst bool // all at once
+	clock   time.Time
+	gap     time.Duration
+	largest int
+	burst   bool // all at once
 }
 
 func (s *speaker) now() time.Time {
@@ -24,9 +24,9 @@ func (s *speaker) took(g *gatherer) time.Duration {
 	begin := s.clock
 	if g.due(begin) {
 		g.wait(s.now, func() int {
-			n := min(int(s.now().Sub(begin)/s.gap), s.most)
+			n := min(int(s.now().Sub(begin)/s.gap), s.largest)
 			if s.burst && n > 0 {
-				n = s.most
+				n = s.largest
 			}
 			return 28 * n
 		})
@@ -39,12 +39,12 @@ func TestOnlyRequestsOfABusyClientAreGathered(t *testing.T) {
 		speaker
 		busy bool
 	}{
-		"one at a time":    {speaker{gap: 10 * time.Microsecond, most: 1}, false},
-		"some":             {speaker{gap: 10 * time.Microsecond, most: many - 1}, false},
-		"many":             {speaker{gap: 10 * time.Microsecond, most: 32}, true},
-		"many at once":     {speaker{gap: 10 * time.Microsecond, most: 32, burst: true}, false},
-		"many, but slowly": {speaker{gap: 2 * gatherTime, most: 32}, false},
-		"nothing":          {speaker{gap: time.Hour, most: 1}, false},
+		"one at a time":    {speaker{gap: 10 * time.Microsecond, largest: 1}, false},
+		"some":             {speaker{gap: 10 * time.Microsecond, largest: many - 1}, false},
+		"many":             {speaker{gap: 10 * time.Microsecond, largest: 32}, true},
+		"many at once":     {speaker{gap: 10 * time.Microsecond, largest: 32, burst: true}, false},
+		"many, but slowly": {speaker{gap: 2 * gatherTime, largest: 32}, false},
+		"nothing":          {speaker{gap: time.Hour, largest: 1}, false},
 	} {
 		s, g := c.speaker, &gatherer{}
 		s.clock = time.Unix(1e9, 0)
@@ -64,13 +64,13 @@ func TestOnlyRequestsOfABusyClientAreGathered(t *testing.T) {
 }
 
 func TestAClientMayBecomeBusyAndCalmAgain(t *testing.T) {
-	s, g := speaker{clock: time.Unix(1e9, 0), gap: 10 * time.Microsecond, most: 1}, &gatherer{}
-	for _, most := range []int{1, 32, 1, 32} {
-		s.most = most
-		s.clock = s.clock.Add(listenEvery)
+	s, g := speaker{clock: time.Unix(1e9, 0), gap: 10 * time.Microsecond, largest: 1}, &gatherer{}
+	for _, largest := range []int{1, 32, 1, 32} {
+		s.largest = largest
+		s.clock = s.clock.Add(listenInterval)
 		s.took(g)
-		if g.busy != (most > many) {
-			t.Errorf("with %d requests under way: busy %v", most, g.busy)
+		if g.busy != (largest > many) {
+			t.Errorf("with %d requests under way: busy %v", largest, g.busy)
 		}
 	}
 }

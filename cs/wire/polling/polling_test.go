@@ -44,7 +44,7 @@ func TestAReaderSoonGivesUpOnASlowClient(t *testing.T) {
 	var r Reader
 	clock := time.Unix(1, 0)
 	slept, vain := waits(t, &r, &clock, 10*window, 1000)
-	if slept != 1000 || vain == 0 || vain > 1000/mostSkipped+6 {
+	if slept != 1000 || vain == 0 || vain > 1000/maxSkipped+6 {
 		t.Errorf("slept in %d of 1000 waits, after having been awake in vain in %d", slept, vain)
 	}
 }
@@ -53,7 +53,7 @@ func TestAReaderStaysAwakeAgainWhenTheClientIsFastAgain(t *testing.T) {
 	var r Reader
 	clock := time.Unix(1, 0)
 	waits(t, &r, &clock, 10*window, 1000)
-	waits(t, &r, &clock, window/2, mostSkipped)
+	waits(t, &r, &clock, window/2, maxSkipped)
 	if slept, _ := waits(t, &r, &clock, window/2, 1000); slept != 0 {
 		t.Errorf("slept in %d of 1000 waits", slept)
 	}

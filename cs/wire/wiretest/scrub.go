@@ -19,7 +19,7 @@ func (e *Engine) NextToVerify(n int) []chunk.ID {
 	return ids[:min(n, len(ids))]
 }
 
-// Verify verifies all blocks and, if how is given, mends the bad ones.
+// Verify verifies all blocks and, if how is given, repairs the bad ones.
 func (e *Engine) Verify(id chunk.ID, pace func(int) error, how *store.Mending) (v store.Verified, err error) {
 	if err := pace(chunk.BlockSize); err != nil {
 		return v, err
@@ -39,7 +39,7 @@ func (e *Engine) Verify(id chunk.ID, pace func(int) error, how *store.Mending) (
 				v.Blocks++
 			default:
 				v.Bad++
-				if how != nil && e.mend(id, layer, n, &b, how.Member) {
+				if how != nil && e.repair(id, layer, n, &b, how.Member) {
 					v.Mended++
 					blocks[n] = b
 				}
@@ -49,7 +49,7 @@ func (e *Engine) Verify(id chunk.ID, pace func(int) error, how *store.Mending) (
 	return v, nil
 }
 
-func (e *Engine) mend(id chunk.ID, layer, n uint32, b *block, other store.Other) bool {
+func (e *Engine) repair(id chunk.ID, layer, n uint32, b *block, other store.Other) bool {
 	e.mu.Unlock()
 	good := other(layer, n)
 	e.mu.Lock()

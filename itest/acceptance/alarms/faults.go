@@ -75,7 +75,7 @@ func (s *Site) write(volume string, size int) (stop func() error) {
 }
 
 // underLoad does a fault while a volume is written.
-func (s *Site) underLoad(volume string, size int, do, undo func() error) (mend func() error, err error) {
+func (s *Site) underLoad(volume string, size int, do, undo func() error) (repair func() error, err error) {
 	stop := s.write(volume, size)
 	time.Sleep(2 * time.Second) // its chunks are allocated
 	if err := do(); err != nil {
@@ -98,8 +98,8 @@ func reachQuota(ctx context.Context, s *Site) (string, func() error, error) {
 
 func slowPort(_ context.Context, s *Site) (string, func() error, error) {
 	h := s.host("h4")
-	mend, err := s.underLoad("all", 1<<20, func() error { return h.Slow("50mbit") }, h.Fast)
-	return "host h4: its network is slow", mend, err
+	repair, err := s.underLoad("all", 1<<20, func() error { return h.Slow("50mbit") }, h.Fast)
+	return "host h4: its network is slow", repair, err
 }
 
 // settledTime is how long a metadata server has to run before its lag counts.
@@ -126,10 +126,10 @@ func stallWrites(ctx context.Context, s *Site) (string, func() error, error) {
 	if err := s.commands(ctx, "create strict -s 4M --chunk-size 4M --replicas 4:4"); err != nil {
 		return "", nil, err
 	}
-	mend, err := s.underLoad("strict", 4<<10, s.CS[3].Pause, func() error {
+	repair, err := s.underLoad("strict", 4<<10, s.CS[3].Pause, func() error {
 		return errors.Join(s.CS[3].Signal(syscall.SIGCONT), s.commands(ctx, "set-attr strict replicas=4:2"))
 	})
-	return "volume strict: requests wait", mend, err
+	return "volume strict: requests wait", repair, err
 }
 
 func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
@@ -142,8 +142,8 @@ func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
 
 // cutData drops what the front end sends to one chunk server. The metadata servers hear both.
 func cutData(_ context.Context, s *Site) (string, func() error, error) {
-	mend, err := s.underLoad("all", 4<<10, func() error { return s.host("front").Mute(s.host("h4")) }, s.net.Heal)
-	return "chunk server 1028: heard of, but front got no answer", mend, err
+	repair, err := s.underLoad("all", 4<<10, func() error { return s.host("front").Mute(s.host("h4")) }, s.net.Heal)
+	return "chunk server 1028: heard of, but front got no answer", repair, err
 }
 
 // kill ends a host without a word: no packet tells the others.

@@ -17,8 +17,8 @@ const (
 	Limit = 10 * time.Second
 	// patience is how long anything is waited for.
 	patience = time.Minute
-	// lookEvery is the pause between two looks.
-	lookEvery = 250 * time.Millisecond
+	// pollInterval is the pause between two looks.
+	pollInterval = 250 * time.Millisecond
 	// firstLines is how many lines of stat count as its first ones.
 	firstLines = 10
 )
@@ -27,8 +27,8 @@ const (
 type Fault struct {
 	Name string
 	Code string
-	// Begin prepares and does it. It returns what the administrator has to read, and how to mend it.
-	Begin func(context.Context, *Site) (says string, mend func() error, err error)
+	// Begin prepares and does it. It returns what the administrator has to read, and how to repair it.
+	Begin func(context.Context, *Site) (says string, repair func() error, err error)
 }
 
 // Outcome is how long the cluster took: to name the cause in each place, and to take it back.
@@ -40,22 +40,23 @@ type Outcome struct {
 func (o Outcome) Slowest() time.Duration { return max(o.Stat, o.Top, o.Event) }
 
 func (o Outcome) String() string {
-	return fmt.Sprintf("stat %.1f s, top %.1f s, event %.1f s; gone %.1f s after it was mended", o.Stat.Seconds(), o.Top.Seconds(), o.Event.Seconds(), o.Gone.Seconds())
+	return fmt.Sprintf("stat %.1f s, top %.1f s, event %.1f s; gone %.1f s after it was mended",
+		o.Stat.Seconds(), o.Top.Seconds(), o.Event.Seconds(), o.Gone.Seconds())
 }
 
-// Try does a fault to a healthy cluster, and mends it.
+// Try does a fault to a healthy cluster, and repairs it.
 func (s *Site) Try(ctx context.Context, f Fault) (o Outcome, err error) {
 	after, err := s.calm(ctx)
 	if err != nil {
 		return o, err
 	}
-	says, mend, err := f.Begin(ctx, s)
+	says, repair, err := f.Begin(ctx, s)
 	if err != nil {
 		return o, err
 	}
 	began := time.Now()
 	err = until(ctx, func() error { return s.look(ctx, f.Code, says, after, began, &o) })
-	if err = errors.Join(err, mend()); err != nil {
+	if err = errors.Join(err, repair()); err != nil {
 		return o, err
 	}
 	began = time.Now()
@@ -66,7 +67,7 @@ func (s *Site) Try(ctx context.Context, f Fault) (o Outcome, err error) {
 
 // until calls f until it succeeds, and returns its last error if that takes too long.
 func until(ctx context.Context, f func() error) error {
-	for began := time.Now(); ; time.Sleep(lookEvery) {
+	for began := time.Now(); ; time.Sleep(pollInterval) {
 		if err := f(); err == nil || ctx.Err() != nil || time.Since(began) > patience {
 			return err
 		}

@@ -14,8 +14,8 @@ import (
 	"pstorage/itest/harness/nbd"
 )
 
-// newcomerTime is how long it may take from the start of the cluster to a restored volume.
-const newcomerTime = 5 * time.Minute
+// newcomerTimeout is how long it may take from the start of the cluster to a restored volume.
+const newcomerTimeout = 5 * time.Minute
 
 // bootSector is a guest's whole system. It counts its boots in the first byte of the disk's second
 // sector, and resets the machine.
@@ -59,7 +59,7 @@ func (t Trial) Newcomer(ctx context.Context) (said string, err error) {
 		return "", err
 	}
 	took := time.Since(began).Round(time.Second)
-	if took > newcomerTime {
+	if took > newcomerTimeout {
 		return "", fmt.Errorf("it took %v", took)
 	}
 	return fmt.Sprintf("a volume was made, used by a guest, snapshotted and restored %v after the start", took), nil
@@ -102,7 +102,7 @@ func (t Trial) useVolume(ctx context.Context, w *window, demo string) error {
 
 // boots runs commands in a shell, and checks how many boots the volume has counted by then.
 func (t Trial) boots(ctx context.Context, uri string, want byte, commands ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, newcomerTime)
+	ctx, cancel := context.WithTimeout(ctx, newcomerTimeout)
 	defer cancel()
 	for _, line := range commands {
 		shell := exec.CommandContext(ctx, "sh", "-c", "exec "+line)

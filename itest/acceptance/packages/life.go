@@ -11,8 +11,8 @@ import (
 	"pstorage/itest/harness/recipe"
 )
 
-// scriptTime is how long the package manager may take while the cluster is down.
-const scriptTime = time.Minute
+// scriptTimeout is how long the package manager may take while the cluster is down.
+const scriptTimeout = time.Minute
 
 func versioned(command, version string) string {
 	return strings.ReplaceAll(command, "VERSION", version)
@@ -111,7 +111,7 @@ func (s *Site) upgradeWhileDown(ctx context.Context) error {
 	if err := s.holdsStill(ctx, 0, versioned(s.format.upgrade, next)); err != nil {
 		return err
 	}
-	if took := time.Since(began); took > scriptTime+stillTime {
+	if took := time.Since(began); took > scriptTimeout+stillTime {
 		return fmt.Errorf("the package manager took %v", took-stillTime)
 	}
 	if err := s.onAll(ctx, "systemctl start pstorage-mdsd"); err != nil {

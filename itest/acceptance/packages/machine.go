@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// commandTime limits each command on a machine, and each wait for a condition.
-	commandTime = 4 * time.Minute
-	// powerOffTime is how long a machine may take to shut down.
-	powerOffTime = time.Minute
+	// commandTimeout limits each command on a machine, and each wait for a condition.
+	commandTimeout = 4 * time.Minute
+	// powerOffTimeout is how long a machine may take to shut down.
+	powerOffTimeout = time.Minute
 )
 
 // debianPackages are in the root besides a minimal system. Debian's rpm runs the rpm's scriptlets.
@@ -114,17 +114,17 @@ func (m *machine) powerOff() error {
 	if init == 0 {
 		return errors.Join(syscall.Kill(-boot.Process.Pid, syscall.SIGKILL), boot.Wait())
 	}
-	kill := time.AfterFunc(powerOffTime, func() { _ = syscall.Kill(init, syscall.SIGKILL) })
+	kill := time.AfterFunc(powerOffTimeout, func() { _ = syscall.Kill(init, syscall.SIGKILL) })
 	err := errors.Join(syscall.Kill(init, sigPowerOff), boot.Wait(), os.Remove(m.root+".pid"))
 	if !kill.Stop() {
-		return fmt.Errorf("%s had not shut down after %v", m.name, powerOffTime)
+		return fmt.Errorf("%s had not shut down after %v", m.name, powerOffTimeout)
 	}
 	return err
 }
 
 // run runs lines of a shell as root, and returns what they print. The first that fails ends them.
 func (m *machine) run(ctx context.Context, lines string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	const helpers = `p() { pstorage -c pcs1 "$@"; }
 exits() { local want=$1 got=0; shift; "$@" || got=$?; [ $got = $want ] || { echo "$*: exit code $got, not $want"; return 1; }; }
@@ -145,7 +145,7 @@ func (m *machine) path(name string) string { return filepath.Join(m.root, name) 
 
 // await calls f until it succeeds, and returns its last error if it does not in time.
 func await(ctx context.Context, f func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	for {
 		if err := f(); err == nil || retry.Sleep(ctx, 500*time.Millisecond) != nil {

@@ -64,19 +64,20 @@ func (a *Abuse) Run(ctx context.Context, time time.Duration) error {
 	for _, u := range a.users {
 		group.Go(func() error { return u.run(timed) })
 	}
-	for i, round := range []func(*abuser, context.Context) error{(*abuser).reset, (*abuser).cut, (*abuser).readSlowly, (*abuser).sendGarbage, (*abuser).cycleLogin} {
+	for i, round := range []func(*abuser, context.Context) error{(*abuser).reset, (*abuser).cut,
+		(*abuser).readSlowly, (*abuser).sendGarbage, (*abuser).cycleLogin} {
 		a.bouts++
 		b := &abuser{Abuse: a, random: rand.New(rand.NewPCG(a.seed, 1000+a.bouts))}
 		b.v = a.lab.newLoginUser(fmt.Sprint("bully", i), a.seed+a.bouts)
-		b.v.wait = roundTime
+		b.v.wait = roundTimeout
 		group.Go(func() error { return b.run(timed, round) })
 	}
 	return errors.Join(group.Wait(), ctx.Err())
 }
 
-// roundTime bounds a round, as commands that another initiator's reset has cleared are never
+// roundTimeout bounds a round, as commands that another initiator's reset has cleared are never
 // answered.
-const roundTime = 3 * time.Second
+const roundTimeout = 3 * time.Second
 
 func (b *abuser) run(ctx context.Context, round func(*abuser, context.Context) error) error {
 	defer b.v.leave()
@@ -101,7 +102,7 @@ func (b *abuser) reset(ctx context.Context) error {
 		return fmt.Errorf("resetter: %w", err)
 	}
 	defer s.Close()
-	if err := s.SetDeadline(time.Now().Add(answerTime)); err != nil {
+	if err := s.SetDeadline(time.Now().Add(answerTimeout)); err != nil {
 		return err
 	}
 	function := [...]byte{iscsi.ResetLUN, iscsi.ResetLUN, iscsi.ResetLUN, iscsi.ResetLUN, iscsi.ClearTaskSet, iscsi.ClearTaskSet, iscsi.ClearTaskSet,
@@ -128,7 +129,7 @@ func (b *abuser) cut(ctx context.Context) error {
 	}
 	defer s.Close()
 	b.Dropped.Add(1)
-	_ = s.SetDeadline(time.Now().Add(roundTime))
+	_ = s.SetDeadline(time.Now().Add(roundTimeout))
 	if b.v.begin(s) == nil {
 		_ = s.Cut(scratch, iscsi.Write16(b.random.Uint64N(1000), 128), make([]byte, 128*sectorSize), b.random.IntN(70000))
 	}
@@ -143,7 +144,7 @@ func (b *abuser) readSlowly(ctx context.Context) error {
 	}
 	defer s.Close()
 	b.Slow.Add(1)
-	_ = s.SetDeadline(time.Now().Add(roundTime))
+	_ = s.SetDeadline(time.Now().Add(roundTimeout))
 	for range 32 {
 		if _, err := s.Command(b.random.IntN(luns), iscsi.Read16(b.random.Uint64N(lunSize/sectorSize-2048), 2048), nil, 2048*sectorSize); err != nil {
 			return nil
@@ -169,7 +170,7 @@ func (b *abuser) cycleLogin(ctx context.Context) error {
 
 // sendGarbage sends garbage, either before a login or logged in to a target that nobody else uses.
 func (b *abuser) sendGarbage(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, roundTime)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	b.Garbage.Add(1)
 	d := b.lab.trash

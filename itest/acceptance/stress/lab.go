@@ -38,9 +38,9 @@ const (
 	trash   = "trash" // a volume that garbage may write to
 	lunSize = 64 << 20
 	luns    = 4
-	// answerTime bounds each wait of an initiator. It does not measure speed: what takes longer
+	// answerTimeout bounds each wait of an initiator. It does not measure speed: what takes longer
 	// hangs.
-	answerTime = time.Minute
+	answerTimeout = time.Minute
 )
 
 // access is an address, with the options of a login there.
@@ -124,7 +124,7 @@ func (l *Lab) target(ctx context.Context, name, ip string, luns int, options ...
 	for i := range luns {
 		steps = append(steps, []string{"lun-add", "-t", name, "-l", strconv.Itoa(i), "-s", strconv.Itoa(lunSize)})
 	}
-	steps = append(steps, []string{"start", "-t", name, "--wait", answerTime.String()})
+	steps = append(steps, []string{"start", "-t", name, "--wait", answerTimeout.String()})
 	for _, step := range steps {
 		if _, err := l.Run(ctx, "", append([]string{"iscsi"}, step...)...); err != nil {
 			return d, err

@@ -32,7 +32,7 @@ type loginUser struct {
 }
 
 func (l *Lab) newLoginUser(name string, seed uint64) *loginUser {
-	return &loginUser{lab: l, name: name, random: rand.New(rand.NewPCG(seed, 1)), wait: answerTime}
+	return &loginUser{lab: l, name: name, random: rand.New(rand.NewPCG(seed, 1)), wait: answerTimeout}
 }
 
 // kind is one way to log in and leave.

@@ -18,9 +18,9 @@ const (
 	// moreResident is for resident memory: Go's runtime returns freed memory to the kernel only
 	// slowly.
 	moreResident = 64 << 20
-	// steadyTime bounds the wait for the resources to go down: the target gives up a silent session
+	// steadyTimeout bounds the wait for the resources to go down: the target gives up a silent session
 	// after a minute.
-	steadyTime = 2 * time.Minute
+	steadyTimeout = 2 * time.Minute
 )
 
 // excess names the resources above their limits; empty: none. It ignores the resident memory of a
@@ -41,7 +41,7 @@ func (p Program) excess(before, after cluster.Resources) string {
 
 // Stable waits until the process uses the same resources as a second before.
 func (l *Lab) Stable(ctx context.Context) (now cluster.Resources, err error) {
-	for limit := time.Now().Add(steadyTime); ; {
+	for limit := time.Now().Add(steadyTimeout); ; {
 		last := now
 		if now, err = l.Resources(ctx); err != nil {
 			return now, err
@@ -62,7 +62,7 @@ func same(a, b cluster.Resources) bool {
 // AwaitSteady waits until the process uses no more resources than before. It fails if that takes
 // too long.
 func (l *Lab) AwaitSteady(ctx context.Context, before cluster.Resources) (now cluster.Resources, err error) {
-	for limit := time.Now().Add(steadyTime); ; {
+	for limit := time.Now().Add(steadyTimeout); ; {
 		if now, err = l.Resources(ctx); err != nil {
 			return now, err
 		}

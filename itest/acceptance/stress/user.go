@@ -97,7 +97,7 @@ func (u *user) step(ctx context.Context) error {
 	if u.s == nil {
 		return u.login(ctx)
 	}
-	if err := u.s.SetDeadline(time.Now().Add(answerTime)); err != nil {
+	if err := u.s.SetDeadline(time.Now().Add(answerTimeout)); err != nil {
 		return err
 	}
 	switch n := u.random.IntN(2000); {
@@ -131,8 +131,8 @@ func (u *user) login(ctx context.Context) error {
 
 // enter logs in to the open target. It retries while the target is being reset.
 func (l *Lab) enter(ctx context.Context, name string) (*iscsi.Session, error) {
-	for limit := time.Now().Add(answerTime); ; {
-		inner, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTime)
+	for limit := time.Now().Add(answerTimeout); ; {
+		inner, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTimeout)
 		s, err := iscsi.Login(inner, l.open.address, l.open.as(name, 1))
 		cancel()
 		if err == nil || !disconnected(err) || time.Now().After(limit) {
@@ -252,7 +252,7 @@ func (u *user) manage(function byte, referenced uint32) (response byte, err erro
 	for {
 		p, err := u.s.Receive()
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			err = fmt.Errorf("task management function %d is not answered within %v: %w", function, answerTime, err)
+			err = fmt.Errorf("task management function %d is not answered within %v: %w", function, answerTimeout, err)
 		}
 		if err != nil {
 			return 0, err

@@ -30,7 +30,7 @@ func (u *user) verify(ctx context.Context) error {
 		return err
 	}
 	defer u.drop()
-	if err := u.s.SetDeadline(time.Now().Add(answerTime)); err != nil {
+	if err := u.s.SetDeadline(time.Now().Add(answerTimeout)); err != nil {
 		return err
 	}
 	for at := 0; at < len(u.region.sectors); at += slotSectors {
@@ -57,8 +57,8 @@ func (a *Abuse) verifyShared(ctx context.Context, lun int) error {
 		return err
 	}
 	sum, least := int64(binary.BigEndian.Uint64(data)), a.shared[lun].done.Load()
-	if most := least + a.shared[lun].unsure.Load(); sum < least || sum > most {
-		return fmt.Errorf("LUN %d: COMPARE AND WRITE has added %d to the shared sector; %d to %d were said to be done", lun, sum, least, most)
+	if highest := least + a.shared[lun].unsure.Load(); sum < least || sum > highest {
+		return fmt.Errorf("LUN %d: COMPARE AND WRITE has added %d to the shared sector; %d to %d were said to be done", lun, sum, least, highest)
 	}
 	return nil
 }

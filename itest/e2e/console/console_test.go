@@ -28,12 +28,12 @@ var pages = []string{"/", "/volumes", "/volume?name=demo", "/volume?name=demo&ta
 func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	t.Parallel()
 	s, _ := startUp(t)
-	stranger, viewer, admin := s.stranger(), s.signedIn("viewer"), s.stranger()
+	anonymous, viewer, admin := s.anonymous(), s.signedIn("viewer"), s.anonymous()
 	admin.get(s.url) // as a program that shows a preview does
 	has(t, admin.post(s.url).Text(), "Signed in by link")
-	has(t, stranger.post(s.url).Text(), "This link was used already")
+	has(t, anonymous.post(s.url).Text(), "This link was used already")
 	for _, address := range pages {
-		if page := stranger.get(address); page.URL.Path != "/signin" {
+		if page := anonymous.get(address); page.URL.Path != "/signin" {
 			t.Errorf("a stranger gets %s", address)
 		}
 		page := viewer.get(address)
@@ -44,11 +44,12 @@ func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	}
 	create := []string{"name", "unwanted", "size", "1G"}
 	for _, a := range action.All() {
-		if got := []int{viewer.post("/do/"+a.ID, create...).Status, admin.get("/do/" + a.ID + "?name=unwanted&size=1G").Status}; got[0] != http.StatusForbidden || got[1] != http.StatusOK {
+		if got := []int{viewer.post("/do/"+a.ID, create...).Status,
+			admin.get("/do/" + a.ID + "?name=unwanted&size=1G").Status}; got[0] != http.StatusForbidden || got[1] != http.StatusOK {
 			t.Errorf("%s by a viewer, and its form: %v", a.ID, got)
 		}
 	}
-	stranger.post("/do/create", create...)
+	anonymous.post("/do/create", create...)
 	for name, value := range map[string]string{"Sec-Fetch-Site": "same-site", "Origin": "https://example.com"} {
 		admin.Header.Set(name, value)
 		if page := admin.post("/do/create", create...); page.Status != http.StatusForbidden {
@@ -59,7 +60,7 @@ func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	if listed := s.command("ls"); strings.Contains(listed, "unwanted") {
 		t.Error(listed)
 	}
-	if page := stranger.post("/signin", "name", "viewer", "password", password, "next", "//127.0.0.1:1/"); page.URL.Path != "/" {
+	if page := anonymous.post("/signin", "name", "viewer", "password", password, "next", "//127.0.0.1:1/"); page.URL.Path != "/" {
 		t.Error("led to", page.URL)
 	}
 	s.command("console", "account-delete", "viewer")
@@ -141,7 +142,8 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 	must(t, err)
 	defer session.Close()
 	name := url.QueryEscape(markup)
-	for _, address := range []string{"/volumes?q=" + name, "/volume?name=" + name, "/volume?tab=snapshots&name=" + name, "/volume?tab=connect&client=nbd&name=" + name,
+	for _, address := range []string{"/volumes?q=" + name, "/volume?name=" + name, "/volume?tab=snapshots&name=" + name,
+		"/volume?tab=connect&client=nbd&name=" + name,
 		"/volume?name=no" + name, "/do/resize?volume=" + name, "/events", "/tasks", "/target?name=t"} {
 		if page := v.sees(address, markup); strings.Contains(page.Body, "<x-y=") {
 			t.Errorf("%s:\n%s", address, page.Body)
@@ -156,7 +158,8 @@ func joinHost(s *site, c *cluster.Cluster, name string) {
 	must(s.t, os.WriteFile(filepath.Join(root, "etc/pstorage/host_id"), []byte(name), 0o600))
 	mds := discovery.ServerAddress(strings.TrimPrefix(c.MDS[0].URL("mds "), "mds "))
 	named := []string{"unshare", "--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, "env", "PSTORAGE_ROOT=" + root}
-	p, err := cluster.Start(s.ctx, name, root+".log", nil, append(named, binary, "-c", cluster.Name, "-b", mds, "targetd", "--nbd", "127.0.0.1:0", "--iscsi", "")...)
+	p, err := cluster.Start(s.ctx, name, root+".log", nil,
+		append(named, binary, "-c", cluster.Name, "-b", mds, "targetd", "--nbd", "127.0.0.1:0", "--iscsi", "")...)
 	must(s.t, err)
 	s.t.Cleanup(p.Kill)
 	_, err = c.RunAt(s.ctx, cluster.Place{IP: "127.0.0.1", Enter: named}, "-b", mds, "shaman", "join")
@@ -209,7 +212,7 @@ func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
 		}
 		return nil
 	})
-	late := s.stranger()
+	late := s.anonymous()
 	c.MDS[1].Kill()
 	c.MDS[2].Kill()
 	v.sees("/", "2 of 3 metadata servers do not answer", "What to do")

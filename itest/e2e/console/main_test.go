@@ -100,7 +100,7 @@ type visitor struct {
 	*browser.Visitor
 }
 
-func (s *site) stranger() visitor {
+func (s *site) anonymous() visitor {
 	s.t.Helper()
 	v, err := browser.NewVisitor(s.url, s.command("console", "authority"))
 	must(s.t, err)
@@ -111,7 +111,7 @@ func (s *site) stranger() visitor {
 func (s *site) signedIn(role string) visitor {
 	s.t.Helper()
 	s.command("console", "account-create", role, "--role", role)
-	v := s.stranger()
+	v := s.anonymous()
 	eventually.Succeeds(s.t, patience, func() error { // a server that does not lead learns of the account a moment later
 		if page := v.post("/signin", "name", role, "password", password); page.Status != http.StatusOK {
 			return fmt.Errorf("sign in: %s", page.Text())

@@ -24,8 +24,8 @@ import (
 	"pstorage/itest/harness/nbd"
 )
 
-// plugTime catches a daemon that hangs. A disk serves after some seconds.
-const plugTime = 2 * time.Minute
+// plugTimeout catches a daemon that hangs. A disk serves after some seconds.
+const plugTimeout = 2 * time.Minute
 
 // plugHost is a host with hotplugd, which sees only the disks that are linked in its bay.
 type plugHost struct {
@@ -62,7 +62,8 @@ func newPlugHost(t *testing.T, c *cluster.Cluster, name, location string) *plugH
 	check(t, errors.Join(err, os.Mkdir(h.bay, 0o700), os.MkdirAll(filepath.Dir(root+list), 0o700)))
 	for path, text := range map[string]string{
 		list: string(servers), "/etc/pstorage/host_id": name, "/etc/pstorage/location": location,
-		"/etc/pstorage/hotplug.config": fmt.Sprintf("ENABLE_HOTPLUG=yes\nHOTPLUG_CLUSTER=%s\nHOTPLUG_TIER=1\nHOTPLUG_DEVICES=%s/*\nHOTPLUG_MOUNT_PATH=%s\nHOTPLUG_LOG_FILE=%s/events\n",
+		"/etc/pstorage/hotplug.config": fmt.Sprintf("ENABLE_HOTPLUG=yes\nHOTPLUG_CLUSTER=%s\nHOTPLUG_TIER=1\n"+
+			"HOTPLUG_DEVICES=%s/*\nHOTPLUG_MOUNT_PATH=%s\nHOTPLUG_LOG_FILE=%s/events\n",
 			cluster.Name, h.bay, h.mounts, root),
 	} {
 		check(t, os.WriteFile(root+path, []byte(text), 0o600))
@@ -107,7 +108,7 @@ func (h *plugHost) expect(line string, code int, said ...string) {
 // awaitEvent waits for a line of HOTPLUG_LOG_FILE about a disk.
 func (h *plugHost) awaitEvent(d *loopdisk.Disk, part string) {
 	h.t.Helper()
-	eventually.Succeeds(h.t, plugTime, func() error {
+	eventually.Succeeds(h.t, plugTimeout, func() error {
 		text, err := os.ReadFile(h.root + "/events")
 		for line := range strings.Lines(string(text)) {
 			if strings.Contains(strings.ReplaceAll(line, "\n", " "), "disk="+d.Device+" ") && strings.Contains(line, part) {
@@ -122,7 +123,7 @@ func (h *plugHost) awaitEvent(d *loopdisk.Disk, part string) {
 // written to, and no line in the list of its servers.
 func (h *plugHost) awaitReleased() {
 	h.t.Helper()
-	eventually.Succeeds(h.t, plugTime, func() error {
+	eventually.Succeeds(h.t, plugTimeout, func() error {
 		if left, err := os.ReadDir(h.mounts); err != nil || len(left) > 0 {
 			return errors.Join(err, h.checkBarred(left))
 		}
@@ -152,7 +153,7 @@ func (h *plugHost) checkBarred(points []os.DirEntry) error {
 // awaitServer waits for a chunk server of tier 1 that is active on a host.
 func awaitServer(t *testing.T, c *cluster.Cluster, host string) (found views.CS) {
 	t.Helper()
-	eventually.State(t, c, plugTime, "a chunk server on "+host, func(s views.Status) bool {
+	eventually.State(t, c, plugTimeout, "a chunk server on "+host, func(s views.Status) bool {
 		return slices.ContainsFunc(s.CS, func(server views.CS) bool {
 			found = server
 			return server.Host == host && server.Status == "active" && server.Tier == 1
@@ -222,7 +223,7 @@ func TestADiskIsPluggedPulledReturnedAndMovedWithItsData(t *testing.T) {
 	disk.Plug(one.bay)
 	first := awaitServer(t, c, "one")
 	verify := fillServer(ctx, t, c, "v")
-	eventually.State(t, c, plugTime, "the replica on the new disk", func(s views.Status) bool { return s.CS[0].Replicas == 0 && s.CS[1].Replicas == 1 })
+	eventually.State(t, c, plugTimeout, "the replica on the new disk", func(s views.Status) bool { return s.CS[0].Replicas == 0 && s.CS[1].Replicas == 1 })
 
 	stop := writeMeanwhile(ctx, t, c)
 	disk.Pull()

@@ -99,7 +99,7 @@ func TestAlertsNameConditionsThatExist(t *testing.T) {
 	}
 }
 
-// A trouble begins after 10 minutes and is mended two hours later. Series have a value a minute.
+// A trouble begins after 10 minutes and is repaired two hours later. Series have a value a minute.
 const (
 	flag     = "0x9 1x119 0x170" // a gauge that is 1 meanwhile
 	down     = "1x9 0x119 1x170"
@@ -109,11 +109,12 @@ const (
 
 // troubles has, for each alert, series that raise it and no other.
 var troubles = map[string]map[string]string{
-	"PstorageNoLeader":           {`pstorage_mds_leader{}`: down, `up{}`: "1x300"},
-	"PstorageFailure":            {`pstorage_mds_conditions{condition="chunks-offline", severity="failure"}`: present},
-	"PstorageRequestsWait":       {`pstorage_mds_conditions{condition="no-room", severity="blocked"}`: present},
-	"PstorageDataLost":           {`pstorage_mds_scrub_lost_blocks_total{}`: counting},
-	"PstorageCopiesMissing":      {`pstorage_mds_chunks{health="degraded"}`: flag, `pstorage_mds_conditions{condition="chunks-degraded", severity="degraded"}`: present},
+	"PstorageNoLeader":     {`pstorage_mds_leader{}`: down, `up{}`: "1x300"},
+	"PstorageFailure":      {`pstorage_mds_conditions{condition="chunks-offline", severity="failure"}`: present},
+	"PstorageRequestsWait": {`pstorage_mds_conditions{condition="no-room", severity="blocked"}`: present},
+	"PstorageDataLost":     {`pstorage_mds_scrub_lost_blocks_total{}`: counting},
+	"PstorageCopiesMissing": {`pstorage_mds_chunks{health="degraded"}`: flag,
+		`pstorage_mds_conditions{condition="chunks-degraded", severity="degraded"}`: present},
 	"PstorageNeedsAttention":     {`pstorage_mds_conditions{condition="authority-expires", severity="warning"}`: present},
 	"PstorageChunkServerDown":    {`pstorage_mds_chunk_server_up{cs="1025"}`: down},
 	"PstorageMetadataServerDown": {`pstorage_mds_metadata_server_up{mds="2"}`: down},
@@ -122,14 +123,15 @@ var troubles = map[string]map[string]string{
 	"PstorageDiskErrors":         {`pstorage_cs_disk_errors_total{cs="1025"}`: "0x300", `pstorage_cs_bad_blocks_total{cs="1025"}`: counting},
 	"PstorageDiskSlow":           {`pstorage_disk_slow{}`: flag},
 	"PstorageSpaceLow":           {`pstorage_mds_conditions{condition="room-scarce", severity="warning"}`: present},
-	"PstorageSpaceRunsOut":       {`pstorage_mds_space_bytes{kind="allocatable"}`: "3000x9 3000-2x119 9000x170", `pstorage_mds_space_bytes{kind="allocatable_total"}`: "10000x300"},
-	"PstorageChunkServerFull":    {`pstorage_cs_space_bytes{kind="free"}`: down, `pstorage_cs_space_bytes{kind="total"}`: "2x300"},
-	"PstorageRequestsFail":       {`pstorage_volume_errors_total{volume="v"}`: counting},
-	"PstorageRequestsSlow":       {`pstorage_mds_client_latency_seconds{}`: flag},
-	"PstorageReadCacheDown":      {`pstorage_read_cache_up{}`: down},
-	"PstorageResourceNotServed":  {`pstorage_mds_ha_resources{state="broken"}`: flag, `pstorage_mds_ha_resources{state="active"}`: down},
-	"PstorageFailover":           {`pstorage_mds_ha_decisions_total{reason="node-silent"}`: counting},
-	"PstorageNodeSilent":         {`pstorage_mds_ha_nodes{state="silent"}`: flag},
+	"PstorageSpaceRunsOut": {`pstorage_mds_space_bytes{kind="allocatable"}`: "3000x9 3000-2x119 9000x170",
+		`pstorage_mds_space_bytes{kind="allocatable_total"}`: "10000x300"},
+	"PstorageChunkServerFull":   {`pstorage_cs_space_bytes{kind="free"}`: down, `pstorage_cs_space_bytes{kind="total"}`: "2x300"},
+	"PstorageRequestsFail":      {`pstorage_volume_errors_total{volume="v"}`: counting},
+	"PstorageRequestsSlow":      {`pstorage_mds_client_latency_seconds{}`: flag},
+	"PstorageReadCacheDown":     {`pstorage_read_cache_up{}`: down},
+	"PstorageResourceNotServed": {`pstorage_mds_ha_resources{state="broken"}`: flag, `pstorage_mds_ha_resources{state="active"}`: down},
+	"PstorageFailover":          {`pstorage_mds_ha_decisions_total{reason="node-silent"}`: counting},
+	"PstorageNodeSilent":        {`pstorage_mds_ha_nodes{state="silent"}`: flag},
 }
 
 // maintenance is a host that is drained and restarted within eight minutes, with a new leader.

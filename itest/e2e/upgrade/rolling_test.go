@@ -11,8 +11,8 @@ import (
 
 const (
 	// loadBytes is how much fio writes and verifies in each round.
-	loadBytes = 32 * mib
-	wholeTime = 2 * time.Minute
+	loadBytes    = 32 * mib
+	wholeTimeout = 2 * time.Minute
 )
 
 // A running cluster of the release is upgraded daemon by daemon, while fio writes and verifies: no
@@ -66,7 +66,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 		}
 		for i := range c.CS {
 			u.replace(c.CS[i], func() error { return c.StartCS(ctx, i) })
-			u.must(c.WaitWhole(ctx, wholeTime))
+			u.must(c.WaitWhole(ctx, wholeTimeout))
 		}
 	})
 	u.replace(c.Targets, func() error { return c.StartTargets(ctx) }) // its clients have to reconnect

@@ -27,8 +27,8 @@ import (
 
 const (
 	// patience is how long a step waits. It is for a machine that has much else to do.
-	patience  = 90 * time.Second
-	pollEvery = 50 * time.Millisecond
+	patience     = 90 * time.Second
+	pollInterval = 50 * time.Millisecond
 	// elementKey is the name under which WebDriver gives the id of an element.
 	elementKey = "element-6066-11e4-a52e-4f735466cecf"
 )
@@ -62,13 +62,15 @@ func Start(ctx context.Context, dir string, lenient bool) (*Browser, error) {
 	if err := b.startDriver(); err != nil {
 		return nil, err
 	}
-	flags := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
+	flags := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
+		"--disable-background-networking", "--disable-component-update", "--disable-sync",
 		"--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars", "--remote-debugging-pipe", "--user-data-dir=" + filepath.Join(dir, "profile")}
 	if os.Geteuid() == 0 {
 		flags = append(flags, "--no-sandbox") // it does not start as root otherwise
 	}
 	var made struct{ SessionID string }
-	wanted := object{"acceptInsecureCerts": lenient, "goog:loggingPrefs": object{"browser": "SEVERE"}, "goog:chromeOptions": object{"binary": chromium, "args": flags}}
+	wanted := object{"acceptInsecureCerts": lenient, "goog:loggingPrefs": object{"browser": "SEVERE"},
+		"goog:chromeOptions": object{"binary": chromium, "args": flags}}
 	if err := b.call("", object{"capabilities": object{"alwaysMatch": wanted}}, &made); err != nil {
 		b.Close()
 		return nil, err
@@ -144,7 +146,7 @@ func (b *Browser) do(path string, in, out any) {
 
 // until repeats a step until it succeeds. Its error has the text of the page.
 func (b *Browser) until(what string, step func() error) {
-	for end := time.Now().Add(patience); b.err == nil; time.Sleep(pollEvery) {
+	for end := time.Now().Add(patience); b.err == nil; time.Sleep(pollInterval) {
 		err := step()
 		if err == nil {
 			return
@@ -180,7 +182,8 @@ func (b *Browser) See(text string) { b.SeeIn("body", text) }
 func (b *Browser) SeeIn(selector, text string) {
 	b.until(fmt.Sprintf("see %q in %s", text, selector), func() error {
 		var shown bool
-		err := b.call("/execute/sync", object{"script": "return !!document.querySelector(arguments[0])?.innerText.includes(arguments[1])", "args": []string{selector, text}}, &shown)
+		err := b.call("/execute/sync",
+			object{"script": "return !!document.querySelector(arguments[0])?.innerText.includes(arguments[1])", "args": []string{selector, text}}, &shown)
 		if err == nil && !shown {
 			return errors.New("it is not there")
 		}
@@ -212,7 +215,8 @@ func (b *Browser) Click(text string) {
 
 // Fill types into the field whose label begins with a text, in place of what it has.
 func (b *Browser) Fill(label, keys string) {
-	const find = `return [...document.querySelectorAll('input, select')].find(e => (e.ariaLabel ?? e.labels?.[0]?.innerText ?? '').startsWith(arguments[0])) ?? null`
+	const find = `return [...document.querySelectorAll('input, select')].find(e => (e.ariaLabel ` +
+		`?? e.labels?.[0]?.innerText ?? '').startsWith(arguments[0])) ?? null`
 	b.onElement("clear", find, label, "/clear", object{})
 	b.onElement("fill", find, label, "/value", object{"text": keys})
 }

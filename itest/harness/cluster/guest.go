@@ -48,7 +48,7 @@ func (g *Guest) Boot(ctx context.Context, enter ...string) (err error) {
 // boot starts a guest that keeps its files in a folder, and waits until it is ready. An error has
 // the output of the guest's console.
 func (p *Process) boot(ctx context.Context, dir string) error {
-	p.startTime = bootTime
+	p.startTimeout = bootTimeout
 	if err := p.begin(ctx); err != nil {
 		console, _ := os.ReadFile(filepath.Join(dir, "console"))
 		return fmt.Errorf("%w\n%s", err, console)

@@ -28,11 +28,11 @@ import (
 )
 
 const (
-	// readyTime is how long a daemon may take until it is ready: checking many chunks takes time.
-	readyTime = 60 * time.Second
-	// stopTime is how long a daemon may take to end after SIGTERM. Then Stop kills it and returns
+	// readyTimeout is how long a daemon may take until it is ready: checking many chunks takes time.
+	readyTimeout = 60 * time.Second
+	// stopTimeout is how long a daemon may take to end after SIGTERM. Then Stop kills it and returns
 	// an error.
-	stopTime = time.Minute
+	stopTimeout = time.Minute
 )
 
 // Process is a running daemon.
@@ -40,13 +40,13 @@ type Process struct {
 	Name string
 	Ways []string // the lines it printed before "ready"
 
-	metrics   string // address of its metrics page, or empty
-	command   *exec.Cmd
-	startTime time.Duration     // how long it may take to get ready
-	heard     func(line string) // called with each line after "ready", unless nil
-	done      chan struct{}     // closed when the process has ended
-	err       error             // from Wait; valid after done
-	log       *os.File
+	metrics      string // address of its metrics page, or empty
+	command      *exec.Cmd
+	startTimeout time.Duration     // how long it may take to get ready
+	onLine       func(line string) // called with each line after "ready", unless nil
+	done         chan struct{}     // closed when the process has ended
+	err          error             // from Wait; valid after done
+	log          *os.File
 }
 
 // Start runs a command and waits until it is ready. Its log goes to logPath.
@@ -63,7 +63,7 @@ func prepare(name, logPath string, env []string, command ...string) (*Process, e
 	if err != nil {
 		return nil, err
 	}
-	p := &Process{Name: name, log: log, startTime: readyTime, done: make(chan struct{}), command: exec.Command(command[0], command[1:]...)}
+	p := &Process{Name: name, log: log, startTimeout: readyTimeout, done: make(chan struct{}), command: exec.Command(command[0], command[1:]...)}
 	// The state of a test's cluster must not depend on the health of this machine's disks.
 	p.command.Env = append(append(os.Environ(), "PSTORAGE_SMARTCTL=off"), env...)
 	p.command.Stderr = log
@@ -97,8 +97,8 @@ func (p *Process) read(out io.Reader, ready chan<- bool) {
 	}
 	for lines.Scan() {
 		fmt.Fprintln(p.log, lines.Text())
-		if p.heard != nil {
-			p.heard(lines.Text())
+		if p.onLine != nil {
+			p.onLine(lines.Text())
 		}
 	}
 	p.err = p.command.Wait()
@@ -107,7 +107,7 @@ func (p *Process) read(out io.Reader, ready chan<- bool) {
 }
 
 func (p *Process) waitReady(ctx context.Context, ready <-chan bool) error {
-	ctx, cancel := context.WithTimeout(ctx, p.startTime)
+	ctx, cancel := context.WithTimeout(ctx, p.startTimeout)
 	defer cancel()
 	select {
 	case <-ready:
@@ -131,7 +131,7 @@ func (p *Process) Pause() error {
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	for end := time.Now().Add(stopTime); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(stopTimeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if stopped, err := p.standsStill(); stopped || err != nil {
 			return err
 		}
@@ -178,13 +178,13 @@ func (p *Process) Stop() (took time.Duration, err error) {
 // Wait waits for the end of a process that was told to end.
 func (p *Process) Wait() (took time.Duration, err error) {
 	began := time.Now()
-	timer := time.NewTimer(stopTime)
+	timer := time.NewTimer(stopTimeout)
 	defer timer.Stop()
 	select {
 	case <-p.done:
 	case <-timer.C:
 		p.Kill()
-		return time.Since(began), fmt.Errorf("%s had to be killed after %v\n%s", p.Name, stopTime, p.logTail())
+		return time.Since(began), fmt.Errorf("%s had to be killed after %v\n%s", p.Name, stopTimeout, p.logTail())
 	}
 	if p.err != nil {
 		return time.Since(began), fmt.Errorf("%s: %w\n%s", p.Name, p.err, p.logTail())

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// bootTime is how long a guest may take to boot: all of its instructions are emulated, perhaps
+	// bootTimeout is how long a guest may take to boot: all of its instructions are emulated, perhaps
 	// with another guest on the same machine.
-	bootTime = 4 * time.Minute
+	bootTimeout = 4 * time.Minute
 	// answerMark begins the line that follows a command's output and has its exit code
 	// (itest/acceptance/guest/vm-shell.sh).
 	answerMark = "=> "
@@ -49,7 +49,7 @@ func BootShell(ctx context.Context, enter []string, scripts, dir, script string,
 		return nil, err
 	}
 	s := &Shell{Process: p, answers: make(chan answer, 1)}
-	p.heard = s.hear
+	p.onLine = s.hear
 	if s.in, err = p.command.StdinPipe(); err != nil {
 		return nil, err
 	}

@@ -56,8 +56,8 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	return 0, errors.New("no metadata server leads")
 }
 
-// pollEvery is the interval at which the cluster's state is polled.
-const pollEvery = 200 * time.Millisecond
+// pollInterval is the interval at which the cluster's state is polled.
+const pollInterval = 200 * time.Millisecond
 
 // WaitWhole waits until every chunk has all of its replicas, every chunk server is up, and no
 // replica is unverified.
@@ -85,7 +85,7 @@ func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Contex
 		case ctx.Err() == nil:
 			lacks = err
 		}
-		if retry.Sleep(ctx, pollEvery) != nil {
+		if retry.Sleep(ctx, pollInterval) != nil {
 			return fmt.Errorf("not whole after %v: %w", time.Since(began).Round(time.Second), lacks)
 		}
 	}
@@ -95,7 +95,8 @@ func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Contex
 func lack(state views.Status) error {
 	var lacks []string
 	if n := state.Chunks; n.Degraded+n.Blocked+n.Offline+n.Replicating > 0 {
-		lacks = append(lacks, fmt.Sprintf("of %d chunks %d are degraded, %d blocked, %d offline, %d replicating", n.Total, n.Degraded, n.Blocked, n.Offline, n.Replicating))
+		lacks = append(lacks, fmt.Sprintf("of %d chunks %d are degraded, %d blocked, %d offline, %d replicating",
+			n.Total, n.Degraded, n.Blocked, n.Offline, n.Replicating))
 	}
 	for _, s := range state.CS {
 		if s.Status != "active" || s.Unverified > 0 {

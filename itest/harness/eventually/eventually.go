@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	pause    = 100 * time.Millisecond // between two attempts
-	testTime = 4 * time.Minute
+	pause       = 100 * time.Millisecond // between two attempts
+	testTimeout = 4 * time.Minute
 )
 
 // Context returns a context that ends with the test, or earlier if something hangs.
 func Context(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), testTime)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

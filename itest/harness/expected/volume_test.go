@@ -29,14 +29,14 @@ func (c catalog) Open(context.Context, string) (block.Device, block.VolumeInfo, 
 // forgetful is a device that acknowledges some writes without doing them.
 type forgetful struct {
 	*block.Memory
-	every, count atomic.Int64
+	period, count atomic.Int64
 }
 
 func (f *forgetful) Close() error { return nil }
 
 func (f *forgetful) Submit(batch []*block.Request) {
 	for _, r := range batch {
-		if every := f.every.Load(); every > 0 && r.Op == block.Write && f.count.Add(1)%every == 0 {
+		if period := f.period.Load(); period > 0 && r.Op == block.Write && f.count.Add(1)%period == 0 {
 			r.Err = nil
 			r.Done.Complete([]*block.Request{r})
 			continue
@@ -89,9 +89,9 @@ func TestLostWriteIsFound(t *testing.T) {
 	if err := v.Run(client, 100, nil); err != nil {
 		t.Fatal(err)
 	}
-	device.every.Store(20)
+	device.period.Store(20)
 	err := v.Run(client, 60, nil)
-	device.every.Store(0)
+	device.period.Store(0)
 	if err == nil {
 		err = v.Verify(client)
 	}

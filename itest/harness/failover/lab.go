@@ -31,9 +31,9 @@ const (
 
 	targetName = "moved"
 	targetSize = "64M"
-	// commandTime bounds each command of an administrator.
-	commandTime = "60s"
-	lookPause   = 100 * time.Millisecond
+	// commandTimeout bounds each command of an administrator.
+	commandTimeout = "60s"
+	lookPause      = 100 * time.Millisecond
 )
 
 // Lab is a cluster on hosts that take part in high availability, and serve one target.
@@ -116,7 +116,7 @@ func (l *Lab) createTarget(ctx context.Context) error {
 	for _, command := range [][]string{
 		{"iscsi", "create", "-n", targetName, "-a", Address, "-a", SecondAddress},
 		{"iscsi", "lun-add", "-t", targetName, "-l", strconv.Itoa(LUN), "-s", targetSize},
-		{"iscsi", "start", "-t", targetName, "--wait", commandTime},
+		{"iscsi", "start", "-t", targetName, "--wait", commandTimeout},
 	} {
 		if _, err := l.Nodes[0].Run(ctx, command...); err != nil {
 			return err
@@ -168,15 +168,15 @@ func (l *Lab) Ready(ctx context.Context) error {
 	if _, err := l.Served(ctx); err != nil {
 		return err
 	}
-	return l.WaitWhole(ctx, readyTime)
+	return l.WaitWhole(ctx, readyTimeout)
 }
 
-// readyTime is how long it may take until everything is as it was before a fault.
-const readyTime = 2 * time.Minute
+// readyTimeout is how long it may take until everything is as it was before a fault.
+const readyTimeout = 2 * time.Minute
 
 // await asks for the state until it is as wanted.
 func (l *Lab) await(ctx context.Context, wanted func(views.HA) (*Node, error)) (*Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, readyTime)
+	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for {
 		state, err := l.haState(ctx)
@@ -187,7 +187,7 @@ func (l *Lab) await(ctx context.Context, wanted func(views.HA) (*Node, error)) (
 			}
 		}
 		if retry.Sleep(ctx, lookPause) != nil {
-			return nil, fmt.Errorf("after %v: %w", readyTime, err)
+			return nil, fmt.Errorf("after %v: %w", readyTimeout, err)
 		}
 	}
 }

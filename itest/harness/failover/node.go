@@ -51,7 +51,7 @@ func (n *Node) Serve(ctx context.Context) (err error) {
 
 // Run runs a pstorage command on the host.
 func (n *Node) Run(ctx context.Context, args ...string) (string, error) {
-	return n.lab.RunAt(ctx, n.own(), append([]string{"-b", n.lab.servers, "--timeout", commandTime}, args...)...)
+	return n.lab.RunAt(ctx, n.own(), append([]string{"-b", n.lab.servers, "--timeout", commandTimeout}, args...)...)
 }
 
 // Crash kills the target daemon.

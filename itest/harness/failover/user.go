@@ -19,17 +19,17 @@ const (
 	sectors    = blockBytes / 512
 	// blocks are written in turn.
 	blocks = 1024
-	// loginTime is after what time an initiator gives up a login and tries again.
-	loginTime = 500 * time.Millisecond
+	// loginTimeout is after what time an initiator gives up a login and tries again.
+	loginTimeout = 500 * time.Millisecond
 	// requestPause is the pause between two requests, which leaves the processors to what is measured.
 	requestPause = 5 * time.Millisecond
 	// loginPause is the pause between two logins.
 	loginPause = 10 * time.Millisecond
-	// resetTime is how long a request may wait on one connection. The initiator sends nothing
+	// resetTimeout is how long a request may wait on one connection. The initiator sends nothing
 	// meanwhile, so the next host has to reset it.
-	resetTime = 30 * time.Second
-	// requestTime is when a request counts as failed, whatever the reason.
-	requestTime = time.Minute
+	resetTimeout = 30 * time.Second
+	// requestTimeout is when a request counts as failed, whatever the reason.
+	requestTimeout = time.Minute
 	// notable is the shortest wait that is kept.
 	notable = 20 * time.Millisecond
 	// steady is how many requests are made before everything counts as working.
@@ -136,8 +136,8 @@ func (u *User) request(n int64, began time.Time) error {
 			return err // an error that a guest would see
 		case errors.Is(err, os.ErrDeadlineExceeded) && u.session != nil:
 			return fmt.Errorf("the initiator does not learn that its connection is gone: %w", err)
-		case time.Since(began) > requestTime:
-			return fmt.Errorf("no answer for %v: %w", requestTime, err)
+		case time.Since(began) > requestTimeout:
+			return fmt.Errorf("no answer for %v: %w", requestTimeout, err)
 		}
 		if !errors.Is(err, iscsi.ErrBusy) {
 			u.leave()
@@ -159,7 +159,7 @@ func (u *User) attempt(lba uint64, data []byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if err := u.session.SetDeadline(time.Now().Add(resetTime)); err != nil {
+	if err := u.session.SetDeadline(time.Now().Add(resetTimeout)); err != nil {
 		return nil, err
 	}
 	if _, err := u.session.Do(LUN, iscsi.Write16(lba, sectors), data, 0); err != nil {
@@ -175,7 +175,7 @@ func (u *User) login() (err error) {
 
 // login opens a session with the target. It is nil if there is an error.
 func (l *Lab) login(initiator string) (s *iscsi.Session, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), loginTime)
+	ctx, cancel := context.WithTimeout(context.Background(), loginTimeout)
 	defer cancel()
 	err = l.connect(func() (err error) {
 		s, err = iscsi.Login(ctx, Address+":3260", iscsi.Options{Initiator: initiator, Target: Target})

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// askEvery is the pause between two questions. Two hosts that have the address at the same time
-	// for longer than that are seen.
-	askEvery = 5 * time.Millisecond
+	// queryInterval is the pause between two questions. Two hosts that have the address at the same
+	// time for longer than that are seen.
+	queryInterval = 5 * time.Millisecond
 	// latest is how long the last answers may take.
 	latest = 200 * time.Millisecond
 
@@ -55,7 +55,7 @@ func (l *Lab) WatchAddress() (*Watch, error) {
 		if w.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, protocol); err != nil {
 			return err
 		}
-		timeout := unix.NsecToTimeval(askEvery.Nanoseconds())
+		timeout := unix.NsecToTimeval(queryInterval.Nanoseconds())
 		return errors.Join(unix.Bind(w.fd, &unix.SockaddrLinklayer{Protocol: protocol, Ifindex: card.Index}),
 			unix.SetsockoptTimeval(w.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout))
 	})
@@ -83,7 +83,7 @@ func (w *Watch) run(mac net.HardwareAddr) {
 			}
 		default:
 		}
-		if now := time.Now(); end.IsZero() && now.Sub(last) >= askEvery {
+		if now := time.Now(); end.IsZero() && now.Sub(last) >= queryInterval {
 			last = now
 			number++
 			if _, err := unix.Write(w.fd, question(mac, number)); err != nil && w.err == nil {

@@ -27,8 +27,9 @@ type Injected struct {
 	At, End time.Time // End: when the next one began
 }
 
-// undoTime is how long undoing a fault may take, as a daemon checks its chunks before it is ready.
-const undoTime = 30 * time.Second
+// undoTimeout is how long undoing a fault may take, as a daemon checks its chunks before it is
+// ready.
+const undoTimeout = 30 * time.Second
 
 // Inject injects one fault after the other, and undoes each, until the time is over or stop is
 // closed.
@@ -68,7 +69,7 @@ func (l *Lab) inject(ctx context.Context, p Plan, kind Kind, dice func(int) int)
 	}
 	err = kind.do(ctx, l, v)
 	_ = retry.Sleep(ctx, p.Hold) // if the context ends, the fault is undone sooner
-	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTime)
+	undo, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	if err = errors.Join(err, kind.undo(undo, l, v)); err != nil {
 		return s, fmt.Errorf("%s: %s: %w", kind.Name, v.name(), err)

@@ -30,8 +30,8 @@ var ErrUnable = errors.New("network namespaces cannot be made here (they need ro
 // maxHosts is the number of addresses.
 const maxHosts = 200
 
-// commandTime bounds each call of ip, nft and tc.
-const commandTime = 10 * time.Second
+// commandTimeout bounds each call of ip, nft and tc.
+const commandTimeout = 10 * time.Second
 
 // Net is a number of hosts on a switch.
 type Net struct {
@@ -142,7 +142,7 @@ func (s space) Do(f func() error) error {
 
 // run runs a command in the namespace.
 func (s space) run(command ...string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), commandTime)
+	ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 	defer cancel()
 	line := append(s.Enter(), command...)
 	if out, err := exec.CommandContext(ctx, line[0], line[1:]...).CombinedOutput(); err != nil {

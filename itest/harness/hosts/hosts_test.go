@@ -60,15 +60,15 @@ func arrives(t *testing.T, from, to *net.UDPConn, expected bool) bool {
 		if _, err := from.WriteTo(binary.BigEndian.AppendUint64(nil, datagrams), to.LocalAddr()); err != nil {
 			t.Fatal(err)
 		}
-		if heard(t, to, first) {
+		if received(t, to, first) {
 			return true
 		}
 	}
 	return false
 }
 
-// heard reports whether a datagram arrives soon. It ignores those of earlier calls.
-func heard(t *testing.T, to *net.UDPConn, first uint64) bool {
+// received reports whether a datagram arrives soon. It ignores those of earlier calls.
+func received(t *testing.T, to *net.UDPConn, first uint64) bool {
 	t.Helper()
 	var got [8]byte
 	if err := to.SetReadDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {

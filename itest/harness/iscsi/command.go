@@ -122,13 +122,13 @@ func (s *Session) Do(lun int, cdb []byte, out []byte, room int) ([]byte, error) 
 const (
 	statusBusy     = 8
 	statusReserved = 0x18
-	busyTime       = time.Minute
+	busyTimeout    = time.Minute
 )
 
 // DoWhenReady runs a command, and repeats it while the LUN is busy because its volume is being
 // opened.
 func (s *Session) DoWhenReady(lun int, cdb []byte, out []byte, room int) ([]byte, error) {
-	for limit := time.Now().Add(busyTime); ; time.Sleep(100 * time.Millisecond) {
+	for limit := time.Now().Add(busyTimeout); ; time.Sleep(100 * time.Millisecond) {
 		data, err := s.Do(lun, cdb, out, room)
 		if !errors.Is(err, ErrBusy) || time.Now().After(limit) {
 			return data, err

@@ -13,9 +13,9 @@ import (
 
 // Exercise does the same with two files, chosen at random: one of the file system under test, and
 // one of a file system that is known to work. It fails at the first difference. All lengths and
-// offsets occur, up to most bytes. The files need not exist.
-func Exercise(seed uint64, tested, known string, most int64, steps int) (err error) {
-	e := exercise{random: rand.New(rand.NewPCG(seed, 0)), most: most}
+// offsets occur, up to limit bytes. The files need not exist.
+func Exercise(seed uint64, tested, known string, limit int64, steps int) (err error) {
+	e := exercise{random: rand.New(rand.NewPCG(seed, 0)), limit: limit}
 	for i, path := range []string{tested, known} {
 		if e.files[i], err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 			return err
@@ -27,19 +27,19 @@ func Exercise(seed uint64, tested, known string, most int64, steps int) (err err
 			return fmt.Errorf("seed %d, step %d: %w", seed, step, err)
 		}
 	}
-	return e.compare(0, int(most))
+	return e.compare(0, int(limit))
 }
 
 type exercise struct {
 	random *rand.Rand
 	files  [2]*os.File // the one under test first
-	most   int64
+	limit  int64
 }
 
 // step does one thing.
 func (e *exercise) step() error {
-	offset := e.random.Int64N(e.most)
-	length := 1 + e.random.Int64N(min(e.most-offset, 1<<(4+e.random.IntN(14))))
+	offset := e.random.Int64N(e.limit)
+	length := 1 + e.random.Int64N(min(e.limit-offset, 1<<(4+e.random.IntN(14))))
 	if e.random.IntN(3) == 0 {
 		offset, length = offset&^4095, (length+4095)&^4095
 	}

@@ -99,7 +99,7 @@ func (c *Client) Flush() error { return c.Do(&Op{Command: CmdFlush}) }
 func (c *Client) Close() error {
 	var bye [requestSize]byte
 	putRequest(bye[:], CmdDisconnect, 0, 0, 0, 0)
-	if err := c.conn.SetWriteDeadline(time.Now().Add(closeTime)); err != nil { // this also ends the sending of a request
+	if err := c.conn.SetWriteDeadline(time.Now().Add(closeTimeout)); err != nil { // this also ends the sending of a request
 		return errors.Join(err, c.hangUp())
 	}
 	c.mu.Lock()
@@ -116,8 +116,8 @@ func (c *Client) hangUp() error {
 	return nil
 }
 
-// closeTime is how long Close waits for a server that does not read.
-const closeTime = time.Second
+// closeTimeout is how long Close waits for a server that does not read.
+const closeTimeout = time.Second
 
 // receive reads replies until the connection ends, and then fails all pending requests.
 func (c *Client) receive() {

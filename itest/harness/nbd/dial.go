@@ -47,9 +47,9 @@ const (
 )
 
 const (
-	dialTime      = 10 * time.Second
-	negotiateTime = 60 * time.Second // the volume may have to be recovered first
-	maxReplyData  = 1 << 16
+	dialTimeout      = 10 * time.Second
+	negotiateTimeout = 60 * time.Second // the volume may have to be recovered first
+	maxReplyData     = 1 << 16
 )
 
 // Export is what the server has said about an NBD export.
@@ -64,7 +64,7 @@ func Dial(uri string) (net.Conn, Export, error) {
 	if err != nil {
 		return nil, Export{}, err
 	}
-	conn, err := net.DialTimeout(network, address, dialTime)
+	conn, err := net.DialTimeout(network, address, dialTimeout)
 	if err != nil {
 		return nil, Export{}, err
 	}
@@ -92,7 +92,7 @@ func parse(uri string) (network, address, name string, err error) {
 }
 
 func negotiate(conn net.Conn, name string) (Export, error) {
-	if err := conn.SetDeadline(time.Now().Add(negotiateTime)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(negotiateTimeout)); err != nil {
 		return Export{}, err
 	}
 	var greeting [18]byte

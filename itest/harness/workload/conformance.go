@@ -22,8 +22,8 @@ func (c Conformance) String() string {
 	return fmt.Sprintf("%d passed, %d failed, %d skipped, %d crashed or timed out", c.Passed, c.Failed, c.Skipped, c.Crashed)
 }
 
-// testTime returns how long a test may take. One of them sleeps for a minute.
-func testTime(test string) time.Duration {
+// testTimeout returns how long a test may take. One of them sleeps for a minute.
+func testTimeout(test string) time.Duration {
 	if test == "ALL.Sanitize.Reset" {
 		return 150 * time.Second
 	}
@@ -71,7 +71,7 @@ func RunConformance(ctx context.Context, c *Conformance, paths, tests []string, 
 }
 
 func runConformanceTest(ctx context.Context, paths []string, test string) (out, status string) {
-	ctx, cancel := context.WithTimeout(ctx, testTime(test))
+	ctx, cancel := context.WithTimeout(ctx, testTimeout(test))
 	defer cancel()
 	args := append([]string{"-d", "-S", "-n", "-t", test}, paths...)
 	command := exec.CommandContext(ctx, "iscsi-test-cu", args...)

@@ -45,7 +45,8 @@ func Identical(ctx context.Context, binary string, dirs []string, wanted int) (f
 		}
 	}
 	if sort.Strings(wrong); len(wrong) > 0 {
-		return found, fmt.Errorf("%d of %d chunks have replicas that differ, or too few of them:\n%s", len(wrong), len(replicas), strings.Join(wrong[:min(len(wrong), 10)], "\n"))
+		return found, fmt.Errorf("%d of %d chunks have replicas that differ, or too few of them:\n%s",
+			len(wrong), len(replicas), strings.Join(wrong[:min(len(wrong), 10)], "\n"))
 	}
 	return found, nil
 }
@@ -86,14 +87,14 @@ func sumsOf(ctx context.Context, binary, dir string) (sums []store.LayerSum, err
 // StopIdentical waits until the cluster is whole, stops it, front ends first, and compares its
 // replicas.
 func StopIdentical(ctx context.Context, c *cluster.Cluster, wanted int) (found Compared, err error) {
-	if err := c.WaitWhole(ctx, wholeTime); err != nil {
+	if err := c.WaitWhole(ctx, wholeTimeout); err != nil {
 		return found, err
 	}
 	if _, err := c.Targets.Stop(); err != nil {
 		return found, err
 	}
 	// Only the closing of a volume may have shown that a server had failed.
-	if err := c.WaitWhole(ctx, wholeTime); err != nil {
+	if err := c.WaitWhole(ctx, wholeTimeout); err != nil {
 		return found, err
 	}
 	dirs := make([]string, len(c.CS))

@@ -46,7 +46,8 @@ func PowerCut(ctx context.Context, binary, scripts, dir string, rounds int, seed
 		if err := cutOnce(ctx, guest, "nbd://"+address+"/v", model, pause, report); err != nil {
 			return found, fmt.Errorf("round %d, cut after %v: %w", round+1, pause, err)
 		}
-		report(fmt.Sprintf("round %d: power cut after %v, %d writes (%d MiB) so far, %d sectors not flushed", round+1, pause, model.Writes, model.Bytes>>20, model.Unflushed()))
+		report(fmt.Sprintf("round %d: power cut after %v, %d writes (%d MiB) so far, %d sectors not flushed",
+			round+1, pause, model.Writes, model.Bytes>>20, model.Unflushed()))
 	}
 	return afterCuts(ctx, binary, dir, guest.Disk, model)
 }
@@ -90,7 +91,7 @@ func afterCuts(ctx context.Context, binary, dir, disk string, model *expected.Vo
 	if err != nil {
 		return found, err
 	}
-	err = errors.Join(finalCheck(ctx, u, model), u.WaitWhole(ctx, wholeTime))
+	err = errors.Join(finalCheck(ctx, u, model), u.WaitWhole(ctx, wholeTimeout))
 	if _, stopErr := u.Stop(); err != nil || stopErr != nil {
 		return found, errors.Join(err, stopErr)
 	}

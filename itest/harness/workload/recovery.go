@@ -46,7 +46,8 @@ func (r Recovered) OfCopy(synced bool) float64 {
 func (r Recovered) Left() float64 { return r.Beside / r.Alone }
 
 func (r Recovered) String() string {
-	return fmt.Sprintf("%s recovered at %.0f MB/s; cp %.0f MB/s (%.0f %% of it), with a sync %.0f MB/s (%.0f %%); 4 KiB writes %.0f/s alone, %.0f/s beside a recovery at %.0f MB/s (%.0f %% left), the slowest %v and %v",
+	return fmt.Sprintf("%s recovered at %.0f MB/s; cp %.0f MB/s (%.0f %% of it), with a sync %.0f MB/s (%.0f %%); "+
+		"4 KiB writes %.0f/s alone, %.0f/s beside a recovery at %.0f MB/s (%.0f %% left), the slowest %v and %v",
 		size.Format(uint64(r.Bytes)), r.rate(r.Took), r.rate(r.Copy), 100*r.OfCopy(false), r.rate(r.Synced), 100*r.OfCopy(true),
 		r.Alone, r.Beside, r.rate(r.TookBeside), 100*r.Left(), r.LongestAlone.Round(time.Millisecond), r.LongestBeside.Round(time.Millisecond))
 }
@@ -60,8 +61,8 @@ const (
 	userBytes = 256 << 20
 	userDepth = 16
 	aloneTime = 5 * time.Second
-	// recoveryTime bounds each recovery.
-	recoveryTime = 10 * time.Minute
+	// recoveryTimeout bounds each recovery.
+	recoveryTimeout = 10 * time.Minute
 	// look is the interval at which the progress is checked. It reads metrics, as running a command
 	// would slow down what is measured.
 	look = 50 * time.Millisecond
@@ -135,7 +136,8 @@ func warmMemory(dir string, bytes int64) error {
 // recoverOnto stops chunk server lost for good, adds another, and measures how long that takes to
 // get its replicas. It calls before when the server is lost and recovery has not begun, and beside
 // during the recovery.
-func recoverOnto(ctx context.Context, c *cluster.Cluster, lost int, before func() error, beside ...func(<-chan struct{}) error) (took time.Duration, err error) {
+func recoverOnto(ctx context.Context, c *cluster.Cluster, lost int, before func() error,
+	beside ...func(<-chan struct{}) error) (took time.Duration, err error) {
 	if err := c.Configure(ctx, map[string]string{offlineTimeout: "1h"}); err != nil {
 		return 0, err
 	}
@@ -158,7 +160,7 @@ func recoverOnto(ctx context.Context, c *cluster.Cluster, lost int, before func(
 
 // timeRecovery measures the time from when the first chunk gets a replica until none lacks one.
 func timeRecovery(ctx context.Context, c *cluster.Cluster) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, recoveryTime)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
 	var began time.Time
 	for {

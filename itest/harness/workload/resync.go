@@ -43,7 +43,7 @@ func Resync(ctx context.Context, c *cluster.Cluster, bytes, written int64, away 
 	if err := c.StartCS(ctx, victim); err != nil {
 		return r, err
 	}
-	if err := c.WaitWhole(ctx, wholeTime); err != nil {
+	if err := c.WaitWhole(ctx, wholeTimeout); err != nil {
 		return r, err
 	}
 	r.Took = time.Since(began)

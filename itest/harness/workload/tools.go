@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// wholeTime is how long a cluster may take after faults until it has all replicas again.
-const wholeTime = 2 * time.Minute
+// wholeTimeout is how long a cluster may take after faults until it has all replicas again.
+const wholeTimeout = 2 * time.Minute
 
 // ErrTool: a program that the workload needs is not installed.
 var ErrTool = errors.New("not installed (make test installs it)")
