@@ -28,7 +28,8 @@ func TestRenewalsSayWhatWasDone(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond)
 		all, held := said()
-		if held.GetWrites() < 1.9 || held.GetWrites() > 2.1 || held.GetFlushes() != held.GetWrites() || held.GetReads() != 0 || held.GetWriteBytes() != uint64(held.GetWrites()*4096) {
+		if held.GetWrites() < 1.9 || held.GetWrites() > 2.1 || held.GetFlushes() != held.GetWrites() ||
+			held.GetReads() != 0 || held.GetWriteBytes() != uint64(held.GetWrites()*4096) {
 			t.Errorf("of the volume: %v", held)
 		}
 		if all.GetWrites() != held.GetWrites() {

@@ -54,7 +54,8 @@ func (f *fakeTree) create(name string, size int64, chunkSize uint64, parent *fak
 	m.info.Path, m.info.Id = name, fakeFile+uint64(len(f.files))
 	if parent != nil {
 		m.info.Size = uint64(parent.size)
-		m.info.Parent = &metapb.ParentSnapshot{Snapshot: parent.id[:], File: parent.file.info.Id, Layer: parent.layer, Size: uint64(parent.size), Path: parent.file.info.Path, Name: fmt.Sprintf("%x", parent.id)}
+		m.info.Parent = &metapb.ParentSnapshot{Snapshot: parent.id[:], File: parent.file.info.Id,
+			Layer: parent.layer, Size: uint64(parent.size), Path: parent.file.info.Path, Name: fmt.Sprintf("%x", parent.id)}
 	}
 	f.files[m.info.Id], f.names[name] = m, m
 	for s := range f.streams {
@@ -145,7 +146,8 @@ func (f *fakeTree) OpenSnapshot(_ context.Context, in *metapb.OpenSnapshotReques
 		return nil, err
 	}
 	defer m.mu.Unlock()
-	return &metapb.OpenSnapshotReply{Snapshot: &metapb.Snapshot{Id: s.id[:], File: m.info.Id, Layer: s.layer, Size: uint64(s.size)}, File: m.copyInfo(), Servers: m.list()}, nil
+	return &metapb.OpenSnapshotReply{Snapshot: &metapb.Snapshot{Id: s.id[:], File: m.info.Id,
+		Layer: s.layer, Size: uint64(s.size)}, File: m.copyInfo(), Servers: m.list()}, nil
 }
 
 func (f *fakeTree) Orders(ctx context.Context, _ *metapb.OrdersRequest, _ ...grpc.CallOption) (grpc.ServerStreamingClient[metapb.Order], error) {

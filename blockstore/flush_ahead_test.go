@@ -105,7 +105,8 @@ func TestAFlushAfterADurableWriteStillCoversWhatOthersWrote(t *testing.T) {
 			blocktest.Do(v, &block.Request{Op: block.Flush})
 		}
 		a.follow()
-		for _, r := range []*block.Request{{Op: block.WriteZeroes, Offset: block.Size, Length: block.Size}, blocktest.Write(0, blocktest.Bytes(99, block.Size)), {Op: block.Flush}} {
+		for _, r := range []*block.Request{{Op: block.WriteZeroes, Offset: block.Size, Length: block.Size},
+			blocktest.Write(0, blocktest.Bytes(99, block.Size)), {Op: block.Flush}} {
 			if blocktest.Do(v, r); r.Err != nil {
 				t.Fatal(fmt.Errorf("%v: %w", r.Op, r.Err))
 			}

@@ -71,19 +71,23 @@ func (c *counters) histogram() (count uint64, seconds float64, buckets map[float
 type collector Client
 
 var (
-	descLatency         = prometheus.NewDesc("pstorage_volume_request_seconds", "Time of requests to a volume.", []string{"volume", "op"}, nil)
-	descBytes           = prometheus.NewDesc("pstorage_volume_bytes_total", "Bytes read, written and zeroed.", []string{"volume", "op"}, nil)
-	descFlushes         = prometheus.NewDesc("pstorage_volume_flushes_total", "Flushes completed.", []string{"volume"}, nil)
-	descAhead           = prometheus.NewDesc("pstorage_volume_writes_ahead_total", "Writes made durable at once because a flush was expected.", []string{"volume"}, nil)
-	descErrors          = prometheus.NewDesc("pstorage_volume_errors_total", "Requests that failed.", []string{"volume"}, nil)
-	descDropped         = prometheus.NewDesc("pstorage_volume_replicas_dropped_total", "Replicas of chunks dropped.", []string{"volume"}, nil)
-	descFailed          = prometheus.NewDesc("pstorage_volume_replica_errors_total", "Errors of single replicas.", []string{"volume"}, nil)
-	descRetries         = prometheus.NewDesc("pstorage_volume_waits_total", "Times that part of a request had to wait for a repair.", []string{"volume"}, nil)
-	descLosses          = prometheus.NewDesc("pstorage_volume_losses_total", "Chunks that have lost writes that were not flushed, with the power of all replicas.", []string{"volume"}, nil)
-	descPauses          = prometheus.NewDesc("pstorage_volume_snapshot_pause_seconds", "Time for which writes were held back for snapshots.", []string{"volume"}, nil)
+	descLatency = prometheus.NewDesc("pstorage_volume_request_seconds", "Time of requests to a volume.", []string{"volume", "op"}, nil)
+	descBytes   = prometheus.NewDesc("pstorage_volume_bytes_total", "Bytes read, written and zeroed.", []string{"volume", "op"}, nil)
+	descFlushes = prometheus.NewDesc("pstorage_volume_flushes_total", "Flushes completed.", []string{"volume"}, nil)
+	descAhead   = prometheus.NewDesc("pstorage_volume_writes_ahead_total",
+		"Writes made durable at once because a flush was expected.", []string{"volume"}, nil)
+	descErrors  = prometheus.NewDesc("pstorage_volume_errors_total", "Requests that failed.", []string{"volume"}, nil)
+	descDropped = prometheus.NewDesc("pstorage_volume_replicas_dropped_total", "Replicas of chunks dropped.", []string{"volume"}, nil)
+	descFailed  = prometheus.NewDesc("pstorage_volume_replica_errors_total", "Errors of single replicas.", []string{"volume"}, nil)
+	descRetries = prometheus.NewDesc("pstorage_volume_waits_total", "Times that part of a request had to wait for a repair.", []string{"volume"}, nil)
+	descLosses  = prometheus.NewDesc("pstorage_volume_losses_total",
+		"Chunks that have lost writes that were not flushed, with the power of all replicas.", []string{"volume"}, nil)
+	descPauses = prometheus.NewDesc("pstorage_volume_snapshot_pause_seconds",
+		"Time for which writes were held back for snapshots.", []string{"volume"}, nil)
 	descLayers          = prometheus.NewDesc("pstorage_volume_snapshots_total", "Snapshots taken while the volume was open here.", []string{"volume"}, nil)
-	descWaitingForSpace = prometheus.NewDesc("pstorage_volume_requests_waiting_for_room", "Requests that wait for room in the cluster now.", []string{"volume"}, nil)
-	descInRepair        = prometheus.NewDesc("pstorage_volume_chunks_in_trouble", "Chunks that wait for a repair now.", []string{"volume"}, nil)
+	descWaitingForSpace = prometheus.NewDesc("pstorage_volume_requests_waiting_for_room",
+		"Requests that wait for room in the cluster now.", []string{"volume"}, nil)
+	descInRepair = prometheus.NewDesc("pstorage_volume_chunks_in_trouble", "Chunks that wait for a repair now.", []string{"volume"}, nil)
 )
 
 // Describe implements prometheus.Collector.
@@ -115,7 +119,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 		out <- prometheus.MustNewConstMetric(descInRepair, prometheus.GaugeValue, float64(v.inRepair.len()), name)
 		out <- prometheus.MustNewConstMetric(descWaitingForSpace, prometheus.GaugeValue, float64(v.spaceWaits.count()), name)
-		for d, n := range map[*prometheus.Desc]int64{descFlushes: m.flushes.Load(), descAhead: m.ahead.Load(), descErrors: m.errors.Load(), descDropped: m.dropped.Load(),
+		for d, n := range map[*prometheus.Desc]int64{descFlushes: m.flushes.Load(), descAhead: m.ahead.Load(),
+			descErrors: m.errors.Load(), descDropped: m.dropped.Load(),
 			descFailed: m.replicaErrors.Load(), descRetries: m.waits.Load(), descLosses: m.losses.Load(), descLayers: m.snapshots.Load()} {
 			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)
 		}

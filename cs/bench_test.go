@@ -70,7 +70,8 @@ func benchStore(b *testing.B) *wire.Conn {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { st.Close() })
-	if err := st.Prepare([]store.Preparation{{ID: benchChunk, Blocks: benchBlocks, Layers: []uint32{1}, Epoch: 1, Version: 1, State: store.InSync}})[0]; err != nil {
+	if err := st.Prepare([]store.Preparation{{ID: benchChunk, Blocks: benchBlocks, Layers: []uint32{1},
+		Epoch: 1, Version: 1, State: store.InSync}})[0]; err != nil {
 		b.Fatal(err)
 	}
 	s := wire.NewServer(wire.ServerConfig{Engine: st})

@@ -40,7 +40,9 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 		o := &others{s: a.s, ctx: ctx, id: id, version: a.s.versionOf(id, version), addrs: m.Others}
 		defer o.release()
 		err = a.s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, o.block)
-		if m.Last && errors.Is(err, store.ErrNoSpace) { // no space to store blocks of other replicas: no other replica can be the source, so the leader is to try this one again
+		// no space to store blocks of other replicas: no other replica can be the source, so the leader
+		// is to try this one again
+		if m.Last && errors.Is(err, store.ErrNoSpace) {
 			err = sourceFailed{err}
 		}
 		if err != nil {

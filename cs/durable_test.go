@@ -62,7 +62,8 @@ func newLone(t *testing.T, journal int64) *lone {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(l.store.Prepare([]store.Preparation{{ID: testChunk, Blocks: testBlocks, Layers: []uint32{1, 2}, Epoch: testEpoch, Version: 1, State: store.InSync}})...); err != nil {
+	if err := errors.Join(l.store.Prepare([]store.Preparation{{ID: testChunk, Blocks: testBlocks,
+		Layers: []uint32{1, 2}, Epoch: testEpoch, Version: 1, State: store.InSync}})...); err != nil {
 		t.Fatal(err)
 	}
 	l.server = wire.NewServer(wire.ServerConfig{Engine: l.store})

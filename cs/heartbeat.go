@@ -52,7 +52,8 @@ func (s *Server) heartbeat() *metapb.FromServer {
 	s.recount()
 	total, free, used := s.engine.Space()
 	st := s.data.Stats()
-	h := &metapb.Heartbeat{Question: s.questions.next(), Beats: s.count.beats.Add(1), Writes: s.covered.writes.Load(), SpaceTotal: total, SpaceFree: free, SpaceUsed: used, FileSystem: s.fs, Replicas: s.count.replicas.Load(),
+	h := &metapb.Heartbeat{Question: s.questions.next(), Beats: s.count.beats.Add(1), Writes: s.covered.writes.Load(),
+		SpaceTotal: total, SpaceFree: free, SpaceUsed: used, FileSystem: s.fs, Replicas: s.count.replicas.Load(),
 		DiskErrors: s.count.diskErrors.Load(), PulledBytes: s.count.pulled.Load(), Protection: s.guard.Proves(), Strangers: access.Strangers(s.data.Clients())}
 	for _, op := range []wire.Op{wire.OpRead, wire.OpReadLayer} {
 		h.Reads += st.Ops[op].Load()

@@ -48,7 +48,8 @@ func (l *limiter) reserve(n int) time.Duration {
 	return debt
 }
 
-// awaitTurn is retry.Sleep for the copy path: it needs no timer if d is 0, and returns why ctx ended.
+// awaitTurn is retry.Sleep for the copy path: it needs no timer if d is 0, and returns why ctx
+// ended.
 func awaitTurn(ctx context.Context, d time.Duration) error {
 	if d > 0 && retry.Sleep(ctx, d) != nil {
 		return context.Cause(ctx)

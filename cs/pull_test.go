@@ -300,7 +300,8 @@ func TestClearingTakesBlocksFromOthersWhateverTheyHaveHeardOfTheVersion(t *testi
 		p.to.engine.Damage(testChunk, 2, 3, store.MachineDied)
 		p.toF.must(bumpCommand(at(testChunk, x.here)))
 		p.fromF.must(bumpCommand(at(testChunk, x.there)))
-		p.toF.must(&metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: &metapb.ClearUnverified{Chunk: at(testChunk, 3), Others: []string{p.from.Addr()}}}})
+		p.toF.must(&metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: &metapb.ClearUnverified{Chunk: at(testChunk, 3),
+			Others: []string{p.from.Addr()}}}})
 		c := do(p.toC, readCall(testChunk, 3, 3))
 		wantStatus(t, c, wire.OK)
 		if !bytes.Equal(c.Dst, writeCall(testChunk, 1, 3, 9).Data) {
@@ -350,7 +351,8 @@ func TestClearingWaitsForThoseThatMayHaveABlock(t *testing.T) {
 	p.toF.must(prepareCommand(testChunk, 1, false, 1, 2))
 	wantStatus(t, do(p.toC, writeCall(testChunk, 1, 3, 9)), wire.OK)
 	p.to.engine.Damage(testChunk, 2, 3, store.ProcessDied)
-	order := &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: &metapb.ClearUnverified{Chunk: at(testChunk, 2), Others: []string{"127.0.0.1:1"}}}}
+	order := &metapb.Command{Command: &metapb.Command_ClearUnverified{ClearUnverified: &metapb.ClearUnverified{Chunk: at(testChunk, 2),
+		Others: []string{"127.0.0.1:1"}}}}
 	if r := p.toF.do(order); r.Error == "" || !r.SourceFailed {
 		t.Errorf("%v, want that another does not answer", r)
 	}

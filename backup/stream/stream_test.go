@@ -180,7 +180,8 @@ func TestWhatIsNoStreamIsNotWritten(t *testing.T) {
 	}
 	for name, r := range map[string]Record{
 		"before from": {Data, 0, 512, make([]byte, 512)}, "nothing": {Zeros, 4096, 0, nil}, "beyond the end": {Zeros, 9 << 20, 1024, nil},
-		"no sectors": {Data, 4096, 100, make([]byte, 100)}, "too long": {Data, 4096, MaxData + 512, make([]byte, MaxData+512)}, "overflowing": {Zeros, 4096, -512, nil},
+		"no sectors": {Data, 4096, 100, make([]byte, 100)}, "too long": {Data, 4096, MaxData + 512, make([]byte, MaxData+512)},
+		"overflowing": {Zeros, 4096, -512, nil},
 	} {
 		w, err := NewWriter(io.Discard, sampleHeader())
 		must(t, err)
@@ -242,7 +243,8 @@ func TestOnlyTheSameExportIsGoneOnWith(t *testing.T) {
 	h := sampleHeader()
 	whole := encode(t, h, sampleRecords())
 	for name, change := range map[string]func(*Header){
-		"snapshot": func(h *Header) { h.Snapshot[0]++ }, "base": func(h *Header) { h.Base[0]++ }, "size": func(h *Header) { h.Size += 512 }, "from": func(h *Header) { h.From += 512 },
+		"snapshot": func(h *Header) { h.Snapshot[0]++ }, "base": func(h *Header) { h.Base[0]++ },
+		"size": func(h *Header) { h.Size += 512 }, "from": func(h *Header) { h.From += 512 },
 	} {
 		other := h
 		change(&other)

@@ -68,7 +68,8 @@ func withAIO(f osFile) File {
 		return f
 	}
 	for i := range a.reads {
-		a.reads[i] = aioRead{aioControl{index: uint64(i), rwFlags: unix.RWF_NOWAIT, file: uint32(f.Fd()), flags: aioNotify, eventFile: uint32(event)}, make(chan int64, 1)}
+		a.reads[i] = aioRead{aioControl{index: uint64(i), rwFlags: unix.RWF_NOWAIT, file: uint32(f.Fd()),
+			flags: aioNotify, eventFile: uint32(event)}, make(chan int64, 1)}
 		a.free <- &a.reads[i]
 	}
 	return a

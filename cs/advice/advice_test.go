@@ -138,7 +138,8 @@ func TestAJournalBelongsOnAnSSDOrOnTheDiskOfItsServer(t *testing.T) {
 
 func TestTheKernelTellsOfAMisalignedPartitionWithoutBarriers(t *testing.T) {
 	dir := t.TempDir()
-	loopdisk.New(t).Plug("").Shell(`echo 'start=63' | sfdisk -q --no-tell-kernel "$DISK"; partx -u "$DISK"; mkfs.ext4 -q "$DISK"p1; mount -o barrier=0 "$DISK"p1 ` + dir)
+	loopdisk.New(t).Plug("").Shell(`echo 'start=63' | sfdisk -q --no-tell-kernel "$DISK"; partx -u "$DISK"; ` +
+		`mkfs.ext4 -q "$DISK"p1; mount -o barrier=0 "$DISK"p1 ` + dir)
 	got := ThisHost().ofAny(dir)
 	if len(got) != 2 || !strings.Contains(got[0], "not aligned") || !strings.Contains(got[1], "nobarrier") {
 		t.Errorf("%q", got)

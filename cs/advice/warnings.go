@@ -37,8 +37,9 @@ func (h Host) ofAny(dir string) (warnings []string) {
 	devices, disks := h.devices(dir)
 	for _, device := range devices {
 		if number(device, "start")*sector%block != 0 || number(device, "alignment_offset") != 0 {
-			warnings = append(warnings, fmt.Sprintf("%s is on %s, which is not aligned to the disk's blocks of 4 KiB: each write may have to read first. prepare_pstorage_drive aligns it",
-				dir, filepath.Base(device)))
+			warnings = append(warnings,
+				fmt.Sprintf("%s is on %s, which is not aligned to the disk's blocks of 4 KiB: each write may have to read first. prepare_pstorage_drive aligns it",
+					dir, filepath.Base(device)))
 		}
 		if level := attribute(device, "md/level") + attribute(device, "../md/level"); level != "" {
 			warnings = append(warnings, fmt.Sprintf("%s is on an array (%s): the cluster is safer and faster with a chunk server on each of its disks", dir, level))
@@ -94,8 +95,10 @@ func (h Host) ofNeighbours(dir string, others []string) (warnings []string) {
 		warnings = append(warnings, fmt.Sprintf("%s is on the same disk as %s: they share its speed, and are lost together", dir, some(sameDisk)))
 	}
 	if len(sameController) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s is behind the same controller (%s) as %s: they can fail together, so failure-domain=disk does not keep replicas apart; host, the default, does",
-			dir, controller, some(sameController)))
+		warnings = append(warnings,
+			fmt.Sprintf("%s is behind the same controller (%s) as %s: "+
+				"they can fail together, so failure-domain=disk does not keep replicas apart; host, the default, does",
+				dir, controller, some(sameController)))
 	}
 	return warnings
 }

@@ -26,18 +26,25 @@ var verdicts = map[string]struct {
 	state    metapb.Smart_State
 	findings string
 }{
-	"an SSD that counts reads as 198":  {attributes(`{"id": 198, "name": "Host_Reads_GiB", "raw": {"string": "5120"}}`), metapb.Smart_OK, ""},
-	"more numbers in a raw value":      {attributes(`{"id": 5, "name": "Reallocated_Sector_Ct", "raw": {"value": 131072000, "string": "0 (2000 0)"}}`), metapb.Smart_OK, ""},
-	"retired blocks of an SSD":         {attributes(`{"id": 5, "name": "Retired_Block_Count", "raw": {"string": "1"}}`), metapb.Smart_WARN, "1 reallocated sector"},
-	"once too warm":                    {attributes(`{"id": 190, "name": "Airflow_Temperature_Cel", "when_failed": "past"}`), metapb.Smart_OK, ""},
-	"a field of another type":          {report(passed + `"temperature": {"current": "warm"}, "scsi_grown_defect_list": 2`), metapb.Smart_WARN, "2 reallocated sectors"},
-	"SCSI with corrected errors":       {report(passed + `"scsi_grown_defect_list": 0, "scsi_error_counter_log": {"read": {"total_errors_corrected": 99}}`), metapb.Smart_OK, ""},
-	"SCSI with uncorrected errors":     {report(passed + `"scsi_error_counter_log": {"read": {"total_uncorrected_errors": 2}, "write": {"total_uncorrected_errors": 1}}`), metapb.Smart_WARN, "3 uncorrected errors"},
-	"SCSI that predicts its failure":   {report(`"smart_status": {"passed": false}`), metapb.Smart_FAILING, "it predicts its own failure"},
-	"a SCSI SSD that is worn out":      {report(passed + `"scsi_percentage_used_endurance_indicator": 100`), metapb.Smart_WARN, "100% of its rated endurance is used"},
-	"NVMe that is nearly worn out":     {nvme(`"critical_warning": 0, "percentage_used": 99, "media_errors": 0`), metapb.Smart_OK, ""},
-	"NVMe that is too hot":             {nvme(`"critical_warning": 2`), metapb.Smart_WARN, "its temperature is out of range"},
-	"NVMe without spares, with errors": {nvme(`"critical_warning": 9, "media_errors": 7`), metapb.Smart_FAILING, "its spare blocks are running out, it has become read-only, 7 media errors"},
+	"an SSD that counts reads as 198": {attributes(`{"id": 198, "name": "Host_Reads_GiB", "raw": {"string": "5120"}}`), metapb.Smart_OK, ""},
+	"more numbers in a raw value": {attributes(`{"id": 5, "name": "Reallocated_Sector_Ct", "raw": {"value": 131072000, "string": "0 (2000 0)"}}`),
+		metapb.Smart_OK, ""},
+	"retired blocks of an SSD": {attributes(`{"id": 5, "name": "Retired_Block_Count", "raw": {"string": "1"}}`),
+		metapb.Smart_WARN, "1 reallocated sector"},
+	"once too warm": {attributes(`{"id": 190, "name": "Airflow_Temperature_Cel", "when_failed": "past"}`), metapb.Smart_OK, ""},
+	"a field of another type": {report(passed + `"temperature": {"current": "warm"}, "scsi_grown_defect_list": 2`),
+		metapb.Smart_WARN, "2 reallocated sectors"},
+	"SCSI with corrected errors": {report(passed +
+		`"scsi_grown_defect_list": 0, "scsi_error_counter_log": {"read": {"total_errors_corrected": 99}}`), metapb.Smart_OK, ""},
+	"SCSI with uncorrected errors": {report(passed + `"scsi_error_counter_log": {"read": {"total_uncorrected_errors": ` +
+		`2}, "write": {"total_uncorrected_errors": 1}}`), metapb.Smart_WARN, "3 uncorrected errors"},
+	"SCSI that predicts its failure": {report(`"smart_status": {"passed": false}`), metapb.Smart_FAILING, "it predicts its own failure"},
+	"a SCSI SSD that is worn out": {report(passed + `"scsi_percentage_used_endurance_indicator": 100`),
+		metapb.Smart_WARN, "100% of its rated endurance is used"},
+	"NVMe that is nearly worn out": {nvme(`"critical_warning": 0, "percentage_used": 99, "media_errors": 0`), metapb.Smart_OK, ""},
+	"NVMe that is too hot":         {nvme(`"critical_warning": 2`), metapb.Smart_WARN, "its temperature is out of range"},
+	"NVMe without spares, with errors": {nvme(`"critical_warning": 9, "media_errors": 7`), metapb.Smart_FAILING,
+		"its spare blocks are running out, it has become read-only, 7 media errors"},
 }
 
 func TestDisksAreJudgedByTheirDefectsAndTheirOwnWarnings(t *testing.T) {
@@ -72,7 +79,8 @@ func TestTheRealSmartctlIsUnderstood(t *testing.T) {
 		{atadisk.Disk{}, metapb.Smart_OK, ""},
 		{atadisk.Disk{Reallocated: 8}, metapb.Smart_WARN, "8 reallocated sectors"},
 		{atadisk.Disk{Events: 1, Pending: 2, Uncorrectable: 3}, metapb.Smart_WARN, "1 reallocation event, 2 pending sectors, 3 uncorrectable sectors"},
-		{atadisk.Disk{Reallocated: 4000, Failing: true}, metapb.Smart_FAILING, "it predicts its own failure, 4000 reallocated sectors, Reallocated_Sector_Ct is past its threshold"},
+		{atadisk.Disk{Reallocated: 4000, Failing: true}, metapb.Smart_FAILING,
+			"it predicts its own failure, 4000 reallocated sectors, Reallocated_Sector_Ct is past its threshold"},
 	} {
 		program.Answer(c.disk)
 		r, err := New(Config{Program: program.Path}).check(t.Context(), "sda")

@@ -172,8 +172,8 @@
 //     replica leaves the activity log.
 //   - Bytes of a replica change only while the replica is in the activity log, durably. After a
 //     crash, exactly the replicas in the log are unverified; in all others, every block matches its
-//     checksum. There is one exception: a bad block is replaced by a good one (verify_repair.go), or
-//     given up (lost_blocks.go). After a crash in the middle of that, the block is as bad as
+//     checksum. There is one exception: a bad block is replaced by a good one (verify_repair.go),
+//     or given up (lost_blocks.go). After a crash in the middle of that, the block is as bad as
 //     before, or lost.
 //   - A file has the code for lost blocks only if its header says so, durably. Otherwise that code
 //     is damage of the table (package chunk).

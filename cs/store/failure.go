@@ -88,7 +88,8 @@ func (s *Store) failed(r *replica, what string, cause error) error {
 	if !r.failed.Swap(true) {
 		r.file.failed.Add(1)
 		r.reported.Store(true)
-		s.reporter.add(report{r: r, removed: r.removed.Load(), what: fmt.Sprintf("%s: %v", what, cause)}) // recorded in any case, even if the replica was reported before
+		// recorded in any case, even if the replica was reported before
+		s.reporter.add(report{r: r, removed: r.removed.Load(), what: fmt.Sprintf("%s: %v", what, cause)})
 	}
 	return fmt.Errorf("%w: %s: %w", ErrIO, what, cause)
 }

@@ -21,7 +21,8 @@ func TestAMergeCutOffAtAnyStepLosesNothing(t *testing.T) {
 }
 
 func testAMergeCutOffAtAnyStepLosesNothing(t *testing.T) {
-	for _, c := range []cutMerge{{lower: 5, upper: 2}, {lower: 5, upper: 2, last: mergeLast}, {lower: 2, upper: 5}, {lower: 2, upper: 5, last: mergeLast}, {lower: 5}, {lower: 2, upper: 2}} {
+	for _, c := range []cutMerge{{lower: 5, upper: 2}, {lower: 5, upper: 2, last: mergeLast},
+		{lower: 2, upper: 5}, {lower: 2, upper: 5, last: mergeLast}, {lower: 5}, {lower: 2, upper: 2}} {
 		for kind := range 4 {
 			c.clean, c.again = kind%2 == 1, kind/2 == 1
 			for step := 1; c.cut(t, step); step++ {

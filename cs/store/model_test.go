@@ -49,7 +49,8 @@ func testStoreBehavesLikeItsModel(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"write": d.write, "writeBatch": d.writeBatch, "zero": d.zero, "copy": d.copy, "read": d.read, "readLayerBelow": d.readBelow, "changed": d.changed,
 			"flush": d.flush, "mark clean": d.markClean, "fence": d.fence, "bump": d.bump, "snapshot": d.snapshot,
-			"reopen": d.reopen, "crash": d.crash, "checkpoint": d.checkpoint, "delete": d.delete, "merge": d.merge, "reclaim": d.reclaim, "removeAndPrepare": d.again, "": d.check,
+			"reopen": d.reopen, "crash": d.crash, "checkpoint": d.checkpoint, "delete": d.delete,
+			"merge": d.merge, "reclaim": d.reclaim, "removeAndPrepare": d.again, "": d.check,
 		})
 		must(t, d.s.Close())
 		_, err := Check(d.m, "cs", func(p Problem) { t.Errorf("%s", p) })

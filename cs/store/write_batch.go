@@ -88,7 +88,8 @@ func batchSpan(id chunk.ID, a Access, batch []Part) (all span, room int64, ok bo
 	for i := range batch {
 		w := &batch[i]
 		p := span{w.Off, uint32(len(w.Data))}
-		if all.end() != uint64(w.Off) || len(w.Data) == 0 || all.end()+uint64(len(w.Data)) > chunk.MaxBlocks*chunk.BlockSize || !p.whole() || p.count() != len(w.Sums) {
+		if all.end() != uint64(w.Off) || len(w.Data) == 0 || all.end()+uint64(len(w.Data)) > chunk.MaxBlocks*chunk.BlockSize ||
+			!p.whole() || p.count() != len(w.Sums) {
 			return all, 0, false
 		}
 		if !a.Summed && !verify(id, p, w.Data, w.Sums) {

@@ -42,7 +42,8 @@ func frozenPing() *Call { return &Call{Op: OpPing, Flags: FlagFrozen} }
 func TestWhoBeginsIsServedOnceTheServerIsConfirmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := wiretest.New()
-		if err := e.Prepare([]store.Preparation{{ID: testChunk, Blocks: testBlocks, Layers: []uint32{1, 2}, Epoch: 3, Version: 5, State: store.InSync}})[0]; err != nil {
+		if err := e.Prepare([]store.Preparation{{ID: testChunk, Blocks: testBlocks, Layers: []uint32{1, 2},
+			Epoch: 3, Version: 5, State: store.InSync}})[0]; err != nil {
 			t.Fatal(err)
 		}
 		a := &asking{t: t}

@@ -59,7 +59,8 @@ func (g *gathered) place(w *work) {
 		r := &g.requests[i]
 		blocks, end := int(r.length/chunk.BlockSize), at+replySpace(r)
 		data := at + ReplySize + 4*blocks
-		g.reads = append(g.reads, store.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset, Length: r.length, Codes: codes[:blocks:blocks], Dst: w.out[data:data:end]})
+		g.reads = append(g.reads, store.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset,
+			Length: r.length, Codes: codes[:blocks:blocks], Dst: w.out[data:data:end]})
 		at, codes = end, codes[blocks:]
 	}
 }

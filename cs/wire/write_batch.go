@@ -37,7 +37,8 @@ type batchedWrite struct {
 func (b *writeBatch) take(sc *serverConn, r *request, payload []byte, w *work) bool {
 	if n := len(b.list); n > 0 {
 		last := &b.list[n-1].req
-		if sc.srv.batchWriter == nil || n == maxBatchWrites || b.bytes+r.length > maxBatchBytes || !r.follows(last) || sc.refusal(r) != OK || n == 1 && sc.refusal(last) != OK {
+		if sc.srv.batchWriter == nil || n == maxBatchWrites || b.bytes+r.length > maxBatchBytes || !r.follows(last) ||
+			sc.refusal(r) != OK || n == 1 && sc.refusal(last) != OK {
 			return false
 		}
 	}

@@ -70,7 +70,8 @@ func (j *runner) guestFailoverMount(ctx context.Context) (string, error) {
 		if _, err := c.Run(ctx, "convert", "volume:v", image+".raw"); err != nil {
 			return "", err
 		}
-		return "a mounted ext4 went on after a restart of the daemon, and at another host by plan, after a cut and after a crash; what the host before had held back was never written, and e2fsck finds nothing",
+		return "a mounted ext4 went on after a restart of the daemon, and at another host by plan, after a cut and after a crash; " +
+				"what the host before had held back was never written, and e2fsck finds nothing",
 			runTail(ctx, "e2fsck", "-fn", image+".raw")
 	})
 }

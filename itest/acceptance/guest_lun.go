@@ -40,7 +40,8 @@ func (j *runner) changeLUN(ctx context.Context, net *hosts.Net) (said string, er
 		return "", err
 	}
 	defer g.guest.Kill()
-	return "a host that had the old volume mounted has written nothing to the new one, also when it came back by itself, to a server that was restarted, too; a path that it found in standby works when it is active", g.run(ctx)
+	return "a host that had the old volume mounted has written nothing to the new one, also when it came back by " +
+		"itself, to a server that was restarted, too; a path that it found in standby works when it is active", g.run(ctx)
 }
 
 func (g *lunChange) start(ctx context.Context) (err error) {
@@ -116,7 +117,8 @@ func (g *lunChange) whileStopped() []func(context.Context) error {
 // the path becomes active.
 func (g *lunChange) standby() []func(context.Context) error {
 	return []func(context.Context) error{
-		g.host("set -t " + lunTarget + " --state 1=standby"), g.does("login"), g.does("test $(sectors) = $((3 << 21))"), g.does("disk=$(device)"), g.fails("write_disk"),
+		g.host("set -t " + lunTarget + " --state 1=standby"), g.does("login"), g.does("test $(sectors) = $((3 << 21))"),
+		g.does("disk=$(device)"), g.fails("write_disk"),
 		g.host("set -t " + lunTarget + " --state 1=active"), g.does("write_disk"), g.does("logout"),
 	}
 }

@@ -98,7 +98,8 @@ func (m *multipathDisk) run(ctx context.Context) (string, error) {
 			_, err = m.guest.Do(ctx, command)
 		}
 	}
-	return fmt.Sprintf("%d synced writes, no error, all read back; the initiator's timers allow %v.\n      %s", writes, m.timers, strings.Join(m.results, "\n      ")), err
+	return fmt.Sprintf("%d synced writes, no error, all read back; the initiator's timers allow %v.\n      %s",
+		writes, m.timers, strings.Join(m.results, "\n      ")), err
 }
 
 // attach makes one disk of both paths, and starts the writer.
@@ -159,7 +160,8 @@ func (m *multipathDisk) cut(ctx context.Context, portals []string) error {
 // assess records how long a cut held up the guest, and returns an error if that was too long.
 func (m *multipathDisk) assess(portals []string, held, healed, longest, limit time.Duration) error {
 	tenth := func(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
-	m.results = append(m.results, fmt.Sprintf("%s cut for %v: a write took %v; both paths active %v after it was healed", strings.Join(portals, " and "), tenth(held), tenth(longest), tenth(healed)))
+	m.results = append(m.results, fmt.Sprintf("%s cut for %v: a write took %v; both paths active %v after it was healed",
+		strings.Join(portals, " and "), tenth(held), tenth(longest), tenth(healed)))
 	if longest > limit+emulation {
 		return fmt.Errorf("a write took %v, over %v", longest, limit)
 	}

@@ -150,7 +150,8 @@ func run() int {
 	flag.IntVar(&j.cycles, "logins", 10_000, "logins of the trial logins")
 	flag.DurationVar(&j.abuseTime, "abuse", 10*time.Minute, "how long the trial abuse lasts")
 	flag.StringVar(&j.raced, "raced", "", "the program built with the race detector, for logins and abuse (default: build it, which needs a C compiler)")
-	flag.StringVar(&j.debian, "debian", "bullseye,bookworm,trixie", "`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
+	flag.StringVar(&j.debian, "debian", "bullseye,bookworm,trixie",
+		"`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
 	flag.StringVar(&j.pictures, "pictures", "", "`DIR` for pictures of the web console (default: none are taken)")
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	j.mount.add()

@@ -37,7 +37,8 @@ func (q *plainQEMU) socket(host int, name string) string {
 // line returns the command line of the guest on a host.
 func (q *plainQEMU) line(host int) []string {
 	g := q.g
-	return []string{"qemu-system-x86_64", "-machine", "accel=tcg", "-cpu", "qemu64", "-m", guestMemory, "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
+	return []string{"qemu-system-x86_64", "-machine", "accel=tcg", "-cpu", "qemu64", "-m", guestMemory,
+		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
 		"-kernel", g.kernel, "-initrd", g.initrd, "-append", kernelArguments,
 		"-drive", "if=virtio,format=qcow2,cache=none,aio=native,discard=unmap,file=" + g.disk(), "-drive", "if=virtio,format=raw,readonly=on,file=" + g.job(),
 		"-chardev", "file,id=console,append=on,path=" + g.console(), "-serial", "chardev:console",

@@ -17,7 +17,8 @@ const ploopDocs = "docs/ploop.md"
 // ploopNFS shares a ploop disk over NFS on one host, as the guide has it.
 func (j *runner) ploopNFS(ctx context.Context) (string, error) {
 	return j.withNFSHosts(ctx, func(ctx context.Context, guest *cluster.Shell) (string, error) {
-		return "the guide's steps, fstab by mount and by systemd, and a disk with xfs in the share", doAll(ctx, guest, "boot one 1", "guide", "disk_in_share", "fstab")
+		return "the guide's steps, fstab by mount and by systemd, and a disk with xfs in the share", doAll(ctx,
+			guest, "boot one 1", "guide", "disk_in_share", "fstab")
 	})
 }
 

@@ -16,5 +16,6 @@ func (j *runner) power(ctx context.Context) (string, error) {
 		return "", err
 	}
 	found, err := workload.PowerCut(ctx, j.binary, guestFolder, j.dir, j.cuts, j.seed, func(line string) { fmt.Println("      " + line) })
-	return fmt.Sprintf("all replicas' power cut %d times during writes, everything flushed was there; %d replicas of %d chunks are identical", j.cuts, found.Replicas, found.Layers), err
+	return fmt.Sprintf("all replicas' power cut %d times during writes, everything flushed was there; %d replicas of %d chunks are identical",
+		j.cuts, found.Replicas, found.Layers), err
 }

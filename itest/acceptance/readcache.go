@@ -108,7 +108,8 @@ func (j *runner) readRates(ctx context.Context, uri string) (rates []float64, er
 }
 
 func (j *runner) readSet(ctx context.Context, uri string, args ...string) (workload.FioResult, error) {
-	return workload.Fio(ctx, j.dir, append([]string{"--name=read", "--ioengine=nbd", "--uri=" + uri, "--rw=randread", "--size=" + strconv.Itoa(warmSet)}, args...)...)
+	return workload.Fio(ctx, j.dir,
+		append([]string{"--name=read", "--ioengine=nbd", "--uri=" + uri, "--rw=randread", "--size=" + strconv.Itoa(warmSet)}, args...)...)
 }
 
 // guestMapCache lets a guest map a volume with a read cache, as a client of the cluster.

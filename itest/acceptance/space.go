@@ -65,7 +65,8 @@ func (s *spaceTrial) run(ctx context.Context) (err error) {
 		{"all trimmed", s.clear("v", nbd.CmdTrim, all), 0, 0.01},
 		{"a half written again", s.fill("v", half), half, 0.03},
 		{"zeroes written", s.clear("v", nbd.CmdWriteZeroes, half), 0, 0.01},
-		{"a half written, and as much to a clone", s.each(s.fill("v", half), s.command("snapshot", "create", "v", "--name", "s"), s.command("clone", "v@s", "w"), s.fill("w", half)), all, 0.03},
+		{"a half written, and as much to a clone", s.each(s.fill("v", half),
+			s.command("snapshot", "create", "v", "--name", "s"), s.command("clone", "v@s", "w"), s.fill("w", half)), all, 0.03},
 		{"the clone removed", s.remove("w"), half, 0.03},
 		{"the volume removed", s.remove("v"), 0, 0.01},
 	} {
@@ -94,7 +95,8 @@ func (s *spaceTrial) await(ctx context.Context, step spaceStep) error {
 		case over < -step.within:
 			return fmt.Errorf("%s: %d bytes are taken, too few for %d on %d replicas", step.name, n, step.left, replicas)
 		case over <= step.within:
-			s.said = append(s.said, fmt.Sprintf("%s: %s (%+.2f %%) after %v", step.name, size.Format(uint64(max(n, 0))), 100*over, time.Since(began).Round(100*time.Millisecond)))
+			s.said = append(s.said, fmt.Sprintf("%s: %s (%+.2f %%) after %v", step.name, size.Format(uint64(max(n, 0))),
+				100*over, time.Since(began).Round(100*time.Millisecond)))
 			return nil
 		case time.Since(began) > giveBack:
 			return fmt.Errorf("%s: %d bytes are taken after %v, %.1f %% of all that was written too much", step.name, n, giveBack, 100*over)

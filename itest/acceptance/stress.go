@@ -40,7 +40,8 @@ func (j *runner) logins(ctx context.Context) (string, error) {
 			return err
 		}, func(ctx context.Context) (string, error) {
 			took, err := lab.Logins(ctx, j.cycles-warm, j.seed+stress.Visitors)
-			return fmt.Sprintf("%d logins by %d at a time, of %d kinds, %.0f a second", j.cycles, stress.Visitors, len(stress.Kinds()), float64(j.cycles-warm)/took.Seconds()), err
+			return fmt.Sprintf("%d logins by %d at a time, of %d kinds, %.0f a second", j.cycles,
+				stress.Visitors, len(stress.Kinds()), float64(j.cycles-warm)/took.Seconds()), err
 		}}
 	})
 }

@@ -62,7 +62,8 @@ func (j *runner) fio(ctx context.Context) (string, error) {
 }
 
 func describe(r workload.FioResult) string {
-	return fmt.Sprintf("%s written, %s read, %d trims, no error, longest wait %v", size.Format(uint64(r.Written)), size.Format(uint64(r.Read)), r.Trims, r.Longest.Round(time.Millisecond))
+	return fmt.Sprintf("%s written, %s read, %d trims, no error, longest wait %v", size.Format(uint64(r.Written)),
+		size.Format(uint64(r.Read)), r.Trims, r.Longest.Round(time.Millisecond))
 }
 
 // fioKill runs fio, and kills a chunk server in the middle.

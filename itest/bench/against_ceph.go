@@ -107,7 +107,8 @@ func snapshots(ctx context.Context, c config, theirs *ceph) error {
 		})
 	}
 	fmt.Printf("\n%d snapshots of 1 TiB thin with %d blocks, three replicas, while 4 KiB are written at random, QD32, over NBD\n\n", snapshotCount, writtenBlocks)
-	return print.Table(os.Stdout, []string{"SERVER", ">TAKEN IN ms", ">LONGEST WRITE ms", ">BESIDE A FLUSH ms", ">WRITES/S BEFORE", ">MEANWHILE", ">RIGHT AFTER", ">KEPT"}, rows)
+	return print.Table(os.Stdout, []string{"SERVER", ">TAKEN IN ms", ">LONGEST WRITE ms", ">BESIDE A FLUSH ms",
+		">WRITES/S BEFORE", ">MEANWHILE", ">RIGHT AFTER", ">KEPT"}, rows)
 }
 
 func millis(d time.Duration) string { return fmt.Sprintf("%.0f", d.Seconds()*1000) }

@@ -66,7 +66,8 @@ func iscsiSuite(ctx context.Context, c config) error {
 	if err != nil {
 		return errors.Join(err, stop())
 	}
-	return errors.Join(table("iSCSI, one replica on this machine (tgt: a file; nothing: answers at once, so what the initiator can do), page cache, one session", benchmarks, contenders, medians, iscsiFloors, tgtThere), stop(),
+	return errors.Join(table("iSCSI, one replica on this machine (tgt: a file; nothing: answers at once, so what the "+
+		"initiator can do), page cache, one session", benchmarks, contenders, medians, iscsiFloors, tgtThere), stop(),
 		scaling(ctx, c, generator))
 }
 
@@ -184,7 +185,8 @@ func throughISCSI(ctx context.Context, c config, generator string, who *contende
 	if err != nil {
 		return s, err
 	}
-	out, err := exec.CommandContext(ctx, generator, who.uri, string(pattern), strconv.Itoa(p.Size), strconv.Itoa(p.Depth), fmt.Sprint(c.time.Seconds())).CombinedOutput()
+	out, err := exec.CommandContext(ctx, generator, who.uri, string(pattern), strconv.Itoa(p.Size),
+		strconv.Itoa(p.Depth), fmt.Sprint(c.time.Seconds())).CombinedOutput()
 	if err != nil {
 		return s, fmt.Errorf("iscsi-load: %w: %s", err, out)
 	}

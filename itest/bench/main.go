@@ -82,7 +82,8 @@ func run() (err error) {
 	defer stop()
 	var errs []error
 	for _, suite := range strings.Split(c.suites, ",") {
-		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy, "cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite}[suite]
+		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy,
+			"cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite}[suite]
 		if f == nil {
 			return fmt.Errorf("there is no suite %q", suite)
 		}

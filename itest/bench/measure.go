@@ -165,7 +165,8 @@ func table(title string, benchmarks []benchmark, contenders []*contender, median
 	if now, ok := medians[benchmarks[0].name]; ok && peer > 0 {
 		name := contenders[1].name
 		speed = min(1, now[name].perSecond/peer)
-		fmt.Printf("Speed of this machine: %.2f of the one that the floors were set on (%s, %s: %.0f/s here, %.0f/s there).\n\n", speed, name, benchmarks[0].name, now[name].perSecond, peer)
+		fmt.Printf("Speed of this machine: %.2f of the one that the floors were set on (%s, %s: %.0f/s here, %.0f/s there).\n\n",
+			speed, name, benchmarks[0].name, now[name].perSecond, peer)
 	}
 	var rows [][]string
 	for _, w := range benchmarks {
@@ -176,7 +177,8 @@ func table(title string, benchmarks []benchmark, contenders []*contender, median
 		ours := all[contenders[0].name]
 		for i, who := range contenders {
 			s := all[who.name]
-			row := []string{w.name, who.name, fmt.Sprintf("%.0f", s.perSecond), fmt.Sprintf("%.0f", s.megabytes(w)), fmt.Sprintf("%.0f", s.p50), fmt.Sprintf("%.0f", s.p99),
+			row := []string{w.name, who.name, fmt.Sprintf("%.0f", s.perSecond), fmt.Sprintf("%.0f", s.megabytes(w)),
+				fmt.Sprintf("%.0f", s.p50), fmt.Sprintf("%.0f", s.p99),
 				fmt.Sprintf("%.3f", s.cpu), fmt.Sprintf("%.2f", s.client), size.Format(s.rss), "", ""}
 			if i == 0 {
 				row[10] = verdict(w, ours, all[contenders[min(1, len(contenders)-1)].name], floors[w.name], speed)
@@ -189,7 +191,8 @@ func table(title string, benchmarks []benchmark, contenders []*contender, median
 			rows = append(rows, row)
 		}
 	}
-	return print.Table(os.Stdout, []string{"WORKLOAD", "SERVER", ">PER S", ">MB/S", ">P50 us", ">P99 us", ">CPU-S/100K", ">CLIENT", ">RSS", ">RATIO", "FLOOR"}, rows)
+	return print.Table(os.Stdout, []string{"WORKLOAD", "SERVER", ">PER S", ">MB/S", ">P50 us",
+		">P99 us", ">CPU-S/100K", ">CLIENT", ">RSS", ">RATIO", "FLOOR"}, rows)
 }
 
 // verdict compares a result with the expected one. If it is below, verdict also compares it with

@@ -25,7 +25,8 @@ func protection(ctx context.Context, c config) error {
 	if err != nil {
 		return errors.Join(err, stop())
 	}
-	return errors.Join(table("One replica, every server a process of its own; connections to the chunk server", benchmarks, contenders, medians, protectionFloors, 0), stop())
+	return errors.Join(table("One replica, every server a process of its own; connections to the chunk server",
+		benchmarks, contenders, medians, protectionFloors, 0), stop())
 }
 
 // protectionFloors is empty: the ratios depend on the processor's speed at encryption.

@@ -123,7 +123,8 @@ func fio(ctx context.Context, c config, who *contender, w benchmark) (s sample, 
 		return s, err
 	}
 	r, err := workload.Fio(ctx, c.dir, append(who.fioEngine(), "--name=j", "--rw="+direction, fmt.Sprintf("--bs=%d", w.pattern.Size),
-		fmt.Sprintf("--iodepth=%d", w.pattern.Depth), "--time_based", fmt.Sprintf("--runtime=%dms", c.time.Milliseconds()), fmt.Sprintf("--size=%d", volumeSize), "--norandommap")...)
+		fmt.Sprintf("--iodepth=%d", w.pattern.Depth), "--time_based", fmt.Sprintf("--runtime=%dms", c.time.Milliseconds()),
+		fmt.Sprintf("--size=%d", volumeSize), "--norandommap")...)
 	if err != nil {
 		return s, err
 	}

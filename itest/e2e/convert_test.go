@@ -54,7 +54,8 @@ func TestVolumesAreConvertedToImagesAndBack(t *testing.T) {
 	command(t, l.c, "convert", l.file("cloud.img"), "volume:bytes", "--format", "raw")
 	must(t, os.WriteFile(l.file("none.qcow2"), []byte("nothing"), 0o600))
 	l.refused(nil, 1, "convert", l.file("none.qcow2"), "volume:broken")
-	if out, err := exec.CommandContext(newContext(t), "qemu-img", "create", "-f", "qcow2", "-u", "-F", "raw", "-b", "/nowhere", l.file("half.qcow2"), "16M").CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(newContext(t), "qemu-img", "create", "-f", "qcow2", "-u",
+		"-F", "raw", "-b", "/nowhere", l.file("half.qcow2"), "16M").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	l.refused(nil, 1, "convert", l.file("half.qcow2"), "volume:broken")

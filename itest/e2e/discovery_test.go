@@ -67,7 +67,8 @@ func newNamedHosts(t *testing.T, ctx context.Context, n int) (*hosts.Net, []*rec
 			t.Fatal(err)
 		}
 		defer program.Close()
-		install := exec.CommandContext(ctx, h.enter[0], append(h.enter[1:], "cat >/usr/bin/pstorage; chmod +x /usr/bin/pstorage; rm -rf /etc/pstorage /var/lib/pstorage; >/etc/resolv.conf; >/run/started")...)
+		install := exec.CommandContext(ctx, h.enter[0], append(h.enter[1:],
+			"cat >/usr/bin/pstorage; chmod +x /usr/bin/pstorage; rm -rf /etc/pstorage /var/lib/pstorage; >/etc/resolv.conf; >/run/started")...)
 		install.Stdin = program
 		if out, err := install.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -135,7 +136,8 @@ func TestAClusterIsFoundByDNS(t *testing.T) {
 
 	wantLines(t, all[0].paste(t, ctx, "pstorage discover 2>&1"), "DNS TXT records: OK", "DNS zone transfer: OK", "pcs1", "pcs2", "pcs3")
 	wantLines(t, all[1].paste(t, ctx, "pstorage discover 2>&1"), "DNS TXT records: OK", "DNS zone transfer: FAIL", "Zeroconf: FAIL", "pcs1", "pcs2", "pcs3")
-	wantLines(t, all[1].paste(t, ctx, "pstorage -c pcs1 discover 2>&1"), "bootstrap list: FAIL", "DNS SRV records: OK", "10.30.100.101:2510", "10.30.100.102:2510", "10.30.100.103:2510")
+	wantLines(t, all[1].paste(t, ctx, "pstorage -c pcs1 discover 2>&1"), "bootstrap list: FAIL",
+		"DNS SRV records: OK", "10.30.100.101:2510", "10.30.100.102:2510", "10.30.100.103:2510")
 	all[2].paste(t, ctx, "pstorage -c pcs1 make-mds -a 10.30.100.103 -r /pstorage/disk1/mds --insecure-network")
 	all[1].paste(t, ctx, "pstorage -c pcs1 make-cs -r /pstorage/disk1/cs --insecure-network")
 	all[1].start(t, ctx, "^ready", "pstorage -c pcs1 csd --insecure-network")

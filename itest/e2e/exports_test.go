@@ -48,7 +48,8 @@ func TestExportsDecideWhoGetsWhat(t *testing.T) {
 	command("nbd", "export", "a", "--to", "unix", "--read-only")
 	command("nbd", "export", "b", "--as", "other", "--on", "another-host")
 	command("nbd", "export", "a@s", "--as", "backup", "--to", "127.0.0.0/8")
-	wants("exported", map[string]string{"a": "refused", "unix a": "ro", "a@s": "refused", "unix a@s": "ro", "b": "refused", "other": "refused", "unix other": "refused",
+	wants("exported", map[string]string{"a": "refused", "unix a": "ro", "a@s": "refused", "unix a@s": "ro",
+		"b": "refused", "other": "refused", "unix other": "refused",
 		"backup": "ro", "unix backup": "refused"})
 	command("nbd", "export", "a", "--to", "127.0.0.1")
 	wants("exported again", map[string]string{"a": "rw", "unix a": "refused", "a@s": "ro"})

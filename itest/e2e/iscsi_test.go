@@ -589,7 +589,8 @@ func TestISCSISurvivesGarbageAndHalfOpenLogins(t *testing.T) {
 
 // garbage returns a login request that is cut off, or has some bytes changed.
 func garbage(random *rand.Rand) []byte {
-	texts := []string{"InitiatorName=" + hostName, "TargetName=" + iqnGuarded, "SessionType=Normal", "AuthMethod=CHAP", "CHAP_A=7,5", "CHAP_R=0x", "X=" + strings.Repeat("y", 300)}
+	texts := []string{"InitiatorName=" + hostName, "TargetName=" + iqnGuarded, "SessionType=Normal",
+		"AuthMethod=CHAP", "CHAP_A=7,5", "CHAP_R=0x", "X=" + strings.Repeat("y", 300)}
 	random.Shuffle(len(texts), func(i, j int) { texts[i], texts[j] = texts[j], texts[i] })
 	data := []byte(strings.Join(texts[:random.IntN(len(texts)+1)], "\x00") + "\x00")
 	h := make([]byte, 48)

@@ -243,7 +243,8 @@ func TestOneMetadataServerGoesOnWhenTwoAreLost(t *testing.T) {
 		t.Errorf("the folder of a server that runs is shown as %+v", s)
 	}
 	c.MDS[0].Kill()
-	if got := invoke(t, c.Dir, "-c", cluster.Name, "mds-recover", "-r", c.MDSDir(0), "-y"); got.code != 5 || !strings.Contains(got.err, "other metadata servers of the cluster run") {
+	if got := invoke(t, c.Dir, "-c", cluster.Name, "mds-recover", "-r", c.MDSDir(0), "-y"); got.code != 5 ||
+		!strings.Contains(got.err, "other metadata servers of the cluster run") {
 		t.Fatalf("recovery beside a majority: exit %d, %s", got.code, got.err)
 	}
 	best := 0

@@ -222,8 +222,9 @@ func TestRunbookColdStartInAnyOrder(t *testing.T) {
 	t.Parallel()
 	b := newRunbook(t, cluster.Options{MDS: 3})
 	starts := map[string]func() error{
-		"mds1": func() error { return b.StartMDS(b.ctx, 0) }, "mds2": func() error { return b.StartMDS(b.ctx, 1) }, "mds3": func() error { return b.StartMDS(b.ctx, 2) },
-		"cs1": func() error { return b.StartCS(b.ctx, 0) }, "cs2": func() error { return b.StartCS(b.ctx, 1) }, "cs3": func() error { return b.StartCS(b.ctx, 2) },
+		"mds1": func() error { return b.StartMDS(b.ctx, 0) }, "mds2": func() error { return b.StartMDS(b.ctx, 1) },
+		"mds3": func() error { return b.StartMDS(b.ctx, 2) },
+		"cs1":  func() error { return b.StartCS(b.ctx, 0) }, "cs2": func() error { return b.StartCS(b.ctx, 1) }, "cs3": func() error { return b.StartCS(b.ctx, 2) },
 		"targets": func() error { return b.StartTargets(b.ctx) },
 	}
 	for _, order := range []string{"targets cs3 cs1 cs2 mds3 mds1 mds2", "cs2 mds1 targets mds3 cs1 mds2 cs3"} {
@@ -331,7 +332,8 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 	must(t, err)
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
-	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go", "../../blockstore/cache/*_test.go"} { // tests that need virtual time, or servers that answer as the test says
+	// tests that need virtual time, or servers that answer as the test says
+	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go", "../../blockstore/cache/*_test.go"} {
 		more, err := filepath.Glob(others)
 		must(t, err)
 		sources = append(sources, more...)

@@ -40,7 +40,8 @@ func TestReportHasAllDaemonsAndNoSecrets(t *testing.T) {
 	all := reportOf(t, c, secrets)
 	for name, want := range map[string]string{
 		"cluster/stat.txt": "MDS nodes", "cluster/iscsi-account-list.txt": "user", "missing.txt": "cs2 on",
-		"mds1/log.txt": "leads", "mds1/state.json": "chunk_servers", "cs1/log.txt": "level=", "targetd/metrics.txt": "pstorage_volume_", "targetd/goroutines.txt": "goroutine",
+		"mds1/log.txt": "leads", "mds1/state.json": "chunk_servers", "cs1/log.txt": "level=",
+		"targetd/metrics.txt": "pstorage_volume_", "targetd/goroutines.txt": "goroutine",
 	} {
 		if !strings.Contains(all[name], want) {
 			t.Errorf("%s does not say %q: %.300s", name, want, all[name])

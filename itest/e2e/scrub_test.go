@@ -221,7 +221,8 @@ func TestStoppedServerIsCheckedRepairedAndHealed(t *testing.T) {
 	if err := c.StartCS(newContext(t), 0); err != nil {
 		t.Fatal(err)
 	}
-	eventually.State(t, c, time.Minute, "two chunks repaired", func(s views.Status) bool { // or recreated: the volume's holder may have had them dropped while their server was away
+	// or recreated: the volume's holder may have had them dropped while their server was away
+	eventually.State(t, c, time.Minute, "two chunks repaired", func(s views.Status) bool {
 		return s.Repaired+s.Recovery.Rebuilt >= 2 && s.Chunks.Degraded+s.Chunks.Replicating == 0
 	})
 

@@ -140,7 +140,8 @@ type registeredTarget struct {
 // try tries to log an initiator in, with the target's account.
 func (r *registeredTarget) try(name string) (*initiator.Session, error) {
 	r.t.Helper()
-	s, err := initiator.Login(newContext(r.t), r.address, initiator.Options{Initiator: name, Target: iqnMoved, User: "host", Secret: hostSecret, TargetUser: "us", TargetPass: ourSecret})
+	s, err := initiator.Login(newContext(r.t), r.address, initiator.Options{Initiator: name,
+		Target: iqnMoved, User: "host", Secret: hostSecret, TargetUser: "us", TargetPass: ourSecret})
 	if err == nil {
 		r.t.Cleanup(func() { _ = s.Close() })
 	}

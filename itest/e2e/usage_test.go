@@ -63,7 +63,8 @@ func TestUsageOfSnapshotsIsExact(t *testing.T) {
 	if err := json.Unmarshal([]byte(command(t, c, "snapshot", "usage", "v", "--json")), &all); err != nil {
 		t.Fatal(err)
 	}
-	if len(all) != 2 || all[0].Data != 8*mib || all[0].Written != 8*mib || all[0].Space != 24*mib || all[1].Data != 7*mib || all[1].Written != 2*mib || all[1].Space != 6*mib {
+	if len(all) != 2 || all[0].Data != 8*mib || all[0].Written != 8*mib || all[0].Space != 24*mib ||
+		all[1].Data != 7*mib || all[1].Written != 2*mib || all[1].Space != 6*mib {
 		t.Errorf("%+v", all)
 	}
 }

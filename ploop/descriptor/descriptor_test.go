@@ -76,7 +76,8 @@ func TestDescriptorsOfOthersAreRead(t *testing.T) {
 	if err != nil || len(chain) != 2 || chain[0].File != "a.hds" || chain[1].File != "b.hds" || d.Size != 1<<20 {
 		t.Errorf("%+v, %v", d, err)
 	}
-	old := strings.NewReplacer("5fbaabe3", "12345678", "5FBAABE3", "12345678", "<Snapshots>", "<Snapshots><TopGUID>{12345678-6958-40ff-92a7-860e329aab41}</TopGUID>")
+	old := strings.NewReplacer("5fbaabe3", "12345678", "5FBAABE3", "12345678", "<Snapshots>",
+		"<Snapshots><TopGUID>{12345678-6958-40ff-92a7-860e329aab41}</TopGUID>")
 	if d, err := Parse([]byte(old.Replace(others)), "/vm/disk.hdd"); err != nil || d.Find(Top) == nil {
 		t.Errorf("with another top: %+v, %v", d, err)
 	}

@@ -35,7 +35,8 @@ func start(t *testing.T) (newHost func(number byte) host) {
 		t.Helper()
 		m, err := client.New(k.MDS())
 		must(t, err)
-		_, err = m.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/", Attributes: &metapb.Attributes{ReplicasNorm: 1, ReplicasMin: 1, ChunkSize: 1 << 20}})
+		_, err = m.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/",
+			Attributes: &metapb.Attributes{ReplicasNorm: 1, ReplicasMin: 1, ChunkSize: 1 << 20}})
 		must(t, err)
 		id := blockstore.Identity{ID: [16]byte{number}, Incarnation: 1}
 		s, err := blockstore.New(blockstore.Config{Meta: m, Identity: id})

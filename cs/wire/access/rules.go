@@ -34,7 +34,8 @@ func compareIDs(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) }
 // RulesOf returns what the metadata servers say. It understands a mode that it does not know as the
 // strictest.
 func RulesOf(told *metapb.Protection) Rules {
-	r := Rules{Revision: told.Revision, Mode: transport.Mode(min(told.Mode, uint32(transport.Closed))), CRC: told.Crc, secured: slices.Sorted(slices.Values(told.Secured))}
+	r := Rules{Revision: told.Revision, Mode: transport.Mode(min(told.Mode, uint32(transport.Closed))),
+		CRC: told.Crc, secured: slices.Sorted(slices.Values(told.Secured))}
 	for _, id := range told.Revoked {
 		if id, err := uuid.FromBytes(id); err == nil {
 			r.Revoked = append(r.Revoked, id)
@@ -60,7 +61,8 @@ func (r Rules) Encode() ([]byte, error) { return json.MarshalIndent(r, "", "  ")
 // ParseRules reads what Encode returns. With an error, it returns the rules of a closed cluster.
 func ParseRules(text []byte) (Rules, error) {
 	var r Rules
-	if len(text) > maxRules || json.Unmarshal(text, &r) != nil || r.Mode < transport.Open || r.Mode > transport.Closed || !slices.IsSortedFunc(r.Revoked, compareIDs) {
+	if len(text) > maxRules || json.Unmarshal(text, &r) != nil || r.Mode < transport.Open ||
+		r.Mode > transport.Closed || !slices.IsSortedFunc(r.Revoked, compareIDs) {
 		return Rules{Mode: transport.Closed}, ErrRules
 	}
 	return r, nil

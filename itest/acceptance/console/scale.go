@@ -25,7 +25,8 @@ const (
 	pause  = 20 * time.Millisecond
 )
 
-var pages = []string{"/", "/volumes", "/volumes?page=200", "/volumes?sort=-size&page=100", "/volumes?sort=state", "/volumes?q=disk+healthy&sort=user", "/volume?name=vm-100-disk-0",
+var pages = []string{"/", "/volumes", "/volumes?page=200", "/volumes?sort=-size&page=100",
+	"/volumes?sort=state", "/volumes?q=disk+healthy&sort=user", "/volume?name=vm-100-disk-0",
 	"/volume?name=vm-100-disk-0&tab=snapshots", "/volume?name=vm-100-disk-0&tab=connect", "/targets", "/hosts", "/events", "/do/create", "/tasks", "/accounts"}
 
 // Scale fetches each page of a cluster with 10,000 volumes, over loopback. It returns the longest
@@ -61,7 +62,8 @@ func (t Trial) Scale(ctx context.Context) (said string, slowest time.Duration, e
 		all = append(all, took...)
 	}
 	slowest = slices.Max(all)
-	return fmt.Sprintf("%d pages with %d volumes took at most %v, and had at most %d kB", len(all), volumes, slowest.Round(time.Millisecond), largest/1000), slowest, nil
+	return fmt.Sprintf("%d pages with %d volumes took at most %v, and had at most %d kB", len(all),
+		volumes, slowest.Round(time.Millisecond), largest/1000), slowest, nil
 }
 
 func fetchAll(ctx context.Context, v *browser.Visitor) (times map[string][]time.Duration, largest int, err error) {
@@ -73,7 +75,8 @@ func fetchAll(ctx context.Context, v *browser.Visitor) (times map[string][]time.
 			if err != nil {
 				return nil, 0, err
 			}
-			if listed := !strings.HasPrefix(address, "/volumes") || strings.Contains(page.Body, "of 10,000"); page.Status != http.StatusOK || !listed || len(page.Body) > pageBytes {
+			if listed := !strings.HasPrefix(address, "/volumes") ||
+				strings.Contains(page.Body, "of 10,000"); page.Status != http.StatusOK || !listed || len(page.Body) > pageBytes {
 				return nil, 0, fmt.Errorf("%s: status %d, %d bytes: %.300s", address, page.Status, len(page.Body), page.Text())
 			}
 			times[address], largest = append(times[address], page.Took), max(largest, len(page.Body))

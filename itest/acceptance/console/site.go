@@ -50,7 +50,8 @@ func (t Trial) newSite(ctx context.Context) (*site, error) {
 		}
 		s.disks, folders = append(s.disks, disk), append(folders, filepath.Join(disk, "cs"))
 	}
-	s.Cluster, s.err = cluster.New(ctx, t.Binary, t.Dir, cluster.Options{MDS: 3, Servers: len(places), CSDirs: folders, Consoles: true, Targets: []string{"--fail-on-nospace=5m"}})
+	s.Cluster, s.err = cluster.New(ctx, t.Binary, t.Dir, cluster.Options{MDS: 3, Servers: len(places),
+		CSDirs: folders, Consoles: true, Targets: []string{"--fail-on-nospace=5m"}})
 	for i, place := range places {
 		s.do(func() (err error) {
 			if _, err = s.CS[i].Stop(); err == nil {
@@ -122,7 +123,8 @@ func (s *site) write(volume string, size int64) <-chan struct{} {
 func (s *site) furnish() {
 	s.run("create db -s 100M", "create mail -s 2T", "create web -s 40G", "mkdir backups", "create backups/laptop -s 500G")
 	<-s.write("db", 24)
-	s.run("snapshot create db --name installed --protected", "snapshot create db --name before-upgrade", "snapshot create db --name upgraded", "snapshot create db --name broken",
+	s.run("snapshot create db --name installed --protected", "snapshot create db --name before-upgrade",
+		"snapshot create db --name upgraded", "snapshot create db --name broken",
 		"snapshot switch db@before-upgrade -y", "snapshot create db --name second-try", "clone db@upgraded db-test", "snapshot schedule db hourly=24 daily=7",
 		"nbd export backups/laptop --as laptop --to 10.0.0.0/24")
 	<-s.write("db", 16)

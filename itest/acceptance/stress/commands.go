@@ -21,8 +21,10 @@ type Counts struct {
 }
 
 func (c *Counts) String() string {
-	return fmt.Sprintf("%d commands acknowledged, %d aborted or cut off, %d busy, %d unit attentions; %d aborts, %d resets and clears; %d connections dropped, %d cut by the target; %d slow readers, %d bouts of garbage, %d other logins",
-		c.Acknowledged.Load(), c.Unsure.Load(), c.Busy.Load(), c.Attentions.Load(), c.Managed.Load(), c.Resets.Load(), c.Dropped.Load(), c.Cut.Load(), c.Slow.Load(), c.Garbage.Load(), c.Logins.Load())
+	return fmt.Sprintf("%d commands acknowledged, %d aborted or cut off, %d busy, %d unit attentions; "+
+		"%d aborts, %d resets and clears; %d connections dropped, %d cut by the target; %d slow readers, %d bouts of garbage, %d other logins",
+		c.Acknowledged.Load(), c.Unsure.Load(), c.Busy.Load(), c.Attentions.Load(), c.Managed.Load(),
+		c.Resets.Load(), c.Dropped.Load(), c.Cut.Load(), c.Slow.Load(), c.Garbage.Load(), c.Logins.Load())
 }
 
 // send sends one more command.

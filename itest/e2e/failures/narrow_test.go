@@ -68,7 +68,8 @@ func keepsAway(t *testing.T, worsen func(*faults.Lab) error) {
 	if err := lab.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	eventually.State(t, lab, 90*time.Second, "the server is taken back for good", func(s views.Status) bool { return s.CS[1].Status == "active" && s.Chunks.Healthy == s.Chunks.Total })
+	eventually.State(t, lab, 90*time.Second, "the server is taken back for good",
+		func(s views.Status) bool { return s.CS[1].Status == "active" && s.Chunks.Healthy == s.Chunks.Total })
 	if err := probe.Stop(); err != nil {
 		t.Error(err)
 	}

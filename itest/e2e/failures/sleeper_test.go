@@ -78,7 +78,8 @@ func TestAFrontEndThatSleptThroughItsLeaseWritesNothing(t *testing.T) {
 	if _, err := lab.Run(ctx, "create", "v", "-s", "64M", "--chunk-size", "1M"); err != nil {
 		t.Fatal(err)
 	}
-	second, err := lab.Daemon(ctx, faults.Second, "targetd", "-r", filepath.Join(lab.Dir, "second"), "--nbd", "unix:"+filepath.Join(lab.Dir, "nbd2"), "--iscsi", "")
+	second, err := lab.Daemon(ctx, faults.Second, "targetd", "-r", filepath.Join(lab.Dir, "second"),
+		"--nbd", "unix:"+filepath.Join(lab.Dir, "nbd2"), "--iscsi", "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,8 @@ func (k *real) createWith(size int64, norm, least uint32, chunk uint64) string {
 }
 
 func (k *real) newClient(no byte) *blockstore.Client {
-	c, err := blockstore.New(blockstore.Config{Meta: k.client, Identity: blockstore.Identity{ID: [16]byte{9, no}, Incarnation: uint64(time.Now().UnixNano())}, Logger: k.log})
+	c, err := blockstore.New(blockstore.Config{Meta: k.client,
+		Identity: blockstore.Identity{ID: [16]byte{9, no}, Incarnation: uint64(time.Now().UnixNano())}, Logger: k.log})
 	must(k.t, err)
 	return c
 }

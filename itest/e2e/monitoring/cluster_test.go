@@ -30,7 +30,8 @@ func TestPrometheusSeesAClusterAndItsTroubles(t *testing.T) {
 	smartctl, ctx := atadisk.New(t), eventually.Context(t)
 	smartctl.Answer(atadisk.Disk{Pending: 3})
 	cache := []string{"-C", filepath.Join(t.TempDir(), "cache"), "-R", "8"}
-	c, err := cluster.New(ctx, binary, t.TempDir(), cluster.Options{Journal: 32, Metrics: true, Targets: cache, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
+	c, err := cluster.New(ctx, binary, t.TempDir(),
+		cluster.Options{Journal: 32, Metrics: true, Targets: cache, Env: []string{"PSTORAGE_SMARTCTL=" + smartctl.Path}})
 	must(t, err)
 	defer func() { must(t, c.Stop()) }()
 	p := startPrometheus(t, c)

@@ -44,7 +44,8 @@ func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 	port, err := ports.Free()
 	must(t, err)
 	p := &prometheus{t, fmt.Sprint("127.0.0.1:", port)}
-	server := exec.Command(program(t, "prometheus"), "--config.file="+dir+"/prometheus.yml", "--storage.tsdb.path="+dir+"/data", "--web.listen-address="+p.address, "--log.level=error")
+	server := exec.Command(program(t, "prometheus"), "--config.file="+dir+"/prometheus.yml",
+		"--storage.tsdb.path="+dir+"/data", "--web.listen-address="+p.address, "--log.level=error")
 	server.Stderr = t.Output()
 	must(t, server.Start())
 	t.Cleanup(func() {

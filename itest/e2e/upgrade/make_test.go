@@ -86,7 +86,8 @@ func makeArchive(t *testing.T, program, archive string, k kind) {
 	}
 	// The holes in chunk files have a meaning, so tar must keep them. Logs, sockets and files with
 	// process numbers are no data.
-	pack := exec.Command("tar", "--create", "--gzip", "--sparse", "--owner=0", "--group=0", "--exclude=*.log", "--exclude=nbd", "--exclude=run", "--file", archive, ".")
+	pack := exec.Command("tar", "--create", "--gzip", "--sparse", "--owner=0", "--group=0",
+		"--exclude=*.log", "--exclude=nbd", "--exclude=run", "--file", archive, ".")
 	if out, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
 	}

@@ -227,7 +227,8 @@ func (v *Volume) compareWith(data []byte, first int64, allowed func(int64) []uin
 	for i := range int64(len(data)) / Sector {
 		got, sector := data[i*Sector:(i+1)*Sector], first+i
 		if _, ok := which(got, sector, allowed(sector)); !ok {
-			return fmt.Errorf("%w in sector %d (byte %d): acknowledged is write %d, cut off %d, allowed %d, found write %d of sector %d, beginning % x", ErrWrong, sector, sector*Sector,
+			return fmt.Errorf("%w in sector %d (byte %d): acknowledged is write %d, cut off %d, allowed %d, found write %d of sector %d, beginning % x",
+				ErrWrong, sector, sector*Sector,
 				v.now[sector], int32(v.next[sector]), allowed(sector), binary.LittleEndian.Uint64(got[8:]), binary.LittleEndian.Uint64(got), got[:32])
 		}
 	}

@@ -19,7 +19,8 @@ type Clones struct {
 }
 
 func (c Clones) String() string {
-	return fmt.Sprintf("%d clones made in %v; %s used, %.1f %% more than the image and what was written to each", c.Count, c.Created.Round(time.Millisecond), size.Format(uint64(c.Used)), 100*c.Over())
+	return fmt.Sprintf("%d clones made in %v; %s used, %.1f %% more than the image and what was written to each",
+		c.Count, c.Created.Round(time.Millisecond), size.Format(uint64(c.Used)), 100*c.Over())
 }
 
 // Over returns by what fraction Used exceeds Least.

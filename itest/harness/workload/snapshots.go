@@ -32,8 +32,10 @@ type Pauses struct {
 }
 
 func (p Pauses) String() string {
-	return fmt.Sprintf("%d snapshots held writes back for %v on average, %v at most; the longest write took %v (%v beside mere flushes); %.0f writes a second before, %.0f while they were taken, %.0f right after",
-		p.Count, p.Mean.Round(10*time.Microsecond), p.Longest.Round(10*time.Microsecond), p.Worst.Round(time.Millisecond), p.Usual.Round(time.Millisecond), p.Before, p.Beside, p.After)
+	return fmt.Sprintf("%d snapshots held writes back for %v on average, %v at most; "+
+		"the longest write took %v (%v beside mere flushes); %.0f writes a second before, %.0f while they were taken, %.0f right after",
+		p.Count, p.Mean.Round(10*time.Microsecond), p.Longest.Round(10*time.Microsecond), p.Worst.Round(time.Millisecond),
+		p.Usual.Round(time.Millisecond), p.Before, p.Beside, p.After)
 }
 
 // loadTotals sums up the results of several turns of a load.
