@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
@@ -97,13 +97,13 @@ func (v *Volume) markClean(list []*chunkState) bool {
 	if len(list) == 0 {
 		return true
 	}
-	calls := map[*volumeServer][]store.ChunkVersion{}
+	calls := map[*volumeServer][]storeapi.ChunkVersion{}
 	members := map[*chunkState][]*volumeServer{}
 	for _, ch := range list {
 		ch.mu.Lock()
 		ch.members(func(vs *volumeServer) {
 			members[ch] = append(members[ch], vs)
-			calls[vs] = append(calls[vs], store.ChunkVersion{Index: ch.index, Version: ch.version})
+			calls[vs] = append(calls[vs], storeapi.ChunkVersion{Index: ch.index, Version: ch.version})
 		})
 		ch.mu.Unlock()
 	}

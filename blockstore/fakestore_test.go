@@ -7,6 +7,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 )
 
@@ -53,13 +54,13 @@ func (s *fakeServer) doFence(w *wire.Call) wire.Status {
 		return wire.StaleEpoch
 	}
 	s.fence[w.Chunk.File] = w.Epoch
-	var open []store.ChunkVersion
+	var open []storeapi.ChunkVersion
 	for id, r := range s.replicas {
 		if id.File == w.Chunk.File && r.open && id.Index >= w.Offset {
-			open = append(open, store.ChunkVersion{Index: id.Index, Version: r.version})
+			open = append(open, storeapi.ChunkVersion{Index: id.Index, Version: r.version})
 		}
 	}
-	slices.SortFunc(open, func(a, b store.ChunkVersion) int { return cmp.Compare(a.Index, b.Index) })
+	slices.SortFunc(open, func(a, b storeapi.ChunkVersion) int { return cmp.Compare(a.Index, b.Index) })
 	page := open[:min(len(open), fencePage)]
 	w.Aux0 = uint64(len(open) - len(page))
 	w.Reply = wire.AppendChunkVersions(nil, page)

@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore/cache"
 	"pstorage/blockstore/clock"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 // ssd is a file in memory. Its reads call before, if that is set.
@@ -31,7 +32,7 @@ func (s *ssd) ReadAt(p []byte, at int64) (int, error) {
 
 // newReadCache returns a cache without checksums, which would hide a wrong block as a miss.
 func newReadCache(t testing.TB) (*cache.Cache, *ssd) {
-	f, err := disk.NewMem(1).Create("cache")
+	f, err := disktest.NewMem(1).Create("cache")
 	if err != nil {
 		t.Fatal(err)
 	}

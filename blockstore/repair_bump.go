@@ -1,7 +1,7 @@
 package blockstore
 
 import (
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 )
 
@@ -62,9 +62,9 @@ func (v *Volume) bumpOn(bumps map[*volumeServer][]*chunkState, versions map[*chu
 }
 
 func (v *Volume) bumpCall(list []*chunkState, versions map[*chunkState]uint64) wire.Call {
-	entries := make([]store.ChunkVersion, len(list))
+	entries := make([]storeapi.ChunkVersion, len(list))
 	for i, ch := range list {
-		entries[i] = store.ChunkVersion{Index: ch.index, Version: versions[ch]}
+		entries[i] = storeapi.ChunkVersion{Index: ch.index, Version: versions[ch]}
 	}
 	return wire.Call{Op: wire.OpBump, Body: wire.AppendChunkVersions(nil, entries)}
 }

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
 )
@@ -86,10 +87,10 @@ func (s *Server) bumpMembers(members []*metapb.ChunkAt) error {
 			continue
 		}
 		for _, c := range list {
-			err := s.engine.BumpVersions(file, 0, []store.ChunkVersion{c})
+			err := s.engine.BumpVersions(file, 0, []storeapi.ChunkVersion{c})
 			switch {
-			case err == nil, errors.As(err, new(store.ErrStaleVersion)), errors.Is(err, store.ErrUnverified):
-			case errors.Is(err, store.ErrIO), errors.Is(err, store.ErrNoChunk), errors.Is(err, store.ErrStaleReplica):
+			case err == nil, errors.As(err, new(storeapi.ErrStaleVersion)), errors.Is(err, storeapi.ErrUnverified):
+			case errors.Is(err, storeapi.ErrIO), errors.Is(err, storeapi.ErrNoChunk), errors.Is(err, storeapi.ErrStaleReplica):
 				s.onBadReplica(chunk.ID{File: file, Index: c.Index}, err.Error(), false)
 			default:
 				return err
@@ -99,10 +100,10 @@ func (s *Server) bumpMembers(members []*metapb.ChunkAt) error {
 	return nil
 }
 
-func byFile(chunks []*metapb.ChunkAt) map[uint64][]store.ChunkVersion {
-	m := make(map[uint64][]store.ChunkVersion)
+func byFile(chunks []*metapb.ChunkAt) map[uint64][]storeapi.ChunkVersion {
+	m := make(map[uint64][]storeapi.ChunkVersion)
 	for _, c := range chunks {
-		m[c.File] = append(m[c.File], store.ChunkVersion{Index: c.Index, Version: c.Version})
+		m[c.File] = append(m[c.File], storeapi.ChunkVersion{Index: c.Index, Version: c.Version})
 	}
 	return m
 }
@@ -135,7 +136,7 @@ func (s *Server) promoteMembers(members map[chunk.ID]uint64) {
 func (s *Server) promoteLate(id chunk.ID, version uint64) error {
 	for {
 		err := s.engine.Promote(id, version)
-		var bumped store.ErrStaleVersion
+		var bumped storeapi.ErrStaleVersion
 		if !errors.As(err, &bumped) || bumped.Have <= version {
 			return err
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
@@ -42,7 +42,7 @@ func (a *attachment) startClear(cmd uint64, m *metapb.ClearUnverified) {
 		err = a.s.engine.ClearUnverified(id, version, m.Unflushed, m.Last, o.block)
 		// no space to store blocks of other replicas: no other replica can be the source, so the leader
 		// is to try this one again
-		if m.Last && errors.Is(err, store.ErrNoSpace) {
+		if m.Last && errors.Is(err, storeapi.ErrNoSpace) {
 			err = sourceFailed{err}
 		}
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/metapb"
 )
 
@@ -156,7 +157,7 @@ func (a *attachment) bump(chunks []*metapb.ChunkAt) []error {
 		if !bad[id.File] {
 			return nil
 		}
-		return e.BumpVersions(id.File, 0, []store.ChunkVersion{{Index: id.Index, Version: version}})
+		return e.BumpVersions(id.File, 0, []storeapi.ChunkVersion{{Index: id.Index, Version: version}})
 	})
 }
 

@@ -10,7 +10,9 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 )
 
@@ -29,7 +31,7 @@ func (l oneConn) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "un
 
 // lone is a store on a disk in memory, and a client of it with durable writes.
 type lone struct {
-	disk   *disk.Mem
+	disk   *disktest.Mem
 	store  *store.Store
 	server *wire.Server
 	conn   *wire.Conn
@@ -51,7 +53,7 @@ func asLone(t *testing.T, test func(t *testing.T, l *lone)) {
 }
 
 func newLone(t *testing.T, journal int64) *lone {
-	l := &lone{disk: disk.NewMem(1)}
+	l := &lone{disk: disktest.NewMem(1)}
 	err := store.Create(l.disk, "cs")
 	if err == nil && journal > 0 {
 		err = store.AddJournal(l.disk, "cs", "ssd", journal)
@@ -96,8 +98,8 @@ func (l *lone) flush(t *testing.T, want wire.Status) {
 func TestWhatADurableWriteHasLostTheFlushIsToldToo(t *testing.T) {
 	asLone(t, func(t *testing.T, l *lone) {
 		failed := 0
-		l.disk.Fails(func(s disk.Step) error {
-			if s.Op == disk.OpSync {
+		l.disk.Fails(func(s disktest.Step) error {
+			if s.Op == disktest.OpSync {
 				failed++
 				return disk.ErrIO
 			}
@@ -124,7 +126,7 @@ func TestADurableWriteHoldsThroughAPowerCut(t *testing.T) {
 		defer s.Close()
 		for i := range uint32(testBlocks) {
 			codes := make([]uint32, 1)
-			got, err := s.Read(testChunk, store.Access{Epoch: testEpoch, Version: 1, Layer: 2, Unverified: true}, i*chunk.BlockSize, chunk.BlockSize, codes, nil)
+			got, err := s.Read(testChunk, storeapi.Access{Epoch: testEpoch, Version: 1, Layer: 2, Unverified: true}, i*chunk.BlockSize, chunk.BlockSize, codes, nil)
 			if err != nil || !bytes.Equal(got, writeCall(testChunk, 1, i, byte(i)).Data) {
 				t.Fatalf("block %d, durable, is not there: %v", i, err)
 			}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 )
@@ -134,12 +134,12 @@ func (p *puller) sync(ctx context.Context) error {
 // follow pulls all layers. The source may merge a layer during the pull. Blocks that were not
 // pulled yet then move into another layer, which may have begun only after the list of layers was
 // made. Whichever server finds the layer gone reports the layer it was merged into
-// (store.ErrMerged), and the pull starts over with that one. Blocks that are here already are only
-// compared.
+// (storeapi.ErrMerged), and the pull starts over with that one. Blocks that are here already are
+// only compared.
 func (p *puller) follow(ctx context.Context, layers []uint32) error {
 	for {
 		err := p.pull(ctx, layers)
-		var merged store.ErrMerged
+		var merged storeapi.ErrMerged
 		if !errors.As(err, &merged) {
 			return err
 		}
@@ -210,7 +210,7 @@ func (p *puller) compare(ctx context.Context, first, n uint32) ([]bool, error) {
 		return nil, err
 	}
 	ours := make([]uint32, n)
-	access := store.Access{Version: p.version, Layer: p.layer, Below: p.below, Peer: true}
+	access := storeapi.Access{Version: p.version, Layer: p.layer, Below: p.below, Peer: true}
 	if err := p.a.s.engine.Table(p.id, access, first*chunk.BlockSize, n*chunk.BlockSize, ours, true); err != nil {
 		return nil, err
 	}
@@ -313,7 +313,7 @@ func (p *puller) outcome(c *wire.Call) error {
 	case wire.OK:
 		return nil
 	case wire.NoLayer:
-		return store.ErrMerged{Into: uint32(c.Aux0)}
+		return storeapi.ErrMerged{Into: uint32(c.Aux0)}
 	case wire.Corrupt:
 		return sourceFailed{sourceCorrupt{c.Aux0}}
 	}

@@ -12,7 +12,9 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 )
@@ -235,7 +237,7 @@ func TestALostPromoteIsMadeUpForWhenTheHolderHasBumpedTheReplicaSince(t *testing
 	p.toF.end <- nil
 	f, _, _ := p.to.mds.introduced()
 	bump := &wire.Call{Op: wire.OpBump, Chunk: chunk.ID{File: testChunk.File}, Epoch: testEpoch,
-		Body: wire.AppendChunkVersions(nil, []store.ChunkVersion{{Index: testChunk.Index, Version: 2}})}
+		Body: wire.AppendChunkVersions(nil, []storeapi.ChunkVersion{{Index: testChunk.Index, Version: 2}})}
 	wantStatus(t, do(p.toC, bump), wire.OK)
 	f.admit(&metapb.Admission{Members: []*metapb.ChunkAt{at(testChunk, 1)}})
 	<-f.beats
@@ -312,7 +314,7 @@ func TestClearingTakesBlocksFromOthersWhateverTheyHaveHeardOfTheVersion(t *testi
 
 // R6other: a replica whose disk cannot read one block may still have the only good copy of another.
 func TestABlockIsTakenFromAReplicaThatCannotReadAnother(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	from := &node{mds: newFakeMDS(t), dir: testDir(t, 1025)}
 	if err := store.Create(m, filepath.Join(from.dir, storeName)); err != nil {
 		t.Fatal(err)
@@ -329,8 +331,8 @@ func TestABlockIsTakenFromAReplicaThatCannotReadAnother(t *testing.T) {
 	}
 	o := &others{s: startNode(t, 1026).Server, ctx: t.Context(), id: testChunk, version: 1, addrs: []string{from.Addr()}}
 	defer o.release()
-	m.Fails(func(s disk.Step) error {
-		if s.Op == disk.OpRead {
+	m.Fails(func(s disktest.Step) error {
+		if s.Op == disktest.OpRead {
 			return disk.ErrIO
 		}
 		return nil

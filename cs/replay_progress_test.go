@@ -9,8 +9,9 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/metapb"
 )
 
@@ -22,9 +23,9 @@ func (m *fakeMDS) Starting(_ context.Context, in *metapb.StartingRequest) (*meta
 }
 
 // killedStore is the folder of a chunk server that was killed with a write in its journal.
-func killedStore(t *testing.T) (dir string, m *disk.Mem) {
+func killedStore(t *testing.T) (dir string, m *disktest.Mem) {
 	t.Helper()
-	dir, m = testDir(t, 1027), disk.NewMem(1)
+	dir, m = testDir(t, 1027), disktest.NewMem(1)
 	at := filepath.Join(dir, storeName)
 	data := make([]byte, chunk.BlockSize)
 	err := errors.Join(store.Create(m, at), store.AddJournal(m, at, "ssd", 1<<20))
@@ -34,7 +35,7 @@ func killedStore(t *testing.T) (dir string, m *disk.Mem) {
 			Epoch: testEpoch, Version: 1, State: store.InSync}})...)
 	}
 	if err == nil {
-		err = s.Write(testChunk, store.Access{Epoch: testEpoch, Version: 1, Layer: 2}, 0, data, []uint32{chunk.BlockSum(testChunk, 0, data)}, true)
+		err = s.Write(testChunk, storeapi.Access{Epoch: testEpoch, Version: 1, Layer: 2}, 0, data, []uint32{chunk.BlockSum(testChunk, 0, data)}, true)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -56,8 +57,8 @@ func TestAServerThatReplaysItsJournalSaysSo(t *testing.T) {
 		}
 		reported()
 	}
-	m.Fails(func(s disk.Step) error {
-		if s.Op == disk.OpSync && strings.Contains(s.Name, "chunks") {
+	m.Fails(func(s disktest.Step) error {
+		if s.Op == disktest.OpSync && strings.Contains(s.Name, "chunks") {
 			all.Wait() // a slow disk
 		}
 		return nil

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"testing"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 	"pstorage/ploop/imagetest"
 )
 
 // memory is a folder on a disk in memory.
-type memory struct{ *disk.Mem }
+type memory struct{ *disktest.Mem }
 
 func (m memory) Open(name string, _ bool) (image.File, error) {
 	f, err := m.Mem.Open(name)
@@ -45,7 +45,7 @@ type lab struct {
 	dying  bool // a crash is to come: what is written and not flushed would be anybody's guess
 }
 
-func newLab(t *testing.T, seed uint64) *lab { return newLabIn(t, seed, memory{disk.NewMem(seed)}) }
+func newLab(t *testing.T, seed uint64) *lab { return newLabIn(t, seed, memory{disktest.NewMem(seed)}) }
 
 func newLabIn(t *testing.T, seed uint64, files Files) *lab {
 	l := &lab{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), files: files, want: map[descriptor.GUID]*imagetest.Disk{}}
@@ -267,7 +267,7 @@ func TestCrashesLeaveWholeTrees(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			machine := memory{disk.NewMem(seed)}
+			machine := memory{disktest.NewMem(seed)}
 			l := newLabIn(t, seed, machine)
 			for range 20 {
 				tree := l.open()

@@ -15,6 +15,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 const fileName = "cache"
@@ -25,7 +26,7 @@ var demo = ID{Cluster: [16]byte{1, 2, 3}, File: 7, Created: 1700000000}
 type host struct {
 	*Cache
 	t       *testing.T
-	ssd     *disk.Mem
+	ssd     *disktest.Mem
 	options Options
 	// While one of these is set, reads or writes of the SSD wait until it is closed.
 	readGate, writeGate atomic.Pointer[chan struct{}]
@@ -35,7 +36,7 @@ type host struct {
 func onHost(t *testing.T, o Options, test func(*host)) {
 	synctest.Test(t, func(t *testing.T) {
 		o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
-		h := &host{t: t, ssd: disk.NewMem(1), options: o}
+		h := &host{t: t, ssd: disktest.NewMem(1), options: o}
 		h.must(h.start())
 		test(h)
 	})
@@ -370,12 +371,12 @@ func TestABlockThatRotsIsReadFromTheCluster(t *testing.T) {
 }
 
 func TestAnSSDThatFailsCostsTheCacheAndNothingElse(t *testing.T) {
-	for op, failure := range map[disk.Op]error{disk.OpRead: disk.ErrIO, disk.OpWrite: disk.ErrNoSpace} {
+	for op, failure := range map[disktest.Op]error{disktest.OpRead: disk.ErrIO, disktest.OpWrite: disk.ErrNoSpace} {
 		onHost(t, Options{Size: MinSize, NoChecksums: true}, func(h *host) {
 			u := h.booted(1 << 20)
 			u.warm(0, block.Size)
 			u.write(0, blocktest.Bytes(2, block.Size))
-			h.ssd.Fails(func(s disk.Step) error { return map[disk.Op]error{op: failure}[s.Op] })
+			h.ssd.Fails(func(s disktest.Step) error { return map[disktest.Op]error{op: failure}[s.Op] })
 			for range 3 {
 				u.expect(false, 0, block.Size)
 			}

@@ -16,6 +16,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -45,7 +46,7 @@ func TestNoWrongBlockIsServedAfterACrashAtAnyStep(t *testing.T) {
 	for step, cut := 1, true; cut; step++ {
 		for seed := range uint64(4) {
 			synctest.Test(t, func(t *testing.T) {
-				h := &host{t: t, ssd: disk.NewMem(seed), options: Options{Size: MinSize, NoChecksums: true}}
+				h := &host{t: t, ssd: disktest.NewMem(seed), options: Options{Size: MinSize, NoChecksums: true}}
 				h.ssd.Dies(step)
 				cut = h.live(0, truths[0]) != nil || h.live(1, truths[1]) != nil
 				h.ssd.Restart(seed > 0)
@@ -124,7 +125,7 @@ func TestAnIndexLargerThanItsBufferIsKept(t *testing.T) {
 
 // sample returns the header and the index of a small cache that was closed clean.
 func sample(t testing.TB) (head, index []byte) {
-	f, err := disk.NewMem(1).Create(fileName)
+	f, err := disktest.NewMem(1).Create(fileName)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +156,7 @@ func (unclosed) Close() error { return nil }
 
 // reopen starts a cache of MinSize in a file with this header and index.
 func reopen(t *testing.T, head, index []byte) (*Cache, error) {
-	f, err := disk.NewMem(1).Create(fileName)
+	f, err := disktest.NewMem(1).Create(fileName)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,5 @@
-// Package disk is the file system interface of the chunk store. It has two implementations: the
-// operating system's, and one in memory for tests, which loses or tears unsynced writes, fails, and
-// fills up on demand.
+// Package disk is the file system interface of the chunk store, and its implementation by the
+// operating system. Package disktest has one in memory.
 //
 // # DESIGN
 //
@@ -96,6 +95,29 @@ type Raw interface {
 	Close() error
 }
 
+// StateDB is the database for the small durable state of a store: a map of keys to values, which
+// transactions change.
+type StateDB interface {
+	// Load calls visit for every entry, in the order of the keys. The slices are valid only during the
+	// call.
+	Load(visit func(key, value []byte) error) error
+	// Commit makes all changes, in order and durably, or none. After an error, either is possible.
+	Commit(changes []Change) error
+	Close() error
+}
+
+// Change sets a key, or removes it when Value is nil.
+type Change struct{ Key, Value []byte }
+
+// StateFS is an FS that also holds the databases in its directories, so that they crash with it.
+// On any other FS, a store uses a bbolt file.
+type StateFS interface {
+	// OpenState opens a database or, with create, one that does not exist yet.
+	OpenState(name string, create bool) (StateDB, error)
+	// ReplaceState replaces the content of a database that is not open.
+	ReplaceState(name string, entries []Change) error
+}
+
 // RawUnit is the alignment of raw reads: of their offsets and lengths, and of places in a Buffer.
 const RawUnit = 4096
 
@@ -111,4 +133,6 @@ var (
 	ErrWouldBlock = errors.New("would wait for the disk")
 	ErrNoSpace    = errors.New("no space left on the disk")
 	ErrIO         = errors.New("input/output error")
+	// ErrDead means that the process or machine that used a simulated disk has crashed.
+	ErrDead = errors.New("the disk's user is dead")
 )

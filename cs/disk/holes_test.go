@@ -20,24 +20,6 @@ func TestAFileSystemIsTriedForHolesAndKeepsNothing(t *testing.T) {
 	}
 }
 
-func TestACoarseFileSystemIsFoundOut(t *testing.T) {
-	m := NewMem(1)
-	must(t, m.CheckHoles("."))
-	m.Coarse(4)
-	if err := m.CheckHoles("."); !errors.Is(err, ErrHoles) {
-		t.Error(err)
-	}
-	f := makeFile(t, m, "d", "f", nil)
-	must(t, f.Truncate(16*memPage))
-	_, err := f.WriteAt([]byte{1}, 5*memPage)
-	must(t, err)
-	for page, want := range []bool{true, true, true, true, false, false, false, false, true} {
-		if hole, err := f.Hole(int64(page)*memPage, memPage); err != nil || hole != want {
-			t.Errorf("page %d: a hole: %v %v", page, hole, err)
-		}
-	}
-}
-
 func TestReleasesOfTheKernelAreCompared(t *testing.T) {
 	for release, want := range map[string]bool{
 		"5.7.19": true, "5.4.0-216-generic": true, "4.18.0-553.el8_10.x86_64": true,

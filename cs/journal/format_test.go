@@ -9,14 +9,14 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 // sampleFile is the beginning of a journal with a record of each kind.
 func sampleFile(t *testing.T) []byte {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	j := begun(t, m, Options{})
 	must(t, j.Append(sample(1, 2)))
 	must(t, j.Sync())

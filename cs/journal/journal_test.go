@@ -12,6 +12,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 const testRing = minRing
@@ -92,7 +93,7 @@ func replayed(t testing.TB, j *Journal, sent map[int]Record) (numbers []int) {
 }
 
 func TestRecordsComeBackInOrder(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	j := begun(t, m, Options{})
 	sent := map[int]Record{}
 	for i, n := range []int{1, 0, 3, 1} {
@@ -113,7 +114,7 @@ func TestRecordsComeBackInOrder(t *testing.T) {
 }
 
 func TestALongWriteIsCutIntoRecords(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	must(t, Create(m, "ssd/j", testID, 16<<20, 1))
 	j := opened(t, m, 1, Options{})
 	must(t, j.Begin())
@@ -201,7 +202,7 @@ func TestACrashAtAnyStepLosesNothingThatWasPromised(t *testing.T) {
 // crashAt makes two runs on one ring, so that the second one overwrites the first. It returns false
 // if there was no crash.
 func crashAt(t *testing.T, seed uint64, step int, power bool) bool {
-	m := disk.NewMem(seed<<20 + uint64(step))
+	m := disktest.NewMem(seed<<20 + uint64(step))
 	made(t, m)
 	rnd := rand.New(rand.NewPCG(seed, 5))
 	c := &crash{sent: map[int]Record{}}
@@ -248,7 +249,7 @@ func (c *crash) check(t *testing.T, j *Journal, when string, power bool) {
 
 func TestARecordThatWasDurableAndIsGoneIsDamage(t *testing.T) {
 	for _, damaged := range []int{1, 2} {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		j := begun(t, m, Options{})
 		var at []uint64
 		for i := range 4 {
@@ -268,7 +269,7 @@ func TestARecordThatWasDurableAndIsGoneIsDamage(t *testing.T) {
 }
 
 func TestATornTailIsNoDamage(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	j := begun(t, m, Options{})
 	sent := map[int]Record{}
 	var off int64
@@ -289,11 +290,11 @@ func TestATornTailIsNoDamage(t *testing.T) {
 }
 
 func TestOneSyncServesAllThatWait(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	j := begun(t, m, Options{})
 	hold, entered := make(chan struct{}), make(chan struct{}, 64)
-	m.Fails(func(s disk.Step) error {
-		if s.Op == disk.OpSync {
+	m.Fails(func(s disktest.Step) error {
+		if s.Op == disktest.OpSync {
 			entered <- struct{}{}
 		}
 		return nil
@@ -317,7 +318,7 @@ func TestOneSyncServesAllThatWait(t *testing.T) {
 }
 
 func TestAFullJournalHoldsWritersBackUntilThereIsRoom(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	full := make(chan struct{}, 100)
 	j := begun(t, m, Options{Full: func() { full <- struct{}{} }})
 	n := 0
@@ -353,7 +354,7 @@ func TestAFullJournalHoldsWritersBackUntilThereIsRoom(t *testing.T) {
 }
 
 func TestTheLastRecordOfAFullRingLeavesTheFirst(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	j := begun(t, m, Options{})
 	must(t, j.Append(sample(0, 0)))
 	must(t, j.Free(j.Head())) // so that the ring does not begin at a page
@@ -369,12 +370,12 @@ func TestTheLastRecordOfAFullRingLeavesTheFirst(t *testing.T) {
 }
 
 func TestAFailedJournalTakesNothingAnyMore(t *testing.T) {
-	for _, op := range []disk.Op{disk.OpWrite, disk.OpSync} {
-		m := disk.NewMem(1)
+	for _, op := range []disktest.Op{disktest.OpWrite, disktest.OpSync} {
+		m := disktest.NewMem(1)
 		var told []error
 		j := begun(t, m, Options{Failed: func(err error) { told = append(told, err) }})
 		must(t, j.Append(sample(1, 1)))
-		m.Fails(func(s disk.Step) error {
+		m.Fails(func(s disktest.Step) error {
 			if s.Op == op {
 				return disk.ErrIO
 			}
@@ -397,7 +398,7 @@ func TestAFailedJournalTakesNothingAnyMore(t *testing.T) {
 }
 
 func TestAForeignOrOldJournalIsRefused(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	_, err := Open(m, "ssd/j", testID, 1, Options{})
 	wantErr(t, err, fs.ErrNotExist)
 	j := begun(t, m, Options{})
@@ -418,7 +419,7 @@ func TestAForeignOrOldJournalIsRefused(t *testing.T) {
 }
 
 func TestAHalfMadeJournalIsTakenAway(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	m.Limit(testRing / 2)
 	wantErr(t, Create(m, "ssd/j", testID, testRing, 1), disk.ErrNoSpace)
 	if names, err := m.List("ssd/j"); err != nil || len(names) != 0 {
@@ -428,7 +429,7 @@ func TestAHalfMadeJournalIsTakenAway(t *testing.T) {
 
 func TestTheExtentOfAJournalIsWhatIsToBeReplayed(t *testing.T) {
 	const ring, each = 64 << 20, 40
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	must(t, Create(m, "ssd/j", testID, ring, 1))
 	j := opened(t, m, 1, Options{})
 	must(t, j.Begin())

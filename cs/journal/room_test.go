@@ -5,13 +5,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 // The rest of the ring is given out as a checkpoint proceeds, so no writer has to wait for its end.
 func TestRoomIsGivenOutAsACheckpointProceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		if err := Create(m, "j", ID{1}, minRing, 1); err != nil {
 			t.Fatal(err)
 		}

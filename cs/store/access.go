@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 // span is a range of bytes of a chunk, checked to be within any chunk.
@@ -36,7 +37,7 @@ var scratches = sync.Pool{New: func() any { return new(scratch) }}
 // enter admits a write. It returns with r.mu held shared, the replica in the activity log, and the
 // layer ready. If it has to wait for any of that, it does so without the lock, and then checks
 // everything again.
-func (s *Store) enter(r *replica, a Access, p span) (*layer, error) {
+func (s *Store) enter(r *replica, a storeapi.Access, p span) (*layer, error) {
 	for {
 		r.mu.RLock()
 		if err := r.admitWrite(a, p); err != nil {
@@ -61,15 +62,15 @@ func (s *Store) enter(r *replica, a Access, p span) (*layer, error) {
 }
 
 // admitWrite checks the access and the bounds of a write.
-func (r *replica) admitWrite(a Access, p span) error {
+func (r *replica) admitWrite(a storeapi.Access, p span) error {
 	if err := r.check(a, useWrite); err != nil {
 		return err
 	}
 	if r.file.goneLayers().Has(a.Layer) {
-		return ErrNoLayer
+		return storeapi.ErrNoLayer
 	}
 	if a.Layer == 0 || r.frozen(a.Layer) || !p.in(r.blocks) {
-		return ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	if a.Clone && !r.file.clone.Load() {
 		r.file.clone.Store(true)
@@ -91,9 +92,9 @@ func (s *Store) chainReady(r *replica, layer uint32, p span) bool {
 }
 
 // makeReady provides what enter found missing, in the order in which it must be durable.
-func (s *Store) makeReady(r *replica, a Access, p span) error {
+func (s *Store) makeReady(r *replica, a storeapi.Access, p span) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	if err := s.open(r); err != nil {
 		return err
@@ -132,7 +133,7 @@ func (s *Store) loadLayers(r *replica, which func() []*layer) error {
 	var err error
 	if s.closed.Load() {
 		r.mu.Unlock()
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	for _, l := range which() {
 		had := len(l.table)
@@ -167,14 +168,14 @@ func (s *Store) readBlock(r *replica, chain []*layer, block uint32, p []byte) er
 	l, code := find(chain, block)
 	switch {
 	case code == chunk.Lost:
-		return ErrLost{Block: block}
+		return storeapi.ErrLost{Block: block}
 	case !chunk.HasData(code):
 		clear(p)
 		return nil
 	}
 	if _, err := l.f.ReadAt(p, l.offset(block)); err != nil {
 		s.reportBad(r, err.Error(), false)
-		return ErrIO
+		return storeapi.ErrIO
 	}
 	if !chunk.Verify(r.id, block, code, p) {
 		return s.corrupt(r, l.num, block)

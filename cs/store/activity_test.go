@@ -8,6 +8,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // slowSync is a file whose sync waits until the test lets it go.
@@ -28,7 +30,7 @@ func (f slowSync) Sync() error {
 // would not be unverified after a power cut.
 func TestNothingIsPromisedWhileASyncIsUnderWay(t *testing.T) {
 	for name, promise := range map[string]func(s *Store) error{
-		"clean":        func(s *Store) error { return s.MarkClean(7, 1, []ChunkVersion{{0, 1}}) },
+		"clean":        func(s *Store) error { return s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}) },
 		"its rebuild":  func(s *Store) error { return s.SyncReplica(idA, 2) },
 		"its promoted": func(s *Store) error { return s.Promote(idA, 2) },
 	} {
@@ -75,7 +77,7 @@ func TestADatabaseWithAnAtomicWriteIsSound(t *testing.T) {
 	for i := range in.codes {
 		in.codes[i] = chunk.BlockSum(idA, uint32(i), in.data[:bs])
 	}
-	must(t, s.db.commit(Change{Key: idKey(kindIntent, idA), Value: in.encode()}))
+	must(t, s.db.commit(disk.Change{Key: idKey(kindIntent, idA), Value: in.encode()}))
 	must(t, s.Close())
 	if _, err := Check(disk.OS{}, dir, func(Problem) {}); err != nil {
 		t.Error(err)
@@ -88,10 +90,10 @@ func TestAReplicaThatLosesDataAfterABadBlockIsNotBelieved(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 	must(t, s.Flush(7, 1))
 	flip(t, m, s.layerName(idA, 1), dataAt(0))
-	wantErr(t, write(s, idA, access, 512, pattern(2, 512)), ErrCorrupt{Block: 0})
+	wantErr(t, write(s, idA, access, 512, pattern(2, 512)), storeapi.ErrCorrupt{Block: 0})
 	must(t, write(s, idA, access, bs, pattern(3, bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 	m.Fails(nil)
 	_ = s.Close()
 	s = opened(t, m, "cs", Options{})
@@ -126,13 +128,13 @@ func TestOneUnreadableBlockDoesNotCloseTheLastReplica(t *testing.T) {
 	must(t, s.Flush(7, 1))
 	m.Restart(false)
 	s = opened(t, m, "cs", Options{})
-	m.Fails(func(step disk.Step) error {
-		if step.Op == disk.OpRead && step.Off == dataAt(1) {
+	m.Fails(func(step disktest.Step) error {
+		if step.Op == disktest.OpRead && step.Off == dataAt(1) {
 			return disk.ErrIO
 		}
 		return nil
 	})
-	wantErr(t, s.ClearUnverified(idA, 4, 0, false, nobody), ErrIO)
+	wantErr(t, s.ClearUnverified(idA, 4, 0, false, nobody), storeapi.ErrIO)
 	must(t, s.ClearUnverified(idA, 4, 0, true, nobody))
 	at := atVersion(4)
 	wantBytes(t, s, idA, at, 0, pattern(1, 4*bs)[:bs])

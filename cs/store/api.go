@@ -1,22 +1,29 @@
 package store
 
 import (
+	"errors"
+
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
-// Access has the part of a request that decides whether it is admitted. The store compares it with
-// its durable state, under the replica's lock (R2).
-type Access struct {
-	Epoch      uint64
-	Version    uint64
-	Layer      uint32
-	Peer       bool   // from a chunk server: the version is compared, the epoch is not
-	Unverified bool   // reads may use an unverified replica: the reader verifies each block
-	Below      uint32 // for reads of one layer: how many layers right below it were merged into it, here or elsewhere
-	Frozen     bool   // reads of a layer that takes no writes any more: the version is compared, the epoch is not
-	Clone      bool   // changes of a clone, whose absent blocks may show data of its parent, which are not here
-	Former     bool   // reads of any replica, at any version: the reader accepts only blocks whose sum it knows
-	Summed     bool   // writes whose sums this process has made from these very data, so they need not be verified
+// Errors that callers handle differently, besides those of package storeapi.
+var (
+	ErrNoAnswer    = errors.New("another replica, which may have the only good copy, does not answer")
+	ErrLocked      = errors.New("store is in use by another process")
+	ErrFormat      = errors.New("not a chunk store of a known format")
+	ErrVersion     = errors.New("chunk store of another version of the program")
+	ErrJournal     = errors.New("write journal cannot be used")
+	ErrJournalBusy = errors.New("write journal cannot be used for now")
+	ErrNoJournal   = errors.New("the chunk store has no write journal")
+	ErrHasJournal  = errors.New("the chunk store has a write journal already")
+)
+
+func chunkError(id chunk.ID, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &storeapi.ChunkError{ID: id, Err: err}
 }
 
 // State is the state of a replica here. Only InSync and Syncing replicas take requests, and only
@@ -39,12 +46,6 @@ const (
 	MachineDied                 // the operating system crashed or lost power: unsynced writes may be missing
 	Outdated                    // the store is an old copy, or the replica's record was lost: any write may be missing
 )
-
-// ChunkVersion is a chunk of a file, with a version.
-type ChunkVersion struct {
-	Index   uint32
-	Version uint64
-}
 
 // Replica is one entry of the inventory.
 type Replica struct {
@@ -74,66 +75,10 @@ type Preparation struct {
 	Lost    bool // all blocks are lost (chunk.Lost), in every layer
 }
 
-// Read is one of the reads that ReadNow does together.
-type Read struct {
-	Chunk  chunk.ID
-	Access Access
-	Off    uint32
-	Length uint32
-	Codes  []uint32
-	Dst    []byte // the data are appended to it; after an error, in any state
-	Err    error
-
-	locked *replica // its lock is held
-	chain  []*layer // the layers that the read sees
-	files  int      // how many reads from files there are, up to and including those of this read
-}
-
-// Engine is the set of replicas on one disk. All methods may be called from any goroutine. Errors
-// are those of errors.go, wrapped with the chunk's name. If a comment says "durably", the method
-// has synced its effect before it returns. Such calls share syncs.
+// Engine is the set of replicas on one disk. The rules of storeapi.DataPath apply to all of its
+// methods. Errors are wrapped with the chunk's name.
 type Engine interface {
-	// Write stores data at off in the top layer. sums has one entry for each block touched (package
-	// wire says of which bytes). When Write returns, the operating system has the data or, with sync,
-	// they are on stable storage. The chunk is in the activity log, durably, before the first byte
-	// changes.
-	Write(id chunk.ID, a Access, off uint32, data []byte, sums []uint32, sync bool) error
-	// Zero makes length bytes at off read as zeros. It frees the space of whole blocks, and overwrites
-	// the rest.
-	Zero(id chunk.ID, a Access, off, length uint32, sync bool) error
-	// WriteAtomic stores at most MaxAtomic whole blocks with the given codes. data has the packed data
-	// of those with a sum. After any crash or error, either all blocks are stored or none. They are on
-	// stable storage when WriteAtomic returns, and no read sees only some of them.
-	WriteAtomic(id chunk.ID, a Access, off uint32, codes []uint32, data []byte) error
-	// Read fills codes, one for each block of the range, and appends the data of the blocks that have
-	// a sum to dst, which it returns. It does not verify the sums; the reader does.
-	Read(id chunk.ID, a Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error)
-	// ReadNow does several reads together, quickly if their data are in the page cache. Reads that
-	// would have to wait fail with ErrWouldBlock.
-	ReadNow(reads []Read)
-	// ReadLayer is Read of a.Layer alone, with the a.Below layers that were merged into it.
-	ReadLayer(id chunk.ID, a Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error)
-	// Table fills codes without reading data. With alone, it covers only a.Layer, with the a.Below
-	// layers that were merged into it. With a.Frozen as well, it shows what was written since the
-	// layer below those was frozen, and fails with ErrNoLayer if that layer is gone.
-	Table(id chunk.ID, a Access, off, length uint32, codes []uint32, alone bool) error
-
-	// Flush makes all writes durable that the file got before the call. epoch must be the file's. If
-	// it fails because written data may be lost (R8), every later Flush fails too, until the replica
-	// is no member any more. So a caller may flush ahead of time, and ignore the result.
-	Flush(file, epoch uint64) error
-	// BeginLayer creates the file's next layer, durably, in the chunks that are in the activity log,
-	// so that the first writes after a snapshot need not wait for that. Until the first write to the
-	// new layer, the layer before it takes writes.
-	BeginLayer(file, epoch uint64, layer uint32) error
-	// MarkClean syncs chunks that the holder has found clean, and removes those without newer writes
-	// from the activity log (R5open).
-	MarkClean(file, epoch uint64, chunks []ChunkVersion) error
-	// Fence raises the file's epoch durably and returns its open chunks (R5).
-	Fence(file, epoch uint64) (open []ChunkVersion, err error)
-	// BumpVersions bumps versions, durably. It refuses a version lower than the chunk's as stale. With
-	// epoch 0, the call comes from the metadata servers, and no epoch is compared.
-	BumpVersions(file, epoch uint64, chunks []ChunkVersion) error
+	storeapi.DataPath
 
 	// Prepare creates replicas, durably. It returns one error for each entry, nil for success.
 	// Repeating it does no harm.

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
@@ -22,14 +23,14 @@ const spareIntent = 256 << 10
 
 // WriteAtomic implements Engine. No other request can use the replica meanwhile, so no read sees
 // only a part of the write.
-func (s *Store) WriteAtomic(id chunk.ID, a Access, off uint32, codes []uint32, data []byte) error {
+func (s *Store) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) error {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return err
 	}
 	p, err := blocksOf(id, off, codes, data)
 	if err == nil && len(codes) > MaxAtomic {
-		err = ErrInvalid
+		err = storeapi.ErrInvalid
 	}
 	if err != nil {
 		return chunkError(id, err)
@@ -52,7 +53,7 @@ func (s *Store) WriteAtomic(id chunk.ID, a Access, off uint32, codes []uint32, d
 
 // enterAlone is enter, but returns with r.mu held exclusively, and no sync of the layer in
 // progress.
-func (s *Store) enterAlone(r *replica, a Access, p span) (*layer, error) {
+func (s *Store) enterAlone(r *replica, a storeapi.Access, p span) (*layer, error) {
 	for {
 		l, err := s.enter(r, a, p)
 		if err != nil {
@@ -87,7 +88,7 @@ func (s *Store) replace(l *layer, in intent) error {
 		return err
 	}
 	key := idKey(kindIntent, l.r.id)
-	err := s.db.commit(Change{Key: key, Value: in.encode()})
+	err := s.db.commit(disk.Change{Key: key, Value: in.encode()})
 	if err == nil {
 		err = s.carryOut(l, in)
 	}
@@ -95,7 +96,7 @@ func (s *Store) replace(l *layer, in intent) error {
 		err = s.syncReplaced(l)
 	}
 	if err == nil {
-		err = s.db.commit(Change{Key: key})
+		err = s.db.commit(disk.Change{Key: key})
 	}
 	if err != nil {
 		return s.fail(l.r, "atomic write", err)
@@ -107,7 +108,7 @@ func (s *Store) replace(l *layer, in intent) error {
 // blocks that have none yet, and the part of the table as it is.
 func (s *Store) makeRoom(l *layer, in intent) error {
 	if _, free, err := s.fs.Space(s.dir); err != nil || len(in.data) > spareIntent && free < uint64(2*len(in.data)) {
-		return diskError(cmp.Or(err, error(ErrNoSpace)))
+		return diskError(cmp.Or(err, error(storeapi.ErrNoSpace)))
 	}
 	var fresh int64
 	for i, c := range in.codes {
@@ -150,7 +151,7 @@ func (s *Store) fillRoom(l *layer, in intent) error {
 func (s *Store) noRoom(l *layer, cause error) error {
 	if errors.Is(cause, disk.ErrNoSpace) {
 		s.space.full()
-		return ErrNoSpace
+		return storeapi.ErrNoSpace
 	}
 	return s.fail(l.r, "write", cause)
 }

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
 	"pstorage/cs/journal"
 )
 
@@ -92,7 +93,7 @@ func (in intent) record(id chunk.ID) *journal.Record {
 // recoverIntents carries out the atomic writes that were in progress when the process ended,
 // durably. It runs after the journal's replay, because the journal's records of these blocks are
 // older, or belong to the same write. It keeps was up to date with the database.
-func (s *Store) recoverIntents(was *saved, db StateDB) error {
+func (s *Store) recoverIntents(was *saved, db disk.StateDB) error {
 	if len(was.intents) == 0 {
 		return nil
 	}
@@ -114,9 +115,9 @@ func (s *Store) recoverIntents(was *saved, db StateDB) error {
 	if err := p.all(list); err != nil {
 		return err
 	}
-	var gone []Change
+	var gone []disk.Change
 	for id := range was.intents {
-		gone = append(gone, Change{Key: idKey(kindIntent, id)})
+		gone = append(gone, disk.Change{Key: idKey(kindIntent, id)})
 	}
 	s.logger.Info("atomic writes completed", "chunks", len(gone), "failed", p.failed)
 	was.intents = nil

@@ -12,6 +12,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // image is the expected content of a chunk's first blocks.
@@ -87,7 +89,7 @@ var errTorn = errors.New("the blocks are neither those before the write nor thos
 // crashAtomic crashes the script in a step and, if again is not 0, the next start in that step of
 // its own. Then it checks the content. over: the script has fewer steps.
 func crashAtomic(t *testing.T, step, again int, power bool, o Options) (over bool, err error) {
-	m := disk.NewMem(uint64(step))
+	m := disktest.NewMem(uint64(step))
 	created(t, m, "cs")
 	s := opened(t, m, "cs", o)
 	prepared(t, s, idA)
@@ -133,8 +135,8 @@ func TestAnAtomicWriteThatFindsNoSpaceLeavesNothing(t *testing.T) {
 			must(t, write(s, idA, access, bs, base))
 			codes, data, _ := atomicOf(image{}, 2, 0, 5)
 			writes := 0
-			m.Fails(func(step disk.Step) error {
-				if step.Op == disk.OpWrite && strings.Contains(step.Name, chunksName) {
+			m.Fails(func(step disktest.Step) error {
+				if step.Op == disktest.OpWrite && strings.Contains(step.Name, chunksName) {
 					if writes++; writes == at {
 						return disk.ErrNoSpace
 					}
@@ -142,7 +144,7 @@ func TestAnAtomicWriteThatFindsNoSpaceLeavesNothing(t *testing.T) {
 				return nil
 			})
 			_, _, used := s.Space()
-			wantErr(t, s.WriteAtomic(idA, access, 0, codes, data), ErrNoSpace)
+			wantErr(t, s.WriteAtomic(idA, access, 0, codes, data), storeapi.ErrNoSpace)
 			m.Fails(nil)
 			if _, _, now := s.Space(); now != used {
 				t.Errorf("write %d: %d bytes are counted as used, which were %d before", at, now, used)
@@ -168,16 +170,16 @@ func TestAnAtomicWriteThatFailsEndsTheReplica(t *testing.T) {
 		must(t, write(s, idA, access, 0, pattern(1, 5*bs)))
 		codes, data, _ := atomicOf(image{}, 2, 0, 5)
 		commits := 0
-		m.Fails(func(step disk.Step) error {
+		m.Fails(func(step disktest.Step) error {
 			switch {
-			case step.Op == disk.OpCommit:
+			case step.Op == disktest.OpCommit:
 				commits++
-			case step.Op == disk.OpWrite && commits == 1 && strings.Contains(step.Name, chunksName):
+			case step.Op == disktest.OpWrite && commits == 1 && strings.Contains(step.Name, chunksName):
 				return disk.ErrIO
 			}
 			return nil
 		})
-		wantErr(t, s.WriteAtomic(idA, access, 0, codes, data), ErrIO)
+		wantErr(t, s.WriteAtomic(idA, access, 0, codes, data), storeapi.ErrIO)
 		m.Fails(nil)
 		_, err := readAll(s, idA, access, 0, bs)
 		if err == nil {
@@ -206,15 +208,15 @@ func TestAnAtomicWriteUndoesNothingWhenTheDatabaseHasFailed(t *testing.T) {
 			must(t, s.Flush(7, 1))
 			codes, data, _ := atomicOf(image{}, 2, 0, 4)
 			commits := 0
-			m.Fails(func(step disk.Step) error {
-				if step.Op == disk.OpCommit {
+			m.Fails(func(step disktest.Step) error {
+				if step.Op == disktest.OpCommit {
 					if commits++; commits == failing {
 						return disk.ErrIO
 					}
 				}
 				return nil
 			})
-			wantErr(t, s.WriteAtomic(idA, access, 0, codes, data), ErrIO)
+			wantErr(t, s.WriteAtomic(idA, access, 0, codes, data), storeapi.ErrIO)
 			m.Fails(nil)
 			if failing == 2 {
 				want = data
@@ -223,7 +225,7 @@ func TestAnAtomicWriteUndoesNothingWhenTheDatabaseHasFailed(t *testing.T) {
 				want = later
 			}
 			s = cut(t, m, s, 2)
-			wantBytes(t, s, idA, Access{Epoch: 1, Version: 2, Layer: 1}, 0, want)
+			wantBytes(t, s, idA, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 0, want)
 		}
 	})
 }
@@ -236,8 +238,8 @@ func TestAnAtomicWriteIsCarriedOutThoughASyncFailsOnce(t *testing.T) {
 		must(t, write(s, idA, access, 0, pattern(1, 6*bs)))
 		codes, data, _ := atomicOf(image{}, 2, 0, 4)
 		commits := 0
-		m.Fails(func(step disk.Step) error {
-			if step.Op == disk.OpCommit {
+		m.Fails(func(step disktest.Step) error {
+			if step.Op == disktest.OpCommit {
 				commits++
 			}
 			if commits > 1 { // the intent is there, and stays
@@ -249,8 +251,8 @@ func TestAnAtomicWriteIsCarriedOutThoughASyncFailsOnce(t *testing.T) {
 		m.Restart(false)
 		_ = s.Close()
 		syncs := 0
-		m.Fails(func(step disk.Step) error {
-			if step.Op == disk.OpSync && strings.Contains(step.Name, chunksName) {
+		m.Fails(func(step disktest.Step) error {
+			if step.Op == disktest.OpSync && strings.Contains(step.Name, chunksName) {
 				if syncs++; syncs == failing {
 					return disk.ErrIO
 				}
@@ -305,16 +307,16 @@ func TestAtomicWritesAreAdmittedAsOthersAre(t *testing.T) {
 	codes, data, _ := atomicOf(image{}, 1, 0, 2)
 	stale := access
 	stale.Version = 9
-	var version ErrStaleVersion
+	var version storeapi.ErrStaleVersion
 	if err := s.WriteAtomic(idA, stale, 0, codes, data); !errors.As(err, &version) {
 		t.Errorf("of another version: %v", err)
 	}
-	wantErr(t, s.WriteAtomic(idB, access, 0, codes, data), ErrNoChunk)
-	wantErr(t, s.WriteAtomic(idA, access, 512, codes, data), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, 0, codes, data[:bs]), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, bs, codes, data), ErrBadSum) // these sums are for other blocks
-	wantErr(t, s.WriteAtomic(idA, access, 0, make([]uint32, MaxAtomic+1), nil), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, 0, nil, nil), ErrInvalid)
+	wantErr(t, s.WriteAtomic(idB, access, 0, codes, data), storeapi.ErrNoChunk)
+	wantErr(t, s.WriteAtomic(idA, access, 512, codes, data), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, 0, codes, data[:bs]), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, bs, codes, data), storeapi.ErrBadSum) // these sums are for other blocks
+	wantErr(t, s.WriteAtomic(idA, access, 0, make([]uint32, MaxAtomic+1), nil), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, 0, nil, nil), storeapi.ErrInvalid)
 	must(t, s.WriteAtomic(idA, access, 0, codes, data))
 	if len(intents(t, s)) != 0 {
 		t.Error("an intent is left")

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 const benchBlocks = 64 << 20 / bs
@@ -63,7 +64,7 @@ func BenchmarkRead4K(b *testing.B) {
 func benchReadNow(b *testing.B, size uint32, together int) {
 	s := benchStore(b)
 	n := uint32(benchBlocks * bs / size)
-	reads := make([]Read, together)
+	reads := make([]storeapi.Read, together)
 	codes, dst := make([]uint32, size/bs), make([]byte, size)
 	b.SetBytes(int64(size) * int64(together))
 	b.ReportAllocs()
@@ -71,11 +72,11 @@ func benchReadNow(b *testing.B, size uint32, together int) {
 	for b.Loop() {
 		for i := range reads {
 			at = (at + 7919) % n
-			reads[i] = Read{Chunk: idA, Access: access, Off: at * size, Length: size, Codes: codes, Dst: dst[:0]}
+			reads[i] = storeapi.Read{Chunk: idA, Access: access, Off: at * size, Length: size, Codes: codes, Dst: dst[:0]}
 		}
 		s.ReadNow(reads)
 		for i := range reads {
-			if err := reads[i].Err; err != nil && err != ErrWouldBlock { // the kernel has evicted the page
+			if err := reads[i].Err; err != nil && err != storeapi.ErrWouldBlock { // the kernel has evicted the page
 				b.Fatal(err)
 			}
 		}

@@ -10,7 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // lives simulates one chunk on several stores. It is written, frozen, merged, rebuilt on other
@@ -33,7 +34,7 @@ type lives struct {
 // home is a store, and its disk.
 type home struct {
 	name string
-	m    *disk.Mem
+	m    *disktest.Mem
 	s    *Store
 	told map[uint32]bool // layers that are gone, of which the store knows
 }
@@ -75,7 +76,7 @@ func TestWhatWasFrozenStaysAsItWas(t *testing.T) {
 }
 
 func (l *lives) addHome(i int) {
-	h := &home{name: fmt.Sprint("store ", i), m: disk.NewMem(uint64(i)), told: map[uint32]bool{}}
+	h := &home{name: fmt.Sprint("store ", i), m: disktest.NewMem(uint64(i)), told: map[uint32]bool{}}
 	must(l.t, Create(h.m, "cs"))
 	if rapid.Bool().Draw(l.t, "journal") {
 		must(l.t, AddJournal(h.m, "cs", "cs-ssd/journal", journalSize))
@@ -95,7 +96,9 @@ func (h *home) open(t *rapid.T) {
 
 func (l *lives) last() uint32 { return l.listed[len(l.listed)-1] }
 
-func (l *lives) access() Access { return Access{Epoch: 1, Version: l.version, Layer: l.last()} }
+func (l *lives) access() storeapi.Access {
+	return storeapi.Access{Epoch: 1, Version: l.version, Layer: l.last()}
+}
 
 // members returns the replicas that take writes.
 func (l *lives) members() []*home {
@@ -139,7 +142,7 @@ func (l *lives) flush(t *rapid.T) {
 
 func (l *lives) markClean(t *rapid.T) {
 	for _, h := range l.insync {
-		must(t, h.s.MarkClean(7, 1, []ChunkVersion{{0, l.version}}))
+		must(t, h.s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: l.version}}))
 	}
 }
 
@@ -257,7 +260,7 @@ func (l *lives) drop(t *rapid.T, homes ...*home) {
 
 func (l *lives) bump(t *rapid.T) {
 	for _, h := range l.insync {
-		must(t, h.s.BumpVersions(7, 0, []ChunkVersion{{0, l.version}}))
+		must(t, h.s.BumpVersions(7, 0, []storeapi.ChunkVersion{{Index: 0, Version: l.version}}))
 	}
 }
 
@@ -292,7 +295,7 @@ func (m *moving) begin() {
 // follows tells whether a layer that is still to be pulled was merged meanwhile. The rebuild then
 // begins again, with the layer into which it was merged.
 func (m *moving) follows(t *rapid.T, err error) bool {
-	var merged ErrMerged
+	var merged storeapi.ErrMerged
 	if !errors.As(err, &merged) {
 		must(t, err)
 		return false
@@ -359,8 +362,8 @@ func (l *lives) moveOn(t *rapid.T) {
 	}
 }
 
-func (l *lives) peer() Access {
-	return Access{Version: l.version, Layer: l.moving.layers[0], Below: l.moving.below, Peer: true}
+func (l *lives) peer() storeapi.Access {
+	return storeapi.Access{Version: l.version, Layer: l.moving.layers[0], Below: l.moving.below, Peer: true}
 }
 
 // retire keeps the file only for its snapshots.
@@ -434,7 +437,7 @@ func (l *lives) clearUnverified(t *rapid.T) {
 // other returns a block from another unverified replica.
 func (l *lives) other(source *home, good []*home, layer, block uint32) []byte {
 	gone := source.s.Gone(7)
-	a := Access{Version: l.version, Layer: gone.Next(layer), Peer: true, Unverified: true}
+	a := storeapi.Access{Version: l.version, Layer: gone.Next(layer), Peer: true, Unverified: true}
 	a.Below = gone.Below(a.Layer)
 	for _, h := range good {
 		codes := make([]uint32, 1)
@@ -463,7 +466,7 @@ func (l *lives) lose(t *rapid.T) {
 func (l *lives) check(t *rapid.T) {
 	for _, h := range l.insync {
 		for layer, want := range l.frozen {
-			got, err := readAll(h.s, idA, Access{Version: l.version, Layer: layer, Frozen: true}, 0, modelBlocks*bs)
+			got, err := readAll(h.s, idA, storeapi.Access{Version: l.version, Layer: layer, Frozen: true}, 0, modelBlocks*bs)
 			if err != nil || !bytes.Equal(got, want) {
 				t.Fatalf("%s: layer %d differs, %v", h.name, layer, err)
 			}

@@ -11,6 +11,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // crashBlocks is how many blocks of each chunk the crash tests use. It is small, so that operations
@@ -49,8 +51,8 @@ type crashOp struct {
 	after  func(h *history)
 }
 
-func (h *history) access(id chunk.ID) Access {
-	return Access{Epoch: h.epoch, Version: h.chunks[id].version, Layer: h.layer, Clone: h.clone}
+func (h *history) access(id chunk.ID) storeapi.Access {
+	return storeapi.Access{Epoch: h.epoch, Version: h.chunks[id].version, Layer: h.layer, Clone: h.clone}
 }
 
 // script makes a sequence of operations from a seed.
@@ -223,9 +225,9 @@ func markCleanOp(ids []chunk.ID) crashOp {
 			}
 		},
 		do: func(s *Store, h *history) error {
-			var all []ChunkVersion
+			var all []storeapi.ChunkVersion
 			for _, id := range ids {
-				all = append(all, ChunkVersion{id.Index, h.chunks[id].version})
+				all = append(all, storeapi.ChunkVersion{Index: id.Index, Version: h.chunks[id].version})
 			}
 			return s.MarkClean(7, h.epoch, all)
 		},
@@ -262,7 +264,7 @@ func bumpOp(id chunk.ID) crashOp {
 	return crashOp{name: "bump " + id.String(),
 		before: func(h *history) { h.chunks[id].maybe = h.chunks[id].version + 2 },
 		do: func(s *Store, h *history) error {
-			return s.BumpVersions(7, h.epoch, []ChunkVersion{{id.Index, h.chunks[id].maybe}})
+			return s.BumpVersions(7, h.epoch, []storeapi.ChunkVersion{{Index: id.Index, Version: h.chunks[id].maybe}})
 		},
 		after: func(h *history) { h.chunks[id].version = h.chunks[id].maybe }}
 }
@@ -334,7 +336,7 @@ func crashAt(t *testing.T, seed uint64, ops []crashOp, step int, power bool) boo
 	m.Dies(step)
 	op, err := runScript(s, h, ops)
 	closed := err == nil
-	if err != nil && !errors.Is(err, disk.ErrDead) && !errors.Is(err, ErrIO) {
+	if err != nil && !errors.Is(err, disk.ErrDead) && !errors.Is(err, storeapi.ErrIO) {
 		t.Fatalf("step %d: %s: %v", step, op.name, err)
 	}
 	if err := s.Close(); closed && err != nil {
@@ -359,7 +361,7 @@ func crashAt(t *testing.T, seed uint64, ops []crashOp, step int, power bool) boo
 }
 
 // checkDisk runs Check, which may find nothing worse than torn blocks in unverified chunks.
-func (h *history) checkDisk(t *testing.T, m *disk.Mem, step int) {
+func (h *history) checkDisk(t *testing.T, m *disktest.Mem, step int) {
 	_, err := Check(m, "cs", func(p Problem) {
 		if p.Severity == Damage || p.Severity == Torn && !h.chunks[p.ID].open {
 			t.Errorf("step %d: %s", step, p)
@@ -398,8 +400,8 @@ func (h *history) checkChunk(t *testing.T, s *Store, id chunk.ID, r Replica, whe
 	c := h.chunks[id]
 	if r.Unverified != Sound {
 		_, err := readAll(s, id, h.access(id), 0, bs)
-		wantErr(t, err, ErrUnverified)
-		wantErr(t, write(s, id, h.access(id), 0, pattern(1, bs)), ErrUnverified)
+		wantErr(t, err, storeapi.ErrUnverified)
+		wantErr(t, write(s, id, h.access(id), 0, pattern(1, bs)), storeapi.ErrUnverified)
 		must(t, s.ClearUnverified(id, c.version, h.oldest(), false, nobody))
 	}
 	got, err := readAll(s, id, h.access(id), 0, crashBlocks*bs)
@@ -462,7 +464,7 @@ func TestStoreInUseOrOfAnotherFormatIsNotOpened(t *testing.T) {
 	s := opened(t, disk.OS{}, dir, Options{})
 	_, err = Open(disk.OS{}, dir, Options{})
 	wantErr(t, err, ErrLocked)
-	must(t, s.db.commit(Change{Key: metaKey(metaFormat), Value: []byte{9, 0, 0, 0}}))
+	must(t, s.db.commit(disk.Change{Key: metaKey(metaFormat), Value: []byte{9, 0, 0, 0}}))
 	must(t, s.Close())
 	_, err = Open(disk.OS{}, dir, Options{})
 	wantErr(t, err, ErrFormat)

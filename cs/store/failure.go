@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // reporter records and reports bad replicas. It has its own goroutine, so that the requests that
@@ -91,7 +93,7 @@ func (s *Store) failed(r *replica, what string, cause error) error {
 		// recorded in any case, even if the replica was reported before
 		s.reporter.add(report{r: r, removed: r.removed.Load(), what: fmt.Sprintf("%s: %v", what, cause)})
 	}
-	return fmt.Errorf("%w: %s: %w", ErrIO, what, cause)
+	return fmt.Errorf("%w: %s: %w", storeapi.ErrIO, what, cause)
 }
 
 // reportBad reports a replica with bad parts. The replica goes on serving, since its good blocks
@@ -105,7 +107,7 @@ func (s *Store) reportBad(r *replica, what string, corrupt bool) {
 // corrupt reports a block that does not match its sum and returns the error for the caller.
 func (s *Store) corrupt(r *replica, layer, block uint32) error {
 	s.reportBad(r, fmt.Sprintf("layer %d, block %d does not match its sum", layer, block), true)
-	return ErrCorrupt{Block: block}
+	return storeapi.ErrCorrupt{Block: block}
 }
 
 func (s *Store) handleReport(t report) {
@@ -140,7 +142,7 @@ func (s *Store) recordFailure(r *replica) error {
 		if r.failed.Load() && r.state != Stale {
 			r.stateBefore, rec.state = r.state, Stale
 		}
-		if err := s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
+		if err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 			return err
 		}
 		r.set(rec)

@@ -5,6 +5,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // rewrite repairs a replica whose syncs have failed (R8), if it is the last one of its chunk. Other
@@ -35,17 +36,17 @@ func (s *Store) rewrite(r *replica) error {
 		was = r.stateBefore
 	}
 	if r.unrewritable.Load() || r.demoted || was != InSync {
-		return ErrIO
+		return storeapi.ErrIO
 	}
 	for _, l := range r.layers {
 		if err := s.resync(l); err != nil {
-			return fmt.Errorf("%w: layer %d cannot be rewritten: %w", ErrIO, l.num, err)
+			return fmt.Errorf("%w: layer %d cannot be rewritten: %w", storeapi.ErrIO, l.num, err)
 		}
 	}
 	rec := r.record()
 	rec.state, rec.damaged = InSync, true // damaged until all of it was verified
 	rec.since = s.nextRecord()            // the journal may lack writes from while it failed
-	if err := s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		return err
 	}
 	r.set(rec)
@@ -77,7 +78,7 @@ func (s *Store) resync(l *layer) error {
 // and syncs the file. The replica refuses all requests meanwhile. The caller holds r.mu.
 func (l *layer) rewrite() error {
 	if !l.ready() {
-		return ErrIO
+		return storeapi.ErrIO
 	}
 	data := disk.Buffer(chunk.BlockSize)
 	for block := range l.r.blocks {

@@ -8,19 +8,21 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // unsyncable is a store with 16 blocks. A sync has failed before the last 8 were flushed.
-func unsyncable(t *testing.T, o Options) (*Store, *disk.Mem) {
-	m := disk.NewMem(1)
+func unsyncable(t *testing.T, o Options) (*Store, *disktest.Mem) {
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", o)
 	prepared(t, s, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
 	must(t, s.Flush(7, 1))
 	must(t, write(s, idA, access, 8*bs, pattern(2, 8*bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 	return s, m
 }
 
@@ -35,7 +37,7 @@ func repaired(s *Store) (Verified, error) {
 func TestTheLastReplicaIsRewrittenWhenItsSyncHasFailed(t *testing.T) {
 	s, m := unsyncable(t, Options{})
 	_, err := repaired(s)
-	wantErr(t, err, ErrIO) // the disk has not recovered
+	wantErr(t, err, storeapi.ErrIO) // the disk has not recovered
 	m.Fails(nil)
 	_, err = s.Verify(idA, atOnce, nil) // the store does not know that this is the last replica
 	if err == nil {
@@ -52,7 +54,7 @@ func TestTheLastReplicaIsRewrittenWhenItsSyncHasFailed(t *testing.T) {
 	wantBytes(t, s, idA, access, 0, afterSyncFailed())
 	must(t, write(s, idA, access, 0, pattern(3, bs)))
 	must(t, s.Flush(7, 1))
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	m.Kill()
 	_ = s.Close()
 	m.Forgets(true)
@@ -69,10 +71,10 @@ func TestTheLastReplicaIsRewrittenBeforeTheStoreIsClosed(t *testing.T) {
 		s, m := memStore(t, idA, idB)
 		must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
 		must(t, write(s, idB, access, 0, pattern(2, bs)))
-		failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-		wantErr(t, s.syncLayer(s.lookup(idA).top()), ErrIO)
+		failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+		wantErr(t, s.syncLayer(s.lookup(idA).top()), storeapi.ErrIO)
 		_, err := repaired(s)
-		wantErr(t, err, ErrIO)
+		wantErr(t, err, storeapi.ErrIO)
 		m.Fails(nil)
 		must(t, s.Close())
 		m.Forgets(true)
@@ -96,8 +98,8 @@ func TestTheLastReplicaIsRewrittenOnAFullDisk(t *testing.T) {
 	p.Blocks = 4 * tablePage
 	must(t, errors.Join(s.Prepare([]Preparation{p})...))
 	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 	m.Fails(nil)
 	limited(t, m, s, 0)
 	_, err := repaired(s)
@@ -110,7 +112,7 @@ func TestTheLastReplicaIsRewrittenWhenClosingItsFileHasFailed(t *testing.T) {
 	s, m, _ := reportingStore(t, idA, idB)
 	s.cache.maxFiles = 1
 	must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 	must(t, write(s, idB, access, 0, pattern(2, bs)))
 	if !s.lookup(idA).failed.Load() {
 		t.Fatal("the file is still open")
@@ -134,14 +136,14 @@ func TestTheLastReplicaIsRewrittenWhenTablesWereShort(t *testing.T) {
 		s, m := memStore(t, ids...)
 		s.cache.maxTables = testBlocks * chunk.CodeSize
 		must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
-		failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+		failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 		for _, id := range ids[1 : 1+n] {
 			must(t, write(s, id, access, 0, pattern(2, bs)))
 		}
 		if s.cache.tables > (dirtyTables+1)*s.cache.maxTables {
 			t.Errorf("%d bytes of tables are in memory", s.cache.tables)
 		}
-		wantErr(t, s.Flush(7, 1), ErrIO)
+		wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 		m.Fails(nil)
 		_, err := repaired(s)
 		must(t, err)
@@ -162,16 +164,16 @@ func TestWhatTheKernelHasDroppedStaysBad(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 	_, err = readAll(s, idA, access, 9*bs, bs)
-	wantErr(t, err, ErrCorrupt{Block: 9})
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 9})
 	wantBytes(t, s, idA, access, 10*bs, afterSyncFailed()[10*bs:])
 	must(t, s.Close())
 }
 
 func TestWhatHasFailedOtherwiseOrIsNoMemberIsNotRewritten(t *testing.T) {
-	for name, spoil := range map[string]func(*Store, *disk.Mem) error{
-		"a write has failed, too": func(s *Store, _ *disk.Mem) error { _ = s.fail(s.lookup(idA), "write", disk.ErrIO); return nil },
-		"it was dropped":          func(s *Store, _ *disk.Mem) error { return s.Demote([]chunk.ID{idA}) },
-		"its table is not known": func(s *Store, _ *disk.Mem) error {
+	for name, spoil := range map[string]func(*Store, *disktest.Mem) error{
+		"a write has failed, too": func(s *Store, _ *disktest.Mem) error { _ = s.fail(s.lookup(idA), "write", disk.ErrIO); return nil },
+		"it was dropped":          func(s *Store, _ *disktest.Mem) error { return s.Demote([]chunk.ID{idA}) },
+		"its table is not known": func(s *Store, _ *disktest.Mem) error {
 			_ = s.failSync(s.lookup(idA).top(), false, disk.ErrIO)
 			return nil
 		},
@@ -197,10 +199,10 @@ func TestWhatTheJournalHadIsRewrittenToo(t *testing.T) {
 	s, m := journaledStore(t, journalSize, Options{}, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
 	must(t, s.Flush(7, 1))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 	must(t, s.checkpoint())
 	m.Fails(nil)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 	_, err := repaired(s)
 	must(t, err)
 	must(t, write(s, idA, access, 0, pattern(2, bs)))
@@ -213,20 +215,20 @@ func TestWhatTheJournalHadIsRewrittenToo(t *testing.T) {
 // A flush skips the layers of a replica that has failed by then.
 func TestLayersThatAFailedFlushHasLeftOutAreSyncedToo(t *testing.T) {
 	for _, again := range []bool{false, true} {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		created(t, m, "cs")
 		s := opened(t, m, "cs", Options{})
 		prepared(t, s, idA)
-		above := Access{Epoch: 1, Version: 1, Layer: 4}
+		above := storeapi.Access{Epoch: 1, Version: 1, Layer: 4}
 		must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 		must(t, write(s, idA, above, bs, pattern(2, bs)))
-		failing(m, disk.OpSync, "00000000.00000001", disk.ErrIO)
-		wantErr(t, s.syncLayer(s.lookup(idA).layer(1)), ErrIO)
-		wantErr(t, s.Flush(7, 1), ErrIO)
+		failing(m, disktest.OpSync, "00000000.00000001", disk.ErrIO)
+		wantErr(t, s.syncLayer(s.lookup(idA).layer(1)), storeapi.ErrIO)
+		wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 		if again {
-			failing(m, disk.OpSync, "00000000.00000004", disk.ErrIO)
+			failing(m, disktest.OpSync, "00000000.00000004", disk.ErrIO)
 			_, err := repaired(s)
-			wantErr(t, err, ErrIO)
+			wantErr(t, err, storeapi.ErrIO)
 		}
 		m.Fails(nil)
 		_, err := repaired(s)
@@ -242,10 +244,10 @@ func TestLayersThatAFailedFlushHasLeftOutAreSyncedToo(t *testing.T) {
 // Two layers are synced at once, and one fails long before the other.
 func TestASyncUnderWayMayFailWhileAReplicaIsRewritten(t *testing.T) {
 	s, m := memStore(t, idA)
-	above := Access{Epoch: 1, Version: 1, Layer: 4}
+	above := storeapi.Access{Epoch: 1, Version: 1, Layer: 4}
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 	must(t, write(s, idA, above, bs, pattern(2, bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 	r := s.lookup(idA)
 	lower, upper := r.layer(1), r.layer(4)
 	failed, end, ended := make(chan struct{}), make(chan struct{}), make(chan struct{})
@@ -260,11 +262,11 @@ func TestASyncUnderWayMayFailWhileAReplicaIsRewritten(t *testing.T) {
 		})
 	}()
 	<-failed
-	wantErr(t, s.syncLayer(lower), ErrIO)
+	wantErr(t, s.syncLayer(lower), storeapi.ErrIO)
 	must(t, s.recordFailure(r))
 	over := sync.OnceFunc(func() { close(end); <-ended })
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpCommit { // all layers were checked
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpCommit { // all layers were checked
 			over()
 		}
 		return nil
@@ -291,7 +293,7 @@ func TestASyncUnderWayMayFailWhileAReplicaIsRewritten(t *testing.T) {
 // synced.
 func TestALayerThatWaitedWhileAnotherFailedIsSyncedToo(t *testing.T) {
 	s, m := memStore(t, idA)
-	above := Access{Epoch: 1, Version: 1, Layer: 4}
+	above := storeapi.Access{Epoch: 1, Version: 1, Layer: 4}
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 	must(t, write(s, idA, above, bs, pattern(2, bs)))
 	r := s.lookup(idA)
@@ -302,11 +304,11 @@ func TestALayerThatWaitedWhileAnotherFailedIsSyncedToo(t *testing.T) {
 	for upper.dirty.Load() {
 		runtime.Gosched()
 	}
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-	wantErr(t, s.syncLayer(lower), ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+	wantErr(t, s.syncLayer(lower), storeapi.ErrIO)
 	m.Fails(nil)
 	upper.syncing.Unlock()
-	wantErr(t, <-second, ErrIO)
+	wantErr(t, <-second, storeapi.ErrIO)
 	_, err := repaired(s)
 	must(t, err)
 	must(t, s.Flush(7, 1))
@@ -318,7 +320,7 @@ func TestALayerThatWaitedWhileAnotherFailedIsSyncedToo(t *testing.T) {
 // A write or a discard above a frozen layer may need a sync of its own. Its failure is like that of
 // any other sync, unless it was to make a hole durable: a rewrite could not restore that.
 func TestTheLastReplicaIsRewrittenWhenASyncOverAFrozenLayerHasFailed(t *testing.T) {
-	above := Access{Epoch: 1, Version: 1, Layer: 2}
+	above := storeapi.Access{Epoch: 1, Version: 1, Layer: 2}
 	for name, c := range map[string]struct {
 		change func(s *Store) error
 		want   error
@@ -328,7 +330,7 @@ func TestTheLastReplicaIsRewrittenWhenASyncOverAFrozenLayerHasFailed(t *testing.
 			return s.Zero(idA, above, 0, bs, false)
 		}, nil},
 		"a write": {func(s *Store) error { return write(s, idA, above, bs, pattern(3, bs)) }, nil},
-		"a hole":  {func(s *Store) error { return write(s, idA, above, 2*bs, pattern(3, bs)) }, ErrIO},
+		"a hole":  {func(s *Store) error { return write(s, idA, above, 2*bs, pattern(3, bs)) }, storeapi.ErrIO},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, m := memStore(t, idA)
@@ -339,8 +341,8 @@ func TestTheLastReplicaIsRewrittenWhenASyncOverAFrozenLayerHasFailed(t *testing.
 			_, err := l.f.WriteAt(pattern(4, bs), l.offset(2)) // its code was lost with the power
 			must(t, err)
 			must(t, s.Flush(7, 1))
-			failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-			wantErr(t, c.change(s), ErrIO)
+			failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+			wantErr(t, c.change(s), storeapi.ErrIO)
 			m.Fails(nil)
 			_, err = repaired(s)
 			if wantErr(t, err, c.want); err == nil {

@@ -9,11 +9,13 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // failing makes steps of one kind fail on files whose name contains part.
-func failing(m *disk.Mem, op disk.Op, part string, err error) {
-	m.Fails(func(s disk.Step) error {
+func failing(m *disktest.Mem, op disktest.Op, part string, err error) {
+	m.Fails(func(s disktest.Step) error {
 		if s.Op == op && strings.Contains(s.Name, part) {
 			return err
 		}
@@ -22,8 +24,8 @@ func failing(m *disk.Mem, op disk.Op, part string, err error) {
 }
 
 // reportingStore is memStore that records its reports. Close waits for them.
-func reportingStore(t *testing.T, ids ...chunk.ID) (*Store, *disk.Mem, *reports) {
-	m, tr := disk.NewMem(1), &reports{}
+func reportingStore(t *testing.T, ids ...chunk.ID) (*Store, *disktest.Mem, *reports) {
+	m, tr := disktest.NewMem(1), &reports{}
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{OnBadReplica: tr.add})
 	prepared(t, s, ids...)
@@ -43,25 +45,25 @@ func TestNobodyBelievesASyncBesideOneThatFailed(t *testing.T) {
 	}
 	_ = s.failSync(l, true, disk.ErrIO)
 	l.syncing.Unlock()
-	wantErr(t, <-second, ErrIO)
+	wantErr(t, <-second, storeapi.ErrIO)
 }
 
 func TestReplicaWhoseSyncFailedIsNeverBelievedAgain(t *testing.T) {
 	s, m, tr := reportingStore(t, idA, idB)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, write(s, idB, access, 0, pattern(2, bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 	m.Fails(nil)
 	// The next sync succeeds, though data were lost.
 	err := s.Flush(7, 1)
-	wantErr(t, err, ErrIO)
-	if one := new(ChunkError); !errors.As(err, &one) || one.ID != idA {
+	wantErr(t, err, storeapi.ErrIO)
+	if one := new(storeapi.ChunkError); !errors.As(err, &one) || one.ID != idA {
 		t.Errorf("a flush does not say which replica has failed: %v", err)
 	}
-	wantErr(t, write(s, idA, access, 0, pattern(1, bs)), ErrIO)
+	wantErr(t, write(s, idA, access, 0, pattern(1, bs)), storeapi.ErrIO)
 	_, err = readAll(s, idA, access, 0, bs)
-	wantErr(t, err, ErrIO)
+	wantErr(t, err, storeapi.ErrIO)
 	wantBytes(t, s, idB, access, 0, pattern(2, bs))
 	if got := inventory(s)[idA].State; got != Stale {
 		t.Errorf("the replica is %s", got)
@@ -81,7 +83,7 @@ func TestReplicaWhoseSyncFailedIsNeverBelievedAgain(t *testing.T) {
 	// Its files are no base for a rebuild, which begins with nothing.
 	must(t, errors.Join(s.Prepare([]Preparation{rebuilt(idA, 2, 1)})...))
 	codes := make([]uint32, 1)
-	must(t, s.Table(idA, Access{Version: 2, Layer: 1, Peer: true}, 0, bs, codes, true))
+	must(t, s.Table(idA, storeapi.Access{Version: 2, Layer: 1, Peer: true}, 0, bs, codes, true))
 	if codes[0] != chunk.Absent {
 		t.Error("the rebuild keeps a block of a replica whose sync failed")
 	}
@@ -90,8 +92,8 @@ func TestReplicaWhoseSyncFailedIsNeverBelievedAgain(t *testing.T) {
 func TestFailedReplicaStaysStaleAfterAPowerCut(t *testing.T) {
 	s, m, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 	m.Fails(nil)
 	s.Close()
 	m.Restart(true)
@@ -104,7 +106,7 @@ func TestFailedReplicaStaysStaleAfterAPowerCut(t *testing.T) {
 
 // A pending report about a removed replica must not be taken for one about its successor.
 func TestAReportIsNotMadeOfAnotherReplica(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	tr, busy, release := &reports{}, make(chan struct{}), make(chan struct{})
 	s := opened(t, m, "cs", Options{OnBadReplica: func(id chunk.ID, what string, corrupt bool) {
@@ -130,16 +132,16 @@ func TestWriteErrorFailsTheReplica(t *testing.T) {
 	for _, what := range []string{"data", "table"} {
 		s, m, tr := reportingStore(t, idA)
 		must(t, write(s, idA, access, 0, pattern(1, bs)))
-		m.Fails(func(st disk.Step) error {
+		m.Fails(func(st disktest.Step) error {
 			table := st.Off < dataAt(0)
-			if st.Op == disk.OpWrite && table == (what == "table") {
+			if st.Op == disktest.OpWrite && table == (what == "table") {
 				return disk.ErrIO
 			}
 			return nil
 		})
-		wantErr(t, write(s, idA, access, 0, pattern(2, bs)), ErrIO)
+		wantErr(t, write(s, idA, access, 0, pattern(2, bs)), storeapi.ErrIO)
 		m.Fails(nil)
-		wantErr(t, write(s, idA, access, 0, pattern(1, bs)), ErrIO)
+		wantErr(t, write(s, idA, access, 0, pattern(1, bs)), storeapi.ErrIO)
 		s.Close()
 		if tr.count() != 1 {
 			t.Errorf("%s: reported %v", what, tr.seen)
@@ -151,16 +153,16 @@ func TestReadErrorIsReportedAndTheRestServed(t *testing.T) {
 	s, m, tr := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 	bad := dataAt(1)
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpRead && st.Off == bad {
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpRead && st.Off == bad {
 			return disk.ErrIO
 		}
 		return nil
 	})
 	_, err := readAll(s, idA, access, bs, bs)
-	wantErr(t, err, ErrIO)
+	wantErr(t, err, storeapi.ErrIO)
 	_, err = readAll(s, idA, access, bs, bs)
-	wantErr(t, err, ErrIO)
+	wantErr(t, err, storeapi.ErrIO)
 	wantBytes(t, s, idA, access, 0, pattern(1, bs)) // it may be the last copy
 	m.Fails(nil)
 	must(t, s.Close())
@@ -176,9 +178,9 @@ func TestPartOfACorruptBlockIsNotWritten(t *testing.T) {
 	if _, err := l.f.WriteAt([]byte{1, 2, 3}, dataAt(0)+77); err != nil {
 		t.Fatal(err)
 	}
-	wantErr(t, write(s, idA, access, 512, pattern(2, 512)), ErrCorrupt{Block: 0})
+	wantErr(t, write(s, idA, access, 512, pattern(2, 512)), storeapi.ErrCorrupt{Block: 0})
 	_, err := readAll(s, idA, access, 0, bs) // the reader verifies the data itself
-	wantErr(t, err, ErrCorrupt{Block: 0})
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 0})
 	must(t, write(s, idA, access, 0, pattern(3, bs))) // a write of a whole block does not read the old one
 	wantBytes(t, s, idA, access, 0, pattern(3, bs))
 	must(t, s.Close())
@@ -189,7 +191,7 @@ func TestPartOfACorruptBlockIsNotWritten(t *testing.T) {
 
 func TestFullDiskRefusesNewBlocksAndLosesNothing(t *testing.T) {
 	for _, reserve := range []float64{-1, 0.25} {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		created(t, m, "cs")
 		s := opened(t, m, "cs", Options{Reserve: reserve})
 		prepared(t, s, idA)
@@ -202,7 +204,7 @@ func TestFullDiskRefusesNewBlocksAndLosesNothing(t *testing.T) {
 				copy(want[n*4*bs:], data)
 			}
 		}
-		wantErr(t, err, ErrNoSpace)
+		wantErr(t, err, storeapi.ErrNoSpace)
 		if got, limit := int(n)*4, map[float64]int{-1: 64, 0.25: 52}[reserve]; got > limit || got < limit-12 {
 			t.Errorf("reserve %v: full after %d blocks", reserve, got)
 		}
@@ -230,13 +232,13 @@ func TestFullDiskRefusesNewBlocksAndLosesNothing(t *testing.T) {
 func TestFailedStateStopsEveryChangeAndIsReported(t *testing.T) {
 	s, m, tr := reportingStore(t, idA, idB)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
-	failing(m, disk.OpCommit, "", disk.ErrIO)
-	wantErr(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 2}}), ErrIO)
+	failing(m, disktest.OpCommit, "", disk.ErrIO)
+	wantErr(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}), storeapi.ErrIO)
 	m.Fails(nil)
 	_, err := s.Fence(7, 2)
-	wantErr(t, err, ErrIO)
-	wantErr(t, write(s, idB, access, 0, pattern(1, bs)), ErrIO) // it cannot be recorded as open
-	must(t, write(s, idA, access, 0, pattern(2, bs)))           // this one is
+	wantErr(t, err, storeapi.ErrIO)
+	wantErr(t, write(s, idB, access, 0, pattern(1, bs)), storeapi.ErrIO) // it cannot be recorded as open
+	must(t, write(s, idA, access, 0, pattern(2, bs)))                    // this one is
 	wantBytes(t, s, idA, access, 0, pattern(2, bs))
 	s.Close()
 	if tr.count() != 1 || tr.ids[0] != (chunk.ID{}) {
@@ -254,23 +256,23 @@ func TestMarkCleanLeavesWhatIsWrittenMeanwhile(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, write(s, idB, access, 0, pattern(1, bs)))
 	var once sync.Once
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpSync && strings.Contains(st.Name, "00000000.") {
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpSync && strings.Contains(st.Name, "00000000.") {
 			once.Do(func() { s.lookup(idA).log.touched.Store(true) }) // like a write that begins now
 		}
 		return nil
 	})
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}, {1, 1}, {5, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}, {Index: 1, Version: 1}, {Index: 5, Version: 1}}))
 	open, err := s.Fence(7, 1)
 	must(t, err)
 	if len(open) != 1 || open[0].Index != 0 {
 		t.Fatalf("open after MarkClean: %v", open)
 	}
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 9}})) // another version: the holder does not know the members
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 9}})) // another version: the holder does not know the members
 	if open, _ := s.Fence(7, 1); len(open) != 1 {
 		t.Error("a chunk was marked clean at another version")
 	}
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	if open, _ := s.Fence(7, 1); len(open) != 0 {
 		t.Errorf("still open: %v", open)
 	}
@@ -285,8 +287,8 @@ func TestFlushesThatWaitShareOneSync(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	running, release := make(chan struct{}), make(chan struct{})
 	syncs := 0
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpSync {
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpSync {
 			if syncs++; syncs == 1 {
 				close(running)
 				<-release
@@ -341,7 +343,7 @@ func TestFencedOutWriterWritesNothingAfterTheFence(t *testing.T) {
 	r.mu.RUnlock()
 	must(t, <-fenced)
 	steps := m.Steps()
-	wantErr(t, write(s, idA, access, 0, pattern(2, bs)), ErrStaleEpoch{Have: 2})
+	wantErr(t, write(s, idA, access, 0, pattern(2, bs)), storeapi.ErrStaleEpoch{Have: 2})
 	if m.Steps() != steps {
 		t.Error("a refused write reached the disk")
 	}
@@ -360,7 +362,7 @@ func TestAFlushIsRefusedWhileAReplicaIsUnverified(t *testing.T) {
 			m.Restart(false)
 			s = opened(t, m, "cs", Options{})
 			defer s.Close()
-			wantErr(t, s.Flush(idA.File, access.Epoch), ErrUnverified)
+			wantErr(t, s.Flush(idA.File, access.Epoch), storeapi.ErrUnverified)
 			must(t, resolve(s))
 			must(t, s.Flush(idA.File, access.Epoch))
 		})

@@ -5,23 +5,25 @@ import (
 	"slices"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
 // Fence implements Engine.
-func (s *Store) Fence(file, epoch uint64) ([]ChunkVersion, error) {
+func (s *Store) Fence(file, epoch uint64) ([]storeapi.ChunkVersion, error) {
 	if s.closed.Load() {
-		return nil, ErrClosed
+		return nil, storeapi.ErrClosed
 	}
 	if epoch == 0 {
-		return nil, ErrInvalid
+		return nil, storeapi.ErrInvalid
 	}
 	f := s.file(file, true)
 	if err := s.raiseEpoch(f, epoch); err != nil {
 		return nil, err
 	}
 	if have := f.epoch.Load(); have != epoch {
-		return nil, ErrStaleEpoch{Have: have}
+		return nil, storeapi.ErrStaleEpoch{Have: have}
 	}
 	return f.open(), nil
 }
@@ -34,7 +36,7 @@ func (s *Store) raiseEpoch(f *file, epoch uint64) error {
 	if f.epoch.Load() >= epoch {
 		return nil
 	}
-	if err := s.db.commit(Change{Key: epochKey(f.id), Value: encodeUint64(epoch)}); err != nil {
+	if err := s.db.commit(disk.Change{Key: epochKey(f.id), Value: encodeUint64(epoch)}); err != nil {
 		return err
 	}
 	f.epoch.Store(epoch)
@@ -46,16 +48,16 @@ func (s *Store) raiseEpoch(f *file, epoch uint64) error {
 }
 
 // open returns the file's chunks that are in the activity log, in order.
-func (f *file) open() []ChunkVersion {
-	var open []ChunkVersion
+func (f *file) open() []storeapi.ChunkVersion {
+	var open []storeapi.ChunkVersion
 	for _, r := range f.all() {
 		r.mu.RLock()
 		if r.log.open.Load() && (r.state == InSync || r.state == Syncing) {
-			open = append(open, ChunkVersion{Index: r.id.Index, Version: r.version})
+			open = append(open, storeapi.ChunkVersion{Index: r.id.Index, Version: r.version})
 		}
 		r.mu.RUnlock()
 	}
-	slices.SortFunc(open, func(a, b ChunkVersion) int { return int(int64(a.Index) - int64(b.Index)) })
+	slices.SortFunc(open, func(a, b storeapi.ChunkVersion) int { return int(int64(a.Index) - int64(b.Index)) })
 	return open
 }
 
@@ -110,9 +112,9 @@ func unlock(held []*replica) {
 
 // BumpVersions implements Engine. It bumps all chunks that it can, and joins the errors of the
 // others.
-func (s *Store) BumpVersions(file, epoch uint64, chunks []ChunkVersion) error {
+func (s *Store) BumpVersions(file, epoch uint64, chunks []storeapi.ChunkVersion) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	if epoch != 0 {
 		if _, err := s.fenced(file, epoch); err != nil {
@@ -135,7 +137,7 @@ func (s *Store) bump(held []*replica, epoch uint64, want map[chunk.ID]uint64) er
 	var errs []error
 	var rising []*replica
 	var recs []record
-	var changes []Change
+	var changes []disk.Change
 	for _, r := range held {
 		rec := r.record()
 		if err := r.mayBump(epoch, want[r.id]); err != nil {
@@ -143,12 +145,12 @@ func (s *Store) bump(held []*replica, epoch uint64, want map[chunk.ID]uint64) er
 		} else if rec.version < want[r.id] {
 			rec.version = want[r.id]
 			rising, recs = append(rising, r), append(recs, rec)
-			changes = append(changes, Change{Key: idKey(kindReplica, r.id), Value: rec.encode()})
+			changes = append(changes, disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()})
 		}
 		delete(want, r.id)
 	}
 	for id := range want {
-		errs = append(errs, chunkError(id, ErrNoChunk))
+		errs = append(errs, chunkError(id, storeapi.ErrNoChunk))
 	}
 	if err := s.db.commit(changes...); err != nil {
 		return errors.Join(append(errs, err)...)
@@ -164,17 +166,17 @@ func (s *Store) bump(held []*replica, epoch uint64, want map[chunk.ID]uint64) er
 func (r *replica) mayBump(epoch, version uint64) error {
 	switch {
 	case epoch != 0 && r.file.epoch.Load() != epoch && !r.file.left.Has(rules.R5fence):
-		return ErrStaleEpoch{Have: r.file.epoch.Load()}
+		return storeapi.ErrStaleEpoch{Have: r.file.epoch.Load()}
 	case r.state == 0 || r.state == removing:
-		return ErrNoChunk
+		return storeapi.ErrNoChunk
 	case r.failed.Load():
-		return ErrIO
+		return storeapi.ErrIO
 	case r.state == Stale:
-		return ErrStaleReplica
+		return storeapi.ErrStaleReplica
 	case epoch != 0 && r.unverified != Sound && r.rebuild == nil:
-		return ErrUnverified
+		return storeapi.ErrUnverified
 	case version < r.version:
-		return ErrStaleVersion{Have: r.version}
+		return storeapi.ErrStaleVersion{Have: r.version}
 	}
 	return nil
 }

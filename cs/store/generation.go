@@ -91,7 +91,7 @@ func (s *Store) Generation() Generation { return *s.generation.Load() }
 
 // SetGeneration sets the generation, durably.
 func (s *Store) SetGeneration(g Generation) error {
-	if err := s.db.commit(Change{Key: metaKey(metaGeneration), Value: g.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: metaKey(metaGeneration), Value: g.encode()}); err != nil {
 		return err
 	}
 	s.generation.Store(&g)
@@ -114,7 +114,7 @@ func (s *Store) Found() int64 { return s.found }
 
 // dated is a database that records the time of its last change.
 type dated struct {
-	StateDB
+	disk.StateDB
 	last *atomic.Int64
 }
 
@@ -133,7 +133,7 @@ func (d dated) Load(visit func(key, value []byte) error) error {
 }
 
 // Commit implements StateDB.
-func (d dated) Commit(changes []Change) error {
+func (d dated) Commit(changes []disk.Change) error {
 	now := later(d.last.Load())
 	if err := d.StateDB.Commit(append(slices.Clip(changes), dateOf(now))); err != nil {
 		return err
@@ -144,8 +144,8 @@ func (d dated) Commit(changes []Change) error {
 
 func later(last int64) int64 { return max(last+1, time.Now().UnixMicro()) }
 
-func dateOf(changed int64) Change {
-	return Change{Key: metaKey(metaChanged), Value: encodeUint64(uint64(changed))}
+func dateOf(changed int64) disk.Change {
+	return disk.Change{Key: metaKey(metaChanged), Value: encodeUint64(uint64(changed))}
 }
 
 // Renounced is the result of Renounce.
@@ -159,7 +159,7 @@ type Renounced struct {
 // believe, they become unverified instead, also those that were renounced before, and may serve if
 // no other server has anything better. After that, the store may follow any other.
 func Renounce(fsys disk.FS, dir string, believe bool) (done Renounced, err error) {
-	err = change(fsys, dir, func(was *saved) (changes []Change, err error) {
+	err = change(fsys, dir, func(was *saved) (changes []disk.Change, err error) {
 		done.As = time.UnixMicro(was.changed)
 		for id, rec := range was.replicas {
 			whole := rec.state == InSync || rec.state == Syncing && rec.pulled || rec.state == Stale && was.activity[id] == Outdated && !rec.damaged
@@ -170,12 +170,13 @@ func Renounce(fsys disk.FS, dir string, believe bool) (done Renounced, err error
 			if believe {
 				rec.state = InSync
 			}
-			changes = append(changes, Change{Key: idKey(kindReplica, id), Value: rec.encode()}, Change{Key: idKey(kindActivity, id), Value: []byte{byte(Outdated)}})
+			changes = append(changes, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()},
+				disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(Outdated)}})
 			done.Replicas++
 		}
 		g := was.generation
 		g.Renounced = true
-		return append(changes, Change{Key: metaKey(metaGeneration), Value: g.encode()}), nil
+		return append(changes, disk.Change{Key: metaKey(metaGeneration), Value: g.encode()}), nil
 	})
 	if err != nil {
 		return done, fmt.Errorf("renounce what %s has: %w", dir, err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 func TestGenerationsKeepTheirFormat(t *testing.T) {
@@ -85,7 +86,7 @@ func TestAChangedStoreHasALaterDate(t *testing.T) {
 	if was.generation.Admitted != 5 {
 		t.Errorf("%+v", was.generation)
 	}
-	m.Stable("cs/state.db", nil).(*memKV).exists = false
+	m.Database("cs/state.db").Exists = false
 	_, err = Repair(m, "cs", RepairOptions{}, func(string) {})
 	must(t, err)
 	if was, err = readState(m, "cs"); err != nil || !was.generation.Renounced {
@@ -114,10 +115,10 @@ func TestARenouncedStoreServesNothingByItself(t *testing.T) {
 		}
 		err = s.ClearUnverified(idA, 2, 0, true, func(uint32, uint32) []byte { return nil })
 		if !believe {
-			wantErr(t, err, ErrStaleReplica)
+			wantErr(t, err, storeapi.ErrStaleReplica)
 		} else {
 			must(t, err)
-			wantBytes(t, s, idA, Access{Epoch: 1, Version: 2, Layer: 1}, 0, pattern(1, bs))
+			wantBytes(t, s, idA, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 0, pattern(1, bs))
 		}
 		must(t, s.Close())
 	}

@@ -10,6 +10,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 const (
@@ -23,7 +25,7 @@ var (
 )
 
 // access is the access of the file's first holder.
-var access = Access{Epoch: 1, Version: 1, Layer: 1}
+var access = storeapi.Access{Epoch: 1, Version: 1, Layer: 1}
 
 // reports collects what a store reports.
 type reports struct {
@@ -93,8 +95,8 @@ func everyWay(t *testing.T, test func(t *testing.T)) {
 }
 
 // crashDisk is a disk for a test that simulates a crash.
-func crashDisk(seed uint64) *disk.Mem {
-	m := disk.NewMem(seed)
+func crashDisk(seed uint64) *disktest.Mem {
+	m := disktest.NewMem(seed)
 	m.Coarse(coarse)
 	return m
 }
@@ -119,9 +121,9 @@ func opened(t fataler, fsys disk.FS, dir string, o Options) *Store {
 }
 
 // memStore is a new store on a disk in memory, with replicas in sync of the chunks given.
-func memStore(t *testing.T, ids ...chunk.ID) (*Store, *disk.Mem) {
+func memStore(t *testing.T, ids ...chunk.ID) (*Store, *disktest.Mem) {
 	t.Helper()
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{})
 	t.Cleanup(func() { _ = s.Close() })
@@ -130,7 +132,7 @@ func memStore(t *testing.T, ids ...chunk.ID) (*Store, *disk.Mem) {
 }
 
 // limited leaves space for n more blocks on the disk. The store has to find out by a failed write.
-func limited(t fataler, m *disk.Mem, s *Store, blocks int64) {
+func limited(t fataler, m *disktest.Mem, s *Store, blocks int64) {
 	t.Helper()
 	total, free, err := m.Space("cs")
 	must(t, err)
@@ -186,12 +188,12 @@ func sumsOf(id chunk.ID, off uint32, data []byte) []uint32 {
 	return sums
 }
 
-func write(s *Store, id chunk.ID, a Access, off uint32, data []byte) error {
+func write(s *Store, id chunk.ID, a storeapi.Access, off uint32, data []byte) error {
 	return s.Write(id, a, off, data, sumsOf(id, off, data), false)
 }
 
 // readAll reads a range and lays the packed data out, verified.
-func readAll(s *Store, id chunk.ID, a Access, off, length uint32) ([]byte, error) {
+func readAll(s *Store, id chunk.ID, a storeapi.Access, off, length uint32) ([]byte, error) {
 	codes := make([]uint32, length/bs)
 	packed, err := s.Read(id, a, off, length, codes, nil)
 	if err != nil {
@@ -208,7 +210,7 @@ func unpack(id chunk.ID, off uint32, codes []uint32, packed []byte) ([]byte, err
 		}
 		block := off/bs + uint32(i)
 		if !chunk.Verify(id, block, c, packed[:bs]) {
-			return out, ErrCorrupt{Block: block}
+			return out, storeapi.ErrCorrupt{Block: block}
 		}
 		copy(out[i*bs:], packed[:bs])
 		packed = packed[bs:]
@@ -219,7 +221,7 @@ func unpack(id chunk.ID, off uint32, codes []uint32, packed []byte) ([]byte, err
 	return out, nil
 }
 
-func wantBytes(t fataler, s *Store, id chunk.ID, a Access, off uint32, want []byte) {
+func wantBytes(t fataler, s *Store, id chunk.ID, a storeapi.Access, off uint32, want []byte) {
 	t.Helper()
 	got, err := readAll(s, id, a, off, uint32(len(want)))
 	must(t, err)

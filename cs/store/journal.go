@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
 // checkpointInterval is how long records stay in a journal that is less than half full.
@@ -159,7 +160,7 @@ func (s *Store) syncWrite(l *layer, journaled bool) error {
 		return err
 	}
 	if l.r.failed.Load() {
-		return ErrIO
+		return storeapi.ErrIO
 	}
 	return nil
 }
@@ -169,11 +170,11 @@ func journalError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, journal.ErrSize):
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: %w", storeapi.ErrInvalid, err)
 	case errors.Is(err, journal.ErrClosed):
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
-	return fmt.Errorf("%w: %w", ErrIO, err)
+	return fmt.Errorf("%w: %w", storeapi.ErrIO, err)
 }
 
 // journalFailed marks every replica as failed that may have writes in the journal only (R8). Its

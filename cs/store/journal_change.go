@@ -8,6 +8,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
 // MinJournal is the least size of a store's journal, in bytes.
@@ -49,7 +50,7 @@ func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 	if err := emptyJournal(fsys, dir); err != nil {
 		return fmt.Errorf("add write journal to %s: %w", dir, err)
 	}
-	err := change(fsys, dir, func(was *saved) ([]Change, error) {
+	err := change(fsys, dir, func(was *saved) ([]disk.Change, error) {
 		if was.journal != nil {
 			return nil, fmt.Errorf("%w: %s", ErrHasJournal, was.journal.dir)
 		}
@@ -60,7 +61,7 @@ func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 		if err := journal.Create(fsys, at, w.id, size, w.run); err != nil {
 			return nil, err
 		}
-		return []Change{{Key: metaKey(metaJournal), Value: w.encode()}}, nil
+		return []disk.Change{{Key: metaKey(metaJournal), Value: w.encode()}}, nil
 	})
 	if err != nil {
 		return fmt.Errorf("add write journal to %s: %w", dir, err)
@@ -83,7 +84,7 @@ func DropJournal(fsys disk.FS, dir string) error {
 	if err := emptyJournal(fsys, dir); err != nil {
 		return fmt.Errorf("remove write journal of %s: %w", dir, err)
 	}
-	return forgetJournal(fsys, dir, func(*saved) []Change { return nil })
+	return forgetJournal(fsys, dir, func(*saved) []disk.Change { return nil })
 }
 
 // LoseJournal gives up the unreadable journal of a store that is not in use. Replicas that may lack
@@ -91,7 +92,7 @@ func DropJournal(fsys disk.FS, dir string) error {
 // replicas that were open when the store was last used, unless it was closed. LoseJournal returns
 // their number.
 func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
-	err = forgetJournal(fsys, dir, func(was *saved) (changes []Change) {
+	err = forgetJournal(fsys, dir, func(was *saved) (changes []disk.Change) {
 		if was.clean {
 			return nil
 		}
@@ -102,8 +103,8 @@ func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
 			}
 			rec.state, rec.pulled = Stale, false
 			incomplete++
-			changes = append(changes, Change{Key: idKey(kindReplica, id), Value: rec.encode()},
-				Change{Key: idKey(kindActivity, id), Value: []byte{byte(MachineDied)}})
+			changes = append(changes, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()},
+				disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(MachineDied)}})
 		}
 		return changes
 	})
@@ -112,13 +113,13 @@ func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
 
 // forgetJournal removes the journal from the state, together with the changes that with returns,
 // and deletes its file.
-func forgetJournal(fsys disk.FS, dir string, with func(*saved) []Change) error {
+func forgetJournal(fsys disk.FS, dir string, with func(*saved) []disk.Change) error {
 	var had *journalState
-	err := change(fsys, dir, func(was *saved) ([]Change, error) {
+	err := change(fsys, dir, func(was *saved) ([]disk.Change, error) {
 		if had = was.journal; had == nil {
 			return nil, ErrNoJournal
 		}
-		return append(with(was), Change{Key: metaKey(metaJournal)}), nil
+		return append(with(was), disk.Change{Key: metaKey(metaJournal)}), nil
 	})
 	if err != nil {
 		return fmt.Errorf("remove write journal of %s: %w", dir, err)
@@ -135,7 +136,7 @@ func emptyJournal(fsys disk.FS, dir string) error {
 	var bad error
 	s, err := Open(fsys, dir, Options{Reserve: -1, OnBadReplica: func(id chunk.ID, what string, corrupt bool) {
 		if !corrupt {
-			bad = fmt.Errorf("%w: chunk %s: %s", ErrIO, id, what)
+			bad = fmt.Errorf("%w: chunk %s: %s", storeapi.ErrIO, id, what)
 		}
 	}})
 	if err != nil {
@@ -145,7 +146,7 @@ func emptyJournal(fsys disk.FS, dir string) error {
 }
 
 // change changes the state of a store that is not in use.
-func change(fsys disk.FS, dir string, decide func(*saved) ([]Change, error)) error {
+func change(fsys disk.FS, dir string, decide func(*saved) ([]disk.Change, error)) error {
 	db, err := openState(fsys, dir, false)
 	if err != nil {
 		return err

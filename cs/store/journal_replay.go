@@ -65,7 +65,7 @@ func (s *Store) openJournal(was *saved) error {
 
 // recoverJournal applies the journal to the chunk files, durably, and empties it. It keeps was up
 // to date with the database.
-func (s *Store) recoverJournal(was *saved, db StateDB) error {
+func (s *Store) recoverJournal(was *saved, db disk.StateDB) error {
 	if s.journal == nil {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (s *Store) recoverJournal(was *saved, db StateDB) error {
 		return unusable(err)
 	}
 	was.journal.run = s.journal.Run() // may be one ahead, after a start that was interrupted here
-	if err := db.Commit([]Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}}); err != nil {
+	if err := db.Commit([]disk.Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}}); err != nil {
 		return err
 	}
 	if err := s.journal.Begin(); err != nil {
@@ -85,7 +85,7 @@ func (s *Store) recoverJournal(was *saved, db StateDB) error {
 	if n > 0 {
 		s.logger.Info("write journal replayed", "records", n, "applied", p.applied.Load(), "failed", p.failed)
 	}
-	return db.Commit([]Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}})
+	return db.Commit([]disk.Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}})
 }
 
 // temporaryErrors do not mean that the journal, or a replica with records in it, is damaged. Once
@@ -122,7 +122,7 @@ type redo struct {
 type replayer struct {
 	s       *Store
 	was     *saved
-	db      StateDB
+	db      disk.StateDB
 	failed  int // replicas
 	applied atomic.Uint64
 
@@ -196,7 +196,7 @@ func (p *replayer) redo(r redo, again bool) (err error) {
 
 // markStale marks replicas as stale, durably, to which the journal could not be applied.
 func (p *replayer) markStale(list []redo, errs []error) error {
-	var changes []Change
+	var changes []disk.Change
 	for i, err := range errs {
 		id := list[i].key.id
 		rec := p.was.replicas[id]
@@ -207,7 +207,7 @@ func (p *replayer) markStale(list []redo, errs []error) error {
 		p.failed++
 		rec.state, rec.damaged, rec.pulled = Stale, true, false
 		p.was.replicas[id] = rec
-		changes = append(changes, Change{Key: idKey(kindReplica, id), Value: rec.encode()})
+		changes = append(changes, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()})
 	}
 	if len(changes) == 0 {
 		return nil

@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 // unreplayed is a store that was killed with all writes in its journal, and the expected content of
 // each chunk.
-func unreplayed(t *testing.T, seed uint64, power bool) (*disk.Mem, map[chunk.ID][]byte) {
+func unreplayed(t *testing.T, seed uint64, power bool) (*disktest.Mem, map[chunk.ID][]byte) {
 	t.Helper()
-	m := disk.NewMem(seed)
+	m := disktest.NewMem(seed)
 	must(t, Create(m, "cs"))
 	must(t, AddJournal(m, "cs", "ssd", journalSize))
 	s := opened(t, m, "cs", Options{})
@@ -37,7 +37,7 @@ func unreplayed(t *testing.T, seed uint64, power bool) (*disk.Mem, map[chunk.ID]
 }
 
 // wantReplayed opens the store and compares the content.
-func wantReplayed(t *testing.T, m *disk.Mem, want map[chunk.ID][]byte) {
+func wantReplayed(t *testing.T, m *disktest.Mem, want map[chunk.ID][]byte) {
 	t.Helper()
 	s := opened(t, m, "cs", Options{replayBatch: 4})
 	for id, data := range want {

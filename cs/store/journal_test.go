@@ -10,13 +10,15 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
 // journaledStore is memStore with a journal of that many bytes.
-func journaledStore(t *testing.T, size int64, o Options, ids ...chunk.ID) (*Store, *disk.Mem) {
+func journaledStore(t *testing.T, size int64, o Options, ids ...chunk.ID) (*Store, *disktest.Mem) {
 	t.Helper()
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	must(t, Create(m, "cs"))
 	must(t, AddJournal(m, "cs", "ssd", size))
 	s := opened(t, m, "cs", o)
@@ -26,7 +28,7 @@ func journaledStore(t *testing.T, size int64, o Options, ids ...chunk.ID) (*Stor
 }
 
 // cut cuts the power and opens the store; unverified replicas have become the source.
-func cut(t *testing.T, m *disk.Mem, s *Store, version uint64) *Store {
+func cut(t *testing.T, m *disktest.Mem, s *Store, version uint64) *Store {
 	t.Helper()
 	m.Restart(true)
 	_ = s.Close()
@@ -45,8 +47,8 @@ func TestFlushIsOneSyncOfTheJournal(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, write(s, idB, access, 0, pattern(2, bs)))
 	var synced []string
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpSync {
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpSync {
 			synced = append(synced, st.Name)
 		}
 		return nil
@@ -111,30 +113,30 @@ func TestAFullJournalHoldsWritersBackAndFailsNothing(t *testing.T) {
 	if st, _ := s.JournalStats(); st.Checkpoints < 10 || st.Records != 300 {
 		t.Errorf("%+v", st)
 	}
-	wantErr(t, write(s, idA, access, 0, pattern(1, 32*bs)), ErrInvalid) // could never fit
+	wantErr(t, write(s, idA, access, 0, pattern(1, 32*bs)), storeapi.ErrInvalid) // could never fit
 	s = cut(t, m, s, 1)
 	wantBytes(t, s, idA, access, 0, want[idA])
 	wantBytes(t, s, idB, access, 0, want[idB])
 }
 
 func TestAFailedJournalEndsWhatItAloneMayHave(t *testing.T) {
-	for _, op := range []disk.Op{disk.OpSync, disk.OpWrite} {
+	for _, op := range []disktest.Op{disktest.OpSync, disktest.OpWrite} {
 		tr := &reports{}
 		idC := chunk.ID{File: 7, Index: 2}
 		s, m := journaledStore(t, journalSize, Options{OnBadReplica: tr.add}, idA, idB, idC)
 		must(t, write(s, idA, access, 0, pattern(1, bs)))
 		must(t, write(s, idB, access, 0, pattern(2, bs)))
-		must(t, s.MarkClean(7, 1, []ChunkVersion{{1, 1}})) // the files have it
+		must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 1, Version: 1}})) // the files have it
 		failing(m, op, "ssd/", disk.ErrIO)
 		err := write(s, idA, access, bs, pattern(3, bs))
 		if err == nil {
 			err = s.Flush(7, 1)
 		}
-		wantErr(t, err, ErrIO)
+		wantErr(t, err, storeapi.ErrIO)
 		m.Fails(nil)
-		wantErr(t, s.Flush(7, 1), ErrIO)
+		wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 		for _, id := range []chunk.ID{idA, idB, idC} {
-			wantErr(t, write(s, id, access, 0, pattern(1, bs)), ErrIO)
+			wantErr(t, write(s, id, access, 0, pattern(1, bs)), storeapi.ErrIO)
 		}
 		wantBytes(t, s, idB, access, 0, pattern(2, bs))
 		if all := inventory(s); all[idA].State != Stale || all[idB].State != InSync || all[idC].State != InSync {
@@ -159,10 +161,10 @@ func TestACheckpointThatFailsEndsTheReplicaAndKeepsTheOthers(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, write(s, idB, access, 0, pattern(2, bs)))
 	must(t, s.Flush(7, 1))
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 	must(t, s.checkpoint())
 	m.Fails(nil)
-	wantErr(t, s.Flush(7, 1), ErrIO) // a member has lost writes
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO) // a member has lost writes
 	s = cut(t, m, s, 1)
 	if got := inventory(s)[idA].State; got != Stale {
 		t.Errorf("the replica is %s", got)
@@ -179,7 +181,7 @@ func TestACheckpointWaitsUntilAFailedReplicaIsOnRecord(t *testing.T) {
 	must(t, s.Flush(7, 1))
 	s.reportBad(s.lookup(idB), "something", false) // keeps the reporter busy
 	<-blocked
-	failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+	failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 	must(t, s.checkpoint())
 	m.Restart(true)
 	again := opened(t, m, "cs", Options{})
@@ -205,7 +207,7 @@ func TestACheckpointGoesOnWithoutAReplicaThatWasDropped(t *testing.T) {
 
 func TestWhatWasCleanIsNotUndoneByAnOlderRecord(t *testing.T) {
 	for seed := range uint64(20) {
-		m := disk.NewMem(seed)
+		m := disktest.NewMem(seed)
 		must(t, Create(m, "cs"))
 		must(t, AddJournal(m, "cs", "ssd", journalSize))
 		s := opened(t, m, "cs", Options{})
@@ -213,7 +215,7 @@ func TestWhatWasCleanIsNotUndoneByAnOlderRecord(t *testing.T) {
 		must(t, write(s, idA, access, 0, pattern(1, bs)))
 		must(t, s.Flush(7, 1))
 		must(t, write(s, idA, access, 0, pattern(2, bs)))
-		must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+		must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 		must(t, write(s, idA, access, bs, pattern(3, bs)))
 		s = cut(t, m, s, 1)
 		wantBytes(t, s, idA, access, 0, pattern(2, bs))
@@ -241,7 +243,7 @@ func TestAStoreIsNotOpenedWithoutItsJournal(t *testing.T) {
 	s, m := journaledStore(t, journalSize, Options{}, idA, idB)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, write(s, idB, access, 0, pattern(2, bs)))
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{1, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 1, Version: 1}}))
 	m.Restart(false)
 	_ = s.Close()
 	must(t, journal.Remove(m, "ssd"))
@@ -266,7 +268,7 @@ func TestAStoreIsNotOpenedWithoutItsJournal(t *testing.T) {
 	// Its data serve as a base: only blocks that differ from the source are pulled.
 	must(t, errors.Join(s.Prepare([]Preparation{rebuilt(idA, 2, 1)})...))
 	codes := make([]uint32, 1)
-	must(t, s.Table(idA, Access{Version: 2, Layer: 1, Peer: true}, 0, bs, codes, true))
+	must(t, s.Table(idA, storeapi.Access{Version: 2, Layer: 1, Peer: true}, 0, bs, codes, true))
 	if !chunk.HasData(codes[0]) {
 		t.Error("the base is not used")
 	}
@@ -289,10 +291,10 @@ func TestAStoreThatWasClosedLosesNothingWithItsJournal(t *testing.T) {
 }
 
 // changeOps are the offline operations on a store that was killed with all writes in its journal.
-var changeOps = map[string]func(m *disk.Mem) error{
-	"add":    func(m *disk.Mem) error { return AddJournal(m, "cs", "ssd2", journalSize) },
-	"drop":   func(m *disk.Mem) error { return DropJournal(m, "cs") },
-	"resize": func(m *disk.Mem) error { return ResizeJournal(m, "cs", 2*journalSize) },
+var changeOps = map[string]func(m *disktest.Mem) error{
+	"add":    func(m *disktest.Mem) error { return AddJournal(m, "cs", "ssd2", journalSize) },
+	"drop":   func(m *disktest.Mem) error { return DropJournal(m, "cs") },
+	"resize": func(m *disktest.Mem) error { return ResizeJournal(m, "cs", 2*journalSize) },
 }
 
 func TestACrashWhileTheJournalIsChangedLosesNothing(t *testing.T) {
@@ -304,8 +306,8 @@ func TestACrashWhileTheJournalIsChangedLosesNothing(t *testing.T) {
 	}
 }
 
-func changeAt(t *testing.T, name string, op func(*disk.Mem) error, step int, power bool) bool {
-	m := disk.NewMem(uint64(step))
+func changeAt(t *testing.T, name string, op func(*disktest.Mem) error, step int, power bool) bool {
+	m := disktest.NewMem(uint64(step))
 	must(t, Create(m, "cs"))
 	if name != "add" {
 		must(t, AddJournal(m, "cs", "ssd", journalSize))
@@ -335,7 +337,7 @@ func changeAt(t *testing.T, name string, op func(*disk.Mem) error, step int, pow
 
 // After an interrupted attempt, the journal's folder may exist without being durable.
 func TestAJournalOutlastsPowerInAFolderThatWasJustMade(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	must(t, m.MkdirAll("ssd"))
 	must(t, AddJournal(m, "cs", "ssd", journalSize))
@@ -345,7 +347,7 @@ func TestAJournalOutlastsPowerInAFolderThatWasJustMade(t *testing.T) {
 }
 
 func TestJournalIsAddedResizedAndDropped(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	must(t, Create(m, "cs"))
 	wantErr(t, DropJournal(m, "cs"), ErrNoJournal)
 	wantErr(t, ResizeJournal(m, "cs", journalSize), ErrNoJournal)
@@ -395,7 +397,7 @@ func TestJournalIsAddedResizedAndDropped(t *testing.T) {
 func TestJournalsAreChangedBesideDamage(t *testing.T) {
 	s, m, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	flip(t, m, s.layerName(idA, 1), dataAt(0))
 	if v := verified(t, s, idA); v.Bad != 1 {
 		t.Fatalf("%+v", v)
@@ -412,12 +414,12 @@ func TestAReplayIsRepeatedWhenTheJournalWasBusy(t *testing.T) {
 	tooMany := fmt.Errorf("%w: %w", disk.ErrIO, syscall.EMFILE)
 	denied := fmt.Errorf("%w: %w", disk.ErrIO, syscall.EACCES)
 	for _, h := range []struct {
-		op   disk.Op
+		op   disktest.Op
 		on   string
 		with error
 	}{
-		{disk.OpWrite, "00000000.", disk.ErrNoSpace}, {disk.OpSync, "00000000.", disk.ErrNoSpace}, {disk.OpOpen, "00000000.", tooMany},
-		{disk.OpOpen, "ssd/", denied},
+		{disktest.OpWrite, "00000000.", disk.ErrNoSpace}, {disktest.OpSync, "00000000.", disk.ErrNoSpace}, {disktest.OpOpen, "00000000.", tooMany},
+		{disktest.OpOpen, "ssd/", denied},
 	} {
 		s, m := journaledStore(t, journalSize, Options{}, idA)
 		must(t, write(s, idA, access, 0, pattern(1, bs)))
@@ -439,7 +441,7 @@ func TestAReplayIsRepeatedWhenTheJournalWasBusy(t *testing.T) {
 // A disk may fail a write once and accept it the next time. The journal has the data that the
 // failed sync has lost, and the store rewrites the rest of the file too.
 func TestAReplayWhoseSyncHasFailedIsRepeated(t *testing.T) {
-	for _, op := range []disk.Op{disk.OpSync, disk.OpWrite, disk.OpOpen} {
+	for _, op := range []disktest.Op{disktest.OpSync, disktest.OpWrite, disktest.OpOpen} {
 		s, m := journaledStore(t, journalSize, Options{}, idA, idB)
 		must(t, write(s, idA, access, 0, pattern(1, 4*bs)))
 		must(t, write(s, idB, access, 0, pattern(2, bs)))
@@ -452,7 +454,7 @@ func TestAReplayWhoseSyncHasFailedIsRepeated(t *testing.T) {
 		m.Restart(false)
 		_ = s.Close()
 		failed := false
-		m.Fails(func(st disk.Step) error {
+		m.Fails(func(st disktest.Step) error {
 			if failed || st.Op != op || !strings.Contains(st.Name, "00000000.") {
 				return nil
 			}

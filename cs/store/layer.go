@@ -12,6 +12,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
 // layer is one chunk file of a replica. f and table change only while the replica's mu is held
@@ -84,7 +85,7 @@ func (s *Store) load(l *layer) error {
 	if l.table == nil {
 		table := make([]byte, l.r.blocks*chunk.CodeSize)
 		if _, err := l.f.ReadAt(table, chunk.HeaderSize); err != nil {
-			return fmt.Errorf("%w: table of layer %d: %w", ErrIO, l.num, err)
+			return fmt.Errorf("%w: table of layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 		if err := l.rejectLost(table); err != nil {
 			return err
@@ -122,7 +123,7 @@ func isBlank(table []byte) bool {
 func (s *Store) openLayer(l *layer) (disk.File, chunk.Header, error) {
 	f, err := s.fs.Open(s.layerName(l.r.id, l.file))
 	if err != nil {
-		return nil, chunk.Header{}, fmt.Errorf("%w: layer %d: %w", ErrIO, l.num, err)
+		return nil, chunk.Header{}, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, l.num, err)
 	}
 	h, err := checkHeader(f, l.header())
 	if err != nil {
@@ -144,21 +145,21 @@ func (l *layer) offset(block uint32) int64 { return l.header().DataOffset(block)
 func checkHeader(f disk.Raw, want chunk.Header) (chunk.Header, error) {
 	p := disk.Buffer(chunk.HeaderSize)
 	if _, err := f.ReadAt(p, 0); err != nil {
-		return want, fmt.Errorf("%w: header of layer %d: %w", ErrIO, want.Layer, err)
+		return want, fmt.Errorf("%w: header of layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
 	have, err := chunk.DecodeHeader(p)
 	if err != nil {
-		return want, fmt.Errorf("%w: layer %d: %w", ErrIO, want.Layer, err)
+		return want, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
 	if want.Lossy = have.Lossy; have != want {
-		return want, fmt.Errorf("%w: header of layer %d says %+v, want %+v", ErrIO, want.Layer, have, want)
+		return want, fmt.Errorf("%w: header of layer %d says %+v, want %+v", storeapi.ErrIO, want.Layer, have, want)
 	}
 	size, err := f.Size()
 	if err != nil {
-		return have, fmt.Errorf("%w: layer %d: %w", ErrIO, want.Layer, err)
+		return have, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
 	if size != want.FileSize() {
-		return have, fmt.Errorf("%w: layer %d has %d bytes, want %d", ErrIO, want.Layer, size, want.FileSize())
+		return have, fmt.Errorf("%w: layer %d has %d bytes, want %d", storeapi.ErrIO, want.Layer, size, want.FileSize())
 	}
 	return have, nil
 }
@@ -283,7 +284,7 @@ func (s *Store) storedPart(l *layer, first uint32, done []byte, sums []uint32, c
 	}
 	if errors.Is(cause, disk.ErrNoSpace) && !torn {
 		s.space.full()
-		return int(n), ErrNoSpace
+		return int(n), storeapi.ErrNoSpace
 	}
 	return int(n), s.fail(l.r, "write", cause)
 }
@@ -315,7 +316,7 @@ func (s *Store) writeTable(l *layer, first, n uint32) error {
 		if _, e := l.f.ReadAt(part, chunk.CodeOffset(first)); e == nil && errors.Is(err, disk.ErrNoSpace) && allBelowSums(part) {
 			l.strayWrites.Add(1) // the data were written before
 			s.space.full()
-			return ErrNoSpace
+			return storeapi.ErrNoSpace
 		}
 		return s.fail(l.r, "write of the table", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 // beginBatch is how many replicas get a new layer together. Other durable changes of one of them
@@ -23,16 +24,16 @@ func (s *Store) BeginLayer(file, epoch uint64, layer uint32) error {
 		}
 	}
 	for ids := range slices.Chunk(open, beginBatch) {
-		if err := s.beginLayers(ids, Access{Epoch: epoch, Layer: layer}); err != nil {
+		if err := s.beginLayers(ids, storeapi.Access{Epoch: epoch, Layer: layer}); err != nil {
 			return chunkError(chunk.ID{File: file}, err)
 		}
 	}
 	return nil
 }
 
-func (s *Store) beginLayers(ids []chunk.ID, a Access) error {
+func (s *Store) beginLayers(ids []chunk.ID, a storeapi.Access) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	held := s.locked(ids, false)
 	defer unlock(held)
@@ -51,7 +52,7 @@ func (s *Store) beginLayers(ids []chunk.ID, a Access) error {
 // mayBegin tells whether the replica should get this layer ahead of a snapshot. The layer must come
 // after all others, and be likely to be written, which it is not if the last one was not. The
 // caller holds r.ctl.
-func (r *replica) mayBegin(a Access) bool {
+func (r *replica) mayBegin(a storeapi.Access) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	top := r.top()

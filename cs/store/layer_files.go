@@ -10,6 +10,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // chunksName is the folder of the chunk files in the store's folder. Part of the format, as are the
@@ -142,13 +143,13 @@ func (s *Store) removeFiles(id chunk.ID, layers []uint32) error {
 }
 
 // addLayer creates the layer of a write, durably, if the request is admitted.
-func (s *Store) addLayer(r *replica, a Access, p span) error {
+func (s *Store) addLayer(r *replica, a storeapi.Access, p span) error {
 	r.ctl.Lock()
 	defer r.ctl.Unlock()
 	r.mu.RLock()
 	err := r.check(a, useWrite)
 	if err == nil && !p.in(r.blocks) || a.Layer == 0 {
-		err = ErrInvalid
+		err = storeapi.ErrInvalid
 	}
 	there := r.layer(a.Layer) != nil
 	r.mu.RUnlock()
@@ -165,10 +166,10 @@ func (s *Store) addLayer(r *replica, a Access, p span) error {
 func (r *replica) mayAdd(num uint32) error {
 	rec := r.record()
 	if slices.Contains(rec.fileNums(), num) {
-		return fmt.Errorf("%w: another layer has the file of layer %d", ErrInvalid, num)
+		return fmt.Errorf("%w: another layer has the file of layer %d", storeapi.ErrInvalid, num)
 	}
 	if len(rec.layers) >= maxLayers {
-		return fmt.Errorf("%w: more than %d layers", ErrInvalid, maxLayers)
+		return fmt.Errorf("%w: more than %d layers", storeapi.ErrInvalid, maxLayers)
 	}
 	return nil
 }
@@ -211,12 +212,12 @@ func (s *Store) makeLayers(rs []*replica, num uint32) error {
 }
 
 // withLayers returns the changes that record new layers.
-func withLayers(layers []*layer) []Change {
-	changes := make([]Change, len(layers))
+func withLayers(layers []*layer) []disk.Change {
+	changes := make([]disk.Change, len(layers))
 	for i, l := range layers {
 		rec := l.r.record()
 		rec.layers = withLayer(rec.layers, l.num)
-		changes[i] = Change{Key: idKey(kindReplica, l.r.id), Value: rec.encode()}
+		changes[i] = disk.Change{Key: idKey(kindReplica, l.r.id), Value: rec.encode()}
 	}
 	return changes
 }

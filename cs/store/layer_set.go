@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // LayerSet is a set of layer numbers: of the layers that were merged into others, or discarded. It
@@ -147,16 +149,16 @@ func (f *file) goneLayers() LayerSet {
 // Reads of a single layer by other chunk servers fail if the layer is gone. An empty answer would
 // be correct, but misleading: the blocks were moved into the next layer, of which the other server
 // may not know. Such a server reads discarded layers as noLayer.
-func (f *file) merged(a Access, alone bool) error {
+func (f *file) merged(a storeapi.Access, alone bool) error {
 	if !a.Frozen && !a.Peer {
 		return nil
 	}
 	gone := f.goneLayers()
 	switch {
 	case a.Frozen && (gone.Has(a.Layer) || alone && a.Below < a.Layer && gone.Has(a.Layer-a.Below-1)):
-		return ErrNoLayer
+		return storeapi.ErrNoLayer
 	case a.Peer && alone && a.Layer != noLayer && gone.Has(a.Layer):
-		return ErrMerged{Into: gone.Next(a.Layer)}
+		return storeapi.ErrMerged{Into: gone.Next(a.Layer)}
 	}
 	return nil
 }
@@ -172,10 +174,10 @@ func (s *Store) Gone(file uint64) LayerSet {
 // MarkGone implements Engine.
 func (s *Store) MarkGone(file uint64, layer, into uint32) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	if layer == 0 || into <= layer || into == noLayer {
-		return ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	return s.markGone(s.file(file, true), func(g LayerSet) LayerSet { return g.with(layer, into-1) })
 }
@@ -183,10 +185,10 @@ func (s *Store) MarkGone(file uint64, layer, into uint32) error {
 // MarkDiscarded implements Engine.
 func (s *Store) MarkDiscarded(file uint64, layer uint32) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	if layer == 0 || layer == noLayer {
-		return ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	return s.markGone(s.file(file, true), func(g LayerSet) LayerSet { return g.with(layer, noLayer) })
 }
@@ -194,7 +196,7 @@ func (s *Store) MarkDiscarded(file uint64, layer uint32) error {
 // MarkUnlisted implements Engine.
 func (s *Store) MarkUnlisted(file uint64, layers []uint32) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	return s.markGone(s.file(file, true), func(g LayerSet) LayerSet { return g.missing(layers) })
 }
@@ -208,7 +210,7 @@ func (s *Store) markGone(f *file, more func(LayerSet) LayerSet) error {
 	if slices.Equal(g, had) {
 		return nil
 	}
-	if err := s.db.commit(Change{Key: goneKey(f.id), Value: g.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: goneKey(f.id), Value: g.encode()}); err != nil {
 		return err
 	}
 	f.gone.Store(&g)

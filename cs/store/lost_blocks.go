@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
 // becomeLossy records in the header of a layer's file, durably, that it may have lost blocks. This
@@ -39,7 +40,7 @@ func (l *layer) rejectLost(table []byte) error {
 		}
 		code := chunk.EncodeCodes(table[at:], []uint32{chunk.LeastSum})
 		if _, err := l.f.WriteAt(code, chunk.HeaderSize+int64(at)); err != nil {
-			return fmt.Errorf("%w: table of layer %d: %w", ErrIO, l.num, err)
+			return fmt.Errorf("%w: table of layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 	}
 	return nil

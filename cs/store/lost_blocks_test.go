@@ -6,6 +6,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // givingUp repairs the only replica that is left.
@@ -13,7 +15,7 @@ func givingUp() *Mending { return &Mending{Member: nobody, Lose: true, Version: 
 
 func wantLost(t *testing.T, err error, block uint32) {
 	t.Helper()
-	var lost ErrLost
+	var lost storeapi.ErrLost
 	if !errors.As(err, &lost) || lost.Block != block {
 		t.Fatalf("error %v, want block %d to be lost", err, block)
 	}
@@ -27,7 +29,7 @@ func codeOf(t *testing.T, s *Store, block uint32) uint32 {
 }
 
 // withLost is a store with a chunk of which block 3 is lost.
-func withLost(t *testing.T) (*Store, *disk.Mem) {
+func withLost(t *testing.T) (*Store, *disktest.Mem) {
 	s, m, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
 	must(t, s.Flush(7, 1))
@@ -52,7 +54,7 @@ func TestOnlyTheBadBlockIsLost(t *testing.T) {
 		if v := verified(t, s, idA); v.Bad != 0 || v.Blocks != 15 || inventory(s)[idA].Damaged {
 			t.Errorf("%+v, %+v", v, inventory(s)[idA])
 		}
-		must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+		must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 		must(t, s.Close())
 		m.Restart(true)
 		s = opened(t, m, "cs", Options{})
@@ -74,12 +76,12 @@ func TestGivingABlockUpHidesNoFailedSync(t *testing.T) {
 	how := givingUp()
 	how.Member = func(uint32, uint32) []byte {
 		must(t, write(s, idA, access, 8*bs, pattern(2, bs)))
-		failing(m, disk.OpSync, "00000000.", disk.ErrIO)
+		failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
 		return nil
 	}
 	_, _ = s.Verify(idA, atOnce, how)
 	m.Fails(nil)
-	wantErr(t, s.Flush(7, 1), ErrIO)
+	wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 }
 
 // A lost block can be written or zeroed only as a whole, since the rest of it is unknown.
@@ -151,11 +153,11 @@ func TestNothingIsLostAtAnotherVersion(t *testing.T) {
 	s, m, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
 	flip(t, m, s.layerName(idA, 1), dataAt(3))
-	must(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+	must(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 	_, err := s.Verify(idA, atOnce, givingUp())
 	wantErr(t, err, errChanged)
 	var code [1]uint32
-	must(t, s.Table(idA, Access{Epoch: 1, Version: 2, Layer: 1}, 3*bs, bs, code[:], false))
+	must(t, s.Table(idA, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 3*bs, bs, code[:], false))
 	if code[0] == chunk.Lost {
 		t.Error("it is lost")
 	}
@@ -168,17 +170,17 @@ func TestFormerReplicasAnswerMenders(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, s.Demote([]chunk.ID{idA}))
 	code := make([]uint32, 1)
-	ask := Access{Version: 77, Layer: 1, Peer: true, Former: true}
+	ask := storeapi.Access{Version: 77, Layer: 1, Peer: true, Former: true}
 	data, err := s.ReadLayer(idA, ask, 0, bs, code, nil)
 	must(t, err)
 	if !chunk.Verify(idA, 0, code[0], data) {
 		t.Error("it does not answer with what it has")
 	}
-	_, err = s.ReadLayer(idA, Access{Version: 1, Layer: 1, Peer: true, Unverified: true}, 0, bs, code, nil)
-	wantErr(t, err, ErrStaleReplica)
+	_, err = s.ReadLayer(idA, storeapi.Access{Version: 1, Layer: 1, Peer: true, Unverified: true}, 0, bs, code, nil)
+	wantErr(t, err, storeapi.ErrStaleReplica)
 	ask.Peer, ask.Epoch = false, 1
 	_, err = s.ReadLayer(idA, ask, 0, bs, code, nil)
-	wantErr(t, err, ErrStaleReplica)
+	wantErr(t, err, storeapi.ErrStaleReplica)
 	must(t, s.Close())
 }
 
@@ -187,7 +189,7 @@ func TestFormerReplicasAnswerMenders(t *testing.T) {
 func TestLostBlocksArePulledAsLost(t *testing.T) {
 	s, _, _ := reportingStore(t, idB)
 	must(t, errors.Join(s.Prepare([]Preparation{rebuilt(idA, 2, 1)})...))
-	at := Access{Epoch: 1, Version: 2, Layer: 1}
+	at := storeapi.Access{Epoch: 1, Version: 2, Layer: 1}
 	must(t, write(s, idA, at, 512, pattern(3, 512)))       // the rest of the block is not here yet: kept in memory
 	must(t, write(s, idA, at, 2*bs, pattern(4, bs)))       // whole
 	must(t, write(s, idA, at, 3*bs+512, pattern(5, 1024))) // and one whose base the pull finds equal
@@ -207,7 +209,7 @@ func TestLostBlocksArePulledAsLost(t *testing.T) {
 	must(t, s.Close())
 }
 
-func synced(t *testing.T, m *disk.Mem, name string) {
+func synced(t *testing.T, m *disktest.Mem, name string) {
 	t.Helper()
 	f, err := m.Open(name)
 	must(t, err)
@@ -220,7 +222,7 @@ func TestGivingUpCutOffAtAnyStepMakesNothingWorse(t *testing.T) {
 		for step, done := 1, false; !done; step++ {
 			s, m, _ := reportingStore(t, idA)
 			must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
-			must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+			must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 			flip(t, m, s.layerName(idA, 1), dataAt(3))
 			synced(t, m, s.layerName(idA, 1))
 			m.Dies(step)
@@ -247,7 +249,7 @@ func TestGivingUpCutOffAtAnyStepMakesNothingWorse(t *testing.T) {
 func TestDamageOfTheTableIsNotTakenForALoss(t *testing.T) {
 	s, m, _ := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	must(t, s.Close())
 	f, err := m.Open("cs/" + layerName(idA, 1))
 	must(t, err)
@@ -258,7 +260,7 @@ func TestDamageOfTheTableIsNotTakenForALoss(t *testing.T) {
 		t.Errorf("the code is %d", code)
 	}
 	_, err = readAll(s, idA, access, 3*bs, bs)
-	wantErr(t, err, ErrCorrupt{Block: 3}) // these data are not those of the sum
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 3}) // these data are not those of the sum
 	v, err := s.Verify(idA, atOnce, givingUp())
 	must(t, err)
 	if v.Lost != 1 || v.Bad != 1 { // the table on the disk was made what it is in memory
@@ -280,7 +282,7 @@ func TestAReplayKeepsWhatIsLost(t *testing.T) {
 	}
 	again := cut(t, m, s, 2)
 	var code [1]uint32
-	must(t, again.Table(idA, Access{Epoch: 1, Version: 2, Layer: 1}, 3*bs, bs, code[:], false))
+	must(t, again.Table(idA, storeapi.Access{Epoch: 1, Version: 2, Layer: 1}, 3*bs, bs, code[:], false))
 	if code[0] != chunk.Lost {
 		t.Errorf("the code is %x", code[0])
 	}
@@ -291,17 +293,17 @@ func TestAReplayKeepsWhatIsLost(t *testing.T) {
 func TestLostBlocksThatWereWrittenInPartNeverReadAsZeros(t *testing.T) {
 	fresh := pattern(1, 2*bs)
 	for seed := range uint64(50) {
-		m := disk.NewMem(seed)
+		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		s := opened(t, m, "cs", Options{})
 		p := preparation(idA)
 		p.Lost = true
 		must(t, errors.Join(s.Prepare([]Preparation{p})...))
 		limited(t, m, s, 1)
-		wantErr(t, write(s, idA, access, 0, fresh), ErrNoSpace)
+		wantErr(t, write(s, idA, access, 0, fresh), storeapi.ErrNoSpace)
 		m.Limit(0)
 		s = cut(t, m, s, 2)
-		code, at := make([]uint32, 1), Access{Epoch: 1, Version: 2, Layer: 1}
+		code, at := make([]uint32, 1), storeapi.Access{Epoch: 1, Version: 2, Layer: 1}
 		must(t, s.Table(idA, at, 0, bs, code, false))
 		if code[0] != chunk.Lost {
 			wantBytes(t, s, idA, at, 0, fresh[:bs])
@@ -319,8 +321,8 @@ func TestARecreatedChunkIsLostInEveryLayer(t *testing.T) {
 	_ = s.Close()
 	m.Restart(true)
 	s = opened(t, m, "cs", Options{})
-	top, below := Access{Epoch: 1, Version: 4, Layer: 2}, Access{Version: 4, Layer: 1, Frozen: true}
-	lost := func(at Access) (n int) {
+	top, below := storeapi.Access{Epoch: 1, Version: 4, Layer: 2}, storeapi.Access{Version: 4, Layer: 1, Frozen: true}
+	lost := func(at storeapi.Access) (n int) {
 		codes := make([]uint32, chunk.MinBlocks)
 		must(t, s.Table(idA, at, 0, chunk.MinBlocks*bs, codes, false))
 		for _, code := range codes {
@@ -340,7 +342,7 @@ func TestARecreatedChunkIsLostInEveryLayer(t *testing.T) {
 		t.Errorf("after one was written, %d blocks of the last layer are lost, %d of the one below", a, b)
 	}
 	p.State = Syncing
-	if err := s.Prepare([]Preparation{p})[0]; !errors.Is(err, ErrInvalid) {
+	if err := s.Prepare([]Preparation{p})[0]; !errors.Is(err, storeapi.ErrInvalid) {
 		t.Errorf("a rebuild's target that has lost everything: %v", err)
 	}
 	must(t, s.Close())

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 const (
@@ -44,11 +45,11 @@ type move struct{ block, code uint32 }
 func (s *Store) Merge(id chunk.ID, pace func(bytes int) error) error {
 	r := s.lookup(id)
 	if r == nil {
-		return chunkError(id, ErrNoChunk)
+		return chunkError(id, storeapi.ErrNoChunk)
 	}
 	for {
 		if s.closed.Load() {
-			return ErrClosed
+			return storeapi.ErrClosed
 		}
 		if err := s.removeOldOf(r); err != nil {
 			return chunkError(id, err)
@@ -236,7 +237,7 @@ func (f *merging) round(todo []uint32) error {
 	if err == nil {
 		err = f.reveal()
 	}
-	if errors.Is(err, ErrNoSpace) {
+	if errors.Is(err, storeapi.ErrNoSpace) {
 		err = errors.Join(err, f.takeBack())
 	}
 	if err != nil {
@@ -335,7 +336,7 @@ func (f *merging) read(blocks []uint32) (codes []uint32, err error) {
 			}
 			if _, err := f.from().f.ReadAt(f.data[i*chunk.BlockSize:(i+1)*chunk.BlockSize], f.from().offset(block)); err != nil {
 				f.s.reportBad(f.r, err.Error(), false)
-				return ErrIO
+				return storeapi.ErrIO
 			}
 		}
 		return nil

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // cutMerge is a merge with a crash: two layers, the upper of which was not flushed.
@@ -37,7 +39,7 @@ func testAMergeCutOffAtAnyStepLosesNothing(t *testing.T) {
 // cut crashes the merge in that step, and drops all data that were not synced. It returns false if
 // the merge had ended before.
 func (c cutMerge) cut(t *testing.T, step int) bool {
-	m := disk.NewMem(uint64(step))
+	m := disktest.NewMem(uint64(step))
 	m.Forgets(true)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{})
@@ -51,13 +53,13 @@ func (c cutMerge) cut(t *testing.T, step int) bool {
 		must(t, write(s, idA, top, bs, above))
 	}
 	if c.clean {
-		must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+		must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	}
 	s.mergeLast = c.last
 	must(t, s.MarkGone(7, 1, 2))
 	m.Dies(step)
 	err := s.Merge(idA, freely)
-	if err != nil && !errors.Is(err, disk.ErrDead) && !errors.Is(err, ErrIO) {
+	if err != nil && !errors.Is(err, disk.ErrDead) && !errors.Is(err, storeapi.ErrIO) {
 		t.Fatal(err)
 	}
 	if c.again {
@@ -83,7 +85,7 @@ func (c cutMerge) cut(t *testing.T, step int) bool {
 	return err != nil
 }
 
-func (c cutMerge) reopened(t *testing.T, m *disk.Mem) *Store {
+func (c cutMerge) reopened(t *testing.T, m *disktest.Mem) *Store {
 	s := opened(t, m, "cs", Options{})
 	if !c.clean {
 		must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
@@ -96,10 +98,10 @@ func (c cutMerge) reopened(t *testing.T, m *disk.Mem) *Store {
 func (c cutMerge) check(t *testing.T, s *Store, step int, below, above []byte) {
 	t.Helper()
 	size := max(c.lower, c.upper+1) * bs
-	got, err := readAll(s, idA, Access{Epoch: 1, Version: 1, Layer: 2}, 0, size)
+	got, err := readAll(s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 2}, 0, size)
 	must(t, err)
 	codes := make([]uint32, size/bs)
-	must(t, s.Table(idA, Access{Epoch: 1, Version: 1, Layer: 2}, 0, size, codes, false))
+	must(t, s.Table(idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 2}, 0, size, codes, false))
 	for b := uint32(0); b < size/bs; b++ {
 		block := got[b*bs : (b+1)*bs]
 		if b < c.lower && codes[b] == 0 {

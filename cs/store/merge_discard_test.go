@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // discarded is a store with a chunk of three layers, the last of which is discarded.
-func discarded(t *testing.T, m *disk.Mem) (s *Store, below []byte) {
+func discarded(t *testing.T, m *disktest.Mem) (s *Store, below []byte) {
 	t.Helper()
 	m.Forgets(true)
 	created(t, m, "cs")
@@ -34,24 +36,24 @@ func discarded(t *testing.T, m *disk.Mem) (s *Store, below []byte) {
 // written.
 func checkKept(t *testing.T, s *Store, below []byte) {
 	t.Helper()
-	got, err := readAll(s, idA, Access{Version: 1, Layer: 2, Frozen: true}, 0, uint32(len(below)))
+	got, err := readAll(s, idA, storeapi.Access{Version: 1, Layer: 2, Frozen: true}, 0, uint32(len(below)))
 	must(t, err)
 	if !bytes.Equal(got, below) {
 		t.Error("a layer that was kept is another")
 	}
 	for _, layer := range []uint32{3, 4, math.MaxUint32} {
-		_, err := readAll(s, idA, Access{Version: 1, Layer: layer, Frozen: true}, 0, bs)
-		wantErr(t, err, ErrNoLayer)
+		_, err := readAll(s, idA, storeapi.Access{Version: 1, Layer: layer, Frozen: true}, 0, bs)
+		wantErr(t, err, storeapi.ErrNoLayer)
 		a := access
 		a.Layer = layer
-		wantErr(t, write(s, idA, a, 0, pattern(1, bs)), ErrNoLayer)
+		wantErr(t, write(s, idA, a, 0, pattern(1, bs)), storeapi.ErrNoLayer)
 	}
 }
 
 func TestADiscardedLayerGoesAlone(t *testing.T) { bothWays(t, testADiscardedLayerGoesAlone) }
 
 func testADiscardedLayerGoesAlone(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	s, below := discarded(t, m)
 	checkKept(t, s, below)
 	must(t, s.Merge(idA, freely))
@@ -59,14 +61,14 @@ func testADiscardedLayerGoesAlone(t *testing.T) {
 	if _, err := m.Allocated(s.layerName(idA, 3)); err == nil {
 		t.Error("its file is there still")
 	}
-	wantErr(t, s.MarkDiscarded(7, 0), ErrInvalid)
+	wantErr(t, s.MarkDiscarded(7, 0), storeapi.ErrInvalid)
 	must(t, s.Close())
 	s = opened(t, m, "cs", Options{})
 	checkKept(t, s, below)
 	// If the layer below is merged into a discarded one, it is discarded too.
 	must(t, s.MarkGone(7, 2, 3))
 	must(t, s.Merge(idA, freely))
-	wantBytes(t, s, idA, Access{Version: 1, Layer: 1, Frozen: true}, 0, pattern(1, 5*bs))
+	wantBytes(t, s, idA, storeapi.Access{Version: 1, Layer: 1, Frozen: true}, 0, pattern(1, 5*bs))
 	if _, err := m.Allocated(s.layerName(idA, 2)); err == nil {
 		t.Error("the file of layer 2 is there still")
 	}
@@ -95,11 +97,11 @@ func TestADiscardCutOffAtAnyStepHarmsNothing(t *testing.T) {
 
 // cutDiscard cuts the power in that step. It returns false if the operation had ended before.
 func cutDiscard(t *testing.T, step int) bool {
-	m := disk.NewMem(uint64(step))
+	m := disktest.NewMem(uint64(step))
 	s, below := discarded(t, m)
 	m.Dies(step)
 	err := s.Merge(idA, freely)
-	if err != nil && !errors.Is(err, disk.ErrDead) && !errors.Is(err, ErrIO) {
+	if err != nil && !errors.Is(err, disk.ErrDead) && !errors.Is(err, storeapi.ErrIO) {
 		t.Fatal(err)
 	}
 	m.Restart(true)

@@ -2,6 +2,8 @@ package store
 
 import (
 	"slices"
+
+	"pstorage/cs/disk"
 )
 
 // finish moves the last blocks while no request can use the replica, and joins the two layers. If
@@ -91,7 +93,7 @@ func (f *merging) commit(num uint32) error {
 	case f.upper != nil:
 		rec.old = f.from().file
 	}
-	if err := f.s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
+	if err := f.s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		if f.down && f.upper != nil { // the database may have the change nevertheless: then the next start would delete the upper layer's file, with all later writes
 			return f.s.fail(r, "merge of layers", err)
 		}
@@ -119,7 +121,7 @@ func (s *Store) removeOldOf(r *replica) error {
 	}
 	rec := r.record()
 	rec.old = 0
-	if err := s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		return err
 	}
 	r.set(rec)

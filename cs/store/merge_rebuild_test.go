@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 // mergePull is a rebuild of a replica while a layer of its file is merged, here and there.
@@ -57,7 +58,7 @@ func testRebuildsWhileALayerIsMerged(t *testing.T) {
 // history writes to both. The target misses some of the writes, and has some in the end that were
 // never acknowledged.
 func (p *mergePull) history() {
-	a := Access{Epoch: 1, Version: 1}
+	a := storeapi.Access{Epoch: 1, Version: 1}
 	missed := p.rnd.IntN(12)
 	for i := range 12 {
 		a.Layer = uint32(i/3) + 1
@@ -78,11 +79,11 @@ func (p *mergePull) history() {
 	}
 	a.Layer = 4
 	p.change(a, p.to)
-	must(p.t, p.from.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+	must(p.t, p.from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 }
 
 // change writes or zeroes a few blocks in all of these.
-func (p *mergePull) change(a Access, stores ...*Store) {
+func (p *mergePull) change(a storeapi.Access, stores ...*Store) {
 	first, n := uint32(p.rnd.IntN(20)), uint32(1+p.rnd.IntN(8))
 	data, zero := pattern(p.rnd.Uint64(), int(n)*bs-512), p.rnd.IntN(4) == 0
 	for _, s := range stores {
@@ -105,7 +106,7 @@ func (p *mergePull) sometimes() {
 		must(p.t, p.to.MarkGone(7, p.deleted, p.into))
 	case 3:
 		if err := p.to.Merge(idA, freely); err != nil {
-			wantErr(p.t, err, ErrStaleReplica)
+			wantErr(p.t, err, storeapi.ErrStaleReplica)
 		}
 	}
 }
@@ -120,7 +121,7 @@ func (p *mergePull) rebuild() {
 		listed = slices.DeleteFunc(slices.Clone(listed), func(l uint32) bool { return l == p.deleted })
 	}
 	must(p.t, errors.Join(p.to.Prepare([]Preparation{rebuilt(idA, 3, listed...)})...))
-	must(p.t, p.from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(p.t, p.from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	p.version = 3
 	for range 3 {
 		p.sometimes()
@@ -135,7 +136,7 @@ func (p *mergePull) pullAll(listed []uint32) bool {
 	last := uint32(0)
 	for _, l := range p.to.Gone(7).Standing(listed) {
 		err := p.pull(l, l-last-1)
-		var merged ErrMerged
+		var merged storeapi.ErrMerged
 		if errors.As(err, &merged) {
 			must(p.t, p.to.MarkGone(7, l, merged.Into))
 			return false
@@ -149,7 +150,7 @@ func (p *mergePull) pullAll(listed []uint32) bool {
 // pull pulls one layer like a puller, while clients write.
 func (p *mergePull) pull(layer, below uint32) error {
 	have, want := make([]uint32, testBlocks), make([]uint32, testBlocks)
-	peer := Access{Version: 3, Layer: layer, Below: below, Peer: true}
+	peer := storeapi.Access{Version: 3, Layer: layer, Below: below, Peer: true}
 	if err := p.from.Table(idA, peer, 0, testBlocks*bs, want, true); err != nil {
 		return err
 	}
@@ -168,7 +169,7 @@ func (p *mergePull) pull(layer, below uint32) error {
 		}
 		p.sometimes()
 		if p.rnd.IntN(8) == 0 {
-			p.change(Access{Epoch: 1, Version: 3, Layer: p.layers[len(p.layers)-1]}, p.from, p.to)
+			p.change(storeapi.Access{Epoch: 1, Version: 3, Layer: p.layers[len(p.layers)-1]}, p.from, p.to)
 		}
 		_, err = p.to.Pull(idA, 3, layer, below, b*bs, codes, data)
 		must(p.t, err)
@@ -183,7 +184,7 @@ func (p *mergePull) compare(seed uint64) {
 		if l == p.deleted {
 			continue
 		}
-		a := Access{Version: 3, Layer: l, Frozen: true}
+		a := storeapi.Access{Version: 3, Layer: l, Frozen: true}
 		want, err := readAll(p.from, idA, a, 0, testBlocks*bs)
 		must(p.t, err)
 		got, err := readAll(p.to, idA, a, 0, testBlocks*bs)

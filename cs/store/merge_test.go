@@ -11,13 +11,15 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // freely is a pace without a limit.
 func freely(int) error { return nil }
 
 // writeLong makes several writes, each of which fits into a small journal.
-func writeLong(t fataler, s *Store, a Access, off uint32, data []byte) {
+func writeLong(t fataler, s *Store, a storeapi.Access, off uint32, data []byte) {
 	t.Helper()
 	for part := range slices.Chunk(data, 16*bs) {
 		must(t, write(s, idA, a, off, part))
@@ -73,7 +75,7 @@ func mergeOps(ids []chunk.ID, rnd *rand.Rand) (ops []crashOp) {
 // checkFrozen compares the layers that are not gone with their flushed content.
 func (h *history) checkFrozen(t *testing.T, s *Store, id chunk.ID, when string) {
 	for layer, was := range h.frozen {
-		got, err := readAll(s, id, Access{Version: h.chunks[id].version, Layer: layer, Frozen: true}, 0, crashBlocks*bs)
+		got, err := readAll(s, id, storeapi.Access{Version: h.chunks[id].version, Layer: layer, Frozen: true}, 0, crashBlocks*bs)
 		if err != nil {
 			t.Errorf("%s: chunk %s, layer %d: %v", when, id, layer, err)
 			return
@@ -87,7 +89,7 @@ func (h *history) checkFrozen(t *testing.T, s *Store, id chunk.ID, when string) 
 }
 
 // checkAgain cuts the power again after everything was merged, without any other sync.
-func (h *history) checkAgain(t *testing.T, m *disk.Mem, when string) {
+func (h *history) checkAgain(t *testing.T, m *disktest.Mem, when string) {
 	m.Restart(true)
 	s := opened(t, m, "cs", Options{})
 	defer s.Close()
@@ -167,10 +169,10 @@ func testWhatIsGoneStaysGone(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, s.MarkGone(7, 1, 2))
 	for range 2 {
-		_, err := readAll(s, idA, Access{Version: 1, Layer: 1, Frozen: true}, 0, bs)
-		wantErr(t, err, ErrNoLayer)
-		wantErr(t, write(s, idA, access, 0, pattern(2, bs)), ErrNoLayer)
-		wantErr(t, s.MarkGone(7, 3, 3), ErrInvalid)
+		_, err := readAll(s, idA, storeapi.Access{Version: 1, Layer: 1, Frozen: true}, 0, bs)
+		wantErr(t, err, storeapi.ErrNoLayer)
+		wantErr(t, write(s, idA, access, 0, pattern(2, bs)), storeapi.ErrNoLayer)
+		wantErr(t, s.MarkGone(7, 3, 3), storeapi.ErrInvalid)
 		must(t, s.Close())
 		s = opened(t, m, "cs", Options{})
 	}
@@ -244,7 +246,7 @@ func testAFullDiskPutsAMergeOff(t *testing.T) {
 		total, _, _ := m.Space("cs")
 		m.Limit(int64(total-free) + 20*bs)
 		s.space.full()
-		wantErr(t, s.Merge(idA, freely), ErrNoSpace)
+		wantErr(t, s.Merge(idA, freely), storeapi.ErrNoSpace)
 		wantBytes(t, s, idA, top, 0, want)
 		must(t, write(s, idA, top, 100*bs, pattern(2, bs)))
 		m.Limit(0)
@@ -260,7 +262,7 @@ func testAFullDiskPutsAMergeOff(t *testing.T) {
 func TestAMergeMayUseTheReserve(t *testing.T) { bothWays(t, testAMergeMayUseTheReserve) }
 
 func testAMergeMayUseTheReserve(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{Reserve: 0.5})
 	defer s.Close()
@@ -276,7 +278,7 @@ func testAMergeMayUseTheReserve(t *testing.T) {
 	must(t, err)
 	m.Limit(2 * int64(total-free)) // what is free is the reserve
 	s.space.full()
-	wantErr(t, write(s, idA, top, 200*bs, pattern(3, bs)), ErrNoSpace)
+	wantErr(t, write(s, idA, top, 200*bs, pattern(3, bs)), storeapi.ErrNoSpace)
 	must(t, s.MarkGone(7, 1, 2))
 	must(t, s.Merge(idA, freely))
 	wantBytes(t, s, idA, top, 0, want)
@@ -289,7 +291,7 @@ func TestAWriteWithoutRoomLosesNothingThatIsBeingMerged(t *testing.T) {
 }
 
 func testAWriteWithoutRoomLosesNothingThatIsBeingMerged(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{Reserve: 0.5})
 	defer s.Close()
@@ -306,7 +308,7 @@ func testAWriteWithoutRoomLosesNothingThatIsBeingMerged(t *testing.T) {
 	s.space.full()
 	must(t, s.MarkGone(7, 1, 2))
 	must(t, s.Merge(idA, func(int) error {
-		wantErr(t, write(s, idA, top, 0, pattern(3, bs)), ErrNoSpace)
+		wantErr(t, write(s, idA, top, 0, pattern(3, bs)), storeapi.ErrNoSpace)
 		return nil
 	}))
 	wantBytes(t, s, idA, top, 0, pattern(1, 2*mergeStep*bs))
@@ -334,7 +336,7 @@ func mergeBesideWriters(t *testing.T, seed uint64) {
 			mine := make([]byte, 60*bs)
 			for i := range 400 {
 				gate.RLock()
-				a := Access{Epoch: 1, Version: 1, Layer: layer}
+				a := storeapi.Access{Epoch: 1, Version: 1, Layer: layer}
 				at, n := uint32(rnd.IntN(59*bs/512)*512), uint32(1+rnd.IntN(8))*512
 				data := pattern(uint64(i)<<8|uint64(w), int(n))
 				if err := write(s, idA, a, w*60*bs+at, data); err != nil {
@@ -365,7 +367,7 @@ func mergeBesideWriters(t *testing.T, seed uint64) {
 	}
 	must(t, s.Merge(idA, freely))
 	for w, want := range last {
-		wantBytes(t, s, idA, Access{Epoch: 1, Version: 1, Layer: layer}, uint32(w*60*bs), want)
+		wantBytes(t, s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: layer}, uint32(w*60*bs), want)
 	}
 	must(t, s.Close())
 	if _, err := Check(m, "cs", func(p Problem) { t.Error(p) }); err != nil {
@@ -381,13 +383,13 @@ func TestAMergeIsNotOverBeforeTheFileIsGone(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, 4*bs)))
 	must(t, write(s, idA, top, 0, pattern(2, bs)))
 	must(t, s.MarkGone(7, 1, 2))
-	failing(m, disk.OpRemove, ".00000002", disk.ErrIO)
+	failing(m, disktest.OpRemove, ".00000002", disk.ErrIO)
 	wantErr(t, s.Merge(idA, freely), disk.ErrIO)
 	if ready, _ := s.Unmerged(7); !slices.Equal(ready, []chunk.ID{idA}) {
 		t.Errorf("ready: %v", ready)
 	}
 	wantBytes(t, s, idA, top, 0, append(pattern(2, bs), pattern(1, 4*bs)[bs:]...))
-	failing(m, disk.OpRemove, "nothing", disk.ErrIO)
+	failing(m, disktest.OpRemove, "nothing", disk.ErrIO)
 	must(t, s.Merge(idA, freely))
 	if ready, waiting := s.Unmerged(7); len(ready)+waiting > 0 {
 		t.Errorf("ready: %v, waiting %d", ready, waiting)
@@ -417,7 +419,7 @@ func testAReadThatComesAfterItsLayerWasMergedSeesWhatThatHad(t *testing.T) {
 		wantBytes(t, s, idA, late, 0, want)
 		must(t, s.Merge(idA, freely))
 		wantBytes(t, s, idA, late, 0, want)
-		wantErr(t, write(s, idA, late, 0, want), ErrNoLayer)
+		wantErr(t, write(s, idA, late, 0, want), storeapi.ErrNoLayer)
 	}
 }
 
@@ -428,14 +430,14 @@ func TestAMergeEndsWhenTheDatabaseHasFailed(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
 	must(t, write(s, idA, top, 0, pattern(2, bs)))
 	must(t, s.MarkGone(7, 1, 2))
-	failing(m, disk.OpCommit, "", disk.ErrIO)
-	wantErr(t, s.Merge(idA, freely), ErrIO)
+	failing(m, disktest.OpCommit, "", disk.ErrIO)
+	wantErr(t, s.Merge(idA, freely), storeapi.ErrIO)
 }
 
 // unsure is a database that reports a failed commit but has made it.
-type unsure struct{ StateDB }
+type unsure struct{ disk.StateDB }
 
-func (u unsure) Commit(changes []Change) error {
+func (u unsure) Commit(changes []disk.Change) error {
 	return errors.Join(u.StateDB.Commit(changes), disk.ErrIO)
 }
 
@@ -454,7 +456,7 @@ func testAMergeThatTheDatabaseCouldNotRecordLosesNoLaterWrite(t *testing.T) {
 		must(t, s.Flush(7, 1))
 		must(t, s.MarkGone(7, 1, 2))
 		s.db.db = unsure{s.db.db}
-		wantErr(t, s.Merge(idA, freely), ErrIO)
+		wantErr(t, s.Merge(idA, freely), storeapi.ErrIO)
 		want := pattern(2, bs)
 		if later := pattern(3, bs); write(s, idA, top, 0, later) == nil && s.Flush(7, 1) == nil {
 			want = later

@@ -9,7 +9,8 @@ import (
 	"pgregory.net/rapid"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // modelBlocks is how much of each chunk the model test uses.
@@ -18,7 +19,7 @@ const modelBlocks = 8
 // model is the expected content of a store: bytes for each chunk and layer.
 type model struct {
 	t      *rapid.T
-	m      *disk.Mem
+	m      *disktest.Mem
 	s      *Store
 	epoch  uint64
 	layer  uint32
@@ -39,7 +40,7 @@ func TestStoreBehavesLikeItsModel(t *testing.T) { bothWays(t, testStoreBehavesLi
 
 func testStoreBehavesLikeItsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		d := &model{t: t, m: disk.NewMem(1), epoch: 1, layer: 1, gone: map[uint32]bool{}, chunks: map[chunk.ID]*modelChunk{}}
+		d := &model{t: t, m: disktest.NewMem(1), epoch: 1, layer: 1, gone: map[uint32]bool{}, chunks: map[chunk.ID]*modelChunk{}}
 		created(t, d.m, "cs")
 		d.open()
 		prepared(t, d.s, modelIDs...)
@@ -64,10 +65,10 @@ func (d *model) open() {
 	d.s.mergeLast = rapid.IntRange(0, modelBlocks).Draw(d.t, "mergeLast")
 }
 
-func (d *model) pick(t *rapid.T) (chunk.ID, *modelChunk, Access) {
+func (d *model) pick(t *rapid.T) (chunk.ID, *modelChunk, storeapi.Access) {
 	id := rapid.SampledFrom(modelIDs).Draw(t, "chunk")
 	c := d.chunks[id]
-	return id, c, Access{Epoch: d.epoch, Version: c.version, Layer: d.layer}
+	return id, c, storeapi.Access{Epoch: d.epoch, Version: c.version, Layer: d.layer}
 }
 
 // view returns the bytes as seen from the top layer.
@@ -150,18 +151,18 @@ func (d *model) copy(t *rapid.T) {
 }
 
 func (d *model) read(t *rapid.T) {
-	reads := make([]Read, rapid.IntRange(1, 4).Draw(t, "reads"))
+	reads := make([]storeapi.Read, rapid.IntRange(1, 4).Draw(t, "reads"))
 	views := make([][]byte, len(reads))
 	for i := range reads {
 		id, c, a := d.pick(t)
 		off, n := drawRange(t, bs)
-		reads[i] = Read{Chunk: id, Access: a, Off: off, Length: n, Codes: make([]uint32, n/bs)}
+		reads[i] = storeapi.Read{Chunk: id, Access: a, Off: off, Length: n, Codes: make([]uint32, n/bs)}
 		views[i] = c.view(d.layer)[off : off+n]
 	}
 	d.s.ReadNow(reads)
 	for i := range reads {
 		r := &reads[i]
-		if r.Err == ErrWouldBlock {
+		if r.Err == storeapi.ErrWouldBlock {
 			r.Dst, r.Err = d.s.Read(r.Chunk, r.Access, r.Off, r.Length, r.Codes, nil)
 		}
 		must(t, r.Err)
@@ -178,7 +179,7 @@ func (d *model) readBelow(t *rapid.T) {
 	a.Layer = rapid.Uint32Range(1, d.layer).Draw(t, "layer")
 	if a.Frozen = a.Layer < d.layer; d.gone[a.Layer] {
 		_, err := readAll(d.s, id, a, 0, modelBlocks*bs)
-		wantErr(t, err, ErrNoLayer)
+		wantErr(t, err, storeapi.ErrNoLayer)
 		return
 	}
 	got, err := readAll(d.s, id, a, 0, modelBlocks*bs)
@@ -200,7 +201,7 @@ func (d *model) changed(t *rapid.T) {
 	codes := make([]uint32, modelBlocks)
 	err := d.s.Table(id, a, 0, modelBlocks*bs, codes, true)
 	if d.gone[since] || d.gone[a.Layer] {
-		wantErr(t, err, ErrNoLayer)
+		wantErr(t, err, storeapi.ErrNoLayer)
 		return
 	}
 	must(t, err)
@@ -219,7 +220,7 @@ func (d *model) flush(t *rapid.T) { must(t, d.s.Flush(7, d.epoch)) }
 
 func (d *model) markClean(t *rapid.T) {
 	id, c, _ := d.pick(t)
-	must(t, d.s.MarkClean(7, d.epoch, []ChunkVersion{{id.Index, c.version}}))
+	must(t, d.s.MarkClean(7, d.epoch, []storeapi.ChunkVersion{{Index: id.Index, Version: c.version}}))
 	c.open = false
 }
 
@@ -227,10 +228,10 @@ func (d *model) fence(t *rapid.T) {
 	d.epoch += rapid.Uint64Range(0, 2).Draw(t, "by")
 	open, err := d.s.Fence(7, d.epoch)
 	must(t, err)
-	var want []ChunkVersion
+	var want []storeapi.ChunkVersion
 	for _, id := range modelIDs {
 		if c := d.chunks[id]; c.open {
-			want = append(want, ChunkVersion{id.Index, c.version})
+			want = append(want, storeapi.ChunkVersion{Index: id.Index, Version: c.version})
 		}
 	}
 	if len(open) != len(want) {
@@ -250,7 +251,7 @@ func (d *model) bump(t *rapid.T) {
 	if rapid.Bool().Draw(t, "mds") {
 		epoch = 0
 	}
-	must(t, d.s.BumpVersions(7, epoch, []ChunkVersion{{id.Index, c.version}}))
+	must(t, d.s.BumpVersions(7, epoch, []storeapi.ChunkVersion{{Index: id.Index, Version: c.version}}))
 }
 
 func (d *model) snapshot(t *rapid.T) {
@@ -345,8 +346,8 @@ func (d *model) checkpoint(t *rapid.T) {
 func (d *model) again(t *rapid.T) {
 	id, c, _ := d.pick(t)
 	must(t, d.s.Remove([]chunk.ID{id}))
-	_, err := readAll(d.s, id, Access{Epoch: d.epoch, Version: c.version, Layer: d.layer}, 0, bs)
-	wantErr(t, err, ErrNoChunk)
+	_, err := readAll(d.s, id, storeapi.Access{Epoch: d.epoch, Version: c.version, Layer: d.layer}, 0, bs)
+	wantErr(t, err, storeapi.ErrNoChunk)
 	p := preparation(id)
 	p.Epoch, p.Layers = d.epoch, d.layers()
 	must(t, errors.Join(d.s.Prepare([]Preparation{p})...))

@@ -9,6 +9,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // Clients write to the same chunks, each to its own blocks, beside flushes, marks as clean, bumps
@@ -18,7 +20,7 @@ func TestParallelWritersReadWhatTheyWrote(t *testing.T) {
 }
 
 func testParallelWritersReadWhatTheyWrote(t *testing.T) {
-	for name, fsys := range map[string]disk.FS{"memory": disk.NewMem(1), "os": disk.OS{}} {
+	for name, fsys := range map[string]disk.FS{"memory": disktest.NewMem(1), "os": disk.OS{}} {
 		t.Run(name, func(t *testing.T) {
 			dir := "cs"
 			if name == "os" {
@@ -54,7 +56,7 @@ func parallelWriter(t *testing.T, s *Store, ids []chunk.ID, w uint32) {
 	for i := range 60 {
 		id := ids[rnd.IntN(len(ids))]
 		off := w * 4 * bs
-		a := Access{Version: 1, Layer: 1, Peer: true} // fences do not concern a peer
+		a := storeapi.Access{Version: 1, Layer: 1, Peer: true} // fences do not concern a peer
 		data := pattern(uint64(i)<<8|uint64(w), 4*bs)
 		if err := s.Write(id, a, off, data, sumsOf(id, off, data), i%16 == 0); err != nil {
 			t.Error(err)
@@ -74,9 +76,9 @@ func parallelWriter(t *testing.T, s *Store, ids []chunk.ID, w uint32) {
 func parallelControl(t *testing.T, s *Store, ids []chunk.ID) {
 	for i := range uint64(20) {
 		_, err := s.Fence(7, i+1)
-		var all []ChunkVersion
+		var all []storeapi.ChunkVersion
 		for _, id := range ids {
-			all = append(all, ChunkVersion{id.Index, 1})
+			all = append(all, storeapi.ChunkVersion{Index: id.Index, Version: 1})
 		}
 		other := chunk.ID{File: 8, Index: uint32(i)}
 		p := preparation(other)
@@ -92,7 +94,7 @@ func parallelControl(t *testing.T, s *Store, ids []chunk.ID) {
 func TestCloseEndsWhatIsUnderWay(t *testing.T) { bothWays(t, testCloseEndsWhatIsUnderWay) }
 
 func testCloseEndsWhatIsUnderWay(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{})
 	prepared(t, s, idA, idB)
@@ -104,7 +106,7 @@ func testCloseEndsWhatIsUnderWay(t *testing.T) {
 			for i := uint64(0); ; i++ {
 				data := pattern(i<<8|uint64(w), bs)
 				err := write(s, idA, access, w*bs, data)
-				if errors.Is(err, ErrClosed) {
+				if errors.Is(err, storeapi.ErrClosed) {
 					return
 				}
 				if err != nil {
@@ -129,11 +131,11 @@ func testCloseEndsWhatIsUnderWay(t *testing.T) {
 	for w := range uint32(4) {
 		wantBytes(t, s, idA, access, w*bs, acked[w])
 	}
-	wantErr(t, func() error { c := s; c.Close(); return c.Close() }(), ErrClosed)
-	wantErr(t, write(s, idA, access, 0, acked[0]), ErrClosed)
+	wantErr(t, func() error { c := s; c.Close(); return c.Close() }(), storeapi.ErrClosed)
+	wantErr(t, write(s, idA, access, 0, acked[0]), storeapi.ErrClosed)
 	_, err := s.Fence(7, 9)
 	for _, err := range []error{err, s.Flush(7, 1), s.MarkClean(7, 1, nil), s.BumpVersions(7, 0, nil), s.Demote(nil), s.Remove(nil),
 		s.Promote(idA, 1), s.ClearUnverified(idA, 1, 0, false, nil), errors.Join(s.Prepare([]Preparation{preparation(idA)})...)} {
-		wantErr(t, err, ErrClosed)
+		wantErr(t, err, storeapi.ErrClosed)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"pstorage/cs/storeapi"
 )
 
 // againBlocks is how many blocks of the chunk are used. It is small, so that operations often meet.
@@ -82,7 +84,7 @@ func (a *again) change() {
 		}
 	}
 	if err != nil { // a part of it may have been written
-		wantErr(a.t, err, ErrNoSpace)
+		wantErr(a.t, err, storeapi.ErrNoSpace)
 		a.look("after a write that was refused", func(i int) [][]byte { return a.may[i] })
 	}
 }
@@ -122,7 +124,7 @@ func (a *again) merge() {
 		return nil
 	})
 	if err != nil && !errors.Is(err, stopped) && !errors.Is(err, errBusy) {
-		wantErr(a.t, err, ErrNoSpace)
+		wantErr(a.t, err, storeapi.ErrNoSpace)
 	}
 }
 

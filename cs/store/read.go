@@ -3,22 +3,23 @@ package store
 import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // Read implements Engine.
-func (s *Store) Read(id chunk.ID, a Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
+func (s *Store) Read(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
 	return s.read(id, a, span{off, length}, codes, dst, mode{data: true})
 }
 
 // ReadLayer implements Engine.
-func (s *Store) ReadLayer(id chunk.ID, a Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
+func (s *Store) ReadLayer(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
 	return s.read(id, a, span{off, length}, codes, dst, mode{alone: true, data: true})
 }
 
 // Table implements Engine. When a rebuild reads the codes of its own syncing replica (Peer, alone),
 // Table first verifies the base blocks that are not known to match their codes. Those that do not
 // match become absent.
-func (s *Store) Table(id chunk.ID, a Access, off, length uint32, codes []uint32, alone bool) error {
+func (s *Store) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, alone bool) error {
 	p := span{off, length}
 	if a.Peer && alone {
 		if r := s.lookup(id); r != nil {
@@ -45,7 +46,7 @@ func (m mode) use() use {
 	return useTable
 }
 
-func (s *Store) read(id chunk.ID, a Access, p span, codes []uint32, dst []byte, m mode) ([]byte, error) {
+func (s *Store) read(id chunk.ID, a storeapi.Access, p span, codes []uint32, dst []byte, m mode) ([]byte, error) {
 	r, chain, err := s.beginRead(id, a, p, codes, m)
 	if err != nil {
 		return dst, err
@@ -60,16 +61,16 @@ func (s *Store) read(id chunk.ID, a Access, p span, codes []uint32, dst []byte, 
 
 // beginRead admits a read. It returns with the replica's mu held shared, and the layers that the
 // read sees.
-func (s *Store) beginRead(id chunk.ID, a Access, p span, codes []uint32, m mode) (*replica, []*layer, error) {
+func (s *Store) beginRead(id chunk.ID, a storeapi.Access, p span, codes []uint32, m mode) (*replica, []*layer, error) {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return nil, nil, err
 	}
 	if p.length == 0 || !p.whole() || len(codes) < p.count() {
-		return nil, nil, chunkError(id, ErrInvalid)
+		return nil, nil, chunkError(id, storeapi.ErrInvalid)
 	}
 	chain, err := s.enterRead(r, a, p, m)
-	if err != nil && err != ErrWouldBlock {
+	if err != nil && err != storeapi.ErrWouldBlock {
 		err = chunkError(id, err)
 	}
 	return r, chain, err
@@ -77,16 +78,16 @@ func (s *Store) beginRead(id chunk.ID, a Access, p span, codes []uint32, m mode)
 
 // enterRead admits a read of a known replica. It returns with r.mu held shared and the layers
 // ready.
-func (s *Store) enterRead(r *replica, a Access, p span, m mode) ([]*layer, error) {
+func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*layer, error) {
 	for {
 		if m.now == nil {
 			r.mu.RLock()
 		} else if !r.mu.TryRLock() {
-			return nil, ErrWouldBlock
+			return nil, storeapi.ErrWouldBlock
 		}
 		err := r.check(a, m.use())
 		if err == nil && (a.Layer == 0 || !p.in(r.blocks)) {
-			err = ErrInvalid
+			err = storeapi.ErrInvalid
 		}
 		if err != nil {
 			r.mu.RUnlock()
@@ -103,9 +104,9 @@ func (s *Store) enterRead(r *replica, a Access, p span, m mode) ([]*layer, error
 		r.mu.RUnlock()
 		switch {
 		case m.now != nil:
-			return nil, ErrWouldBlock
+			return nil, storeapi.ErrWouldBlock
 		case s.closed.Load():
-			return nil, ErrClosed
+			return nil, storeapi.ErrClosed
 		}
 		if err := s.loadLayers(r, func() []*layer { return r.seen(a, m.alone) }); err != nil {
 			return nil, err
@@ -117,7 +118,7 @@ func (s *Store) enterRead(r *replica, a Access, p span, m mode) ([]*layer, error
 // read may come so late that the snapshot which froze its layer was taken, deleted and merged
 // meanwhile (R11gone). So the chain ends with the layer into which this one was merged. Frozen
 // reads of such a layer were refused before.
-func (r *replica) seen(a Access, alone bool) []*layer {
+func (r *replica) seen(a storeapi.Access, alone bool) []*layer {
 	if alone {
 		return r.part(a.Layer, a.Below)
 	}
@@ -181,5 +182,5 @@ func (s *Store) readRun(r *replica, l *layer, first, n uint32, dst []byte, m mod
 // unreadable reports the replica after a failed read.
 func (s *Store) unreadable(r *replica, err error) error {
 	s.reportBad(r, err.Error(), false)
-	return ErrIO
+	return storeapi.ErrIO
 }

@@ -5,66 +5,80 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
-// fileReads has the batches of ReadNow for reuse.
-var fileReads = sync.Pool{New: func() any { return new(disk.Reads) }}
+// readBatch is the state of one call of ReadNow.
+type readBatch struct {
+	files disk.Reads
+	held  []heldRead // one for each read
+}
+
+// heldRead is what an admitted read holds. It is zero for a refused one.
+type heldRead struct {
+	locked *replica // its lock is held
+	chain  []*layer // the layers that the read sees
+	files  int      // how many reads from files there are, up to and including those of this read
+}
+
+var readBatches = sync.Pool{New: func() any { return new(readBatch) }}
 
 // ReadNow implements Engine. It holds the locks of all the replicas until the files were read. That
 // cannot lead to a deadlock, as it never waits for a lock.
-func (s *Store) ReadNow(reads []Read) {
-	now := fileReads.Get().(*disk.Reads)
+func (s *Store) ReadNow(reads []storeapi.Read) {
+	b := readBatches.Get().(*readBatch)
+	now := &b.files
 	for i := range reads {
-		s.admitNow(&reads[i], now)
+		b.held = append(b.held, s.admitNow(&reads[i], now))
 	}
-	askCodes(reads)
+	askCodes(reads, b.held)
 	for i := range reads {
-		if rd := &reads[i]; rd.locked != nil {
-			s.beginNow(rd, now)
+		if h := &b.held[i]; h.locked != nil {
+			s.beginNow(&reads[i], h, now)
 		}
 	}
 	now.Do()
 	file := 0
-	for i := range reads {
-		rd := &reads[i]
-		if rd.locked == nil {
+	for i, h := range b.held {
+		if h.locked == nil {
 			continue
 		}
-		for ; file < rd.files; file++ {
-			if now.Err(file) != nil && rd.Err == nil {
-				rd.Err = ErrWouldBlock
+		for ; file < h.files; file++ {
+			if now.Err(file) != nil && reads[i].Err == nil {
+				reads[i].Err = storeapi.ErrWouldBlock
 			}
 		}
-		rd.locked.mu.RUnlock()
-		rd.locked, rd.chain = nil, nil
+		h.locked.mu.RUnlock()
 	}
 	now.Reset()
-	fileReads.Put(now)
+	clear(b.held)
+	b.held = b.held[:0]
+	readBatches.Put(b)
 }
 
 // admitNow admits a read, and finds its replica and the layers that it sees.
-func (s *Store) admitNow(rd *Read, now *disk.Reads) {
+func (s *Store) admitNow(rd *storeapi.Read, now *disk.Reads) heldRead {
 	r, chain, err := s.beginRead(rd.Chunk, rd.Access, span{rd.Off, rd.Length}, rd.Codes, mode{data: true, now: now})
 	if err != nil {
 		rd.Err = err
-		return
+		return heldRead{}
 	}
-	rd.locked, rd.chain = r, chain
+	return heldRead{locked: r, chain: chain}
 }
 
 // askCodes loads the first code of each read into the processor's cache. The codes lie far apart in
 // memory, and the processor fetches them in parallel if they are requested one right after the
 // other.
-func askCodes(reads []Read) {
+func askCodes(reads []storeapi.Read, held []heldRead) {
 	for i := range reads {
-		if rd := &reads[i]; len(rd.chain) > 0 {
-			rd.chain[len(rd.chain)-1].word(rd.Off / chunk.BlockSize).Load()
+		if chain := held[i].chain; len(chain) > 0 {
+			chain[len(chain)-1].word(reads[i].Off / chunk.BlockSize).Load()
 		}
 	}
 }
 
 // beginNow does all of an admitted read except for reading the files.
-func (s *Store) beginNow(rd *Read, now *disk.Reads) {
-	rd.Dst, rd.Err = s.readChain(rd.locked, rd.chain, span{rd.Off, rd.Length}, rd.Codes, rd.Dst, mode{data: true, now: now})
-	rd.files = now.Len()
+func (s *Store) beginNow(rd *storeapi.Read, h *heldRead, now *disk.Reads) {
+	rd.Dst, rd.Err = s.readChain(h.locked, h.chain, span{rd.Off, rd.Length}, rd.Codes, rd.Dst, mode{data: true, now: now})
+	h.files = now.Len()
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
@@ -134,7 +135,7 @@ func (b *rebuild) keep(l *layer, block, at uint32, data []byte, zero bool) (bool
 	if o == nil {
 		if b.s.partials.Add(1) > maxPartials {
 			b.s.partials.Add(-1)
-			return false, errors.Join(ErrStaleReplica, errTooManyPartials)
+			return false, errors.Join(storeapi.ErrStaleReplica, errTooManyPartials)
 		}
 		o = &overlay{zero: true}
 		b.partials[where] = o
@@ -161,7 +162,7 @@ func (s *Store) Pull(id chunk.ID, version uint64, layer, below uint32, off uint3
 	if err != nil {
 		return 0, chunkError(id, err)
 	}
-	a := Access{Version: version, Layer: layer, Below: below, Peer: true}
+	a := storeapi.Access{Version: version, Layer: layer, Below: below, Peer: true}
 	r, err := s.admit(id, a)
 	if err != nil {
 		return 0, err
@@ -200,16 +201,16 @@ func (l *layer) writeBack(pulled span) {
 }
 
 // enterPull is enter for a pull. It returns with r.mu held exclusively, and accepts any layer.
-func (s *Store) enterPull(r *replica, a Access, p span) (*layer, error) {
+func (s *Store) enterPull(r *replica, a storeapi.Access, p span) (*layer, error) {
 	for {
 		r.mu.Lock()
 		err := r.check(a, useWrite)
 		switch {
 		case err != nil:
 		case r.state != Syncing:
-			err = ErrStaleReplica
+			err = storeapi.ErrStaleReplica
 		case a.Layer == 0 || !p.in(r.blocks):
-			err = ErrInvalid
+			err = storeapi.ErrInvalid
 		}
 		if err != nil {
 			r.mu.Unlock()

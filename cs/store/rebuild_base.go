@@ -1,17 +1,20 @@
 package store
 
-import "pstorage/cs/chunk"
+import (
+	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
+)
 
 // verifyBase prepares a range of a layer for a pull, if the replica's old files come from an
 // unverified one. A pull compares only codes, so a block with old data but the source's code would
 // pass for a good one. To prevent that, verifyBase first verifies all blocks that were neither
 // written nor pulled.
-func (s *Store) verifyBase(r *replica, a Access, p span) error {
+func (s *Store) verifyBase(r *replica, a storeapi.Access, p span) error {
 	r.mu.RLock()
 	layers := r.part(a.Layer, a.Below)
 	r.mu.RUnlock()
 	for _, l := range layers {
-		alone := Access{Version: a.Version, Layer: l.num, Peer: true}
+		alone := storeapi.Access{Version: a.Version, Layer: l.num, Peer: true}
 		if err := s.verifyBaseOf(r, alone, p); err != nil {
 			return err
 		}
@@ -19,7 +22,7 @@ func (s *Store) verifyBase(r *replica, a Access, p span) error {
 	return nil
 }
 
-func (s *Store) verifyBaseOf(r *replica, a Access, p span) error {
+func (s *Store) verifyBaseOf(r *replica, a storeapi.Access, p span) error {
 	for first, end := p.first(), p.first()+uint32(p.count()); first < end; {
 		n := min(verifyStep, end-first)
 		l, err := s.enterBase(r, a, p)
@@ -38,13 +41,13 @@ func (s *Store) verifyBaseOf(r *replica, a Access, p span) error {
 
 // enterBase returns with r.mu held exclusively and the layer ready. If there is nothing to verify,
 // it returns nil, without the lock.
-func (s *Store) enterBase(r *replica, a Access, p span) (*layer, error) {
+func (s *Store) enterBase(r *replica, a storeapi.Access, p span) (*layer, error) {
 	for {
 		r.mu.Lock()
 		l := r.layer(a.Layer)
 		err := r.check(a, useTable)
 		if err == nil && !p.in(r.blocks) {
-			err = ErrInvalid
+			err = storeapi.ErrInvalid
 		}
 		if err != nil || l == nil || r.rebuild == nil || !r.rebuild.hasUnverifiedBase() {
 			r.mu.Unlock()
@@ -139,7 +142,7 @@ func (s *Store) finish(r *replica) error {
 // in a discarded layer, which no pull reads; there they may be absent.
 func (s *Store) finishBase(r *replica, l *layer) error {
 	discarded := r.file.goneLayers().Ends(l.num)
-	a := Access{Version: r.version, Layer: l.num, Peer: true}
+	a := storeapi.Access{Version: r.version, Layer: l.num, Peer: true}
 	p := span{0, r.blocks * chunk.BlockSize}
 	for first := uint32(0); first < r.blocks; first += verifyStep {
 		l, err := s.enterBase(r, a, p)
@@ -166,7 +169,7 @@ func (s *Store) applyPartials(r *replica) error {
 		prog := b.layer(l.num, r.blocks)
 		for block := range r.blocks {
 			if prog.unseen.has(block) && !prog.written.has(block) {
-				return ErrCorrupt{Block: block}
+				return storeapi.ErrCorrupt{Block: block}
 			}
 			if o := b.partials[place{l.num, block}]; o != nil {
 				if err := s.applyPartial(r, l, block, o); err != nil {

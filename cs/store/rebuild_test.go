@@ -9,6 +9,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // rebuilt is the preparation of a rebuild's target.
@@ -16,7 +18,7 @@ func rebuilt(id chunk.ID, version uint64, layers ...uint32) Preparation {
 	return Preparation{ID: id, Blocks: testBlocks, Layers: layers, Epoch: 1, Version: version, State: Syncing}
 }
 
-func atVersion(v uint64) Access { return Access{Epoch: 1, Version: v, Layer: 1} }
+func atVersion(v uint64) storeapi.Access { return storeapi.Access{Epoch: 1, Version: v, Layer: 1} }
 
 // pullAll pulls like a puller: it compares the codes of a layer, and fetches and stores the blocks
 // that differ. between is called after the comparison, fetched after the source was read.
@@ -24,7 +26,7 @@ func pullAll(t fataler, from, to *Store, id chunk.ID, version, fromVersion uint6
 	t.Helper()
 	const size = testBlocks * bs
 	have, want := make([]uint32, testBlocks), make([]uint32, testBlocks)
-	peer := Access{Version: fromVersion, Layer: layer, Peer: true}
+	peer := storeapi.Access{Version: fromVersion, Layer: layer, Peer: true}
 	must(t, from.Table(id, peer, 0, size, want, true))
 	peer.Version = version
 	must(t, to.Table(id, peer, 0, size, have, true))
@@ -45,7 +47,7 @@ func pullAll(t fataler, from, to *Store, id chunk.ID, version, fromVersion uint6
 
 func nothing() {}
 
-func wantEqual(t fataler, a, b *Store, id chunk.ID, acc Access) {
+func wantEqual(t fataler, a, b *Store, id chunk.ID, acc storeapi.Access) {
 	t.Helper()
 	want, err := readAll(a, id, acc, 0, testBlocks*bs)
 	must(t, err)
@@ -53,13 +55,13 @@ func wantEqual(t fataler, a, b *Store, id chunk.ID, acc Access) {
 }
 
 // sourceAndTarget are two stores with the same chunk, the second one dropped and stale.
-func sourceAndTarget(t *testing.T) (from, to *Store, disk *disk.Mem) {
+func sourceAndTarget(t *testing.T) (from, to *Store, disk *disktest.Mem) {
 	from, _ = memStore(t, idA)
 	to, m := memStore(t, idA)
 	for _, s := range []*Store{from, to} {
 		must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
 	}
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 	must(t, to.Demote([]chunk.ID{idA}))
 	return from, to, m
 }
@@ -71,13 +73,13 @@ func testStaleReplicaRefusesEverything(t *testing.T) {
 	check := func(s *Store) {
 		t.Helper()
 		_, err := readAll(s, idA, access, 0, bs)
-		wantErr(t, err, ErrStaleReplica)
-		wantErr(t, write(s, idA, access, 0, pattern(1, bs)), ErrStaleReplica)
-		wantErr(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 5}}), ErrStaleReplica)
-		wantErr(t, s.Promote(idA, 1), ErrStaleReplica)
-		wantErr(t, s.ClearUnverified(idA, 5, 0, false, nil), ErrStaleReplica)
+		wantErr(t, err, storeapi.ErrStaleReplica)
+		wantErr(t, write(s, idA, access, 0, pattern(1, bs)), storeapi.ErrStaleReplica)
+		wantErr(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 5}}), storeapi.ErrStaleReplica)
+		wantErr(t, s.Promote(idA, 1), storeapi.ErrStaleReplica)
+		wantErr(t, s.ClearUnverified(idA, 5, 0, false, nil), storeapi.ErrStaleReplica)
 		_, err = s.Pull(idA, 1, 1, 0, 0, []uint32{0}, nil)
-		wantErr(t, err, ErrStaleReplica)
+		wantErr(t, err, storeapi.ErrStaleReplica)
 	}
 	check(to)
 	m.Restart(false)
@@ -95,9 +97,9 @@ func testReplicaOnABaseBecomesItsSource(t *testing.T) {
 	must(t, write(from, idA, atVersion(2), 2*bs, pattern(2, 3*bs)))
 	must(t, from.Zero(idA, atVersion(2), 6*bs, bs, false))
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	_, err := readAll(to, idA, atVersion(3), 0, bs)
-	wantErr(t, err, ErrStaleReplica) // not a source yet
+	wantErr(t, err, storeapi.ErrStaleReplica) // not a source yet
 	before := to.space.used.Load()
 	pullAll(t, from, to, idA, 3, 3, 1, nothing, nothing)
 	if moved := before - to.space.used.Load(); moved != bs {
@@ -117,14 +119,14 @@ func testReplicaOnABaseBecomesItsSource(t *testing.T) {
 func TestWhatARebuildFindsInItsBaseIsDurable(t *testing.T) {
 	for seed := range uint64(10) { // the power cut takes each unsynced page with some probability
 		from, _ := memStore(t, idA)
-		m := disk.NewMem(seed)
+		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		killed := opened(t, m, "cs", Options{})
 		prepared(t, killed, idA)
 		for _, s := range []*Store{from, killed} {
 			must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
 		}
-		must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+		must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 		m.Restart(false)
 		to := opened(t, m, "cs", Options{})
 		must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 2, 1)})...))
@@ -147,7 +149,7 @@ func TestPullNeverOverwritesWhatTheWriterWrote(t *testing.T) {
 func testPullNeverOverwritesWhatTheWriterWrote(t *testing.T) {
 	from, to, _ := sourceAndTarget(t)
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	codes := sumsOf(idA, 0, pattern(9, 8*bs))
 	fresh := pattern(5, 4*bs)
 	must(t, write(to, idA, atVersion(3), 2*bs, fresh[:2*bs])) // whole blocks
@@ -187,7 +189,7 @@ func testWhatFindsNoSpaceDuringARebuildIsPulledYet(t *testing.T) {
 				must(t, write(s, idA, access, bs+512, pattern(3, 512)))
 			}
 			limited(t, m, to, 0)
-			wantErr(t, change(to), ErrNoSpace)
+			wantErr(t, change(to), storeapi.ErrNoSpace)
 			m.Limit(0)
 			pullAll(t, from, to, idA, 1, 1, 1, nothing, nothing)
 			must(t, to.Promote(idA, 1))
@@ -207,7 +209,7 @@ func testPartWrittenDuringARebuildLandsOnTheSourcesBlock(t *testing.T) {
 			from, to, _ := sourceAndTarget(t)
 			must(t, write(from, idA, atVersion(2), 2*bs, pattern(2, 3*bs)))
 			must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-			must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+			must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 			did := false
 			at := func(now int) func() {
 				return func() {
@@ -256,10 +258,10 @@ func testOldDataUnderTheSourcesSumIsNotKept(t *testing.T) {
 		t.Fatalf("the replica is %s", got)
 	}
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	// Without a new comparison, the block may differ from the source's.
-	wantErr(t, to.Promote(idA, 3), ErrCorrupt{Block: 3})
-	wantErr(t, to.Promote(idA, 3), ErrCorrupt{Block: 3})
+	wantErr(t, to.Promote(idA, 3), storeapi.ErrCorrupt{Block: 3})
+	wantErr(t, to.Promote(idA, 3), storeapi.ErrCorrupt{Block: 3})
 	pullAll(t, from, to, idA, 3, 3, 1, nothing, nothing)
 	must(t, to.Promote(idA, 3))
 	wantEqual(t, from, to, idA, atVersion(3))
@@ -278,9 +280,9 @@ func testComparisonSeesTornBlocksOfAnUnverifiedBase(t *testing.T) {
 	to = opened(t, m, "cs", Options{})
 	defer to.Close()
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	codes := make([]uint32, 8)
-	must(t, to.Table(idA, Access{Version: 3, Layer: 1, Peer: true}, 0, 8*bs, codes, true))
+	must(t, to.Table(idA, storeapi.Access{Version: 3, Layer: 1, Peer: true}, 0, 8*bs, codes, true))
 	want := sumsOf(idA, 0, pattern(1, 8*bs))
 	want[3] = chunk.Absent
 	if [8]uint32(codes) != [8]uint32(want) {
@@ -323,22 +325,22 @@ func testRestartEndsARebuild(t *testing.T) {
 	for _, pulled := range []bool{false, true} {
 		from, to, m := sourceAndTarget(t)
 		must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-		must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+		must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 		pullAll(t, from, to, idA, 3, 3, 1, nothing, nothing)
 		if pulled {
 			must(t, to.SyncReplica(idA, 3))
 		}
 		must(t, to.Close())
 		to = opened(t, m, "cs", Options{})
-		wantErr(t, write(to, idA, atVersion(3), 0, pattern(1, bs)), ErrStaleReplica)
+		wantErr(t, write(to, idA, atVersion(3), 0, pattern(1, bs)), storeapi.ErrStaleReplica)
 		_, err := to.Pull(idA, 3, 1, 0, 0, []uint32{0}, nil)
-		wantErr(t, err, ErrStaleReplica)
+		wantErr(t, err, storeapi.ErrStaleReplica)
 		err = to.Promote(idA, 3)
 		if pulled {
 			must(t, err) // the MDS had committed it
 			wantEqual(t, from, to, idA, atVersion(3))
 		} else {
-			wantErr(t, err, ErrStaleReplica)
+			wantErr(t, err, storeapi.ErrStaleReplica)
 		}
 		must(t, to.Close())
 	}
@@ -350,10 +352,10 @@ func testRebuildTakesOnlyItsOwnVersion(t *testing.T) {
 	_, to, _ := sourceAndTarget(t)
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
 	_, err := to.Pull(idA, 2, 1, 0, 0, []uint32{0}, nil)
-	wantErr(t, err, ErrStaleVersion{Have: 3})
-	wantErr(t, to.Promote(idA, 4), ErrStaleVersion{Have: 3})
-	wantErr(t, write(to, idA, atVersion(2), 0, pattern(1, bs)), ErrStaleVersion{Have: 3})
-	wantErr(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 2, 1)})...), ErrStaleVersion{Have: 3})
+	wantErr(t, err, storeapi.ErrStaleVersion{Have: 3})
+	wantErr(t, to.Promote(idA, 4), storeapi.ErrStaleVersion{Have: 3})
+	wantErr(t, write(to, idA, atVersion(2), 0, pattern(1, bs)), storeapi.ErrStaleVersion{Have: 3})
+	wantErr(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 2, 1)})...), storeapi.ErrStaleVersion{Have: 3})
 }
 
 func TestPrepareAgainDoesNoHarm(t *testing.T) { bothWays(t, testPrepareAgainDoesNoHarm) }
@@ -390,7 +392,7 @@ func testLayersTheFileHasNoMoreAreAPartOfTheNext(t *testing.T) {
 	must(t, s.Demote([]chunk.ID{idA}))
 	must(t, errors.Join(s.Prepare([]Preparation{rebuilt(idA, 2, 1, 3)})...))
 	must(t, s.Promote(idA, 2))
-	top := Access{Epoch: 1, Version: 2, Layer: 3}
+	top := storeapi.Access{Epoch: 1, Version: 2, Layer: 3}
 	all := slices.Concat(pattern(1, bs), pattern(2, bs), pattern(3, bs))
 	wantBytes(t, s, idA, top, bs, all)
 	must(t, s.Merge(idA, freely))
@@ -427,7 +429,7 @@ func testMalformedPreparationsAreRefusedOneByOne(t *testing.T) {
 	errs := s.Prepare(ps)
 	must(t, errs[0])
 	for i, err := range errs[1:] {
-		if !errors.Is(err, ErrInvalid) {
+		if !errors.Is(err, storeapi.ErrInvalid) {
 			t.Errorf("entry %d: %v", i+1, err)
 		}
 	}
@@ -444,7 +446,7 @@ func testRemovedReplicaIsGoneAndMayComeAgain(t *testing.T) {
 	s, m := memStore(t, idA, idB)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, s.Remove([]chunk.ID{idA, {File: 99}}))
-	wantErr(t, write(s, idA, access, 0, pattern(1, bs)), ErrNoChunk)
+	wantErr(t, write(s, idA, access, 0, pattern(1, bs)), storeapi.ErrNoChunk)
 	prepared(t, s, idA)
 	wantBytes(t, s, idA, access, 0, make([]byte, bs))
 	must(t, s.Remove([]chunk.ID{idA, idB}))
@@ -458,8 +460,8 @@ func testRemovedReplicaIsGoneAndMayComeAgain(t *testing.T) {
 func TestARemovalThatFailedIsDoneWhenItIsAskedForAgain(t *testing.T) {
 	s, m := memStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
-	failing(m, disk.OpRemove, "00000000.", disk.ErrIO)
-	wantErr(t, s.Remove([]chunk.ID{idA}), ErrIO)
+	failing(m, disktest.OpRemove, "00000000.", disk.ErrIO)
+	wantErr(t, s.Remove([]chunk.ID{idA}), storeapi.ErrIO)
 	m.Fails(nil)
 	must(t, s.Remove([]chunk.ID{idA}))
 	if _, err := m.Allocated(s.layerName(idA, 1)); err == nil {
@@ -475,7 +477,7 @@ func TestRebuildUnderLoadEndsWithEqualReplicas(t *testing.T) {
 func testRebuildUnderLoadEndsWithEqualReplicas(t *testing.T) {
 	from, to, _ := sourceAndTarget(t)
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	rnd := rand.New(rand.NewPCG(1, 1))
 	step := func() {
 		for range rnd.IntN(4) {
@@ -514,7 +516,7 @@ func testARebuiltReplicaHasTheSameCodesWhereRangesWereZeroed(t *testing.T) {
 	v2, v3 := atVersion(2), atVersion(3)
 	must(t, from.Zero(idA, v2, 10*bs, 2*bs, false))
 	must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-	must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+	must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	edges := func(first uint32) func() {
 		return func() {
 			for _, s := range []*Store{from, to} {
@@ -563,12 +565,12 @@ func TestAReplicaIsBumpedWhileWhatWasPulledIsSynced(t *testing.T) {
 	free := r.ctl.TryLock()
 	if free {
 		r.ctl.Unlock()
-		must(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+		must(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 	} else {
 		t.Error("it cannot be bumped")
 	}
 	l.syncing.Unlock()
-	if err := <-synced; free && !errors.As(err, new(ErrStaleVersion)) {
+	if err := <-synced; free && !errors.As(err, new(storeapi.ErrStaleVersion)) {
 		t.Errorf("it is synced at an earlier version: %v", err)
 	}
 }

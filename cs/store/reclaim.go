@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 // # What discards leave
@@ -73,7 +74,7 @@ func (s *Store) Reclaimable() (ids []chunk.ID) {
 func (s *Store) Reclaim(id chunk.ID, pace func(bytes int) error) error {
 	r := s.lookup(id)
 	if r == nil {
-		return chunkError(id, ErrNoChunk)
+		return chunkError(id, storeapi.ErrNoChunk)
 	}
 	return chunkError(id, s.reclaim(r, pace))
 }

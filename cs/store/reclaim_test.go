@@ -5,7 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // A discard of blocks that were written since a snapshot waits for no sync. Its space is freed
@@ -17,7 +18,7 @@ func TestDiscardsOverASnapshotGiveTheirSpaceBack(t *testing.T) {
 func testDiscardsOverASnapshotGiveTheirSpaceBack(t *testing.T) {
 	for _, how := range []string{"by and by", "full disk", "restart"} {
 		s, m := memStore(t, idA)
-		above := Access{Epoch: 1, Version: 1, Layer: 2}
+		above := storeapi.Access{Epoch: 1, Version: 1, Layer: 2}
 		must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
 		must(t, write(s, idA, above, 0, pattern(2, 8*bs)))
 		allocated := func() int64 {
@@ -26,8 +27,8 @@ func testDiscardsOverASnapshotGiveTheirSpaceBack(t *testing.T) {
 			return n
 		}
 		before, syncs := allocated(), 0
-		m.Fails(func(step disk.Step) error {
-			if step.Op == disk.OpSync {
+		m.Fails(func(step disktest.Step) error {
+			if step.Op == disktest.OpSync {
 				syncs++
 			}
 			return nil
@@ -46,7 +47,7 @@ func testDiscardsOverASnapshotGiveTheirSpaceBack(t *testing.T) {
 		case "restart":
 			must(t, s.Close())
 			s = opened(t, m, "cs", Options{})
-			must(t, s.MarkClean(7, 1, []ChunkVersion{{idA.Index, 1}}))
+			must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: idA.Index, Version: 1}}))
 			_, err := s.Verify(idA, freely, nil)
 			must(t, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
@@ -85,42 +86,42 @@ const (
 
 // check returns nil if a request is admitted, or else the reason why not (R2). The caller holds
 // r.mu.
-func (r *replica) check(a Access, u use) error {
+func (r *replica) check(a storeapi.Access, u use) error {
 	if a.Frozen && u == useWrite {
-		return ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	if !a.Peer && !a.Frozen && !r.file.left.Has(rules.R5fence) {
 		if have := r.file.epoch.Load(); a.Epoch != have {
-			return ErrStaleEpoch{Have: have}
+			return storeapi.ErrStaleEpoch{Have: have}
 		}
 	}
 	switch {
 	case r.state == 0 || r.state == removing:
-		return ErrNoChunk
+		return storeapi.ErrNoChunk
 	case a.Former && a.Peer && u == useRead:
 		return nil
 	case r.failed.Load():
-		return ErrIO
+		return storeapi.ErrIO
 	case r.state == Stale:
-		return ErrStaleReplica
+		return storeapi.ErrStaleReplica
 	case r.unverified != Sound && r.rebuild == nil && !(a.Unverified && u == useRead):
-		return ErrUnverified
+		return storeapi.ErrUnverified
 	case a.Version != r.version && !r.file.left.Has(rules.R2version):
-		return ErrStaleVersion{Have: r.version}
+		return storeapi.ErrStaleVersion{Have: r.version}
 	case r.state == InSync:
 		return nil
 	}
 	return r.checkSyncing(a, u)
 }
 
-func (r *replica) checkSyncing(a Access, u use) error {
+func (r *replica) checkSyncing(a storeapi.Access, u use) error {
 	switch {
 	case u == useWrite && r.rebuild != nil:
 		return nil
 	case u == useTable && a.Peer:
 		return nil
 	}
-	return ErrStaleReplica
+	return storeapi.ErrStaleReplica
 }
 
 // layer returns the replica's layer of that number, or nil.
@@ -275,17 +276,17 @@ func (s *Store) lookup(id chunk.ID) *replica {
 
 // admit is lookup for a request. If there is no replica, it returns ErrStaleEpoch if the epoch was
 // wrong too.
-func (s *Store) admit(id chunk.ID, a Access) (*replica, error) {
+func (s *Store) admit(id chunk.ID, a storeapi.Access) (*replica, error) {
 	if s.closed.Load() {
-		return nil, ErrClosed
+		return nil, storeapi.ErrClosed
 	}
 	if r := s.lookup(id); r != nil {
 		return r, nil
 	}
 	if f := s.file(id.File, false); f != nil && !a.Peer && !a.Frozen && f.epoch.Load() != a.Epoch {
-		return nil, chunkError(id, ErrStaleEpoch{Have: f.epoch.Load()})
+		return nil, chunkError(id, storeapi.ErrStaleEpoch{Have: f.epoch.Load()})
 	}
-	return nil, chunkError(id, ErrNoChunk)
+	return nil, chunkError(id, storeapi.ErrNoChunk)
 }
 
 // place returns the replica with this id. If there is none, it creates one in state 0.

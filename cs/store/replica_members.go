@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
@@ -28,7 +30,7 @@ func (s *Store) SyncReplica(id chunk.ID, version uint64) error {
 	}
 	rec := r.record()
 	rec.pulled = true
-	if err := s.db.commit(Change{Key: idKey(kindReplica, id), Value: rec.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()}); err != nil {
 		return chunkError(id, err)
 	}
 	r.set(rec)
@@ -39,15 +41,15 @@ func (s *Store) SyncReplica(id chunk.ID, version uint64) error {
 // in sync already.
 func (s *Store) lockSyncing(id chunk.ID, version uint64) (*replica, error) {
 	if s.closed.Load() {
-		return nil, ErrClosed
+		return nil, storeapi.ErrClosed
 	}
 	r := s.lockOne(id, false)
 	if r == nil {
-		return nil, ErrNoChunk
+		return nil, storeapi.ErrNoChunk
 	}
-	err := r.check(Access{Version: version, Peer: true}, useTable)
+	err := r.check(storeapi.Access{Version: version, Peer: true}, useTable)
 	if err == nil && r.state == Syncing && r.rebuild == nil && !r.pulled {
-		err = ErrStaleReplica // its rebuild ended with a restart
+		err = storeapi.ErrStaleReplica // its rebuild ended with a restart
 	}
 	if err != nil {
 		r.ctl.Unlock()
@@ -90,8 +92,8 @@ func (s *Store) admitted(r *replica, version uint64) error {
 	}
 	rec := r.record()
 	rec.state, rec.version, rec.pulled = InSync, version, false
-	err := s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()},
-		Change{Key: idKey(kindActivity, r.id), Value: []byte{byte(Sound)}})
+	err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()},
+		disk.Change{Key: idKey(kindActivity, r.id), Value: []byte{byte(Sound)}})
 	if err != nil {
 		return err
 	}
@@ -104,7 +106,7 @@ func (s *Store) admitted(r *replica, version uint64) error {
 	r.log.touched.Store(true)
 	if s.options.LeftOut.Has(rules.R7open) {
 		r.log.open.Store(false)
-		return s.db.commit(Change{Key: idKey(kindActivity, r.id)})
+		return s.db.commit(disk.Change{Key: idKey(kindActivity, r.id)})
 	}
 	return nil
 }
@@ -119,7 +121,7 @@ func (s *Store) Quarantine(id chunk.ID) error { return s.demote([]chunk.ID{id}, 
 
 func (s *Store) demote(ids []chunk.ID, damaged bool) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	if s.options.LeftOut.Has(rules.R6stale) && !damaged {
 		return nil
@@ -127,13 +129,13 @@ func (s *Store) demote(ids []chunk.ID, damaged bool) error {
 	held := s.locked(ids, false)
 	defer unlock(held)
 	var recs []record
-	var changes []Change
+	var changes []disk.Change
 	for _, r := range held {
 		rec := r.record()
 		if rec.state == InSync || rec.state == Syncing || rec.state == Stale {
 			rec.state, rec.pulled = Stale, false
 			rec.damaged = rec.damaged || damaged || r.failed.Load()
-			changes = append(changes, Change{Key: idKey(kindReplica, r.id), Value: rec.encode()})
+			changes = append(changes, disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()})
 		}
 		recs = append(recs, rec)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // preparing is the progress of one entry of Prepare.
@@ -33,7 +34,7 @@ func (s *Store) Prepare(chunks []Preparation) []error {
 		ids[i] = p.ID
 	}
 	if s.closed.Load() {
-		return outcome(work, ErrClosed)
+		return outcome(work, storeapi.ErrClosed)
 	}
 	err := s.fencePreparations(chunks)
 	for _, w := range work {
@@ -51,7 +52,7 @@ func (s *Store) Prepare(chunks []Preparation) []error {
 		i, _ := slices.BinarySearchFunc(held, w.p.ID, func(r *replica, id chunk.ID) int { return compareIDs(r.id, id) })
 		w.r = held[i]
 		if seen[w.p.ID] && w.err == nil {
-			w.err = fmt.Errorf("%w: named twice", ErrInvalid)
+			w.err = fmt.Errorf("%w: named twice", storeapi.ErrInvalid)
 		}
 		seen[w.p.ID] = true
 	}
@@ -77,11 +78,11 @@ func (p Preparation) validate() error {
 	switch {
 	case !chunk.ValidBlocks(p.Blocks), p.Version == 0, p.Epoch == 0, p.State != InSync && p.State != Syncing, p.Lost && p.State != InSync,
 		len(p.Layers) == 0, len(p.Layers) > maxLayers, p.Layers[0] == 0:
-		return ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	for i := 1; i < len(p.Layers); i++ {
 		if p.Layers[i] <= p.Layers[i-1] {
-			return ErrInvalid
+			return storeapi.ErrInvalid
 		}
 	}
 	return nil
@@ -113,15 +114,16 @@ func (s *Store) prepare(work []*preparing) {
 		return nil
 	})
 	s.syncFolders(work)
-	var changes []Change
+	var changes []disk.Change
 	for _, w := range work {
 		if w.err == nil && !w.skip {
-			changes = append(changes, Change{Key: idKey(kindReplica, w.r.id), Value: w.rec.encode()}, Change{Key: idKey(kindIntent, w.r.id)}, newMark(w.r.id, w.empty()))
+			changes = append(changes, disk.Change{Key: idKey(kindReplica, w.r.id), Value: w.rec.encode()},
+				disk.Change{Key: idKey(kindIntent, w.r.id)}, newMark(w.r.id, w.empty()))
 			if w.opens {
-				changes = append(changes, Change{Key: idKey(kindActivity, w.r.id), Value: []byte{byte(Sound)}})
+				changes = append(changes, disk.Change{Key: idKey(kindActivity, w.r.id), Value: []byte{byte(Sound)}})
 			}
 			if w.r.verified.Swap(0) != 0 { // that date was for other data
-				changes = append(changes, Change{Key: idKey(kindVerified, w.r.id)})
+				changes = append(changes, disk.Change{Key: idKey(kindVerified, w.r.id)})
 			}
 		}
 	}
@@ -146,7 +148,7 @@ func (w *preparing) plan() error {
 		return nil
 	}
 	if r.version > p.Version {
-		return ErrStaleVersion{Have: r.version}
+		return storeapi.ErrStaleVersion{Have: r.version}
 	}
 	if p.State == InSync {
 		return w.planNew()
@@ -155,7 +157,7 @@ func (w *preparing) plan() error {
 	case r.state == Syncing && r.version == p.Version && r.rebuild != nil && !r.failed.Load():
 		w.skip = true
 	case r.state == InSync && r.version == p.Version:
-		return ErrStaleVersion{Have: r.version}
+		return storeapi.ErrStaleVersion{Have: r.version}
 	}
 	w.base = !r.damaged && !r.failed.Load() && r.blocks == p.Blocks
 	return nil
@@ -169,11 +171,11 @@ func (w *preparing) planNew() error {
 	case r.state != InSync:
 		return nil
 	case r.failed.Load():
-		return ErrIO
+		return storeapi.ErrIO
 	case r.unverified != Sound:
-		return ErrUnverified
+		return storeapi.ErrUnverified
 	case r.version != w.p.Version || r.blocks != w.p.Blocks:
-		return fmt.Errorf("%w: a replica in sync is here, version %d, %d blocks", ErrInvalid, r.version, r.blocks)
+		return fmt.Errorf("%w: a replica in sync is here, version %d, %d blocks", storeapi.ErrInvalid, r.version, r.blocks)
 	}
 	w.skip = true
 	return nil
@@ -219,7 +221,7 @@ func (s *Store) prepareFiles(w *preparing) error {
 			return nil
 		}
 		if slices.Contains(w.rec.fileNums(), top) {
-			return fmt.Errorf("%w: another layer has the file of layer %d", ErrInvalid, top)
+			return fmt.Errorf("%w: another layer has the file of layer %d", storeapi.ErrInvalid, top)
 		}
 		w.rec.layers = withLayer(w.rec.layers, top)
 	}
@@ -290,10 +292,10 @@ func (s *Store) prepared(w *preparing) {
 // diskError wraps an error of the disk in one of this package.
 func diskError(err error) error {
 	switch {
-	case err == nil, errors.Is(err, ErrNoSpace), errors.Is(err, ErrIO):
+	case err == nil, errors.Is(err, storeapi.ErrNoSpace), errors.Is(err, storeapi.ErrIO):
 		return err
 	case errors.Is(err, disk.ErrNoSpace):
-		return fmt.Errorf("%w: %w", ErrNoSpace, err)
+		return fmt.Errorf("%w: %w", storeapi.ErrNoSpace, err)
 	}
-	return fmt.Errorf("%w: %w", ErrIO, err)
+	return fmt.Errorf("%w: %w", storeapi.ErrIO, err)
 }

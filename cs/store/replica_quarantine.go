@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 // quarantineName is the folder for files that were set aside. Part of the format, as are the names
@@ -132,7 +133,7 @@ func (s *Store) setLayerAside(id chunk.ID, layer uint32) error {
 // makeRoomAside deletes the oldest files until there is room for one more.
 func (s *Store) makeRoomAside(size int64) error {
 	if size > maxAsideBytes {
-		return fmt.Errorf("%w: it has %d bytes, at most %d are kept", ErrNoSpace, size, maxAsideBytes)
+		return fmt.Errorf("%w: it has %d bytes, at most %d are kept", storeapi.ErrNoSpace, size, maxAsideBytes)
 	}
 	if err := s.fs.MkdirAll(s.dir + "/" + quarantineName); err != nil {
 		return err

@@ -9,9 +9,11 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
-func setAsideNow(t *testing.T, m *disk.Mem) []Aside {
+func setAsideNow(t *testing.T, m *disktest.Mem) []Aside {
 	t.Helper()
 	all, err := asides(m, "cs")
 	must(t, err)
@@ -22,7 +24,7 @@ func TestBadReplicasAreSetAsideWhenTheyGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, m, _ := reportingStore(t, idA, idB)
 		must(t, write(s, idA, access, 0, pattern(1, bs)))
-		must(t, write(s, idA, Access{Epoch: 1, Version: 1, Layer: 4}, 0, pattern(2, bs)))
+		must(t, write(s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 0, pattern(2, bs)))
 		must(t, s.Quarantine(idA))
 		must(t, s.Remove([]chunk.ID{idA, idB}))
 		all := setAsideNow(t, m)
@@ -75,15 +77,15 @@ func TestWhatIsSetAsideIsBounded(t *testing.T) {
 		if all := setAsideNow(t, m); len(all) != 0 {
 			t.Errorf("%d files beside one that needs all the room", len(all))
 		}
-		wantErr(t, s.makeRoomAside(maxAsideBytes+1), ErrNoSpace)
+		wantErr(t, s.makeRoomAside(maxAsideBytes+1), storeapi.ErrNoSpace)
 		must(t, s.Close())
 	})
 }
 
 func TestNothingIsSetAsideOnAFullDiskOrOneThatFails(t *testing.T) {
-	for name, prevent := range map[string]func(m *disk.Mem){
-		"full":  func(m *disk.Mem) { m.Limit(1) },
-		"fails": func(m *disk.Mem) { failing(m, disk.OpRename, "", disk.ErrIO) },
+	for name, prevent := range map[string]func(m *disktest.Mem){
+		"full":  func(m *disktest.Mem) { m.Limit(1) },
+		"fails": func(m *disktest.Mem) { failing(m, disktest.OpRename, "", disk.ErrIO) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, m, _ := reportingStore(t, idA)
@@ -130,7 +132,7 @@ func TestRemovalOfABadReplicaCutOffAtAnyStepEnds(t *testing.T) {
 func TestDamageIsReportedAgainAfterARestart(t *testing.T) {
 	s, m, _ := reportingStore(t, idA, idB)
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs)))
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	flip(t, m, s.layerName(idA, 1), dataAt(1))
 	verified(t, s, idA)
 	must(t, s.Close())
@@ -166,7 +168,7 @@ func TestWhatARecreatedChunkReplacesIsSetAside(t *testing.T) {
 	must(t, s.Demote([]chunk.ID{idA}))
 	p := Preparation{ID: idA, Blocks: testBlocks, Layers: []uint32{1}, Epoch: 1, Version: 4, State: InSync, Lost: true}
 	m.Limit(1)
-	wantErr(t, errors.Join(s.Prepare([]Preparation{p})...), ErrNoSpace)
+	wantErr(t, errors.Join(s.Prepare([]Preparation{p})...), storeapi.ErrNoSpace)
 	m.Limit(0) // it is here still
 	for range 2 {
 		must(t, errors.Join(s.Prepare([]Preparation{p})...))

@@ -4,12 +4,14 @@ import (
 	"errors"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // Remove implements Engine.
 func (s *Store) Remove(ids []chunk.ID) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	held := s.locked(ids, false)
 	defer unlock(held)
@@ -38,7 +40,7 @@ func (s *Store) removeReplica(r *replica) error {
 	rec := r.record()
 	again := rec.state == removing
 	rec.state = removing
-	if err := s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		return err
 	}
 	r.set(rec)
@@ -56,8 +58,8 @@ func (s *Store) removeReplica(r *replica) error {
 		r.layers = rec.layersOf(r) // the next attempt needs the names of the files
 		return err
 	}
-	err := s.db.commit(Change{Key: idKey(kindReplica, r.id)}, Change{Key: idKey(kindActivity, r.id)}, newMark(r.id, false),
-		Change{Key: idKey(kindVerified, r.id)}, Change{Key: idKey(kindIntent, r.id)})
+	err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id)}, disk.Change{Key: idKey(kindActivity, r.id)}, newMark(r.id, false),
+		disk.Change{Key: idKey(kindVerified, r.id)}, disk.Change{Key: idKey(kindIntent, r.id)})
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 func TestFrozenReadsNeedTheVersionAndNoEpoch(t *testing.T) {
@@ -19,20 +20,20 @@ func testFrozenReadsNeedTheVersionAndNoEpoch(t *testing.T) {
 	top := access
 	top.Layer = 2
 	must(t, write(s, idA, top, 0, above))
-	frozen := Access{Version: 1, Layer: 1, Frozen: true}
+	frozen := storeapi.Access{Version: 1, Layer: 1, Frozen: true}
 	wantBytes(t, s, idA, frozen, 0, below)
-	must(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+	must(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 	_, err := readAll(s, idA, frozen, 0, bs)
-	wantErr(t, err, ErrStaleVersion{Have: 2})
+	wantErr(t, err, storeapi.ErrStaleVersion{Have: 2})
 	frozen.Version = 2
 	wantBytes(t, s, idA, frozen, 0, below)
-	wantErr(t, write(s, idA, Access{Epoch: 1, Version: 2, Layer: 2, Frozen: true}, 0, above), ErrInvalid)
-	wantErr(t, s.Zero(idA, Access{Epoch: 1, Version: 2, Layer: 2, Frozen: true}, 0, bs, false), ErrInvalid)
+	wantErr(t, write(s, idA, storeapi.Access{Epoch: 1, Version: 2, Layer: 2, Frozen: true}, 0, above), storeapi.ErrInvalid)
+	wantErr(t, s.Zero(idA, storeapi.Access{Epoch: 1, Version: 2, Layer: 2, Frozen: true}, 0, bs, false), storeapi.ErrInvalid)
 	_, err = readAll(s, idB, frozen, 0, bs)
-	wantErr(t, err, ErrNoChunk)
+	wantErr(t, err, storeapi.ErrNoChunk)
 	must(t, s.Demote([]chunk.ID{idA}))
 	_, err = readAll(s, idA, frozen, 0, bs)
-	wantErr(t, err, ErrStaleReplica)
+	wantErr(t, err, storeapi.ErrStaleReplica)
 }
 
 // R11: if the file gets a new layer during a rebuild, the replica has both layers in the end, with
@@ -46,7 +47,7 @@ func testALayerThatBeginsDuringARebuildComesThrough(t *testing.T) {
 		from, to, m := sourceAndTarget(t)
 		must(t, write(from, idA, atVersion(2), 2*bs, pattern(2, 3*bs)))
 		must(t, errors.Join(to.Prepare([]Preparation{rebuilt(idA, 3, 1)})...))
-		must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 3}}))
+		must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 3}}))
 		below, err := readAll(from, idA, atVersion(3), 0, testBlocks*bs)
 		must(t, err)
 		want, did := bytes.Clone(below), false
@@ -72,7 +73,7 @@ func testALayerThatBeginsDuringARebuildComesThrough(t *testing.T) {
 		must(t, to.Promote(idA, 3))
 		for _, s := range []*Store{from, to} {
 			wantBytes(t, s, idA, top, 0, want)
-			wantBytes(t, s, idA, Access{Version: 3, Layer: 1, Frozen: true}, 0, below)
+			wantBytes(t, s, idA, storeapi.Access{Version: 3, Layer: 1, Frozen: true}, 0, below)
 		}
 		must(t, to.Flush(7, 1))
 		must(t, to.Close())

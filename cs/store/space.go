@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 const (
@@ -46,7 +47,7 @@ func (p *space) take(n int64) error {
 // snapshots.
 func (p *space) borrow(n int64) error {
 	err := p.take(n)
-	if !errors.Is(err, ErrNoSpace) {
+	if !errors.Is(err, storeapi.ErrNoSpace) {
 		return err
 	}
 	total, free, e := p.fs.Space(p.dir)
@@ -66,7 +67,7 @@ func (p *space) refill(n int64) error {
 	total, free, err := p.ask()
 	p.ample.Store(err == nil && free > max(total/amplePart, ampleBytes))
 	if err == nil && free < n {
-		err = ErrNoSpace
+		err = storeapi.ErrNoSpace
 	}
 	if err != nil {
 		p.budget.Store(0)
@@ -90,7 +91,7 @@ func (p *space) ask() (total, free int64, err error) {
 func (p *space) left() error {
 	_, free, err := p.ask()
 	if err == nil && free == 0 {
-		err = ErrNoSpace
+		err = storeapi.ErrNoSpace
 	}
 	return err
 }

@@ -6,6 +6,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // wantUsed compares the used space that a store reports with that of its files, without headers and
@@ -38,9 +40,9 @@ func TestSpaceOfRemovedFilesIsGivenBackOnce(t *testing.T) {
 			must(t, write(s, idB, access, 0, pattern(3, 60*bs)))
 			must(t, s.Flush(7, 1))
 			must(t, s.MarkGone(7, 1, 2))
-			failing(m, disk.OpRemove, "00000000.", disk.ErrIO)
+			failing(m, disktest.OpRemove, "00000000.", disk.ErrIO)
 			for range 3 {
-				wantErr(t, c.remove(s), ErrIO)
+				wantErr(t, c.remove(s), storeapi.ErrIO)
 			}
 			m.Fails(nil)
 			if restart {

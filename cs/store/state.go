@@ -2,7 +2,9 @@ package store
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
 	"sync/atomic"
 
 	"pstorage/cs/chunk"
@@ -12,27 +14,14 @@ import (
 // stateName is the database's file in the store's folder.
 const stateName = "state.db"
 
-// StateDB is the database for the small durable state of a store: a map of keys to values, which
-// transactions change.
-type StateDB interface {
-	// Load calls visit for every entry, in the order of the keys. The slices are valid only during the
-	// call.
-	Load(visit func(key, value []byte) error) error
-	// Commit makes all changes, in order and durably, or none. After an error, either is possible.
-	Commit(changes []Change) error
-	Close() error
-}
-
-// Change sets a key, or removes it when Value is nil.
-type Change struct{ Key, Value []byte }
-
-// openState opens the database of a store. That is a bbolt database or, for a file system in
-// memory, a map with the same fate.
+// openState opens the database of a store. It is a bbolt file, unless fsys has its own.
 func openState(fsys disk.FS, dir string, create bool) (dated, error) {
-	var db StateDB
+	var db disk.StateDB
 	var err error
-	if mem, ok := fsys.(*disk.Mem); ok {
-		db, err = openMemState(mem, dir, create)
+	if own, ok := fsys.(disk.StateFS); ok {
+		if db, err = own.OpenState(dir+"/"+stateName, create); errors.Is(err, fs.ErrNotExist) {
+			err = fmt.Errorf("%w: %w", ErrFormat, err)
+		}
 	} else {
 		db, err = openBolt(dir+"/"+stateName, create)
 	}
@@ -81,8 +70,8 @@ func idKey(kind byte, id chunk.ID) []byte {
 
 // newMark records that nothing was written to a replica since it was created, or deletes that
 // record.
-func newMark(id chunk.ID, is bool) Change {
-	c := Change{Key: idKey(kindNew, id)}
+func newMark(id chunk.ID, is bool) disk.Change {
+	c := disk.Change{Key: idKey(kindNew, id)}
 	if is {
 		c.Value = []byte{1}
 	}
@@ -266,7 +255,7 @@ type saved struct {
 	generation Generation
 }
 
-func loadState(db StateDB) (*saved, error) {
+func loadState(db disk.StateDB) (*saved, error) {
 	s := &saved{epochs: map[uint64]uint64{}, replicas: map[chunk.ID]record{}, activity: map[chunk.ID]UnverifiedCause{}, unused: map[chunk.ID]bool{},
 		verified: map[chunk.ID]int64{}, intents: map[chunk.ID]intent{}, gone: map[uint64]LayerSet{}}
 	if err := db.Load(s.visit); err != nil {

@@ -10,6 +10,8 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"pstorage/cs/disk"
 )
 
 // lockWait is how long to wait while another process has the database open.
@@ -23,7 +25,7 @@ type boltState struct {
 	spare *spare // nil: read only
 }
 
-func openBolt(name string, create bool) (StateDB, error) {
+func openBolt(name string, create bool) (disk.StateDB, error) {
 	if _, err := os.Stat(name); create == (err == nil) || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		if create {
 			return nil, fmt.Errorf("%s: %w", name, fs.ErrExist)
@@ -54,7 +56,7 @@ func (b *boltState) Load(visit func(key, value []byte) error) error {
 }
 
 // Commit implements StateDB. On a full disk, it uses the space of the spare file.
-func (b *boltState) Commit(changes []Change) error {
+func (b *boltState) Commit(changes []disk.Change) error {
 	err := b.commit(changes)
 	if noRoom(err) && b.spare.spend() {
 		err = b.commit(changes)
@@ -65,7 +67,7 @@ func (b *boltState) Commit(changes []Change) error {
 	return err
 }
 
-func (b *boltState) commit(changes []Change) error {
+func (b *boltState) commit(changes []disk.Change) error {
 	return b.db.Update(func(tx *bolt.Tx) error {
 		bucket, err := tx.CreateBucketIfNotExists(boltBucket)
 		if err != nil {

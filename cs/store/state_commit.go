@@ -3,13 +3,16 @@ package store
 import (
 	"fmt"
 	"sync"
+
+	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // committer makes changes of the state durable. Its goroutine gathers the changes that have come in
 // during a transaction into the next one. Changes take effect in the order of submit. After a
 // failed transaction, all later ones fail too, because the content of the disk is unknown.
 type committer struct {
-	db   StateDB
+	db   disk.StateDB
 	kick chan struct{} // capacity 1: there is a next batch
 	quit chan struct{}
 	done chan struct{}
@@ -23,13 +26,13 @@ type committer struct {
 
 // batch is one transaction. Goroutines that have submitted changes to it wait for done.
 type batch struct {
-	changes []Change
+	changes []disk.Change
 	then    []func(error)
 	done    chan struct{}
 	err     error
 }
 
-func newCommitter(db StateDB, failed func(error)) *committer {
+func newCommitter(db disk.StateDB, failed func(error)) *committer {
 	c := &committer{db: db, kick: make(chan struct{}, 1), quit: make(chan struct{}), done: make(chan struct{}),
 		failed: failed}
 	go c.run()
@@ -39,12 +42,12 @@ func newCommitter(db StateDB, failed func(error)) *committer {
 // submit adds changes to the next transaction. If then is not nil, it is called with the outcome
 // before any waiting goroutine is woken, and before the next transaction begins. It must not wait.
 // After close, the batch fails and then is not called.
-func (c *committer) submit(then func(error), changes ...Change) *batch {
+func (c *committer) submit(then func(error), changes ...disk.Change) *batch {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.next
 	if c.closed {
-		b = &batch{done: make(chan struct{}), err: ErrClosed}
+		b = &batch{done: make(chan struct{}), err: storeapi.ErrClosed}
 		close(b.done)
 		return b
 	}
@@ -64,7 +67,7 @@ func (c *committer) submit(then func(error), changes ...Change) *batch {
 }
 
 // commit submits changes and waits until they are durable.
-func (c *committer) commit(changes ...Change) error {
+func (c *committer) commit(changes ...disk.Change) error {
 	if len(changes) == 0 {
 		return nil
 	}
@@ -99,7 +102,7 @@ func (c *committer) runBatch() {
 	}
 	if err == nil {
 		if e := c.db.Commit(b.changes); e != nil {
-			err = fmt.Errorf("%w: state: %w", ErrIO, e)
+			err = fmt.Errorf("%w: state: %w", storeapi.ErrIO, e)
 			c.mu.Lock()
 			c.err = err
 			c.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 // readState reads the state of a store that is not in use, without changing anything. If the
 // database is damaged, the error is ErrFormat.
 func readState(fsys disk.FS, dir string) (*saved, error) {
-	if _, ok := fsys.(*disk.Mem); ok {
+	if _, ok := fsys.(disk.StateFS); ok {
 		db, err := openState(fsys, dir, false)
 		if err != nil {
 			return nil, err
@@ -76,7 +76,7 @@ const minBolt = 4 * 4096
 
 // ordered refuses entries that are not in order, or too long. Without that, pages of a damaged
 // database could lead back to earlier ones, or beyond the end.
-type ordered struct{ StateDB }
+type ordered struct{ disk.StateDB }
 
 const (
 	maxKey   = 64
@@ -100,9 +100,9 @@ func (o *ordered) Load(visit func(key, value []byte) error) error {
 // replaceState replaces the database of a store that is not in use by a new one with only these
 // entries. It keeps the old database, if there was one, and returns its new name. The old one stays
 // in place until the new one is complete.
-func replaceState(fsys disk.FS, dir string, entries []Change) (kept string, err error) {
-	if mem, ok := fsys.(*disk.Mem); ok {
-		return "", replaceMemState(mem, dir, entries)
+func replaceState(fsys disk.FS, dir string, entries []disk.Change) (kept string, err error) {
+	if own, ok := fsys.(disk.StateFS); ok {
+		return "", own.ReplaceState(dir+"/"+stateName, entries)
 	}
 	name := dir + "/" + stateName
 	fresh := name + ".new"
@@ -129,12 +129,12 @@ func replaceState(fsys disk.FS, dir string, entries []Change) (kept string, err 
 }
 
 // entries returns the state as entries of a database.
-func (w *saved) entries() []Change {
+func (w *saved) entries() []disk.Change {
 	clean := byte(0)
 	if w.clean {
 		clean = 1
 	}
-	all := []Change{
+	all := []disk.Change{
 		{Key: metaKey(metaFormat), Value: []byte{storeFormat, 0, 0, 0}},
 		{Key: metaKey(metaBoot), Value: append([]byte{}, w.boot...)},
 		{Key: metaKey(metaClean), Value: []byte{clean}},
@@ -142,28 +142,28 @@ func (w *saved) entries() []Change {
 		dateOf(later(w.changed)),
 	}
 	if w.journal != nil {
-		all = append(all, Change{Key: metaKey(metaJournal), Value: w.journal.encode()})
+		all = append(all, disk.Change{Key: metaKey(metaJournal), Value: w.journal.encode()})
 	}
 	for file, epoch := range w.epochs {
-		all = append(all, Change{Key: epochKey(file), Value: encodeUint64(epoch)})
+		all = append(all, disk.Change{Key: epochKey(file), Value: encodeUint64(epoch)})
 	}
 	for file, g := range w.gone {
-		all = append(all, Change{Key: goneKey(file), Value: g.encode()})
+		all = append(all, disk.Change{Key: goneKey(file), Value: g.encode()})
 	}
 	for id, rec := range w.replicas {
-		all = append(all, Change{Key: idKey(kindReplica, id), Value: rec.encode()})
+		all = append(all, disk.Change{Key: idKey(kindReplica, id), Value: rec.encode()})
 	}
 	for id, cause := range w.activity {
-		all = append(all, Change{Key: idKey(kindActivity, id), Value: []byte{byte(cause)}})
+		all = append(all, disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(cause)}})
 	}
 	for id := range w.unused {
 		all = append(all, newMark(id, true))
 	}
 	for id, when := range w.verified {
-		all = append(all, Change{Key: idKey(kindVerified, id), Value: encodeUint64(uint64(when))})
+		all = append(all, disk.Change{Key: idKey(kindVerified, id), Value: encodeUint64(uint64(when))})
 	}
 	for id, in := range w.intents {
-		all = append(all, Change{Key: idKey(kindIntent, id), Value: in.encode()})
+		all = append(all, disk.Change{Key: idKey(kindIntent, id), Value: in.encode()})
 	}
 	return all
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"pstorage/cs/disk"
 )
 
 // smallDisk is a folder on a disk of its own, which the test can fill.
@@ -34,9 +36,9 @@ func fillDisk(t *testing.T, dir string) (ballast string) {
 }
 
 // put commits new entries until one fails.
-func put(db StateDB, first, count uint64) error {
+func put(db disk.StateDB, first, count uint64) error {
 	for i := range count {
-		if err := db.Commit([]Change{{Key: epochKey(first + i), Value: encodeUint64(i)}}); err != nil {
+		if err := db.Commit([]disk.Change{{Key: epochKey(first + i), Value: encodeUint64(i)}}); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
@@ -62,7 +63,7 @@ func Create(fsys disk.FS, dir string) error {
 	if err != nil {
 		return fmt.Errorf("create store in %s: %w", dir, err)
 	}
-	err = db.Commit([]Change{
+	err = db.Commit([]disk.Change{
 		{Key: metaKey(metaFormat), Value: binary.LittleEndian.AppendUint32(nil, storeFormat)},
 		{Key: metaKey(metaClean), Value: []byte{1}},
 	})
@@ -151,8 +152,8 @@ func (s *Store) repeatDamage() {
 
 // begin decides which replicas are unverified, and returns the changes that make this durable
 // before any request is served.
-func (w *saved) begin(boot string, left rules.Set) []Change {
-	changes := []Change{
+func (w *saved) begin(boot string, left rules.Set) []disk.Change {
+	changes := []disk.Change{
 		{Key: metaKey(metaBoot), Value: []byte(boot)},
 		{Key: metaKey(metaClean), Value: []byte{0}},
 	}
@@ -166,7 +167,7 @@ func (w *saved) begin(boot string, left rules.Set) []Change {
 	for id, had := range w.activity {
 		if had < cause {
 			w.activity[id] = cause
-			changes = append(changes, Change{Key: idKey(kindActivity, id), Value: []byte{byte(cause)}})
+			changes = append(changes, disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(cause)}})
 		}
 	}
 	return changes
@@ -253,7 +254,7 @@ func (s *Store) measureUse(names []string) {
 // Close implements Engine. It waits for requests in progress, and refuses later ones.
 func (s *Store) Close() error {
 	if s.closed.Swap(true) {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	s.measure.Wait()
 	s.stopJournal()
@@ -269,7 +270,7 @@ func (s *Store) Close() error {
 	s.reporter.close()
 	errs = append(errs, s.closeJournal())
 	if !s.unclean.Load() { // failed replicas are recorded as such
-		errs = append(errs, s.db.commit(Change{Key: metaKey(metaClean), Value: []byte{1}}))
+		errs = append(errs, s.db.commit(disk.Change{Key: metaKey(metaClean), Value: []byte{1}}))
 	}
 	for _, r := range last { // last, because it may take long
 		if err := s.rewrite(r); err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
 
@@ -22,7 +23,7 @@ func (s *Store) syncRun(l *layer) error {
 	l.r.mu.RLock()
 	if l.r.failed.Load() {
 		l.r.mu.RUnlock()
-		return chunkError(l.r.id, ErrIO)
+		return chunkError(l.r.id, storeapi.ErrIO)
 	}
 	l.pins.Add(1) // before dirty is cleared, so that dirtyLayers sees one or the other
 	defer l.pins.Add(-1)
@@ -43,7 +44,7 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 	defer l.syncing.Unlock()
 	if l.r.failed.Load() {
 		s.markDirty(l) // perhaps another layer has failed, and this one still has to be synced
-		return ErrIO
+		return storeapi.ErrIO
 	}
 	err := f.Sync()
 	if s.options.LeftOut.Has(rules.R8) && err != nil {
@@ -59,7 +60,7 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 // be in progress.
 func (s *Store) syncLocked(l *layer) error {
 	if l.r.failed.Load() {
-		return chunkError(l.r.id, ErrIO)
+		return chunkError(l.r.id, storeapi.ErrIO)
 	}
 	if l.f == nil || !l.dirty.Swap(false) {
 		return nil
@@ -115,14 +116,14 @@ func parallel(n int, f func(i int) error) error {
 // fenced returns the file if epoch is the file's epoch.
 func (s *Store) fenced(id, epoch uint64) (*file, error) {
 	if s.closed.Load() {
-		return nil, ErrClosed
+		return nil, storeapi.ErrClosed
 	}
 	f := s.file(id, false)
 	if f == nil {
-		return nil, ErrStaleEpoch{}
+		return nil, storeapi.ErrStaleEpoch{}
 	}
 	if have := f.epoch.Load(); have != epoch && !f.left.Has(rules.R5fence) {
-		return nil, ErrStaleEpoch{Have: have}
+		return nil, storeapi.ErrStaleEpoch{Have: have}
 	}
 	return f, nil
 }
@@ -153,7 +154,7 @@ func (s *Store) flushFile(f *file) error {
 	// the first (R8, R9).
 	for _, r := range f.all() {
 		if r.failed.Load() {
-			return chunkError(r.id, ErrIO)
+			return chunkError(r.id, storeapi.ErrIO)
 		}
 	}
 	return err
@@ -179,7 +180,7 @@ func (f *file) unverified() error {
 		unverified := r.unverified != Sound && r.rebuild == nil && (r.state == InSync || r.state == Syncing)
 		r.mu.RUnlock()
 		if unverified {
-			return chunkError(r.id, ErrUnverified)
+			return chunkError(r.id, storeapi.ErrUnverified)
 		}
 	}
 	f.mayBeUnverified.Store(false)
@@ -187,7 +188,7 @@ func (f *file) unverified() error {
 }
 
 // MarkClean implements Engine.
-func (s *Store) MarkClean(file, epoch uint64, chunks []ChunkVersion) error {
+func (s *Store) MarkClean(file, epoch uint64, chunks []storeapi.ChunkVersion) error {
 	f, err := s.fenced(file, epoch)
 	if err != nil {
 		return err
@@ -232,7 +233,7 @@ func (r *replica) beginClean(epoch, version uint64) bool {
 }
 
 func (r *replica) mayBeClean(epoch, version uint64) bool {
-	return r.state == InSync && r.check(Access{Epoch: epoch, Version: version}, useWrite) == nil
+	return r.state == InSync && r.check(storeapi.Access{Epoch: epoch, Version: version}, useWrite) == nil
 }
 
 // dirtyLayers returns the layers with data that are not durable. That includes layers whose sync is
@@ -268,7 +269,7 @@ func (s *Store) endClean(r *replica, epoch, version uint64) *batch {
 	if !r.log.open.Swap(false) {
 		return nil
 	}
-	return s.db.submit(nil, Change{Key: idKey(kindActivity, r.id)})
+	return s.db.submit(nil, disk.Change{Key: idKey(kindActivity, r.id)})
 }
 
 // open adds the replica to the activity log, durably, if it is not there. The caller does not hold
@@ -281,7 +282,7 @@ func (s *Store) open(r *replica) error {
 	}
 	b := r.log.adding
 	if b == nil {
-		changes := []Change{{Key: idKey(kindActivity, r.id), Value: []byte{byte(Sound)}}}
+		changes := []disk.Change{{Key: idKey(kindActivity, r.id), Value: []byte{byte(Sound)}}}
 		if r.log.unused.Load() {
 			changes = append(changes, newMark(r.id, false))
 		}

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // longTable is a store with a replica whose table has four pages. Each takes space with its first
 // code.
-func longTable(t *testing.T) (*Store, *disk.Mem) {
+func longTable(t *testing.T) (*Store, *disktest.Mem) {
 	t.Helper()
 	s, m := memStore(t)
 	p := preparation(idA)
@@ -39,7 +40,7 @@ func testAFullDiskHarmsNoReplicaWithALongTable(t *testing.T) {
 			must(t, write(s, idA, access, first, data))
 			must(t, write(s, idA, access, third, data))
 			limited(t, m, s, 2)
-			wantErr(t, change(s), ErrNoSpace)
+			wantErr(t, change(s), storeapi.ErrNoSpace)
 			wantBytes(t, s, idA, access, third, data)
 			_, err := readAll(s, idA, access, first, 4*bs)
 			must(t, err)
@@ -63,7 +64,7 @@ func testADiscardOnAFullDiskGivesSpaceBack(t *testing.T) {
 	must(t, write(s, idA, access, tablePage*bs, pattern(1, 4*bs)))
 	limited(t, m, s, 0)
 	discard := func() error { return s.Zero(idA, access, 0, 4*tablePage*bs, false) }
-	wantErr(t, discard(), ErrNoSpace) // the first page was refused before the second freed space
+	wantErr(t, discard(), storeapi.ErrNoSpace) // the first page was refused before the second freed space
 	must(t, discard())
 	codes := make([]uint32, 4*tablePage)
 	must(t, s.Table(idA, access, 0, 4*tablePage*bs, codes, false))
@@ -93,7 +94,7 @@ func testAFullDiskPutsAMergeOfLongTablesOff(t *testing.T) {
 	must(t, s.Flush(7, 1))
 	must(t, s.MarkGone(7, 1, 2))
 	limited(t, m, s, 0)
-	wantErr(t, s.Merge(idA, freely), ErrNoSpace)
+	wantErr(t, s.Merge(idA, freely), storeapi.ErrNoSpace)
 	m.Limit(0)
 	for range 2 {
 		for _, page := range []uint32{0, 2} {
@@ -116,7 +117,7 @@ func TestAMergeWithoutRoomForCodesTakesNoSpace(t *testing.T) {
 	limited(t, m, s, 4)
 	_, free, before := s.Space()
 	for range 2 {
-		wantErr(t, s.Merge(idA, freely), ErrNoSpace)
+		wantErr(t, s.Merge(idA, freely), storeapi.ErrNoSpace)
 		if _, left, now := s.Space(); left != free || now != before {
 			t.Errorf("%d bytes are counted as used, and %d free: %d and %d before", now, left, before, free)
 		}
@@ -132,7 +133,7 @@ func TestAMergeWithoutRoomForCodesTakesNoSpace(t *testing.T) {
 func TestAMergeWithoutRoomLeavesNothingForTheNextWrite(t *testing.T) {
 	lower, fresh := pattern(1, 64*bs), pattern(3, bs)
 	for seed := range uint64(30) {
-		m := disk.NewMem(seed)
+		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		c := &cutOff{t: t, m: m, s: opened(t, m, "cs", Options{}), at: access}
 		p := preparation(idA)
@@ -148,11 +149,11 @@ func TestAMergeWithoutRoomLeavesNothingForTheNextWrite(t *testing.T) {
 		steps := 0
 		wantErr(t, c.s.Merge(idA, func(int) error {
 			if steps++; steps == 2 {
-				wantErr(t, write(c.s, idA, c.at, 0, pattern(4, bs)), ErrNoSpace)
+				wantErr(t, write(c.s, idA, c.at, 0, pattern(4, bs)), storeapi.ErrNoSpace)
 				c.flush()
 			}
 			return nil
-		}), ErrNoSpace)
+		}), storeapi.ErrNoSpace)
 		m.Limit(0)
 		c.write(0, fresh)
 		c.power()

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 func (s State) String() string {
@@ -96,7 +97,7 @@ func dumpReplica(out *strings.Builder, was *saved, id chunk.ID) {
 func dumpChunk(out *strings.Builder, fsys disk.FS, dir string, was *saved, id chunk.ID) error {
 	rec, ok := was.replicas[id]
 	if !ok {
-		return chunkError(id, ErrNoChunk)
+		return chunkError(id, storeapi.ErrNoChunk)
 	}
 	dumpReplica(out, was, id)
 	for _, num := range rec.layers {

@@ -12,6 +12,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 var repairIDs = []chunk.ID{{File: 7, Index: 0}, {File: 7, Index: 1}, {File: 7, Index: 300}, {File: 9, Index: 0}}
@@ -24,9 +26,9 @@ func repairable(t *testing.T, fsys disk.FS, dir string) {
 	prepared(t, s, repairIDs...)
 	for i, id := range repairIDs {
 		must(t, write(s, id, access, 0, pattern(uint64(i), 8*bs)))
-		must(t, write(s, id, Access{Epoch: 1, Version: 1, Layer: 4}, 4*bs, pattern(uint64(10+i), 8*bs)))
+		must(t, write(s, id, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 4*bs, pattern(uint64(10+i), 8*bs)))
 	}
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}, {1, 1}, {300, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}, {Index: 1, Version: 1}, {Index: 300, Version: 1}}))
 	must(t, s.Close())
 }
 
@@ -56,7 +58,7 @@ func look(t *testing.T, fsys disk.FS, dir string) (out seen) {
 	out.replicas = inventory(s)
 	for i, id := range repairIDs {
 		for block := range uint32(12) {
-			got, err := readAll(s, id, Access{Epoch: 1, Version: out.replicas[id].Version, Layer: 4}, block*bs, bs)
+			got, err := readAll(s, id, storeapi.Access{Epoch: 1, Version: out.replicas[id].Version, Layer: 4}, block*bs, bs)
 			if err != nil {
 				continue
 			}
@@ -70,7 +72,7 @@ func look(t *testing.T, fsys disk.FS, dir string) (out seen) {
 }
 
 // hurt damages a store in one random way, which it describes.
-func hurt(t *testing.T, m *disk.Mem, rnd *rand.Rand) string {
+func hurt(t *testing.T, m *disktest.Mem, rnd *rand.Rand) string {
 	i := rnd.IntN(len(repairIDs))
 	layer := []uint32{1, 4}[rnd.IntN(2)]
 	name := "cs/" + layerName(repairIDs[i], layer)
@@ -94,20 +96,20 @@ func hurt(t *testing.T, m *disk.Mem, rnd *rand.Rand) string {
 		makeStray(t, m, chunk.Header{ID: chunk.ID{File: 11, Index: rnd.Uint32N(5)}, Layer: 1, Blocks: testBlocks}, rnd.IntN(2) == 0)
 		return "stray"
 	case 8:
-		m.Stable("cs/state.db", nil).(*memKV).values[string(metaKey(metaClean))] = []byte{0}
+		m.Database("cs/state.db").Values[string(metaKey(metaClean))] = []byte{0}
 		return "not closed: an open chunk is unverified"
 	case 7:
-		kv := m.Stable("cs/state.db", nil).(*memKV)
-		kv.values[string(idKey(kindReplica, repairIDs[i]))] = []byte("damage")
+		kv := m.Database("cs/state.db")
+		kv.Values[string(idKey(kindReplica, repairIDs[i]))] = []byte("damage")
 		return "database: a record"
 	default:
-		kv := m.Stable("cs/state.db", nil).(*memKV)
-		kv.exists = false
+		kv := m.Database("cs/state.db")
+		kv.Exists = false
 		return "database gone"
 	}
 }
 
-func scribble(t *testing.T, m *disk.Mem, name string, off int64) string {
+func scribble(t *testing.T, m *disktest.Mem, name string, off int64) string {
 	if _, err := m.Allocated(name); err == nil {
 		f, err := m.Open(name)
 		must(t, err)
@@ -124,7 +126,7 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-func makeStray(t *testing.T, m *disk.Mem, h chunk.Header, data bool) {
+func makeStray(t *testing.T, m *disktest.Mem, h chunk.Header, data bool) {
 	must(t, m.MkdirAll("cs/"+folderName(h.ID)))
 	name := "cs/" + layerName(h.ID, h.Layer)
 	f, err := m.Create(name)
@@ -147,8 +149,8 @@ func makeStray(t *testing.T, m *disk.Mem, h chunk.Header, data bool) {
 // only marked damage.
 func TestRepairNeverMakesAnythingWorse(t *testing.T) {
 	for seed := range uint64(150) {
-		damaged := func() (*disk.Mem, []string) {
-			m, rnd := disk.NewMem(1), rand.New(rand.NewPCG(seed, 3))
+		damaged := func() (*disktest.Mem, []string) {
+			m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(seed, 3))
 			repairable(t, m, "cs")
 			var did []string
 			for range 1 + rnd.IntN(4) {
@@ -199,7 +201,7 @@ func TestRepairNeverMakesAnythingWorse(t *testing.T) {
 func TestRepairCutOffAtAnyStepCanBeRepeated(t *testing.T) {
 	for _, power := range []bool{false, true} {
 		for step, done := 1, false; !done; step += 3 {
-			m := disk.NewMem(uint64(step))
+			m := disktest.NewMem(uint64(step))
 			repairable(t, m, "cs")
 			scribble(t, m, "cs/"+layerName(repairIDs[0], 1), 20)
 			must(t, resize(m, "cs/"+layerName(repairIDs[1], 4), fileSize-5*bs))
@@ -219,7 +221,7 @@ func TestRepairCutOffAtAnyStepCanBeRepeated(t *testing.T) {
 }
 
 func TestWhatIsProvenIsMended(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	repairable(t, m, "cs")
 	scribble(t, m, "cs/"+layerName(repairIDs[0], 1), 20)
 	must(t, resize(m, "cs/"+layerName(repairIDs[1], 4), fileSize-5*bs))
@@ -236,9 +238,9 @@ func TestWhatIsProvenIsMended(t *testing.T) {
 
 // A store made from its files is the base of a rebuild, verified block by block.
 func TestStoreMadeFromItsFilesIsABase(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	repairable(t, m, "cs")
-	m.Stable("cs/state.db", nil).(*memKV).exists = false
+	m.Database("cs/state.db").Exists = false
 	scribble(t, m, "cs/"+layerName(repairIDs[0], 1), dataAt(2))
 	done, err := Repair(m, "cs", RepairOptions{}, func(string) {})
 	must(t, err)
@@ -249,7 +251,7 @@ func TestStoreMadeFromItsFilesIsABase(t *testing.T) {
 	defer s.Close()
 	must(t, errors.Join(s.Prepare([]Preparation{rebuilt(repairIDs[0], 9, 1, 4)})...))
 	codes := make([]uint32, 8)
-	must(t, s.Table(repairIDs[0], Access{Version: 9, Layer: 1, Peer: true}, 0, 8*bs, codes, true))
+	must(t, s.Table(repairIDs[0], storeapi.Access{Version: 9, Layer: 1, Peer: true}, 0, 8*bs, codes, true))
 	for block, code := range codes {
 		if (code == chunk.Absent) != (block == 2) {
 			t.Errorf("block %d: code %08x", block, code)
@@ -258,9 +260,9 @@ func TestStoreMadeFromItsFilesIsABase(t *testing.T) {
 }
 
 func TestAsALastResortFilesAreTakenAsUnverified(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	repairable(t, m, "cs")
-	m.Stable("cs/state.db", nil).(*memKV).exists = false
+	m.Database("cs/state.db").Exists = false
 	must(t, resize(m, "cs/"+layerName(repairIDs[1], 1), 10)) // the other layer is not the whole chunk
 	_, err := Repair(m, "cs", RepairOptions{InSync: true}, func(string) {})
 	must(t, err)
@@ -280,14 +282,14 @@ func TestAsALastResortFilesAreTakenAsUnverified(t *testing.T) {
 	unharmed(t, m) // the file was not used since
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
-	wantErr(t, write(s, repairIDs[0], Access{Epoch: 1, Version: 5, Layer: 4}, 0, pattern(1, bs)), ErrStaleEpoch{})
+	wantErr(t, write(s, repairIDs[0], storeapi.Access{Epoch: 1, Version: 5, Layer: 4}, 0, pattern(1, bs)), storeapi.ErrStaleEpoch{})
 	_, err = s.Fence(7, 3)
 	must(t, err)
-	wantBytes(t, s, repairIDs[0], Access{Epoch: 3, Version: 5, Layer: 4}, 0, append(pattern(0, 4*bs), pattern(10, 8*bs)...))
+	wantBytes(t, s, repairIDs[0], storeapi.Access{Epoch: 3, Version: 5, Layer: 4}, 0, append(pattern(0, 4*bs), pattern(10, 8*bs)...))
 }
 
 // unharmed checks that all damage of a store is marked.
-func unharmed(t *testing.T, m *disk.Mem) {
+func unharmed(t *testing.T, m *disktest.Mem) {
 	t.Helper()
 	_, err := Check(m, "cs", func(p Problem) {
 		if p.Severity == Damage {
@@ -343,7 +345,7 @@ func TestStoreInUseOrOfAnotherVersionIsNotRepaired(t *testing.T) {
 	s := opened(t, disk.OS{}, dir, Options{})
 	_, err := Repair(disk.OS{}, dir, RepairOptions{}, func(string) {})
 	wantErr(t, err, ErrLocked)
-	must(t, s.db.commit(Change{Key: metaKey(metaFormat), Value: []byte{9, 0, 0, 0}}))
+	must(t, s.db.commit(disk.Change{Key: metaKey(metaFormat), Value: []byte{9, 0, 0, 0}}))
 	must(t, s.Close())
 	_, err = Repair(disk.OS{}, dir, RepairOptions{}, func(string) {})
 	wantErr(t, err, ErrVersion)

@@ -11,7 +11,8 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -30,10 +31,10 @@ func golden(t *testing.T, name, got string) {
 }
 
 func TestOrderOfWritesAndSyncs(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	var mu sync.Mutex
 	out := &strings.Builder{}
-	m.Fails(func(s disk.Step) error {
+	m.Fails(func(s disktest.Step) error {
 		mu.Lock()
 		defer mu.Unlock()
 		fmt.Fprintf(out, "    %s\n", s)
@@ -63,12 +64,12 @@ func TestOrderOfWritesAndSyncs(t *testing.T) {
 	title("write, on stable storage")
 	must(t, s.Write(idA, access, 0, pattern(1, bs), sumsOf(idA, 0, pattern(1, bs)), true))
 	title("mark clean")
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	title("write into a new layer")
-	must(t, write(s, idA, Access{Epoch: 1, Version: 1, Layer: 2}, 0, pattern(1, bs)))
+	must(t, write(s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 2}, 0, pattern(1, bs)))
 	must(t, s.Flush(7, 1))
 	title("bump")
-	must(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+	must(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 	title("fence")
 	_, err := s.Fence(7, 2)
 	must(t, err)
@@ -96,8 +97,8 @@ func TestOrderOfWritesAndSyncs(t *testing.T) {
 }
 
 // damagedStore is a closed store with one of each problem that Check reports.
-func damagedStore(t *testing.T) *disk.Mem {
-	m := disk.NewMem(1)
+func damagedStore(t *testing.T) *disktest.Mem {
+	m := disktest.NewMem(1)
 	created(t, m, "cs")
 	s := opened(t, m, "cs", Options{})
 	idC, idD := chunk.ID{File: 7, Index: 2}, chunk.ID{File: 9, Index: 300}
@@ -106,9 +107,9 @@ func damagedStore(t *testing.T) *disk.Mem {
 		must(t, write(s, id, access, bs, pattern(uint64(id.Index), 3*bs)))
 		must(t, s.Zero(id, access, 3*bs, bs, false))
 	}
-	must(t, write(s, idA, Access{Epoch: 1, Version: 1, Layer: 4}, 0, pattern(1, bs)))
-	must(t, s.MarkClean(7, 1, []ChunkVersion{{0, 1}, {1, 1}, {2, 1}}))
-	must(t, s.MarkClean(9, 1, []ChunkVersion{{300, 1}}))
+	must(t, write(s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 0, pattern(1, bs)))
+	must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}, {Index: 1, Version: 1}, {Index: 2, Version: 1}}))
+	must(t, s.MarkClean(9, 1, []storeapi.ChunkVersion{{Index: 300, Version: 1}}))
 	for _, id := range []chunk.ID{idB, idC, idD} {
 		if id == idC {
 			must(t, write(s, idC, access, 0, pattern(1, 512))) // open again
@@ -143,7 +144,7 @@ func TestDumpTellsWhatIsThere(t *testing.T) {
 	out.WriteString("\n")
 	must(t, Dump(m, "cs", out, &idA))
 	golden(t, "dump.txt", out.String())
-	wantErr(t, Dump(m, "cs", out, &chunk.ID{File: 1}), ErrNoChunk)
+	wantErr(t, Dump(m, "cs", out, &chunk.ID{File: 1}), storeapi.ErrNoChunk)
 }
 
 func TestEqualReplicasHaveEqualSums(t *testing.T) {
@@ -185,8 +186,8 @@ func TestMissingOrForeignFileIsDamage(t *testing.T) {
 	defer s.Close()
 	for _, id := range []chunk.ID{idA, idB} {
 		_, err := readAll(s, id, access, 0, bs)
-		wantErr(t, err, ErrIO)
-		wantErr(t, write(s, id, access, 0, pattern(1, bs)), ErrIO)
+		wantErr(t, err, storeapi.ErrIO)
+		wantErr(t, write(s, id, access, 0, pattern(1, bs)), storeapi.ErrIO)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 // ClearUnverified implements Engine. other returns a block from another replica, verified there. It
@@ -15,22 +16,22 @@ import (
 // flush. In other layers, a block without a good copy keeps its checksum, which it does not match.
 func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, last bool, other func(layer, block uint32) []byte) error {
 	if s.closed.Load() {
-		return ErrClosed
+		return storeapi.ErrClosed
 	}
 	r := s.lockOne(id, false)
 	if r == nil {
-		return chunkError(id, ErrNoChunk)
+		return chunkError(id, storeapi.ErrNoChunk)
 	}
 	defer r.ctl.Unlock()
 	switch {
 	case r.state == 0 || r.state == removing:
-		return chunkError(id, ErrNoChunk)
+		return chunkError(id, storeapi.ErrNoChunk)
 	case r.failed.Load():
-		return chunkError(id, ErrIO)
+		return chunkError(id, storeapi.ErrIO)
 	case r.state == Stale, r.state == Syncing && !r.pulled:
-		return chunkError(id, ErrStaleReplica)
+		return chunkError(id, storeapi.ErrStaleReplica)
 	case version < r.version:
-		return chunkError(id, ErrStaleVersion{Have: r.version})
+		return chunkError(id, storeapi.ErrStaleVersion{Have: r.version})
 	}
 	if r.unverified != Sound {
 		written := true // this may be the layer that was written last
@@ -131,7 +132,7 @@ func (w *clearing) clearBlock(block uint32) error {
 		return nil // the block stays bad: reads find that out, and it is then repaired or given up (R10lost)
 	}
 	if readErr != nil {
-		return fmt.Errorf("%w: block %d: %w", ErrIO, block, readErr)
+		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, readErr)
 	}
 	if w.torn {
 		return w.keep(block, off)
@@ -146,7 +147,7 @@ func (w *clearing) clearBlock(block uint32) error {
 func (w *clearing) keep(block uint32, off int64) error {
 	first, err := w.firstWrite(off)
 	if err != nil {
-		return fmt.Errorf("%w: block %d: %w", ErrIO, block, err)
+		return fmt.Errorf("%w: block %d: %w", storeapi.ErrIO, block, err)
 	}
 	if first {
 		w.absent++

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"testing"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // tornStore is an unverified replica with three torn blocks: 1 and 2 of the top layer, 5 of the one
 // below.
-func tornStore(t *testing.T) (*Store, *disk.Mem, Access) {
+func tornStore(t *testing.T) (*Store, *disktest.Mem, storeapi.Access) {
 	s, m := memStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
 	must(t, s.Flush(7, 1)) // as before every new layer
@@ -51,7 +52,7 @@ func testClearedReplicaHasOtherCopiesOrItsOwnBytesUnderANewSum(t *testing.T) {
 	wantBytes(t, s, idA, top, 0, want)
 	wantBytes(t, s, idA, top, 4*bs, pattern(1, 8*bs)[4*bs:5*bs])
 	_, err := readAll(s, idA, top, 5*bs, bs)
-	wantErr(t, err, ErrCorrupt{Block: 5}) // no client was overwriting the frozen layer, so this is damage
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 5}) // no client was overwriting the frozen layer, so this is damage
 	if r := inventory(s)[idA]; r.Unverified != Sound || r.Version != 4 || r.State != InSync {
 		t.Errorf("the replica is %+v", r)
 	}
@@ -101,7 +102,7 @@ func TestACopyThatHasNoRoomYetIsNoDamage(t *testing.T) {
 		defer s.Close()
 		limited(t, m, s, 0)
 		other := func(layer, block uint32) []byte { return data[block*bs:][:bs] }
-		wantErr(t, s.ClearUnverified(idA, 4, 0, false, other), ErrNoSpace)
+		wantErr(t, s.ClearUnverified(idA, 4, 0, false, other), storeapi.ErrNoSpace)
 		m.Limit(0)
 		must(t, s.ClearUnverified(idA, 4, 0, false, other))
 		a := access
@@ -140,8 +141,8 @@ func TestOnlyAMemberCanBeCleared(t *testing.T) { bothWays(t, testOnlyAMemberCanB
 
 func testOnlyAMemberCanBeCleared(t *testing.T) {
 	s, _, _ := tornStore(t)
-	wantErr(t, s.ClearUnverified(idA, 0, 0, false, nil), ErrStaleVersion{Have: 1})
-	wantErr(t, s.ClearUnverified(idB, 1, 0, false, nil), ErrNoChunk)
+	wantErr(t, s.ClearUnverified(idA, 0, 0, false, nil), storeapi.ErrStaleVersion{Have: 1})
+	wantErr(t, s.ClearUnverified(idB, 1, 0, false, nil), storeapi.ErrNoChunk)
 	must(t, s.Quarantine(idA))
-	wantErr(t, s.ClearUnverified(idA, 4, 0, false, nil), ErrStaleReplica)
+	wantErr(t, s.ClearUnverified(idA, 4, 0, false, nil), storeapi.ErrStaleReplica)
 }

@@ -10,6 +10,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/storeapi"
 )
 
 const (
@@ -63,11 +64,11 @@ type badPart struct {
 // how is given, repairs them from other replicas (verify_repair.go). It records the date durably.
 func (s *Store) Verify(id chunk.ID, pace func(bytes int) error, how *Mending) (Verified, error) {
 	if s.closed.Load() {
-		return Verified{}, ErrClosed
+		return Verified{}, storeapi.ErrClosed
 	}
 	r := s.lookup(id)
 	if r == nil {
-		return Verified{}, chunkError(id, ErrNoChunk)
+		return Verified{}, chunkError(id, storeapi.ErrNoChunk)
 	}
 	v := &verifying{s: s, r: r, pace: pace, how: how, table: disk.Buffer(disk.RawUnit), data: disk.Buffer(verifyRun * chunk.BlockSize),
 		block: disk.Buffer(chunk.BlockSize)}
@@ -107,13 +108,13 @@ func (v *verifying) all() error {
 func (r *replica) verifiable() error {
 	switch {
 	case r.state == 0 || r.state == removing:
-		return ErrNoChunk
+		return storeapi.ErrNoChunk
 	case r.state != InSync:
-		return ErrStaleReplica
+		return storeapi.ErrStaleReplica
 	case r.failed.Load():
-		return ErrIO
+		return storeapi.ErrIO
 	case r.unverified != Sound:
-		return ErrUnverified
+		return storeapi.ErrUnverified
 	}
 	return nil
 }
@@ -221,7 +222,7 @@ func (v *verifying) sameCodes(l *layer, raw disk.Raw, first, n uint32) (bool, er
 // notLoaded handles a table that cannot be loaded. If the disk has failed, loadLayers has reported
 // that.
 func (v *verifying) notLoaded(err error) error {
-	if !errors.Is(err, ErrIO) {
+	if !errors.Is(err, storeapi.ErrIO) {
 		return err
 	}
 	v.sum.Bad++
@@ -366,7 +367,7 @@ func (s *Store) noteVerified(r *replica) error {
 		return errChanged
 	}
 	now := time.Now().Unix()
-	if err := s.db.commit(Change{Key: idKey(kindVerified, r.id), Value: encodeUint64(uint64(now))}); err != nil {
+	if err := s.db.commit(disk.Change{Key: idKey(kindVerified, r.id), Value: encodeUint64(uint64(now))}); err != nil {
 		return err
 	}
 	r.verified.Store(now)

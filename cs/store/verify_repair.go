@@ -213,7 +213,7 @@ func (s *Store) clearDamage(r *replica) error {
 	}
 	rec := r.record()
 	rec.damaged = false
-	if err := s.db.commit(Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
+	if err := s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		return err
 	}
 	r.set(rec)

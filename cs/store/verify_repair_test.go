@@ -5,14 +5,16 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // twoReplicas are two stores that hold the same chunk.
-func twoReplicas(t *testing.T) (stores [2]*Store, disks [2]*disk.Mem, reported [2]*reports) {
+func twoReplicas(t *testing.T) (stores [2]*Store, disks [2]*disktest.Mem, reported [2]*reports) {
 	for i := range stores {
 		s, m, tr := reportingStore(t, idA)
 		must(t, write(s, idA, access, 0, pattern(1, 16*bs)))
-		must(t, write(s, idA, Access{Epoch: 1, Version: 1, Layer: 4}, 8*bs, pattern(2, 16*bs)))
+		must(t, write(s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 8*bs, pattern(2, 16*bs)))
 		must(t, s.Flush(7, 1))
 		stores[i], disks[i], reported[i] = s, m, tr
 	}
@@ -24,7 +26,7 @@ func twoReplicas(t *testing.T) (stores [2]*Store, disks [2]*disk.Mem, reported [
 func from(s *Store) Other {
 	return func(layer, block uint32) []byte {
 		codes := make([]uint32, 1)
-		data, err := s.ReadLayer(idA, Access{Version: 1, Layer: layer, Peer: true}, block*bs, bs, codes, nil)
+		data, err := s.ReadLayer(idA, storeapi.Access{Version: 1, Layer: layer, Peer: true}, block*bs, bs, codes, nil)
 		if err != nil || !chunk.HasData(codes[0]) || !chunk.Verify(idA, block, codes[0], data) {
 			return nil
 		}
@@ -34,7 +36,7 @@ func from(s *Store) Other {
 
 func wantWhole(t *testing.T, s *Store) {
 	t.Helper()
-	wantBytes(t, s, idA, Access{Epoch: 1, Version: 1, Layer: 4}, 0, append(pattern(1, 16*bs)[:8*bs:8*bs], pattern(2, 16*bs)...))
+	wantBytes(t, s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 0, append(pattern(1, 16*bs)[:8*bs:8*bs], pattern(2, 16*bs)...))
 	if v := verified(t, s, idA); v.Bad != 0 {
 		t.Errorf("after mending: %+v", v)
 	}
@@ -74,22 +76,22 @@ func TestBlockThatIsBadEverywhereStaysRefused(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 	_, err = readAll(s[0], idA, access, 3*bs, bs)
-	wantErr(t, err, ErrCorrupt{Block: 3})
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 3})
 	wantBytes(t, s[0], idA, access, 4*bs, pattern(1, 16*bs)[4*bs:])
 }
 
 // Blocks are replaced only by data that match the replica's own code.
 func TestMendingNeverBringsInOtherData(t *testing.T) {
 	s, m, _ := twoReplicas(t)
-	must(t, write(s[1], idA, Access{Epoch: 1, Version: 1, Layer: 4}, 8*bs, pattern(3, bs))) // in flight, and not on the other replica yet
+	must(t, write(s[1], idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 8*bs, pattern(3, bs))) // in flight, and not on the other replica yet
 	flip(t, m[0], s[0].layerName(idA, 4), dataAt(8))
 	v, err := s[0].Verify(idA, atOnce, &Mending{Member: from(s[1])})
 	must(t, err)
 	if v.Bad != 1 || v.Mended != 0 {
 		t.Errorf("%+v", v)
 	}
-	_, err = readAll(s[0], idA, Access{Epoch: 1, Version: 1, Layer: 4}, 8*bs, bs)
-	wantErr(t, err, ErrCorrupt{Block: 8})
+	_, err = readAll(s[0], idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 8*bs, bs)
+	wantErr(t, err, storeapi.ErrCorrupt{Block: 8})
 }
 
 func TestTablesAreMended(t *testing.T) {
@@ -106,7 +108,7 @@ func TestTablesAreMended(t *testing.T) {
 	}
 	wantWhole(t, s[0])
 	flip(t, m[0], name, chunk.CodeOffset(2))
-	must(t, s[0].MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+	must(t, s[0].MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 	must(t, s[0].Close())
 	m[0].Restart(false)
 	s[0] = opened(t, m[0], "cs", Options{OnBadReplica: tr[0].add}) // now the table in memory is bad too
@@ -122,7 +124,7 @@ func TestTablesAreMended(t *testing.T) {
 func TestMendingThatFailsLeavesTheRestServed(t *testing.T) {
 	s, m, _ := twoReplicas(t)
 	flip(t, m[0], s[0].layerName(idA, 1), dataAt(3))
-	failing(m[0], disk.OpWrite, "00000000.", disk.ErrIO)
+	failing(m[0], disktest.OpWrite, "00000000.", disk.ErrIO)
 	v, err := s[0].Verify(idA, atOnce, &Mending{Member: from(s[1])})
 	must(t, err)
 	if v.Bad != 1 || v.Mended != 0 {
@@ -137,7 +139,7 @@ func TestMendingCutOffAtAnyStepMakesNothingWorse(t *testing.T) {
 	for _, power := range []bool{false, true} {
 		for step, done := 1, false; !done; step++ {
 			s, m, _ := twoReplicas(t)
-			must(t, s[0].MarkClean(7, 1, []ChunkVersion{{0, 1}}))
+			must(t, s[0].MarkClean(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 1}}))
 			flip(t, m[0], s[0].layerName(idA, 1), dataAt(3))
 			flip(t, m[0], s[0].layerName(idA, 4), dataAt(12))
 			m[0].Dies(step)

@@ -13,6 +13,8 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 func atOnce(int) error { return nil }
@@ -46,7 +48,7 @@ func TestVerificationFindsEveryBlockThatRots(t *testing.T) {
 	for range 40 {
 		s, m, tr := reportingStore(t, idA, idB)
 		must(t, write(s, idA, access, 0, pattern(1, 40*bs)))
-		must(t, write(s, idA, Access{Epoch: 1, Version: 1, Layer: 4}, 16*bs, pattern(2, 8*bs)))
+		must(t, write(s, idA, storeapi.Access{Epoch: 1, Version: 1, Layer: 4}, 16*bs, pattern(2, 8*bs)))
 		must(t, write(s, idB, access, 0, pattern(3, 8*bs)))
 		if v := verified(t, s, idA); v.Blocks != 48 || v.Bad != 0 || v.Bytes < 48*bs {
 			t.Fatalf("a sound replica: %+v", v)
@@ -71,11 +73,11 @@ func TestVerificationFindsEveryBlockThatRots(t *testing.T) {
 }
 
 func TestFilesThatCannotBeUsedAreFound(t *testing.T) {
-	for name, damage := range map[string]func(m *disk.Mem, name string) error{
-		"missing": func(m *disk.Mem, name string) error { return m.Remove(name) },
-		"cut off": func(m *disk.Mem, name string) error { return resize(m, name, fileSize-bs) },
-		"longer":  func(m *disk.Mem, name string) error { return resize(m, name, fileSize+1) },
-		"header":  func(m *disk.Mem, name string) error { flip(t, m, name, 17); return nil },
+	for name, damage := range map[string]func(m *disktest.Mem, name string) error{
+		"missing": func(m *disktest.Mem, name string) error { return m.Remove(name) },
+		"cut off": func(m *disktest.Mem, name string) error { return resize(m, name, fileSize-bs) },
+		"longer":  func(m *disktest.Mem, name string) error { return resize(m, name, fileSize+1) },
+		"header":  func(m *disktest.Mem, name string) error { flip(t, m, name, 17); return nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, m, tr := reportingStore(t, idA)
@@ -92,7 +94,7 @@ func TestFilesThatCannotBeUsedAreFound(t *testing.T) {
 	}
 }
 
-func resize(m *disk.Mem, name string, size int64) error {
+func resize(m *disktest.Mem, name string, size int64) error {
 	f, err := m.Open(name)
 	if err != nil {
 		return err
@@ -107,8 +109,8 @@ func resize(m *disk.Mem, name string, size int64) error {
 func TestUnreadableSectorsAreFoundAndTheRestServed(t *testing.T) {
 	s, m, tr := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 40*bs)))
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpRead && st.Off <= dataAt(7) && dataAt(7) < st.Off+st.Length {
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpRead && st.Off <= dataAt(7) && dataAt(7) < st.Off+st.Length {
 			return disk.ErrIO
 		}
 		return nil
@@ -190,9 +192,9 @@ func TestOnlySoundReplicasInSyncAreVerified(t *testing.T) {
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
 	must(t, s.Demote([]chunk.ID{idB}))
 	_, err := s.Verify(idB, atOnce, nil)
-	wantErr(t, err, ErrStaleReplica)
+	wantErr(t, err, storeapi.ErrStaleReplica)
 	_, err = s.Verify(chunk.ID{File: 1}, atOnce, nil)
-	wantErr(t, err, ErrNoChunk)
+	wantErr(t, err, storeapi.ErrNoChunk)
 	full := errors.New("enough")
 	_, err = s.Verify(idA, func(int) error { return full }, nil)
 	wantErr(t, err, full)
@@ -203,7 +205,7 @@ func TestOnlySoundReplicasInSyncAreVerified(t *testing.T) {
 	s = opened(t, m, "cs", Options{})
 	defer s.Close()
 	_, err = s.Verify(idA, atOnce, nil)
-	wantErr(t, err, ErrUnverified)
+	wantErr(t, err, storeapi.ErrUnverified)
 	if due := s.NextToVerify(5); len(due) != 0 {
 		t.Errorf("due: %v", due)
 	}
@@ -288,7 +290,7 @@ func TestAReplicaIsBumpedWhileItIsVerified(t *testing.T) {
 	v, err := s.Verify(idA, func(int) error {
 		if first {
 			first = false
-			go func() { bumped <- s.BumpVersions(idA.File, 1, []ChunkVersion{{idA.Index, 2}}) }()
+			go func() { bumped <- s.BumpVersions(idA.File, 1, []storeapi.ChunkVersion{{Index: idA.Index, Version: 2}}) }()
 		}
 		return nil
 	}, nil)
@@ -315,7 +317,7 @@ func TestWhatIsBeingWrittenIsVerifiedLater(t *testing.T) {
 			{"one is written", func() {}, 1},
 			{"it has been written for a day", func() { time.Sleep(24 * time.Hour) }, 2},
 			{"it was verified", func() { verified(t, s, idA) }, 1},
-			{"it is not written any more", func() { must(t, s.MarkClean(7, 1, []ChunkVersion{{idA.Index, 1}})) }, 2},
+			{"it is not written any more", func() { must(t, s.MarkClean(7, 1, []storeapi.ChunkVersion{{Index: idA.Index, Version: 1}})) }, 2},
 		} {
 			c.before()
 			if due := s.NextToVerify(2); len(due) != c.want || !slices.Contains(due, idB) {
@@ -331,10 +333,10 @@ func TestVerificationNeedsNoWriterToStop(t *testing.T) {
 	s, m := memStore(t, idA)
 	defer s.Close()
 	must(t, write(s, idA, access, 0, pattern(1, 8*bs)))
-	m.Fails(func(step disk.Step) error {
-		if r := s.lookup(idA); step.Op == disk.OpRead && !r.mu.TryRLock() {
+	m.Fails(func(step disktest.Step) error {
+		if r := s.lookup(idA); step.Op == disktest.OpRead && !r.mu.TryRLock() {
 			t.Error("the disk is read with the replica's lock held")
-		} else if step.Op == disk.OpRead {
+		} else if step.Op == disktest.OpRead {
 			r.mu.RUnlock()
 		}
 		return nil

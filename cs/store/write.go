@@ -5,23 +5,24 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
 // Write implements Engine.
-func (s *Store) Write(id chunk.ID, a Access, off uint32, data []byte, sums []uint32, sync bool) error {
+func (s *Store) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return err
 	}
 	if uint64(len(data)) > chunk.MaxBlocks*chunk.BlockSize {
-		return chunkError(id, ErrInvalid)
+		return chunkError(id, storeapi.ErrInvalid)
 	}
 	p := span{off, uint32(len(data))}
 	if p.length == 0 || p.count() != len(sums) {
-		return chunkError(id, ErrInvalid)
+		return chunkError(id, storeapi.ErrInvalid)
 	}
 	if !a.Summed && !verify(id, p, data, sums) {
-		return chunkError(id, ErrBadSum)
+		return chunkError(id, storeapi.ErrBadSum)
 	}
 	room, err := s.reserve(journal.RoomFor(p.count()))
 	if err != nil {
@@ -111,14 +112,14 @@ var zeros [chunk.BlockSize]byte
 
 // Zero implements Engine. Zeroed blocks get the code Zeros, never Absent, since absent blocks of a
 // clone show the data of its parent.
-func (s *Store) Zero(id chunk.ID, a Access, off, length uint32, sync bool) error {
+func (s *Store) Zero(id chunk.ID, a storeapi.Access, off, length uint32, sync bool) error {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return err
 	}
 	p := span{off, length}
 	if length == 0 {
-		return chunkError(id, ErrInvalid)
+		return chunkError(id, storeapi.ErrInvalid)
 	}
 	room, err := s.reserve(roomForZero)
 	if err != nil {
@@ -168,7 +169,7 @@ func (s *Store) zero(r *replica, l *layer, p span) error {
 // the client tries again.
 func (s *Store) zeroWhole(l *layer, first, n uint32) error {
 	err := s.storeEmpty(l, first, n, chunk.Zeros)
-	if !errors.Is(err, ErrNoSpace) {
+	if !errors.Is(err, storeapi.ErrNoSpace) {
 		return err
 	}
 	err = nil
@@ -198,7 +199,7 @@ func (s *Store) zeroPart(r *replica, l *layer, block, at, n uint32) error {
 // blocksOf verifies codes and their packed data, and returns the range of the blocks.
 func blocksOf(id chunk.ID, off uint32, codes []uint32, data []byte) (span, error) {
 	if off%chunk.BlockSize != 0 || len(codes) == 0 || len(codes) > chunk.MaxBlocks {
-		return span{}, ErrInvalid
+		return span{}, storeapi.ErrInvalid
 	}
 	p := span{off, uint32(len(codes)) * chunk.BlockSize}
 	for i, c := range codes {
@@ -206,15 +207,15 @@ func blocksOf(id chunk.ID, off uint32, codes []uint32, data []byte) (span, error
 			continue
 		}
 		if len(data) < chunk.BlockSize {
-			return span{}, ErrInvalid
+			return span{}, storeapi.ErrInvalid
 		}
 		if !chunk.Verify(id, p.first()+uint32(i), c, data[:chunk.BlockSize]) {
-			return span{}, ErrBadSum
+			return span{}, storeapi.ErrBadSum
 		}
 		data = data[chunk.BlockSize:]
 	}
 	if len(data) != 0 {
-		return span{}, ErrInvalid
+		return span{}, storeapi.ErrInvalid
 	}
 	return p, nil
 }

@@ -5,31 +5,16 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
+	"pstorage/cs/storeapi"
 )
 
-// Part is one write of a batch. WriteBatch sets Err.
-type Part struct {
-	Off  uint32
-	Data []byte
-	Sums []uint32
-	Err  error
-}
-
-// BatchWriter is implemented by engines that can do several writes at once.
-type BatchWriter interface {
-	// WriteBatch does writes of whole blocks, each of which begins where the one before it ends. The
-	// effect is that of calling Write for each in order, without sync. Together they take one write of
-	// the file, which costs much less than several.
-	WriteBatch(id chunk.ID, a Access, batch []Part)
-}
-
-var _ BatchWriter = (*Store)(nil)
+var _ storeapi.BatchWriter = (*Store)(nil)
 
 // batchData has lists of buffers for disk.File.WritevAt, for reuse.
 var batchData = sync.Pool{New: func() any { return new([][]byte) }}
 
 // WriteBatch implements BatchWriter.
-func (s *Store) WriteBatch(id chunk.ID, a Access, batch []Part) {
+func (s *Store) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
 	if s.writeBatch(id, a, batch) {
 		return
 	}
@@ -40,7 +25,7 @@ func (s *Store) WriteBatch(id chunk.ID, a Access, batch []Part) {
 }
 
 // writeBatch does the writes if all of them are admitted. Otherwise it returns false.
-func (s *Store) writeBatch(id chunk.ID, a Access, batch []Part) (admitted bool) {
+func (s *Store) writeBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) (admitted bool) {
 	r, err := s.admit(id, a)
 	if err != nil {
 		return false
@@ -83,7 +68,7 @@ func (s *Store) writeBatch(id chunk.ID, a Access, batch []Part) (admitted bool) 
 
 // batchSpan returns the range of a batch, and the space that it takes in the journal. ok tells
 // whether the parts follow each other, and match their checksums.
-func batchSpan(id chunk.ID, a Access, batch []Part) (all span, room int64, ok bool) {
+func batchSpan(id chunk.ID, a storeapi.Access, batch []storeapi.Part) (all span, room int64, ok bool) {
 	all.off = batch[0].Off
 	for i := range batch {
 		w := &batch[i]
@@ -103,7 +88,7 @@ func batchSpan(id chunk.ID, a Access, batch []Part) (all span, room int64, ok bo
 
 // storeBatch is store for a batch. It stores as many blocks as it can, and returns their number.
 // The caller holds the replica's mu.
-func (s *Store) storeBatch(l *layer, p span, batch []Part) (stored int) {
+func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int) {
 	first, n := p.first(), uint32(p.count())
 	ahead, err := s.allocate(l, first, n)
 	if err != nil {
@@ -119,7 +104,7 @@ func (s *Store) storeBatch(l *layer, p span, batch []Part) (stored int) {
 }
 
 // storeParts writes the data, then the codes, and appends the blocks to the journal.
-func (s *Store) storeParts(l *layer, first, n uint32, batch []Part) (stored int) {
+func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part) (stored int) {
 	if done, err := s.writeParts(l, first, batch); err != nil {
 		var data []byte
 		var sums []uint32
@@ -144,7 +129,7 @@ func (s *Store) storeParts(l *layer, first, n uint32, batch []Part) (stored int)
 	return int(n)
 }
 
-func (s *Store) writeParts(l *layer, first uint32, batch []Part) (done int, err error) {
+func (s *Store) writeParts(l *layer, first uint32, batch []storeapi.Part) (done int, err error) {
 	data := batchData.Get().(*[][]byte)
 	for i := range batch {
 		*data = append(*data, batch[i].Data)

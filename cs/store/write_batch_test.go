@@ -6,14 +6,15 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 // batchOf cuts data into parts of so many blocks.
-func batchOf(id chunk.ID, off uint32, data []byte, blocks func(left int) int) (batch []Part, all []byte) {
+func batchOf(id chunk.ID, off uint32, data []byte, blocks func(left int) int) (batch []storeapi.Part, all []byte) {
 	for rest := data; len(rest) > 0; {
 		n := blocks(len(rest)/bs) * bs
-		batch = append(batch, Part{Off: off, Data: rest[:n], Sums: sumsOf(id, off, rest[:n])})
+		batch = append(batch, storeapi.Part{Off: off, Data: rest[:n], Sums: sumsOf(id, off, rest[:n])})
 		off, rest = off+uint32(n), rest[n:]
 	}
 	return batch, data
@@ -21,7 +22,7 @@ func batchOf(id chunk.ID, off uint32, data []byte, blocks func(left int) int) (b
 
 func oneBlock(int) int { return 1 }
 
-func writeAsBatch(s *Store, id chunk.ID, a Access, off uint32, data []byte) (err error) {
+func writeAsBatch(s *Store, id chunk.ID, a storeapi.Access, off uint32, data []byte) (err error) {
 	batch, _ := batchOf(id, off, data, oneBlock)
 	s.WriteBatch(id, a, batch)
 	for i := range batch {
@@ -36,8 +37,8 @@ func testABatchIsOneWrite(t *testing.T) {
 	s, m := memStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, 2*bs))) // the replica is open
 	var data []int64
-	m.Fails(func(st disk.Step) error {
-		if st.Op == disk.OpWrite && st.Name == s.layerName(idA, 1) && st.Off >= dataAt(0) {
+	m.Fails(func(st disktest.Step) error {
+		if st.Op == disktest.OpWrite && st.Name == s.layerName(idA, 1) && st.Off >= dataAt(0) {
 			data = append(data, st.Off, st.Length)
 		}
 		return nil
@@ -63,15 +64,15 @@ func testInABatchEachWriteHasItsOwnOutcome(t *testing.T) {
 	stale := access
 	stale.Version++
 	for name, c := range map[string]struct {
-		access Access
+		access storeapi.Access
 		off    uint32
-		change func(batch []Part)
+		change func(batch []storeapi.Part)
 		want   [3]error
 	}{
-		"another version":    {stale, 0, nil, [3]error{ErrStaleVersion{Have: 1}, ErrStaleVersion{Have: 1}, ErrStaleVersion{Have: 1}}},
-		"a sum is wrong":     {access, 0, func(batch []Part) { batch[1].Sums[0]++ }, [3]error{nil, ErrBadSum, nil}},
-		"over the end":       {access, (testBlocks - 2) * bs, nil, [3]error{nil, nil, ErrInvalid}},
-		"they do not follow": {access, 0, func(batch []Part) { batch[0], batch[2] = batch[2], batch[0] }, [3]error{}},
+		"another version":    {stale, 0, nil, [3]error{storeapi.ErrStaleVersion{Have: 1}, storeapi.ErrStaleVersion{Have: 1}, storeapi.ErrStaleVersion{Have: 1}}},
+		"a sum is wrong":     {access, 0, func(batch []storeapi.Part) { batch[1].Sums[0]++ }, [3]error{nil, storeapi.ErrBadSum, nil}},
+		"over the end":       {access, (testBlocks - 2) * bs, nil, [3]error{nil, nil, storeapi.ErrInvalid}},
+		"they do not follow": {access, 0, func(batch []storeapi.Part) { batch[0], batch[2] = batch[2], batch[0] }, [3]error{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, _ := memStore(t, idA)
@@ -108,7 +109,7 @@ func TestABatchThatTheDiskTakesInPartIsWrittenOneByOne(t *testing.T) {
 		if batch[i].Err == nil {
 			continue
 		}
-		wantErr(t, batch[i].Err, ErrNoSpace)
+		wantErr(t, batch[i].Err, storeapi.ErrNoSpace)
 		clear(want[i*bs:][:bs])
 		if i < 4 {
 			t.Errorf("write %d had room: %v", i, batch[i].Err)
@@ -137,7 +138,7 @@ func testABatchThatTheDiskTakesInPartHarmsNoBlockThatHadData(t *testing.T) {
 	s.space.budget.Store(3 * bs) // enough for the batch, once
 	s.WriteBatch(idA, access, batch)
 	must(t, batch[0].Err)
-	wantErr(t, batch[1].Err, ErrNoSpace)
+	wantErr(t, batch[1].Err, storeapi.ErrNoSpace)
 	wantBytes(t, s, idA, access, 0, append(data[:2*bs:2*bs], make([]byte, 2*bs)...))
 	must(t, s.Close())
 	_, err := Check(m, "cs", func(p Problem) { t.Errorf("%s", p) })
@@ -152,7 +153,7 @@ func TestABatchWhoseSumsFindNoRoomIsRefused(t *testing.T) {
 
 func testABatchWhoseSumsFindNoRoomIsRefused(t *testing.T) {
 	for room, stored := range map[int64]int{1: 0, 2: 1, 4: 3} {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		created(t, m, "cs")
 		s := opened(t, m, "cs", Options{Reserve: -1})
 		defer s.Close()
@@ -165,7 +166,7 @@ func testABatchWhoseSumsFindNoRoomIsRefused(t *testing.T) {
 			if i < stored {
 				must(t, batch[i].Err)
 			} else {
-				wantErr(t, batch[i].Err, ErrNoSpace)
+				wantErr(t, batch[i].Err, storeapi.ErrNoSpace)
 			}
 		}
 		wantBytes(t, s, idA, access, 0, append(data[:stored*bs:stored*bs], make([]byte, (4-stored)*bs)...))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 // # First writes over a frozen layer
@@ -160,7 +161,7 @@ func (l *layer) punchAbsent(first, n uint32, code func(block uint32) uint32) (so
 			some, err = true, l.f.Punch(off, length)
 		}
 		if err != nil {
-			return some, fmt.Errorf("%w: blocks %d+%d: %w", ErrIO, first, run, err)
+			return some, fmt.Errorf("%w: blocks %d+%d: %w", storeapi.ErrIO, first, run, err)
 		}
 		first += run
 	}

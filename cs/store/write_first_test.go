@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
+	"pstorage/cs/storeapi"
 )
 
 const sector = 512
@@ -78,7 +79,7 @@ func testAnUnflushedLayerBelowTheLastIsNotDamaged(t *testing.T) {
 		c.wantOneOf("a first write above", 4, lower[4*bs:5*bs], above)
 		c.wantOneOf("a write where nothing was", 9, none, fresh)
 		for block := range uint32(10) {
-			_, err := readAll(c.s, idA, Access{Version: c.at.Version, Layer: 2, Frozen: true}, block*bs, bs)
+			_, err := readAll(c.s, idA, storeapi.Access{Version: c.at.Version, Layer: 2, Frozen: true}, block*bs, bs)
 			must(t, err)
 		}
 		must(t, c.s.Close())
@@ -88,9 +89,9 @@ func testAnUnflushedLayerBelowTheLastIsNotDamaged(t *testing.T) {
 // cutOff is a replica with two layers, the lower one flushed, whose machine loses power.
 type cutOff struct {
 	t  *testing.T
-	m  *disk.Mem
+	m  *disktest.Mem
 	s  *Store
-	at Access
+	at storeapi.Access
 
 	under     []byte // the data that absent blocks show
 	unflushed uint32 // as of ClearUnverified
@@ -217,7 +218,7 @@ func testAWriteThatFindsNoSpaceLeavesNothingForTheNext(t *testing.T) {
 		must(t, errors.Join(err, l.f.Sync()))
 		c.flush()
 		limited(t, c.m, c.s, 0)
-		wantErr(t, write(c.s, idA, c.at, 0, pattern(3, 4*bs)), ErrNoSpace)
+		wantErr(t, write(c.s, idA, c.at, 0, pattern(3, 4*bs)), storeapi.ErrNoSpace)
 		c.m.Limit(0)
 		fresh := pattern(4, bs)
 		c.write(0, fresh)
@@ -263,7 +264,7 @@ func testWhatWasUndoneInABaseDoesNotComeBack(t *testing.T) {
 		from, _ := memStore(t, idA)
 		must(t, write(from, idA, access, 0, old))
 		must(t, from.Zero(idA, access, 0, bs, false))
-		must(t, from.BumpVersions(7, 1, []ChunkVersion{{0, 2}}))
+		must(t, from.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 2}}))
 		c := newCutOff(t, seed, old)
 		c.at.Layer = 1
 		c.zero(0)
@@ -297,8 +298,8 @@ func testWhatWasRefusedTakesNoSpaceAndDoesNotComeBack(t *testing.T) {
 		c.at.Layer = 1
 		limited(t, c.m, c.s, 2)
 		_, free, _ := c.m.Space("cs")
-		wantErr(t, write(c.s, idA, c.at, 0, refused), ErrNoSpace)
-		wantErr(t, c.s.WriteAtomic(idA, c.at, 0, sumsOf(idA, 0, refused), refused), ErrNoSpace)
+		wantErr(t, write(c.s, idA, c.at, 0, refused), storeapi.ErrNoSpace)
+		wantErr(t, c.s.WriteAtomic(idA, c.at, 0, sumsOf(idA, 0, refused), refused), storeapi.ErrNoSpace)
 		if _, now, _ := c.m.Space("cs"); now != free {
 			t.Errorf("%d bytes were free, and are %d after writes that were refused", free, now)
 		}

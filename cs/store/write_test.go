@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
 )
 
 func TestWrittenBytesAreRead(t *testing.T) { bothWays(t, testWrittenBytesAreRead) }
@@ -93,7 +94,7 @@ func testUpperLayerHidesTheOneBelow(t *testing.T) {
 	if len(packed) != bs {
 		t.Fatalf("%d bytes of data in the upper layer alone", len(packed))
 	}
-	wantErr(t, write(s, idA, access, 0, part), ErrInvalid) // the lower one is frozen
+	wantErr(t, write(s, idA, access, 0, part), storeapi.ErrInvalid) // the lower one is frozen
 }
 
 func TestAtomicWriteStoresBlocksWithTheirCodes(t *testing.T) {
@@ -125,29 +126,29 @@ func testDamagedOrMalformedWritesAreRefused(t *testing.T) {
 	s, _ := memStore(t, idA)
 	data := pattern(1, 2*bs)
 	sums := sumsOf(idA, 0, data)
-	wantErr(t, s.Write(idA, access, 0, data, []uint32{sums[0], sums[1] + 1}, false), ErrBadSum)
-	wantErr(t, s.Write(idA, access, bs, data, sums, false), ErrBadSum) // misdirected
-	wantErr(t, s.Write(idA, access, 0, data, sums[:1], false), ErrInvalid)
-	wantErr(t, s.Write(idA, access, 0, nil, nil, false), ErrInvalid)
+	wantErr(t, s.Write(idA, access, 0, data, []uint32{sums[0], sums[1] + 1}, false), storeapi.ErrBadSum)
+	wantErr(t, s.Write(idA, access, bs, data, sums, false), storeapi.ErrBadSum) // misdirected
+	wantErr(t, s.Write(idA, access, 0, data, sums[:1], false), storeapi.ErrInvalid)
+	wantErr(t, s.Write(idA, access, 0, nil, nil, false), storeapi.ErrInvalid)
 	end := uint32(testBlocks * bs)
-	wantErr(t, write(s, idA, access, end-bs, data), ErrInvalid)
-	wantErr(t, write(s, idA, access, ^uint32(0)-bs+1, data[:bs]), ErrInvalid)
-	wantErr(t, s.Zero(idA, access, end, bs, false), ErrInvalid)
-	wantErr(t, s.Zero(idA, access, bs, ^uint32(0), false), ErrInvalid)
-	wantErr(t, s.Zero(idA, access, 0, 0, false), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, 1, sums, data), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, 0, sums, data[:bs]), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, 0, sums[:1], data), ErrInvalid)
-	wantErr(t, s.WriteAtomic(idA, access, 0, []uint32{sums[1]}, data[bs:]), ErrBadSum)
+	wantErr(t, write(s, idA, access, end-bs, data), storeapi.ErrInvalid)
+	wantErr(t, write(s, idA, access, ^uint32(0)-bs+1, data[:bs]), storeapi.ErrInvalid)
+	wantErr(t, s.Zero(idA, access, end, bs, false), storeapi.ErrInvalid)
+	wantErr(t, s.Zero(idA, access, bs, ^uint32(0), false), storeapi.ErrInvalid)
+	wantErr(t, s.Zero(idA, access, 0, 0, false), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, 1, sums, data), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, 0, sums, data[:bs]), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, 0, sums[:1], data), storeapi.ErrInvalid)
+	wantErr(t, s.WriteAtomic(idA, access, 0, []uint32{sums[1]}, data[bs:]), storeapi.ErrBadSum)
 	none := access
 	none.Layer = 0
-	wantErr(t, write(s, idA, none, 0, data), ErrInvalid)
+	wantErr(t, write(s, idA, none, 0, data), storeapi.ErrInvalid)
 	_, err := s.Read(idA, access, 512, bs, make([]uint32, 2), nil)
-	wantErr(t, err, ErrInvalid)
+	wantErr(t, err, storeapi.ErrInvalid)
 	_, err = s.Read(idA, access, end, bs, make([]uint32, 2), nil)
-	wantErr(t, err, ErrInvalid)
+	wantErr(t, err, storeapi.ErrInvalid)
 	_, err = s.Read(idA, access, 0, 2*bs, make([]uint32, 1), nil)
-	wantErr(t, err, ErrInvalid)
+	wantErr(t, err, storeapi.ErrInvalid)
 	wantBytes(t, s, idA, access, 0, make([]byte, end))
 }
 
@@ -157,15 +158,15 @@ func TestOnlyTheRightEpochAndVersionAreAdmitted(t *testing.T) {
 
 func testOnlyTheRightEpochAndVersionAreAdmitted(t *testing.T) {
 	s, _ := memStore(t, idA)
-	must(t, s.BumpVersions(7, 1, []ChunkVersion{{0, 5}}))
+	must(t, s.BumpVersions(7, 1, []storeapi.ChunkVersion{{Index: 0, Version: 5}}))
 	_, err := s.Fence(7, 3)
 	must(t, err)
-	good := Access{Epoch: 3, Version: 5, Layer: 1}
+	good := storeapi.Access{Epoch: 3, Version: 5, Layer: 1}
 	data := pattern(1, bs)
 	must(t, write(s, idA, good, 0, data))
-	for name, a := range map[string]Access{"old epoch": {Epoch: 2, Version: 5, Layer: 1, Peer: false},
+	for name, a := range map[string]storeapi.Access{"old epoch": {Epoch: 2, Version: 5, Layer: 1, Peer: false},
 		"new epoch": {Epoch: 4, Version: 5, Layer: 1, Peer: false}, "no epoch": {Epoch: 0, Version: 5, Layer: 1, Peer: false}} {
-		var stale ErrStaleEpoch
+		var stale storeapi.ErrStaleEpoch
 		if err := write(s, idA, a, 0, data); !errors.As(err, &stale) || stale.Have != 3 {
 			t.Errorf("write with %s: %v", name, err)
 		}
@@ -173,9 +174,9 @@ func testOnlyTheRightEpochAndVersionAreAdmitted(t *testing.T) {
 			t.Errorf("read with %s: %v", name, err)
 		}
 	}
-	for name, a := range map[string]Access{"old version": {Epoch: 3, Version: 4, Layer: 1, Peer: false},
+	for name, a := range map[string]storeapi.Access{"old version": {Epoch: 3, Version: 4, Layer: 1, Peer: false},
 		"new version": {Epoch: 3, Version: 6, Layer: 1, Peer: false}, "peer's old version": {Epoch: 0, Version: 4, Layer: 1, Peer: true}} {
-		var stale ErrStaleVersion
+		var stale storeapi.ErrStaleVersion
 		if err := write(s, idA, a, 0, data); !errors.As(err, &stale) || stale.Have != 5 {
 			t.Errorf("write with %s: %v", name, err)
 		}
@@ -183,12 +184,12 @@ func testOnlyTheRightEpochAndVersionAreAdmitted(t *testing.T) {
 			t.Errorf("read with %s: %v", name, err)
 		}
 	}
-	wantBytes(t, s, idA, Access{Version: 5, Layer: 1, Peer: true}, 0, data)
-	wantErr(t, write(s, idB, good, 0, data), ErrNoChunk)
-	wantErr(t, s.Flush(7, 2), ErrStaleEpoch{Have: 3})
-	wantErr(t, s.MarkClean(7, 2, nil), ErrStaleEpoch{Have: 3})
-	wantErr(t, s.BumpVersions(7, 2, nil), ErrStaleEpoch{Have: 3})
+	wantBytes(t, s, idA, storeapi.Access{Version: 5, Layer: 1, Peer: true}, 0, data)
+	wantErr(t, write(s, idB, good, 0, data), storeapi.ErrNoChunk)
+	wantErr(t, s.Flush(7, 2), storeapi.ErrStaleEpoch{Have: 3})
+	wantErr(t, s.MarkClean(7, 2, nil), storeapi.ErrStaleEpoch{Have: 3})
+	wantErr(t, s.BumpVersions(7, 2, nil), storeapi.ErrStaleEpoch{Have: 3})
 	_, err = s.Fence(7, 2)
-	wantErr(t, err, ErrStaleEpoch{Have: 3})
-	wantErr(t, s.BumpVersions(7, 3, []ChunkVersion{{0, 4}}), ErrStaleVersion{Have: 5})
+	wantErr(t, err, storeapi.ErrStaleEpoch{Have: 3})
+	wantErr(t, s.BumpVersions(7, 3, []storeapi.ChunkVersion{{Index: 0, Version: 4}}), storeapi.ErrStaleVersion{Have: 5})
 }

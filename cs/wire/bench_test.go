@@ -12,6 +12,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/wiretest"
 )
 
@@ -33,17 +34,17 @@ func newBenchEngine() *benchEngine {
 
 var benchChunk = chunk.ID{File: 1025, Index: 1}
 
-func (e *benchEngine) Write(id chunk.ID, a store.Access, off uint32, data []byte, sums []uint32, sync bool) error {
+func (e *benchEngine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	for i, s := range sums {
 		if chunk.BlockSum(id, off/chunk.BlockSize+uint32(i), data[:chunk.BlockSize]) != s {
-			return store.ErrBadSum
+			return storeapi.ErrBadSum
 		}
 		data = data[chunk.BlockSize:]
 	}
 	return nil
 }
 
-func (e *benchEngine) ReadNow(reads []store.Read) {
+func (e *benchEngine) ReadNow(reads []storeapi.Read) {
 	for i := range reads {
 		r := &reads[i]
 		for k := range r.Codes {

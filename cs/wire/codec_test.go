@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -24,8 +24,8 @@ func goldenHello() *Hello {
 	return h
 }
 
-func goldenList() []store.ChunkVersion {
-	return []store.ChunkVersion{{Index: 1, Version: 2}, {Index: 0xfffffffe, Version: 1 << 63}}
+func goldenList() []storeapi.ChunkVersion {
+	return []storeapi.ChunkVersion{{Index: 1, Version: 2}, {Index: 0xfffffffe, Version: 1 << 63}}
 }
 
 // TestFormatStaysAsItIs: the format must not change, because older versions of the program use it.
@@ -63,7 +63,7 @@ func TestHelloAndListsComeBackAsTheyWent(t *testing.T) {
 	if err != nil || h != *goldenHello() {
 		t.Errorf("%+v, %v", h, err)
 	}
-	for _, list := range [][]store.ChunkVersion{nil, goldenList()} {
+	for _, list := range [][]storeapi.ChunkVersion{nil, goldenList()} {
 		got, err := DecodeChunkVersions(AppendChunkVersions(nil, list))
 		if err != nil || !slices.Equal(got, list) {
 			t.Errorf("%v, %v", got, err)

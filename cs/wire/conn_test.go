@@ -13,6 +13,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 func TestWhatIsWrittenIsReadBack(t *testing.T) {
@@ -155,17 +156,17 @@ func TestCallsThatDoNotFitTheProtocolAreNotSent(t *testing.T) {
 func TestFenceListsOpenChunksInPieces(t *testing.T) {
 	f := newFixture(t, nil)
 	c := f.dial(Hello{})
-	var want []store.ChunkVersion
+	var want []storeapi.ChunkVersion
 	for i := range uint32(5) {
 		id := chunk.ID{File: testChunk.File, Index: 10 * i}
 		f.prepare(store.Preparation{ID: id, Blocks: 1, Layers: []uint32{2}, Epoch: 3, Version: 1 + uint64(i), State: store.InSync})
 		w := &Call{Op: OpZero, Chunk: id, Layer: 2, Epoch: 3, Version: 1 + uint64(i), Length: 4096}
 		must(t, c, w)
-		want = append(want, store.ChunkVersion{Index: 10 * i, Version: 1 + uint64(i)})
+		want = append(want, storeapi.ChunkVersion{Index: 10 * i, Version: 1 + uint64(i)})
 	}
 	fence := newCall(OpFence, 0, 0)
 	fence.Epoch = 4
-	for from, rest := range map[uint32][]store.ChunkVersion{0: want, 11: want[2:], 41: {}} {
+	for from, rest := range map[uint32][]storeapi.ChunkVersion{0: want, 11: want[2:], 41: {}} {
 		fence.Offset = from
 		got, err := DecodeChunkVersions(must(t, c, fence).Reply)
 		if err != nil || !slices.Equal(got, rest) || fence.Aux0 != 0 {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 // inPlaceMax is the length up to which the connection's goroutine does a read itself.
@@ -145,8 +145,8 @@ func (r *request) fits() bool {
 }
 
 // access returns the part of the request that the engine checks.
-func (r *request) access() store.Access {
-	a := store.Access{Epoch: r.epoch, Version: r.version, Layer: r.layer, Peer: r.flags&FlagPeer != 0, Unverified: r.flags&FlagUnverified != 0,
+func (r *request) access() storeapi.Access {
+	a := storeapi.Access{Epoch: r.epoch, Version: r.version, Layer: r.layer, Peer: r.flags&FlagPeer != 0, Unverified: r.flags&FlagUnverified != 0,
 		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0, Summed: r.data != nil}
 	if r.op == OpReadLayer || r.op == OpTableLayer {
 		a.Epoch, a.Below = 0, uint32(min(r.epoch, uint64(r.layer)))
@@ -195,7 +195,7 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 	return nil
 }
 
-func (w *work) read(sc *serverConn, r *request, a store.Access, rep *reply) (err error) {
+func (w *work) read(sc *serverConn, r *request, a storeapi.Access, rep *reply) (err error) {
 	e, blocks := sc.srv.cfg.Engine, int(r.length/chunk.BlockSize)
 	w.codes = slices.Grow(w.codes[:0], blocks)[:blocks]
 	at := len(w.out)
@@ -218,16 +218,16 @@ func (w *work) read(sc *serverConn, r *request, a store.Access, rep *reply) (err
 	return nil
 }
 
-func (w *work) writeAtomic(e store.Engine, r *request, a store.Access, payload []byte) error {
+func (w *work) writeAtomic(e storeapi.DataPath, r *request, a storeapi.Access, payload []byte) error {
 	w.sums = getSums(w.sums, payload, int(r.sums))
 	data := payload[4*len(w.sums):]
 	if len(data) != chunk.BlockSize*dataBlocks(w.sums) {
-		return store.ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	return e.WriteAtomic(r.chunk, a, r.offset, w.sums, data)
 }
 
-func (w *work) table(e store.Engine, r *request, a store.Access, rep *reply) error {
+func (w *work) table(e storeapi.DataPath, r *request, a storeapi.Access, rep *reply) error {
 	blocks := int(r.length / chunk.BlockSize)
 	w.codes = slices.Grow(w.codes[:0], blocks)[:blocks]
 	if err := e.Table(r.chunk, a, r.offset, r.length, w.codes, r.op == OpTableLayer); err != nil {
@@ -240,13 +240,13 @@ func (w *work) table(e store.Engine, r *request, a store.Access, rep *reply) err
 }
 
 // fence raises the epoch, and appends the open chunks from the index in offset on, as many as fit.
-func (w *work) fence(e store.Engine, r *request, rep *reply) error {
+func (w *work) fence(e storeapi.DataPath, r *request, rep *reply) error {
 	open, err := e.Fence(r.chunk.File, r.epoch)
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(open, func(a, b store.ChunkVersion) int { return cmp.Compare(a.Index, b.Index) })
-	from, _ := slices.BinarySearchFunc(open, r.offset, func(c store.ChunkVersion, i uint32) int { return cmp.Compare(c.Index, i) })
+	slices.SortFunc(open, func(a, b storeapi.ChunkVersion) int { return cmp.Compare(a.Index, b.Index) })
+	from, _ := slices.BinarySearchFunc(open, r.offset, func(c storeapi.ChunkVersion, i uint32) int { return cmp.Compare(c.Index, i) })
 	open = open[from:]
 	list := open[:min(len(open), MaxList)]
 	rep.aux0 = uint64(len(open) - len(list))
@@ -254,10 +254,10 @@ func (w *work) fence(e store.Engine, r *request, rep *reply) error {
 	return nil
 }
 
-func applyList(e store.Engine, r *request, payload []byte) error {
+func applyList(e storeapi.DataPath, r *request, payload []byte) error {
 	list, err := DecodeChunkVersions(payload)
 	if err != nil {
-		return store.ErrInvalid
+		return storeapi.ErrInvalid
 	}
 	if r.op == OpBump {
 		return e.BumpVersions(r.chunk.File, r.epoch, list)

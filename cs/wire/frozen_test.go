@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 func TestFrozenLayersAreReadWithoutTheLease(t *testing.T) {
@@ -67,7 +67,7 @@ func TestWhatIsFrozenIsOnlyRead(t *testing.T) {
 			t.Errorf("%v of a client: %v", own.Op, own.Status)
 		}
 	}
-	if s, _ := statusOf(&store.ChunkError{ID: testChunk, Err: store.ErrNoLayer}); s != NoLayer || s.String() != "no layer" {
+	if s, _ := statusOf(&storeapi.ChunkError{ID: testChunk, Err: storeapi.ErrNoLayer}); s != NoLayer || s.String() != "no layer" {
 		t.Errorf("a layer that is gone: %v", s)
 	}
 }

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 // gathered has consecutive reads of a connection, which the engine does together.
 type gathered struct {
 	requests []request
 	space    int // bytes that their replies may take
-	reads    []store.Read
+	reads    []storeapi.Read
 }
 
 // gather adds a read that the connection's goroutine will try itself.
@@ -59,7 +59,7 @@ func (g *gathered) place(w *work) {
 		r := &g.requests[i]
 		blocks, end := int(r.length/chunk.BlockSize), at+replySpace(r)
 		data := at + ReplySize + 4*blocks
-		g.reads = append(g.reads, store.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset,
+		g.reads = append(g.reads, storeapi.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset,
 			Length: r.length, Codes: codes[:blocks:blocks], Dst: w.out[data:data:end]})
 		at, codes = end, codes[blocks:]
 	}
@@ -71,7 +71,7 @@ func (w *work) answerReads(sc *serverConn, g *gathered) (late []request) {
 	late = g.requests[:0]
 	for i := range g.requests {
 		r, read := g.requests[i], &g.reads[i]
-		if read.Err == store.ErrWouldBlock {
+		if read.Err == storeapi.ErrWouldBlock {
 			late = append(late, r)
 			continue
 		}

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/wiretest"
 )
 
@@ -16,13 +16,13 @@ type partlyCached struct {
 	largest atomic.Int32 // reads that came together
 }
 
-func (e *partlyCached) ReadNow(reads []store.Read) {
+func (e *partlyCached) ReadNow(reads []storeapi.Read) {
 	e.largest.Store(max(e.largest.Load(), int32(len(reads)))) // one connection reads
 	e.Engine.ReadNow(reads)
 	for i := range reads {
 		if r := &reads[i]; e.late[r.Off] {
 			clear(r.Dst[:cap(r.Dst)])
-			r.Err = store.ErrWouldBlock
+			r.Err = storeapi.ErrWouldBlock
 		}
 	}
 }

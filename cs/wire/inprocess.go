@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 // InProcessConn is the in-process transport: a session of a client in the server's own process.
@@ -98,7 +98,7 @@ func readable(call *Call) bool {
 
 // directRead is the scratch memory of readNow.
 type directRead struct {
-	reads []store.Read
+	reads []storeapi.Read
 	from  []int // indices of the calls that they belong to
 }
 
@@ -107,9 +107,9 @@ var directReadPool = sync.Pool{New: func() any { return new(directRead) }}
 func (t *directRead) add(call *Call, i int) {
 	blocks := int(call.Length / chunk.BlockSize)
 	call.Codes = slices.Grow(call.Codes[:0], blocks)[:blocks]
-	t.reads = append(t.reads, store.Read{
+	t.reads = append(t.reads, storeapi.Read{
 		Chunk:  call.Chunk,
-		Access: store.Access{Epoch: call.Epoch, Version: call.Version, Layer: call.Layer, Frozen: call.Flags == FlagFrozen},
+		Access: storeapi.Access{Epoch: call.Epoch, Version: call.Version, Layer: call.Layer, Frozen: call.Flags == FlagFrozen},
 		Off:    call.Offset, Length: call.Length, Codes: call.Codes, Dst: call.Dst[:0],
 	})
 	t.from = append(t.from, i)

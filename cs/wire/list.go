@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 const (
@@ -14,7 +14,7 @@ const (
 )
 
 // AppendChunkVersions encodes a list for Call.Body (OpBump, OpMarkClean); at most MaxList entries.
-func AppendChunkVersions(b []byte, list []store.ChunkVersion) []byte {
+func AppendChunkVersions(b []byte, list []storeapi.ChunkVersion) []byte {
 	start := len(b)
 	for _, c := range list {
 		b = binary.LittleEndian.AppendUint32(b, c.Index)
@@ -24,7 +24,7 @@ func AppendChunkVersions(b []byte, list []store.ChunkVersion) []byte {
 }
 
 // DecodeChunkVersions decodes a list (Call.Reply of OpFence).
-func DecodeChunkVersions(b []byte) ([]store.ChunkVersion, error) {
+func DecodeChunkVersions(b []byte) ([]storeapi.ChunkVersion, error) {
 	n := (len(b) - 4) / chunkVersionSize
 	if len(b) < 4 || len(b) != n*chunkVersionSize+4 || n > MaxList {
 		return nil, fmt.Errorf("%w: list of %d bytes", ErrProtocol, len(b))
@@ -33,10 +33,10 @@ func DecodeChunkVersions(b []byte) ([]store.ChunkVersion, error) {
 	if binary.LittleEndian.Uint32(b[len(body):]) != crc(body) {
 		return nil, fmt.Errorf("%w: list does not verify", ErrProtocol)
 	}
-	list := make([]store.ChunkVersion, n)
+	list := make([]storeapi.ChunkVersion, n)
 	for i := range list {
 		e := body[i*chunkVersionSize:]
-		list[i] = store.ChunkVersion{Index: binary.LittleEndian.Uint32(e), Version: binary.LittleEndian.Uint64(e[4:])}
+		list[i] = storeapi.ChunkVersion{Index: binary.LittleEndian.Uint32(e), Version: binary.LittleEndian.Uint64(e[4:])}
 	}
 	return list, nil
 }

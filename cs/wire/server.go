@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/polling"
 	"pstorage/meta/retry"
 	"pstorage/meta/rules"
@@ -31,7 +31,7 @@ const (
 
 // ServerConfig of a Server.
 type ServerConfig struct {
-	Engine     store.Engine
+	Engine     storeapi.DataPath
 	ClusterID  [16]byte
 	Server     uint32       // the chunk server's number
 	Logger     *slog.Logger // nil: silent
@@ -61,8 +61,8 @@ type readier interface {
 type Server struct {
 	cfg          ServerConfig
 	log          *slog.Logger
-	ready        readier           // nil: the engine does not know, and every write is done in place
-	batchWriter  store.BatchWriter // nil: the engine has no batches
+	ready        readier              // nil: the engine does not know, and every write is done in place
+	batchWriter  storeapi.BatchWriter // nil: the engine has no batches
 	stats        Stats
 	confirmation confirmation
 	sessions     sessions
@@ -94,7 +94,7 @@ func NewServer(cfg ServerConfig) *Server {
 	s := &Server{cfg: cfg, log: cfg.Logger, working: make(chan struct{}, cfg.MaxWorkers), listeners: make(map[net.Listener]struct{}),
 		turningAway: make(chan struct{}, maxTurnedAway), conns: make(map[*serverConn]struct{}), stop: make(chan struct{})}
 	s.ready, _ = cfg.Engine.(readier)
-	s.batchWriter, _ = cfg.Engine.(store.BatchWriter)
+	s.batchWriter, _ = cfg.Engine.(storeapi.BatchWriter)
 	return s
 }
 

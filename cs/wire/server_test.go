@@ -14,6 +14,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 // rawDial opens a session by hand.
@@ -284,11 +285,11 @@ func TestAFlushThatFailsNamesTheChunk(t *testing.T) {
 		err   error
 		named uint64
 	}{
-		{&store.ChunkError{ID: chunk.ID{File: testChunk.File}, Err: store.ErrIO}, 1},
-		{&store.ChunkError{ID: testChunk, Err: store.ErrIO}, uint64(testChunk.Index) + 1},
-		{store.ErrIO, 0},
+		{&storeapi.ChunkError{ID: chunk.ID{File: testChunk.File}, Err: storeapi.ErrIO}, 1},
+		{&storeapi.ChunkError{ID: testChunk, Err: storeapi.ErrIO}, uint64(testChunk.Index) + 1},
+		{storeapi.ErrIO, 0},
 	} {
-		f := newFixture(t, func(cfg *ServerConfig) { cfg.Engine = unflushable{cfg.Engine, c.err} })
+		f := newFixture(t, func(cfg *ServerConfig) { cfg.Engine = unflushable{cfg.Engine.(store.Engine), c.err} })
 		call := newCall(OpFlush, 0, 0)
 		if do(f.dial(Hello{}), call); call.Status != IOError || call.Aux1 != c.named {
 			t.Errorf("%v: %v, %d", c.err, call.Status, call.Aux1)

@@ -3,29 +3,29 @@ package wire
 import (
 	"errors"
 
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 var plainStatus = []struct {
 	err    error
 	status Status
 }{
-	{store.ErrNoChunk, NoChunk},
-	{store.ErrStaleReplica, StaleReplica},
-	{store.ErrUnverified, Unverified},
-	{store.ErrNoLayer, NoLayer},
-	{store.ErrNoSpace, NoSpace},
-	{store.ErrBadSum, BadSum},
-	{store.ErrInvalid, BadRequest},
-	{store.ErrClosed, NotAdmitted},
+	{storeapi.ErrNoChunk, NoChunk},
+	{storeapi.ErrStaleReplica, StaleReplica},
+	{storeapi.ErrUnverified, Unverified},
+	{storeapi.ErrNoLayer, NoLayer},
+	{storeapi.ErrNoSpace, NoSpace},
+	{storeapi.ErrBadSum, BadSum},
+	{storeapi.ErrInvalid, BadRequest},
+	{storeapi.ErrClosed, NotAdmitted},
 	{errUnconfirmed, NotAdmitted},
-	{store.ErrIO, IOError},
+	{storeapi.ErrIO, IOError},
 }
 
 // failedChunk returns one more than the index of the chunk that an error is about; 0: it is not
 // about a single chunk.
 func failedChunk(err error) uint64 {
-	var one *store.ChunkError
+	var one *storeapi.ChunkError
 	if !errors.As(err, &one) {
 		return 0
 	}
@@ -34,11 +34,11 @@ func failedChunk(err error) uint64 {
 
 // statusOf translates an engine's error into a status. Unknown errors become IOError.
 func statusOf(err error) (s Status, aux0 uint64) {
-	var epoch store.ErrStaleEpoch
-	var version store.ErrStaleVersion
-	var corrupt store.ErrCorrupt
-	var lost store.ErrLost
-	var merged store.ErrMerged
+	var epoch storeapi.ErrStaleEpoch
+	var version storeapi.ErrStaleVersion
+	var corrupt storeapi.ErrCorrupt
+	var lost storeapi.ErrLost
+	var merged storeapi.ErrMerged
 	switch {
 	case errors.As(err, &epoch):
 		return StaleEpoch, epoch.Have

@@ -119,7 +119,9 @@
 // queue.mu and outbox.mu come before Conn.mu and before serverConn.mu. sessions.mu is taken alone.
 package wire
 
-import "errors"
+import (
+	"errors"
+)
 
 const (
 	// Version of the protocol, exchanged in Hello; part of the format.
@@ -221,7 +223,7 @@ const (
 //
 //   - StaleEpoch, StaleVersion: what the server has.
 //   - Corrupt, Lost: the block number.
-//   - NoLayer, to chunk servers: the layer that this one is a part of now (store.ErrMerged).
+//   - NoLayer, to chunk servers: the layer that this one is a part of now (storeapi.ErrMerged).
 //   - An OpFlush that has failed, in aux1: one more than the index of a chunk whose replica is the
 //     reason; 0: it may be any.
 type Status uint8

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 type writeBatch struct {
 	list  []batchedWrite
 	bytes uint32
-	parts []store.Part
+	parts []storeapi.Part
 	sums  []uint32
 }
 
@@ -86,7 +86,7 @@ func (b *writeBatch) executeTogether(sc *serverConn, standsFor int) {
 		if data == nil {
 			data = w.payload[4*int(w.req.sums):]
 		}
-		b.parts = append(b.parts, store.Part{Off: w.req.offset, Data: data, Sums: b.sums[at:]})
+		b.parts = append(b.parts, storeapi.Part{Off: w.req.offset, Data: data, Sums: b.sums[at:]})
 	}
 	first := &b.list[0].req
 	sc.srv.batchWriter.WriteBatch(first.chunk, first.access(), b.parts)

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/handoff"
 )
 
@@ -18,7 +19,7 @@ type countingEngine struct {
 	batches []int
 }
 
-func (e *countingEngine) WriteBatch(id chunk.ID, a store.Access, batch []store.Part) {
+func (e *countingEngine) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
 	e.batches = append(e.batches, len(batch))
 	for i := range batch {
 		w := &batch[i]
@@ -87,7 +88,7 @@ func TestWritesThatFollowEachOtherAreDoneAtOnce(t *testing.T) {
 	for _, network := range []string{"in-process", "pipe"} {
 		t.Run(network, func(t *testing.T) {
 			e := &countingEngine{}
-			f := newFixture(t, func(cfg *ServerConfig) { e.Engine, cfg.Engine = cfg.Engine, e })
+			f := newFixture(t, func(cfg *ServerConfig) { e.Engine, cfg.Engine = cfg.Engine.(store.Engine), e })
 			calls, batches := followers(network == "in-process")
 			if network == "in-process" {
 				n := f.inProcess(Hello{})

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/handoff"
 )
 
@@ -19,7 +20,7 @@ type clogged struct {
 	gate  chan struct{}
 }
 
-func (c *clogged) Write(id chunk.ID, a store.Access, off uint32, data []byte, sums []uint32, sync bool) error {
+func (c *clogged) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	c.begun <- struct{}{}
 	<-c.gate
 	return c.Engine.Write(id, a, off, data, sums, sync)
@@ -29,7 +30,7 @@ func (c *clogged) free() { close(c.gate) }
 
 func newClogged(t *testing.T) (*fixture, *clogged) {
 	c := &clogged{begun: make(chan struct{}, 1000), gate: make(chan struct{})}
-	return newFixture(t, func(cfg *ServerConfig) { c.Engine, cfg.Engine = cfg.Engine, c }), c
+	return newFixture(t, func(cfg *ServerConfig) { c.Engine, cfg.Engine = cfg.Engine.(store.Engine), c }), c
 }
 
 func TestInProcessWritesNeedNoFrames(t *testing.T) {
@@ -114,7 +115,7 @@ type slowBlock struct {
 	gate chan struct{}
 }
 
-func (s *slowBlock) Write(id chunk.ID, a store.Access, off uint32, data []byte, sums []uint32, sync bool) error {
+func (s *slowBlock) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	if off == 0 {
 		<-s.gate
 	}
@@ -124,7 +125,7 @@ func (s *slowBlock) Write(id chunk.ID, a store.Access, off uint32, data []byte, 
 // TestAnInProcessWriteThatWaitsHoldsUpNoOther: the writes may be of different volumes.
 func TestAnInProcessWriteThatWaitsHoldsUpNoOther(t *testing.T) {
 	engine := &slowBlock{gate: make(chan struct{})}
-	f := newFixture(t, func(cfg *ServerConfig) { engine.Engine, cfg.Engine = cfg.Engine, engine })
+	f := newFixture(t, func(cfg *ServerConfig) { engine.Engine, cfg.Engine = cfg.Engine.(store.Engine), engine })
 	n := f.inProcess(Hello{})
 	waits, back := make(collector, 1), make(collector, 1)
 	slow := writeCall(0, random(1, queueLeast))

@@ -28,10 +28,12 @@ var allowed = map[string][]string{
 	"meta/retry":            nil,
 	"meta/smallfile":        nil,
 	"cs/wire/handoff":       nil,
-	"cs/wire":               {"cs/chunk", "cs/store", "meta/rules", "cs/wire/polling", "cs/wire/handoff"},
+	"cs/wire":               {"cs/chunk", "cs/storeapi", "meta/rules", "cs/wire/polling", "cs/wire/handoff"},
 	"cs/wire/access":        {"cs/wire", "meta/metapb", "meta/trust"},
 	"cs/journal":            {"cs/chunk", "cs/disk"},
-	"cs/store":              {"cs/chunk", "cs/disk", "cs/journal", "meta/rules"},
+	"cs/storeapi":           {"cs/chunk"},
+	"cs/wire/wiretest":      {"cs/chunk", "cs/store", "cs/storeapi", "cs/wire"},
+	"cs/store":              {"cs/storeapi", "cs/chunk", "cs/disk", "cs/journal", "meta/rules"},
 	"meta/activity":         {"meta/metapb"},
 	"cs":                    {"meta/activity", "meta/metapb", "meta/client", "meta/discovery", "meta/position", "meta/rules", "meta/trust"},
 	"meta/rules":            nil,
@@ -49,7 +51,7 @@ var allowed = map[string][]string{
 	"meta":                  nil,
 	"blockstore/block":      {"cs/wire/handoff"},
 	"blockstore/cache":      {"blockstore/block", "cs/disk", "meta/rules"},
-	"blockstore":            {"cs/wire", "cs/chunk", "cs/store", "meta/activity", "meta/metapb", "meta/requestid", "meta/rules", "meta/trust"},
+	"blockstore":            {"cs/wire", "cs/chunk", "cs/storeapi", "meta/activity", "meta/metapb", "meta/requestid", "meta/rules", "meta/trust"},
 	"backup/stream":         nil,
 	"backup":                {"blockstore/block"},
 	"target/scsi":           {"blockstore/block"},
@@ -79,7 +81,14 @@ var allowed = map[string][]string{
 var allMayUse = []string{"meta/lockfile", "meta/retry", "meta/smallfile"}
 
 // testsMayUse lists what tests of every part may import as well.
-var testsMayUse = []string{"itest", "blockstore/blocktest", "blockstore/block", "backup"}
+var testsMayUse = []string{"cs/disk/disktest", "cs/store", "itest", "blockstore/blocktest", "blockstore/block", "backup"}
+
+// forbidden lists what a part of the code must not link, not even through other packages.
+var forbidden = map[string][]string{
+	"admin":      {module + "/cli", "github.com/spf13/cobra"},
+	"backup":     {module + "/cs/store", "go.etcd.io/bbolt"},
+	"blockstore": {module + "/cs/store", "go.etcd.io/bbolt"},
+}
 
 // floors lists the parts of the code from the bottom up. If a part uses lower ones through an
 // interface, its tests may use the real ones.
@@ -99,13 +108,14 @@ func below(from string) []string {
 type Package struct {
 	ImportPath   string
 	Imports      []string
+	Deps         []string // direct and indirect imports
 	TestImports  []string
 	XTestImports []string
 }
 
 // Packages returns the module's packages. dir is the module's folder.
 func Packages(dir string) ([]Package, error) {
-	list := exec.Command("go", "list", "-e", "-json=ImportPath,Imports,TestImports,XTestImports", "./...")
+	list := exec.Command("go", "list", "-e", "-json=ImportPath,Imports,Deps,TestImports,XTestImports", "./...")
 	list.Dir = dir
 	text, err := list.Output()
 	if err != nil {
@@ -141,6 +151,28 @@ func Upward(packages []Package) (wrong []string) {
 	}
 	sort.Strings(wrong)
 	return wrong
+}
+
+// Linked returns a sentence for each forbidden dependency, and for each test package that the
+// program links, sorted.
+func Linked(packages []Package) (wrong []string) {
+	for _, p := range packages {
+		from := strings.TrimPrefix(p.ImportPath, module+"/")
+		part, _, _ := strings.Cut(from, "/")
+		for _, dep := range p.Deps {
+			banned := slices.ContainsFunc(forbidden[part], func(prefix string) bool { return within(dep, prefix) })
+			if banned && !isTestPackage(p.ImportPath) || from == module && isTestPackage(dep) {
+				wrong = append(wrong, fmt.Sprintf("%s must not link %s", from, dep))
+			}
+		}
+	}
+	sort.Strings(wrong)
+	return wrong
+}
+
+// isTestPackage reports whether a package of the module is in a directory like itest or disktest.
+func isTestPackage(path string) bool {
+	return within(path, module) && strings.Contains(path+"/", "test/")
 }
 
 func mayImport(from, imported string, besides []string) bool {

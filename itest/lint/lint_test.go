@@ -14,7 +14,7 @@ func TestImportsRunDownwards(t *testing.T) {
 	if len(packages) == 0 {
 		t.Fatal("no packages found")
 	}
-	for _, sentence := range Upward(packages) {
+	for _, sentence := range append(Upward(packages), Linked(packages)...) {
 		t.Error(sentence)
 	}
 }
@@ -27,6 +27,17 @@ func TestAnUpwardImportIsSeen(t *testing.T) {
 		{ImportPath: "pstorage/cs/wire", Imports: []string{"pstorage/cs/wirelike"}},
 	})
 	if len(wrong) != 4 {
+		t.Errorf("found %d: %q; want one per package", len(wrong), wrong)
+	}
+}
+
+func TestAForbiddenDependencyIsSeen(t *testing.T) {
+	wrong := Linked([]Package{
+		{ImportPath: "pstorage/blockstore/files", Deps: []string{"pstorage/cs/storeapi", "go.etcd.io/bbolt/errors"}},
+		{ImportPath: "pstorage/admin", Deps: []string{"pstorage/cli/print", "pstorage/meta/client"}},
+		{ImportPath: "pstorage", Deps: []string{"pstorage/cs/disk/disktest", "pstorage/cs/store", "net/http/httptest"}},
+	})
+	if len(wrong) != 3 {
 		t.Errorf("found %d: %q; want one per package", len(wrong), wrong)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"pstorage/cs"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
 	"pstorage/cs/wire"
 	"pstorage/meta/client"
@@ -29,7 +30,7 @@ type chunkServer struct {
 	id      uint32
 	dir     string // for identity and lock; the store is on the disk
 	address string // the address for clients; empty: where it listens
-	disk    *disk.Mem
+	disk    *disktest.Mem
 	slow    slowness
 	flushes slowness
 	server  *cs.Server // nil while it does not run
@@ -76,7 +77,7 @@ func (s *Sim) createChunkServer(n int) (*chunkServer, error) {
 // create creates a chunk server on a new disk of the machine.
 func (c *chunkServer) create() error {
 	s := c.s
-	c.disk = disk.NewMem(s.options.Seed*100 + uint64(c.disks*chunkServers+c.number))
+	c.disk = disktest.NewMem(s.options.Seed*100 + uint64(c.disks*chunkServers+c.number))
 	c.dir = filepath.Join(s.dir, fmt.Sprintf("%s-%d", c.name, c.disks))
 	c.disks++
 	c.disk.Limit(s.options.diskSize())
@@ -119,7 +120,8 @@ func (c *chunkServer) start() (err error) {
 		return err
 	}
 	c.server, err = cs.Start(context.Background(), cs.Config{Dir: c.dir, Meta: c.meta, Disk: c.disk, Listener: l, Advertise: c.address,
-		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return c.s.net.dial(ctx, c.name, addr) }, Wrap: c.wrap, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
+		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return c.s.net.dial(ctx, c.name, addr) },
+		Wrap: c.wrap, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
 	c.s.trace.logf(c.name, "starts: %v", err)
 	return err
 }

@@ -16,7 +16,7 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/cache"
 	"pstorage/blockstore/files"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/wire"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
@@ -47,7 +47,7 @@ type clientHost struct {
 	number      int
 	incarnation uint64
 	rand        *rand.Rand
-	ssd         *disk.Mem     // for its read cache; nil: none
+	ssd         *disktest.Mem // for its read cache; nil: none
 	turn        chan struct{} // held to start or end a process that several users share
 
 	losesReplies atomic.Int32 // faults that lose the replies to its mount

@@ -2,7 +2,7 @@ package sim
 
 import (
 	"pstorage/blockstore/block"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/fsm"
 )
 
@@ -17,8 +17,9 @@ func (s *Sim) traceSums(first int64) {
 			}
 			for _, layer := range s.layers(r.ID.File) {
 				var code [1]uint32
-				err := c.store.Table(r.ID, store.Access{Version: r.Version, Layer: layer, Frozen: true}, offset, block.Size, code[:], false)
-				s.trace.logf(c.name, "has of chunk %v, %v, version %d, seen from layer %d: %08x, %v", fsm.ChunkKey{File: r.ID.File, Index: index}, r.State, r.Version, layer, code[0], err)
+				err := c.store.Table(r.ID, storeapi.Access{Version: r.Version, Layer: layer, Frozen: true}, offset, block.Size, code[:], false)
+				s.trace.logf(c.name, "has of chunk %v, %v, version %d, seen from layer %d: %08x, %v",
+					fsm.ChunkKey{File: r.ID.File, Index: index}, r.State, r.Version, layer, code[0], err)
 			}
 		}
 	}

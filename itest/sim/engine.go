@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 // slowness is the longest delay of a disk operation.
@@ -34,38 +35,38 @@ func (e *slowEngine) Ready(id chunk.ID, layer uint32) bool {
 	return e.slow.most.Load() == 0 && e.Store.Ready(id, layer)
 }
 
-func (e *slowEngine) Write(id chunk.ID, a store.Access, off uint32, data []byte, sums []uint32, sync bool) error {
+func (e *slowEngine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	e.slow.wait()
 	return e.Store.Write(id, a, off, data, sums, sync)
 }
 
-func (e *slowEngine) WriteBatch(id chunk.ID, a store.Access, batch []store.Part) {
+func (e *slowEngine) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
 	e.slow.wait()
 	e.Store.WriteBatch(id, a, batch)
 }
 
-func (e *slowEngine) WriteAtomic(id chunk.ID, a store.Access, off uint32, codes []uint32, data []byte) error {
+func (e *slowEngine) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) error {
 	e.slow.wait()
 	return e.Store.WriteAtomic(id, a, off, codes, data)
 }
 
-func (e *slowEngine) Zero(id chunk.ID, a store.Access, off, length uint32, sync bool) error {
+func (e *slowEngine) Zero(id chunk.ID, a storeapi.Access, off, length uint32, sync bool) error {
 	e.slow.wait()
 	return e.Store.Zero(id, a, off, length, sync)
 }
 
-func (e *slowEngine) Read(id chunk.ID, a store.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
+func (e *slowEngine) Read(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
 	e.slow.wait()
 	return e.Store.Read(id, a, off, length, codes, dst)
 }
 
-func (e *slowEngine) ReadNow(reads []store.Read) {
+func (e *slowEngine) ReadNow(reads []storeapi.Read) {
 	if e.slow.most.Load() == 0 {
 		e.Store.ReadNow(reads)
 		return
 	}
 	for i := range reads {
-		reads[i].Err = store.ErrWouldBlock
+		reads[i].Err = storeapi.ErrWouldBlock
 	}
 }
 
@@ -75,7 +76,7 @@ func (e *slowEngine) Flush(file, epoch uint64) error {
 	return e.Store.Flush(file, epoch)
 }
 
-func (e *slowEngine) Fence(file, epoch uint64) ([]store.ChunkVersion, error) {
+func (e *slowEngine) Fence(file, epoch uint64) ([]storeapi.ChunkVersion, error) {
 	e.slow.wait()
 	return e.Store.Fence(file, epoch)
 }

@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/meta/fsm"
 )
 
@@ -88,9 +89,9 @@ var DiskFaults = slices.Concat(FullFaults, []Fault{
 		within(r, time.Second, longOutage)
 		c.slow.set(0)
 	})},
-	{"syncs fail", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.failing(r, c, disk.OpSync) })},
-	{"writes fail", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.failing(r, c, disk.OpWrite) })},
-	{"reads fail", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.failing(r, c, disk.OpRead) })},
+	{"syncs fail", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.failing(r, c, disktest.OpSync) })},
+	{"writes fail", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.failing(r, c, disktest.OpWrite) })},
+	{"reads fail", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.failing(r, c, disktest.OpRead) })},
 	{"a block rots", aServer(func(s *Sim, r *rand.Rand, c *chunkServer) { s.rot(r, c) })},
 	{"a block of a last good replica rots", func(s *Sim, r *rand.Rand) { s.rotLast(r) }},
 })
@@ -218,10 +219,10 @@ func (s *Sim) late(r *rand.Rand, name string) {
 }
 
 // failing makes a disk operation fail for a while, on chunks that have another good replica.
-func (s *Sim) failing(r *rand.Rand, c *chunkServer, op disk.Op) {
+func (s *Sim) failing(r *rand.Rand, c *chunkServer, op disktest.Op) {
 	s.diskFaults.Store(true)
 	oneIn, chance := 1+r.IntN(4), rand.New(rand.NewPCG(r.Uint64(), 1))
-	c.disk.Fails(func(step disk.Step) error {
+	c.disk.Fails(func(step disktest.Step) error {
 		if step.Op == op && chance.IntN(oneIn) == 0 {
 			if k, is := chunkOf(step.Name); is && s.mayDamage(c.id, k, 1) {
 				return disk.ErrIO

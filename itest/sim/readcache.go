@@ -6,7 +6,7 @@ import (
 	"io/fs"
 
 	"pstorage/blockstore/cache"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 const cacheFile = "read-cache"
@@ -29,11 +29,11 @@ func (c *clientHost) openCache() (*cache.Cache, error) {
 }
 
 // newSSD returns the SSD of a client's machine, if the run has read caches.
-func (s *Sim) newSSD(host int) *disk.Mem {
+func (s *Sim) newSSD(host int) *disktest.Mem {
 	if !s.options.Caches {
 		return nil
 	}
-	return disk.NewMem(s.options.Seed + uint64(host))
+	return disktest.NewMem(s.options.Seed + uint64(host))
 }
 
 // readsInARow returns how often a process reads the same range. Most processes are too short-lived

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 // TestCachesNeverShowAnOldBlock has hosts with read caches take volumes from each other and write
@@ -32,7 +32,7 @@ func TestCachesNeverShowAnOldBlock(t *testing.T) {
 }
 
 // openCached starts a client process with a read cache on an SSD, and opens a volume.
-func (s *stage) openCached(v *volume, ssd *disk.Mem) *actor {
+func (s *stage) openCached(v *volume, ssd *disktest.Mem) *actor {
 	host := s.newClientHost(len(s.actors) + 1)
 	host.ssd = ssd
 	return s.openOn(host, v)
@@ -40,14 +40,14 @@ func (s *stage) openCached(v *volume, ssd *disk.Mem) *actor {
 
 // cachedAndWritten: a holder writes blocks that it has in its cache.
 func cachedAndWritten(s *stage) {
-	a := s.openCached(s.volumes[0], disk.NewMem(1))
+	a := s.openCached(s.volumes[0], disktest.NewMem(1))
 	a.does(a.writes(0, few...), a.reads(0, few...), a.reads(0, few...), a.writes(0, few...), a.reads(0, few...))
 	a.closes()
 }
 
 // cachedAndWrittenElsewhere: another host writes while a cache is closed.
 func cachedAndWrittenElsewhere(s *stage) {
-	v, ssd := s.volumes[0], disk.NewMem(1)
+	v, ssd := s.volumes[0], disktest.NewMem(1)
 	a := s.openCached(v, ssd)
 	a.does(a.writes(0, few...), a.reads(0, few...), a.reads(0, few...))
 	a.closes()
@@ -63,7 +63,7 @@ func cachedAndWrittenElsewhere(s *stage) {
 // host takes the volume and writes.
 func cachedAndCutOff(s *stage) {
 	v := s.volumes[0]
-	a := s.openCached(v, disk.NewMem(1))
+	a := s.openCached(v, disktest.NewMem(1))
 	a.does(a.writes(0, few...), a.reads(0, few...), a.reads(0, few...))
 	s.part(a.p.host.name, s.metaNames(), true)
 	b := s.open(v, nil)

@@ -3,7 +3,7 @@ package sim
 import (
 	"os"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 // A machine can be set back to a snapshot that includes its memory. A running process cannot be
@@ -15,7 +15,7 @@ import (
 func (c *chunkServer) snapshot() (*chunkServer, error) {
 	c.s.net.freeze(c.name, true)
 	now := &chunkServer{s: c.s, name: c.name + "-since", number: c.number, id: c.id, dir: c.dir, address: c.name + dataPort,
-		disk: disk.NewMem(c.s.options.Seed*100 + uint64(c.number))}
+		disk: disktest.NewMem(c.s.options.Seed*100 + uint64(c.number))}
 	now.disk.SetBack(c.disk.Image())
 	c.s.net.stand(now.name, c.name)
 	if err := os.Rename(c.dir, c.dir+"-kept"); err != nil { // the process has it open, and locked

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pstorage/blockstore"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
 )
 
@@ -194,7 +194,7 @@ func failedSync(s *stage) {
 	c := s.members(v, 0)[0]
 	a.does(a.writes(0, few...))
 	s.diskFaults.Store(true)
-	s.failOnce(c, disk.OpSync)
+	s.failOnce(c, disktest.OpSync)
 	a.does(a.flush)
 	a.closes()
 	s.kill(c, true)
@@ -212,7 +212,7 @@ func lastSync(s *stage) {
 	a.does(a.writes(0, few...))
 	s.until("one replica is left", func() bool { return len(s.record(v, 0).Insync) == 1 })
 	s.diskFaults.Store(true)
-	s.failOnce(m[0], disk.OpSync)
+	s.failOnce(m[0], disktest.OpSync)
 	a.starts(a.flush)
 	s.until("it has failed", func() bool { return !s.serves(m[0], v) })
 	s.until("it serves again", func() bool { return s.serves(m[0], v) })

@@ -18,7 +18,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/chunk"
-	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -261,7 +261,7 @@ func (s *Sim) compareLayers(k fsm.ChunkKey, rec fsm.Chunk) {
 				continue
 			}
 			codes := make([]uint32, chunkSize/block.Size)
-			a := store.Access{Version: rec.Version, Layer: layer, Frozen: true}
+			a := storeapi.Access{Version: rec.Version, Layer: layer, Frozen: true}
 			if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, false); err != nil {
 				s.wrong("layer %d of chunk %v on %s: %v", layer, k, c.name, err)
 			} else if first == nil {
@@ -312,7 +312,7 @@ func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) string {
 	most := empty // the last layer of a switched volume's file, on replicas created later
 	for _, layer := range s.layers(k.File) {
 		codes := make([]uint32, chunkSize/block.Size)
-		a := store.Access{Version: rec.Version, Layer: layer, Below: gone.Below(layer), Frozen: true}
+		a := storeapi.Access{Version: rec.Version, Layer: layer, Below: gone.Below(layer), Frozen: true}
 		if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, true); err != nil {
 			return err.Error()
 		}

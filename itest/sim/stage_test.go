@@ -11,6 +11,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/store"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
@@ -223,9 +224,9 @@ func (s *stage) newLeader() {
 }
 
 // failOnce makes the next such operation on a server's chunk files fail.
-func (s *stage) failOnce(c *chunkServer, op disk.Op) {
+func (s *stage) failOnce(c *chunkServer, op disktest.Op) {
 	var failed atomic.Bool
-	c.disk.Fails(func(step disk.Step) error {
+	c.disk.Fails(func(step disktest.Step) error {
 		if _, is := chunkOf(step.Name); is && step.Op == op && !failed.Swap(true) {
 			return disk.ErrIO
 		}

@@ -13,6 +13,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/meta"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -312,7 +313,7 @@ func chunkID(k fsm.ChunkKey) chunk.ID { return chunk.ID{File: k.File, Index: k.I
 // codes returns the checksums of a replica's blocks, after it has verified the data.
 func (c *chunkServer) codes(k fsm.ChunkKey, version uint64, room []byte) ([]uint32, error) {
 	id, codes := chunkID(k), make([]uint32, chunkSize/block.Size)
-	data, err := c.store.Read(id, store.Access{Version: version, Layer: 1 << 30, Peer: true}, 0, chunkSize, codes, room)
+	data, err := c.store.Read(id, storeapi.Access{Version: version, Layer: 1 << 30, Peer: true}, 0, chunkSize, codes, room)
 	if err != nil {
 		return nil, err
 	}

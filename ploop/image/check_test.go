@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/blocktest"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/ploop/imagetest"
 )
 
@@ -33,7 +33,7 @@ func TestRepairMendsWhatCheckFinds(t *testing.T) {
 		{"Cut", "behind the end of the file", func(l *layer) { l.file.Truncate(clusters * MinCluster) }, true, clusters - 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := disk.NewMem(1)
+			m := disktest.NewMem(1)
 			create(t, m, "a", Geometry{Version: 2, Size: clusters * MinCluster, Cluster: MinCluster})
 			d := open(t, m, Options{}, "a")
 			for n := range int64(clusters) {
@@ -90,7 +90,7 @@ func TestHostileImagesAreRefusedQuickly(t *testing.T) {
 		"Type":            func(b []byte) { b[16] = 3 },
 		"Magic":           func(b []byte) { b[0] = 'w' },
 	} {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		create(t, m, "a", Geometry{Version: 2, Size: 8 * MinCluster, Cluster: MinCluster})
 		f := openFiles(t, m, "a")[0]
 		b := make([]byte, headerSize)
@@ -105,7 +105,7 @@ func TestHostileImagesAreRefusedQuickly(t *testing.T) {
 
 func TestMergedLayersReadAsBefore(t *testing.T) {
 	for _, raw := range []bool{false, true} {
-		m, rnd := disk.NewMem(1), rand.New(rand.NewPCG(1, 1))
+		m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(1, 1))
 		const size = 50 * MinCluster
 		o := Options{}
 		if raw {
@@ -138,7 +138,7 @@ func TestMergedLayersReadAsBefore(t *testing.T) {
 	}
 }
 
-func merge(t *testing.T, m *disk.Mem, o Options, lower, upper string, lowest bool) {
+func merge(t *testing.T, m *disktest.Mem, o Options, lower, upper string, lowest bool) {
 	t.Helper()
 	d := open(t, m, o, lower)
 	if err := d.Merge(open(t, m, Options{ReadOnly: true}, upper), lowest); err != nil {

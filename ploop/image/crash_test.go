@@ -9,6 +9,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/ploop/imagetest"
 )
 
@@ -25,7 +26,7 @@ func TestCrashesLoseOnlyWhatWasNotFlushed(t *testing.T) {
 
 func crashes(t *testing.T, seed uint64) {
 	const size = 24 * MinCluster
-	m, rnd := disk.NewMem(seed), rand.New(rand.NewPCG(seed, 2))
+	m, rnd := disktest.NewMem(seed), rand.New(rand.NewPCG(seed, 2))
 	model := imagetest.New(size)
 	names := []string{"base", "top"}[:1+seed%2]
 	for _, name := range names {
@@ -54,7 +55,7 @@ func crashes(t *testing.T, seed uint64) {
 }
 
 // work changes the disk until something fails.
-func work(t *testing.T, rnd *rand.Rand, m *disk.Mem, model *imagetest.Disk, names []string) {
+func work(t *testing.T, rnd *rand.Rand, m *disktest.Mem, model *imagetest.Disk, names []string) {
 	var files []File
 	for _, name := range names {
 		f, err := m.Open(name)
@@ -83,7 +84,7 @@ func work(t *testing.T, rnd *rand.Rand, m *disk.Mem, model *imagetest.Disk, name
 }
 
 // whole checks the image that a crash has left.
-func whole(t *testing.T, m *disk.Mem, name string) {
+func whole(t *testing.T, m *disktest.Mem, name string) {
 	t.Helper()
 	report, err := Check(openFiles(t, m, name)[0])
 	if err != nil {
@@ -95,12 +96,12 @@ func whole(t *testing.T, m *disk.Mem, name string) {
 }
 
 func TestNothingIsTrustedAfterAFailedSync(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	create(t, m, "a", Geometry{Version: 2, Size: 1 << 20, Cluster: testCluster})
 	d := open(t, m, Options{}, "a")
 	blocktest.Must(t, d, blocktest.Write(0, blocktest.Bytes(1, 4096)))
-	m.Fails(func(s disk.Step) error {
-		if s.Op == disk.OpSync {
+	m.Fails(func(s disktest.Step) error {
+		if s.Op == disktest.OpSync {
 			return disk.ErrIO
 		}
 		return nil

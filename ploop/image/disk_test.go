@@ -7,14 +7,14 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/ploop/imagetest"
 )
 
 const testCluster = 32 << 10
 
 // newFile creates an empty file.
-func newFile(t testing.TB, m *disk.Mem, name string) File {
+func newFile(t testing.TB, m *disktest.Mem, name string) File {
 	t.Helper()
 	f, err := m.Create(name)
 	if err == nil {
@@ -26,7 +26,7 @@ func newFile(t testing.TB, m *disk.Mem, name string) File {
 	return imagetest.File{File: f}
 }
 
-func openFiles(t testing.TB, m *disk.Mem, names ...string) (files []File) {
+func openFiles(t testing.TB, m *disktest.Mem, names ...string) (files []File) {
 	t.Helper()
 	for _, name := range names {
 		f, err := m.Open(name)
@@ -38,7 +38,7 @@ func openFiles(t testing.TB, m *disk.Mem, names ...string) (files []File) {
 	return files
 }
 
-func create(t testing.TB, m *disk.Mem, name string, g Geometry) {
+func create(t testing.TB, m *disktest.Mem, name string, g Geometry) {
 	t.Helper()
 	f := newFile(t, m, name)
 	if err := Create(f, g); err != nil {
@@ -47,7 +47,7 @@ func create(t testing.TB, m *disk.Mem, name string, g Geometry) {
 	f.Close()
 }
 
-func open(t testing.TB, m *disk.Mem, o Options, names ...string) *Disk {
+func open(t testing.TB, m *disktest.Mem, o Options, names ...string) *Disk {
 	t.Helper()
 	d, err := Open(openFiles(t, m, names...), o)
 	if err != nil {
@@ -57,7 +57,7 @@ func open(t testing.TB, m *disk.Mem, o Options, names ...string) *Disk {
 }
 
 // sized is an image whose size is no multiple of a cluster, as others write them.
-func sized(t testing.TB, m *disk.Mem, name string, size int64) {
+func sized(t testing.TB, m *disktest.Mem, name string, size int64) {
 	t.Helper()
 	f := openFiles(t, m, name)[0]
 	l, err := openLayer(f)
@@ -73,7 +73,7 @@ func sized(t testing.TB, m *disk.Mem, name string, size int64) {
 func TestAnImageIsABlockDevice(t *testing.T) {
 	t.Parallel()
 	blocktest.Run(t, func(t *testing.T, size int64) block.Device {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		create(t, m, "a", Geometry{Version: 2, Size: size, Cluster: testCluster})
 		sized(t, m, "a", size)
 		return open(t, m, Options{}, "a")
@@ -83,7 +83,7 @@ func TestAnImageIsABlockDevice(t *testing.T) {
 func TestAnImageAboveOthersIsABlockDevice(t *testing.T) {
 	t.Parallel()
 	blocktest.Run(t, func(t *testing.T, size int64) block.Device {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		for _, name := range []string{"a", "b", "c"} {
 			create(t, m, name, Geometry{Version: 1, Size: size, Cluster: testCluster})
 			sized(t, m, name, size)
@@ -102,7 +102,7 @@ func TestAnImageAboveOthersIsABlockDevice(t *testing.T) {
 }
 
 func TestLayersReadAsOneDisk(t *testing.T) {
-	m, rnd := disk.NewMem(1), rand.New(rand.NewPCG(1, 1))
+	m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(1, 1))
 	const size = 20 * testCluster
 	raw := newFile(t, m, "base")
 	if err := raw.Truncate(size); err != nil {
@@ -133,7 +133,7 @@ func TestLayersReadAsOneDisk(t *testing.T) {
 }
 
 func TestDiscardedSpaceIsGivenBack(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	create(t, m, "a", Geometry{Version: 2, Size: 1 << 20, Cluster: testCluster})
 	empty, _ := m.Allocated("a")
 	d := open(t, m, Options{}, "a")
@@ -157,7 +157,7 @@ func TestDiscardedSpaceIsGivenBack(t *testing.T) {
 }
 
 func TestAFullDiskFailsWritesAndNothingElse(t *testing.T) {
-	m, rnd := disk.NewMem(1), rand.New(rand.NewPCG(1, 1))
+	m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(1, 1))
 	create(t, m, "a", Geometry{Version: 2, Size: 1 << 20, Cluster: testCluster})
 	d := open(t, m, Options{}, "a")
 	model := imagetest.New(1 << 20)
@@ -193,7 +193,7 @@ func TestResizedDisksKeepTheirData(t *testing.T) {
 }
 
 func resizes(t *testing.T, version, layers int) {
-	m, rnd := disk.NewMem(1), rand.New(rand.NewPCG(1, uint64(version)))
+	m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(1, uint64(version)))
 	const cluster = MinCluster // a table of a few clusters then has many entries
 	model := imagetest.New(100 * cluster)
 	var names []string
@@ -234,7 +234,7 @@ func resizes(t *testing.T, version, layers int) {
 }
 
 func TestWhoeverGoesOnAfterACrashHearsOfLosses(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	create(t, m, "a", Geometry{Version: 2, Size: 1 << 20, Cluster: testCluster})
 	open(t, m, Options{}, "a") // and its process is killed
 	d := open(t, m, Options{}, "a")

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/ploop/imagetest"
 )
 
@@ -23,7 +23,7 @@ func TestADrainedDiskKeepsWhatWasFlushed(t *testing.T) {
 
 func drains(t *testing.T, seed uint64) {
 	const size = 24 * MinCluster
-	m, rnd := disk.NewMem(seed), rand.New(rand.NewPCG(seed, 2))
+	m, rnd := disktest.NewMem(seed), rand.New(rand.NewPCG(seed, 2))
 	model := imagetest.New(size)
 	names := []string{"a", "b", "c"}
 	for i, name := range names { // each has something
@@ -57,7 +57,7 @@ func drains(t *testing.T, seed uint64) {
 
 // drainAndWrite does what Drain does, and changes and flushes the disk meanwhile. It reports
 // whether the top is gone.
-func drainAndWrite(t *testing.T, rnd *rand.Rand, m *disk.Mem, model *imagetest.Disk, names []string) bool {
+func drainAndWrite(t *testing.T, rnd *rand.Rand, m *disktest.Mem, model *imagetest.Disk, names []string) bool {
 	below := func(write bool) (*Disk, error) {
 		var files []File
 		for _, name := range names[:2] {

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/blocktest"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -47,7 +47,7 @@ func golden(t *testing.T, name string, f File) {
 }
 
 func TestTheFormatStaysAsItIs(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	for version, name := range []string{1: "version1", 2: "version2"} {
 		if version == 0 {
 			continue
@@ -68,7 +68,7 @@ func TestTheFormatStaysAsItIs(t *testing.T) {
 }
 
 func TestBitmapsStayWithAClosedImage(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	create(t, m, "a", Geometry{Version: 2, Size: 64 << 20, Cluster: MinCluster})
 	d := open(t, m, Options{}, "a")
 	for id, granularity := range map[byte]int64{1: 512, 2: 64 << 10} {
@@ -103,7 +103,7 @@ func TestBitmapsStayWithAClosedImage(t *testing.T) {
 
 func TestUnknownFeaturesProtectAnImage(t *testing.T) {
 	for flags, want := range map[uint64]error{0: nil, featureNecessary: ErrKept, featureTransit: ErrKept} {
-		m := disk.NewMem(1)
+		m := disktest.NewMem(1)
 		create(t, m, "a", Geometry{Version: 2, Size: 1 << 20, Cluster: MinCluster})
 		f := openFiles(t, m, "a")[0]
 		l, err := openLayer(f)
@@ -128,7 +128,7 @@ func TestUnknownFeaturesProtectAnImage(t *testing.T) {
 
 // Parallels Desktop marks an image that it has closed with its version.
 func TestImagesWithAnUnknownMarkCountAsClosed(t *testing.T) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	create(t, m, "a", Geometry{Version: 2, Size: 1 << 20, Cluster: MinCluster})
 	f := openFiles(t, m, "a")[0]
 	if _, err := f.WriteAt([]byte("pd17"), 44); err != nil {

@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"pstorage/blockstore/blocktest"
-	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 )
 
 // fuzzLimit keeps a fuzzed image small: what is beyond it is tested with hostile values below.
 const fuzzLimit = 1 << 24
 
 func FuzzImage(f *testing.F) {
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	for version := 1; version <= 2; version++ {
 		create(f, m, "a", Geometry{Version: version, Size: 3 * MinCluster, Cluster: MinCluster})
 		d := open(f, m, Options{}, "a")
@@ -41,7 +41,7 @@ func fuzzImage(t *testing.T, b []byte, length uint32) {
 	if head, err := decodeHeader(b); err == nil && (head.Size > fuzzLimit || head.DataStart > fuzzLimit || head.Cluster > 1<<20) {
 		return
 	}
-	m := disk.NewMem(1)
+	m := disktest.NewMem(1)
 	file := newFile(t, m, "a")
 	if _, err := file.WriteAt(b, 0); err != nil {
 		t.Fatal(err)

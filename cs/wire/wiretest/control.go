@@ -3,6 +3,7 @@ package wiretest
 import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 func (e *Engine) Flush(file, epoch uint64) error {
@@ -15,7 +16,7 @@ func (e *Engine) Flush(file, epoch uint64) error {
 // current checks a file's epoch; mu is held.
 func (e *Engine) current(file, epoch uint64) error {
 	if e.epochs[file] != epoch {
-		return store.ErrStaleEpoch{Have: e.epochs[file]}
+		return storeapi.ErrStaleEpoch{Have: e.epochs[file]}
 	}
 	return nil
 }
@@ -28,7 +29,7 @@ func (e *Engine) BeginLayer(file, epoch uint64, _ uint32) error {
 	return e.current(file, epoch)
 }
 
-func (e *Engine) MarkClean(file, epoch uint64, chunks []store.ChunkVersion) error {
+func (e *Engine) MarkClean(file, epoch uint64, chunks []storeapi.ChunkVersion) error {
 	e.slow("MarkClean")
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -43,23 +44,23 @@ func (e *Engine) MarkClean(file, epoch uint64, chunks []store.ChunkVersion) erro
 	return nil
 }
 
-func (e *Engine) Fence(file, epoch uint64) (open []store.ChunkVersion, err error) {
+func (e *Engine) Fence(file, epoch uint64) (open []storeapi.ChunkVersion, err error) {
 	e.slow("Fence")
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if epoch < e.epochs[file] {
-		return nil, store.ErrStaleEpoch{Have: e.epochs[file]}
+		return nil, storeapi.ErrStaleEpoch{Have: e.epochs[file]}
 	}
 	e.epochs[file] = epoch
 	for id, r := range e.chunks {
 		if id.File == file && r.open {
-			open = append(open, store.ChunkVersion{Index: id.Index, Version: r.Version})
+			open = append(open, storeapi.ChunkVersion{Index: id.Index, Version: r.Version})
 		}
 	}
 	return open, nil
 }
 
-func (e *Engine) BumpVersions(file, epoch uint64, chunks []store.ChunkVersion) error {
+func (e *Engine) BumpVersions(file, epoch uint64, chunks []storeapi.ChunkVersion) error {
 	e.slow("BumpVersions")
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -72,9 +73,9 @@ func (e *Engine) BumpVersions(file, epoch uint64, chunks []store.ChunkVersion) e
 		id := chunk.ID{File: file, Index: c.Index}
 		switch r := e.chunks[id]; {
 		case r == nil:
-			return fail(id, store.ErrNoChunk)
+			return fail(id, storeapi.ErrNoChunk)
 		case c.Version < r.Version:
-			return fail(id, store.ErrStaleVersion{Have: r.Version})
+			return fail(id, storeapi.ErrStaleVersion{Have: r.Version})
 		default:
 			r.Version = c.Version
 		}
@@ -141,11 +142,11 @@ func (e *Engine) syncing(id chunk.ID, version uint64) (*replica, error) {
 	r := e.chunks[id]
 	switch {
 	case r == nil:
-		return nil, fail(id, store.ErrNoChunk)
+		return nil, fail(id, storeapi.ErrNoChunk)
 	case r.Version != version:
-		return nil, fail(id, store.ErrStaleVersion{Have: r.Version})
+		return nil, fail(id, storeapi.ErrStaleVersion{Have: r.Version})
 	case r.State != store.Syncing:
-		return nil, fail(id, store.ErrStaleReplica)
+		return nil, fail(id, storeapi.ErrStaleReplica)
 	}
 	return r, nil
 }
@@ -191,7 +192,7 @@ func (e *Engine) ClearUnverified(id chunk.ID, version uint64, _ uint32, _ bool, 
 	defer e.mu.Unlock()
 	r := e.chunks[id]
 	if r == nil {
-		return fail(id, store.ErrNoChunk)
+		return fail(id, storeapi.ErrNoChunk)
 	}
 	for layer, blocks := range r.blocks {
 		for i := range blocks {

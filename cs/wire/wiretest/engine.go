@@ -11,6 +11,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 type block struct {
@@ -74,28 +75,28 @@ func (e *Engine) blocks() bool {
 }
 
 // find returns the replica if the access is allowed; mu is held.
-func (e *Engine) find(id chunk.ID, a store.Access, off, length uint32) (*replica, error) {
+func (e *Engine) find(id chunk.ID, a storeapi.Access, off, length uint32) (*replica, error) {
 	r := e.chunks[id]
 	switch {
 	case r == nil:
-		return nil, fail(id, store.ErrNoChunk)
+		return nil, fail(id, storeapi.ErrNoChunk)
 	case r.Unverified != store.Sound && !a.Unverified:
-		return nil, fail(id, store.ErrUnverified)
+		return nil, fail(id, storeapi.ErrUnverified)
 	case r.State == store.Stale:
-		return nil, fail(id, store.ErrStaleReplica)
+		return nil, fail(id, storeapi.ErrStaleReplica)
 	case !a.Peer && !a.Frozen && a.Epoch != e.epochs[id.File]:
-		return nil, fail(id, store.ErrStaleEpoch{Have: e.epochs[id.File]})
+		return nil, fail(id, storeapi.ErrStaleEpoch{Have: e.epochs[id.File]})
 	case a.Version != r.Version:
-		return nil, fail(id, store.ErrStaleVersion{Have: r.Version})
+		return nil, fail(id, storeapi.ErrStaleVersion{Have: r.Version})
 	case uint64(off)+uint64(length) > uint64(r.Blocks)*chunk.BlockSize || length == 0 || r.blocks[a.Layer] == nil:
-		return nil, fail(id, store.ErrInvalid)
+		return nil, fail(id, storeapi.ErrInvalid)
 	}
 	return r, nil
 }
 
-func fail(id chunk.ID, err error) error { return &store.ChunkError{ID: id, Err: err} }
+func fail(id chunk.ID, err error) error { return &storeapi.ChunkError{ID: id, Err: err} }
 
-func (e *Engine) Write(id chunk.ID, a store.Access, off uint32, data []byte, sums []uint32, sync bool) error {
+func (e *Engine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
 	if sync {
 		e.slow("Write")
 	}
@@ -109,7 +110,7 @@ func (e *Engine) Write(id chunk.ID, a store.Access, off uint32, data []byte, sum
 		part := data[:min(len(data), chunk.BlockSize-int(off%chunk.BlockSize))]
 		n := off / chunk.BlockSize
 		if chunk.BlockSum(id, n, part) != sums[i] {
-			return fail(id, store.ErrBadSum)
+			return fail(id, storeapi.ErrBadSum)
 		}
 		r.put(id, a.Layer, n, off%chunk.BlockSize, part, sums[i])
 		off, data = off+uint32(len(part)), data[len(part):]
@@ -148,7 +149,7 @@ func (r *replica) see(layer, n uint32) ([]byte, uint32) {
 	return nil, chunk.Absent
 }
 
-func (e *Engine) Zero(id chunk.ID, a store.Access, off, length uint32, _ bool) error {
+func (e *Engine) Zero(id chunk.ID, a storeapi.Access, off, length uint32, _ bool) error {
 	e.slow("Zero")
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -169,7 +170,7 @@ func (e *Engine) Zero(id chunk.ID, a store.Access, off, length uint32, _ bool) e
 }
 
 // WriteAtomic stores codes and data like any write, because nothing crashes here.
-func (e *Engine) WriteAtomic(id chunk.ID, a store.Access, off uint32, codes []uint32, data []byte) error {
+func (e *Engine) WriteAtomic(id chunk.ID, a storeapi.Access, off uint32, codes []uint32, data []byte) error {
 	e.slow("WriteAtomic")
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -189,7 +190,7 @@ func (r *replica) store(id chunk.ID, layer, off uint32, codes []uint32, data []b
 		if chunk.HasData(code) {
 			own, data = data[:chunk.BlockSize], data[chunk.BlockSize:]
 			if chunk.BlockSum(id, at, own) != code {
-				return n, fail(id, store.ErrBadSum)
+				return n, fail(id, storeapi.ErrBadSum)
 			}
 		}
 		if may(b) {
@@ -201,26 +202,26 @@ func (r *replica) store(id chunk.ID, layer, off uint32, codes []uint32, data []b
 	return n, nil
 }
 
-func (e *Engine) Read(id chunk.ID, a store.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
+func (e *Engine) Read(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
 	e.slow("Read")
 	return e.read(id, a, off, length, codes, dst, false)
 }
 
-func (e *Engine) ReadNow(reads []store.Read) {
+func (e *Engine) ReadNow(reads []storeapi.Read) {
 	for i := range reads {
 		r := &reads[i]
-		if r.Err = store.ErrWouldBlock; !e.blocks() {
+		if r.Err = storeapi.ErrWouldBlock; !e.blocks() {
 			r.Dst, r.Err = e.read(r.Chunk, r.Access, r.Off, r.Length, r.Codes, r.Dst, false)
 		}
 	}
 }
 
-func (e *Engine) ReadLayer(id chunk.ID, a store.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
+func (e *Engine) ReadLayer(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte) ([]byte, error) {
 	e.slow("ReadLayer")
 	return e.read(id, a, off, length, codes, dst, true)
 }
 
-func (e *Engine) read(id chunk.ID, a store.Access, off, length uint32, codes []uint32, dst []byte, alone bool) ([]byte, error) {
+func (e *Engine) read(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, dst []byte, alone bool) ([]byte, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r, err := e.find(id, a, off, length)
@@ -244,7 +245,7 @@ func (r *replica) look(layer, n uint32, alone bool) ([]byte, uint32) {
 	return r.see(layer, n)
 }
 
-func (e *Engine) Table(id chunk.ID, a store.Access, off, length uint32, codes []uint32, alone bool) error {
+func (e *Engine) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, alone bool) error {
 	e.slow("Table")
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 )
 
 // Quarantine is the same as Demote: this engine sets nothing aside.
@@ -28,7 +29,7 @@ func (e *Engine) Verify(id chunk.ID, pace func(int) error, how *store.Mending) (
 	defer e.mu.Unlock()
 	r := e.chunks[id]
 	if r == nil {
-		return v, store.ErrNoChunk
+		return v, storeapi.ErrNoChunk
 	}
 	for layer, blocks := range r.blocks {
 		for i, b := range blocks {

@@ -15,6 +15,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/workload"
 )
 
@@ -101,7 +102,7 @@ func (c *cutStore) data(of string, block uint32) []byte {
 func (c *cutStore) store(s *store.Store, layer uint32, of string, block uint32) {
 	c.t.Helper()
 	p := c.data(of, block)
-	a := store.Access{Epoch: 1, Version: 1, Layer: layer}
+	a := storeapi.Access{Epoch: 1, Version: 1, Layer: layer}
 	c.must(s.Write(cutChunk, a, block*chunk.BlockSize, p, []uint32{chunk.BlockSum(cutChunk, block, p)}, false))
 }
 
@@ -155,7 +156,7 @@ func (c *cutStore) check() {
 	after := 0
 	for block := range uint32(cutBlocks) {
 		codes := make([]uint32, 1)
-		got, err := s.Read(cutChunk, store.Access{Epoch: 1, Version: 1, Layer: 2}, block*chunk.BlockSize, chunk.BlockSize, codes, nil)
+		got, err := s.Read(cutChunk, storeapi.Access{Epoch: 1, Version: 1, Layer: 2}, block*chunk.BlockSize, chunk.BlockSize, codes, nil)
 		c.must(err)
 		switch {
 		case bytes.Equal(got, c.data("after", block)):

@@ -1,4 +1,4 @@
-package store
+package storeapi
 
 import (
 	"errors"
@@ -7,7 +7,7 @@ import (
 	"pstorage/cs/chunk"
 )
 
-// Errors that callers handle differently. An Engine wraps them with the name of the chunk, so use
+// Errors that callers handle differently. An engine wraps them with the name of the chunk, so use
 // errors.Is and errors.As. Only ErrWouldBlock is returned unwrapped, because it is part of the fast
 // path.
 var (
@@ -17,18 +17,10 @@ var (
 	ErrNoLayer      = errors.New("the layer was merged into another")
 	ErrNoSpace      = errors.New("no space for new data")
 	ErrIO           = errors.New("input/output error")
-	ErrNoAnswer     = errors.New("another replica, which may have the only good copy, does not answer")
 	ErrBadSum       = errors.New("data do not match the sums they came with")
 	ErrInvalid      = errors.New("invalid request")
 	ErrWouldBlock   = errors.New("would wait for the disk")
 	ErrClosed       = errors.New("store is closed")
-	ErrLocked       = errors.New("store is in use by another process")
-	ErrFormat       = errors.New("not a chunk store of a known format")
-	ErrVersion      = errors.New("chunk store of another version of the program")
-	ErrJournal      = errors.New("write journal cannot be used")
-	ErrJournalBusy  = errors.New("write journal cannot be used for now")
-	ErrNoJournal    = errors.New("the chunk store has no write journal")
-	ErrHasJournal   = errors.New("the chunk store has a write journal already")
 )
 
 // ErrStaleEpoch: the request's epoch is not the file's (R2).
@@ -46,7 +38,7 @@ func (e ErrStaleVersion) Error() string {
 }
 
 // ErrMerged is the ErrNoLayer for a chunk server that reads a single layer: the layer is a part of
-// Into now (LayerSet.Next).
+// Into now (store.LayerSet.Next).
 type ErrMerged struct{ Into uint32 }
 
 func (e ErrMerged) Error() string { return fmt.Sprintf("%v: %d", ErrNoLayer, e.Into) }
@@ -75,10 +67,3 @@ type ChunkError struct {
 func (e *ChunkError) Error() string { return "chunk " + e.ID.String() + ": " + e.Err.Error() }
 
 func (e *ChunkError) Unwrap() error { return e.Err }
-
-func chunkError(id chunk.ID, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &ChunkError{ID: id, Err: err}
-}

@@ -1,9 +1,11 @@
-package disk
+package disktest
 
 import (
 	"io"
 	"io/fs"
 	"slices"
+
+	"pstorage/cs/disk"
 )
 
 type memFile struct {
@@ -20,7 +22,7 @@ func (f *memFile) begin(op Op, off, length int64) (inPart bool, err error) {
 		return false, fs.ErrClosed
 	}
 	if f.life != f.m.life {
-		return false, ErrDead
+		return false, disk.ErrDead
 	}
 	return f.m.step(Step{Op: op, Name: f.name, Off: off, Length: length})
 }
@@ -60,7 +62,7 @@ func (f *memFile) ReadNow(p []byte, off int64) (int, error) {
 	if n, err := f.ReadAt(p, off); err == nil {
 		return n, nil
 	}
-	return 0, ErrWouldBlock
+	return 0, disk.ErrWouldBlock
 }
 
 func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
@@ -108,7 +110,7 @@ func (f *memFile) own(page int64) (*memData, error) {
 	switch {
 	case d == nil:
 		if f.m.capacity != 0 && f.m.used+memPage > f.m.capacity {
-			return nil, ErrNoSpace
+			return nil, disk.ErrNoSpace
 		}
 		f.m.used += memPage
 		d = &memData{}
@@ -189,7 +191,7 @@ func (f *memFile) Size() (int64, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if f.life != f.m.life {
-		return 0, ErrDead
+		return 0, disk.ErrDead
 	}
 	return f.n.size, nil
 }

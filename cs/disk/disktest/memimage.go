@@ -1,4 +1,4 @@
-package disk
+package disktest
 
 import "maps"
 
@@ -6,11 +6,8 @@ import "maps"
 // memory.
 type Image struct {
 	nodes, durable map[string]*memNode
-	stable         map[string]any
+	databases      map[string]*Database
 }
-
-// Copier must be implemented by the values of Mem.Stable if images are taken.
-type Copier interface{ Copy() any }
 
 // Image returns a copy of the disk, which may be in use.
 func (m *Mem) Image() *Image {
@@ -27,9 +24,9 @@ func (m *Mem) Image() *Image {
 		}
 		return out
 	}
-	i := &Image{all(m.nodes), all(m.durable), map[string]any{}}
-	for name, v := range m.stable {
-		i.stable[name] = v.(Copier).Copy()
+	i := &Image{all(m.nodes), all(m.durable), map[string]*Database{}}
+	for name, v := range m.databases {
+		i.databases[name] = v.copy()
 	}
 	return i
 }
@@ -39,7 +36,7 @@ func (m *Mem) Image() *Image {
 // used only once.
 func (m *Mem) SetBack(i *Image) {
 	m.mu.Lock()
-	m.nodes, m.durable, m.stable = i.nodes, i.durable, i.stable
+	m.nodes, m.durable, m.databases = i.nodes, i.durable, i.databases
 	m.mu.Unlock()
 	m.Restart(true)
 }

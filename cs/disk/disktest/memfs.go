@@ -1,4 +1,4 @@
-package disk
+package disktest
 
 import (
 	"fmt"
@@ -6,12 +6,14 @@ import (
 	"path"
 	"sort"
 	"strings"
+
+	"pstorage/cs/disk"
 )
 
-var _ FS = (*Mem)(nil)
+var _ disk.FS = (*Mem)(nil)
 
 // Create implements FS.
-func (m *Mem) Create(name string) (File, error) {
+func (m *Mem) Create(name string) (disk.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	part, err := m.step(Step{Op: OpCreate, Name: name})
@@ -30,7 +32,7 @@ func (m *Mem) Create(name string) (File, error) {
 }
 
 // Open implements FS.
-func (m *Mem) Open(name string) (File, error) {
+func (m *Mem) Open(name string) (disk.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, err := m.step(Step{Op: OpOpen, Name: name}); err != nil {
@@ -44,7 +46,7 @@ func (m *Mem) Open(name string) (File, error) {
 }
 
 // OpenRaw implements FS.
-func (m *Mem) OpenRaw(name string) (Raw, error) { return m.Open(name) }
+func (m *Mem) OpenRaw(name string) (disk.Raw, error) { return m.Open(name) }
 
 // Rename implements FS. After a power cut before both folders were synced, the file may have either
 // name, both, or none.
@@ -79,7 +81,7 @@ func (m *Mem) Remove(name string) error {
 		return &fs.PathError{Op: "remove", Path: name, Err: fs.ErrNotExist}
 	}
 	if n.dir && len(m.children(name)) > 0 {
-		return fmt.Errorf("%w: folder %s is not empty", ErrIO, name)
+		return fmt.Errorf("%w: folder %s is not empty", disk.ErrIO, name)
 	}
 	delete(m.nodes, clean(name))
 	m.recount()
@@ -107,7 +109,7 @@ func (m *Mem) List(name string) ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dead {
-		return nil, ErrDead
+		return nil, disk.ErrDead
 	}
 	if _, err := m.lookup(name, true); err != nil {
 		return nil, err
@@ -169,7 +171,7 @@ func (m *Mem) Allocated(name string) (int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dead {
-		return 0, ErrDead
+		return 0, disk.ErrDead
 	}
 	n, err := m.lookup(name, false)
 	if err != nil {
@@ -186,7 +188,7 @@ func (m *Mem) Space(string) (total, free uint64, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dead {
-		return 0, 0, ErrDead
+		return 0, 0, disk.ErrDead
 	}
 	limit := m.capacity
 	if limit == 0 {
@@ -200,7 +202,7 @@ func (m *Mem) CheckHoles(string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.unit > 1 {
-		return ErrHoles
+		return disk.ErrHoles
 	}
 	return nil
 }

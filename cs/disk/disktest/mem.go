@@ -1,7 +1,8 @@
-package disk
+// Package disktest has a disk.FS in memory, which loses or tears unsynced writes, fails, and fills
+// up on demand.
+package disktest
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -10,6 +11,8 @@ import (
 	"sort"
 	"strings"
 	"sync"
+
+	"pstorage/cs/disk"
 )
 
 const (
@@ -17,9 +20,6 @@ const (
 	memSector = 512
 	memWord   = 4 // when a process is killed during a write, each aligned word of this many bytes is old or new, as processors copy memory
 )
-
-// ErrDead: the process or machine that used this Mem has crashed or was restarted.
-var ErrDead = errors.New("the disk's user is dead")
 
 // Op is a kind of step of a Mem.
 type Op string
@@ -61,23 +61,23 @@ func (s Step) String() string {
 // between sectors. Each entry of a folder that was made or removed since the folder's last sync may
 // be there or not.
 type Mem struct {
-	mu       sync.Mutex
-	rnd      *rand.Rand
-	nodes    map[string]*memNode // by clean path
-	durable  map[string]*memNode // folder entries that survive a power cut; each node has its own durable content
-	boot     int
-	capacity int64 // bytes; 0: no limit
-	used     int64
-	life     int // number of restarts; files opened before the last one are dead
-	steps    int
-	diesAt   int
-	killAt   int
-	killed   func()
-	dead     bool
-	forgets  bool
-	unit     int64 // number of pages that the file system marks as written together; 0: one
-	hook     func(Step) error
-	stable   map[string]any // values of Stable, by name
+	mu        sync.Mutex
+	rnd       *rand.Rand
+	nodes     map[string]*memNode // by clean path
+	durable   map[string]*memNode // folder entries that survive a power cut; each node has its own durable content
+	boot      int
+	capacity  int64 // bytes; 0: no limit
+	used      int64
+	life      int // number of restarts; files opened before the last one are dead
+	steps     int
+	diesAt    int
+	killAt    int
+	killed    func()
+	dead      bool
+	forgets   bool
+	unit      int64 // number of pages that the file system marks as written together; 0: one
+	hook      func(Step) error
+	databases map[string]*Database
 }
 
 type memNode struct {
@@ -94,7 +94,7 @@ type memData [memPage]byte
 // NewMem makes an empty file system. seed determines what power cuts leave.
 func NewMem(seed uint64) *Mem {
 	m := &Mem{rnd: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]*memNode{}, durable: map[string]*memNode{},
-		stable: map[string]any{}}
+		databases: map[string]*Database{}}
 	root := newNode(true)
 	m.nodes["."], m.durable["."] = root, root
 	return m
@@ -170,24 +170,13 @@ func (m *Mem) Do(life int, name string, change func()) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if life != m.life {
-		return ErrDead
+		return disk.ErrDead
 	}
 	if _, err := m.step(Step{Op: OpCommit, Name: name}); err != nil {
 		return err
 	}
 	change()
 	return nil
-}
-
-// Stable returns the value of that name, which survives all crashes. The first call creates it by
-// make.
-func (m *Mem) Stable(name string, make func() any) any {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, ok := m.stable[name]; !ok {
-		m.stable[name] = make()
-	}
-	return m.stable[name]
 }
 
 // Forgets sets whether power cuts lose everything that was not synced, rather than a random part of
@@ -222,7 +211,7 @@ func (m *Mem) Restart(power bool) {
 // does a part of the operation.
 func (m *Mem) step(s Step) (inPart bool, err error) {
 	if m.dead {
-		return false, ErrDead
+		return false, disk.ErrDead
 	}
 	if m.hook != nil {
 		if err := m.hook(s); err != nil {
@@ -233,11 +222,11 @@ func (m *Mem) step(s Step) (inPart bool, err error) {
 	if m.killAt != 0 && m.steps >= m.killAt {
 		m.dead, m.killAt = true, 0
 		m.killed()
-		return false, ErrDead
+		return false, disk.ErrDead
 	}
 	if m.diesAt != 0 && m.steps >= m.diesAt {
 		m.dead = true
-		return true, ErrDead
+		return true, disk.ErrDead
 	}
 	return false, nil
 }
