@@ -63,7 +63,7 @@ func TestAMachineCannotPoseAsAnotherHost(t *testing.T) {
 	wantCode(t, "before a has served, as after an upgrade", sync(b, "id-b", "a", "there"), codes.PermissionDenied)
 	wantCode(t, "a under a new name", sync(a, "id-a", "renamed", "here"), codes.OK)
 	wantCode(t, "a's leases", errorOf(a.Renew(ctx, &metapb.RenewRequest{Client: leases})), codes.OK)
-	attend := func() error {
+	heartbeat := func() error {
 		stream, err := hapb.NewHAClient(b).Attend(ctx)
 		if err != nil {
 			return err
@@ -77,7 +77,7 @@ func TestAMachineCannotPoseAsAnotherHost(t *testing.T) {
 		"its name":               sync(b, "id-b", "renamed", "there"),
 		"its name alone":         sync(b, "", "renamed", ""),
 		"its identity as a name": sync(b, "id-b", "id-a", "there"),
-		"attending":              attend(),
+		"attending":              heartbeat(),
 		"joining":                errorOf(hapb.NewHAClient(b).Join(ctx, &hapb.JoinRequest{HostId: "id-a", Name: "b"})),
 		"its disks":              errorOf(metapb.NewDisksClient(b).ReportDisks(ctx, &metapb.ReportDisksRequest{Host: "a"})),
 		"its leases":             errorOf(b.Renew(ctx, &metapb.RenewRequest{Client: leases})),

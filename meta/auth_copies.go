@@ -41,9 +41,9 @@ type copiedNodes struct {
 
 // boots are those that a node was heard from in, the latest last.
 type boots struct {
-	machine string
-	heard   time.Time // last
-	all     []*boot
+	machine  string
+	lastSeen time.Time // last
+	all      []*boot
 }
 
 type boot struct {
@@ -64,16 +64,16 @@ func (c *copiedNodes) note(node trust.Identity, id, address string) {
 		b = &boots{machine: node.Machine}
 		c.nodes[node.Node] = b
 	}
-	b.heard = time.Now()
+	b.lastSeen = time.Now()
 	b.note(id, address)
 }
 
-// heardLately tells whether a node was heard from so long ago at most.
-func (c *copiedNodes) heardLately(node []byte, within time.Duration) bool {
+// seenRecently tells whether a node was heard from so long ago at most.
+func (c *copiedNodes) seenRecently(node []byte, within time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.nodes[uuid.UUID(node)]
-	return b != nil && time.Since(b.heard) < within
+	return b != nil && time.Since(b.lastSeen) < within
 }
 
 func (b *boots) note(id, address string) {
@@ -117,8 +117,8 @@ func (c *copiedNodes) conditions(_ *fsm.View, add func(health.Condition)) {
 	}
 }
 
-// hears returns a function that notes that the caller was heard from.
-func (c *copiedNodes) hears(ctx context.Context) func() {
+// tracker returns a function that notes that the caller was heard from.
+func (c *copiedNodes) tracker(ctx context.Context) func() {
 	node, proven := transport.PeerOf(ctx)
 	caller, known := grpcpeer.FromContext(ctx)
 	if !proven || !known {
@@ -134,17 +134,17 @@ func (c *copiedNodes) hears(ctx context.Context) func() {
 	return func() { c.note(node, id, address) }
 }
 
-// heardStream notes each message of a stream.
-type heardStream struct {
+// trackedStream notes each message of a stream.
+type trackedStream struct {
 	grpc.ServerStream
-	heard func()
+	markSeen func()
 }
 
 // RecvMsg receives the next message.
-func (s *heardStream) RecvMsg(m any) error {
+func (s *trackedStream) RecvMsg(m any) error {
 	err := s.ServerStream.RecvMsg(m)
 	if err == nil {
-		s.heard()
+		s.markSeen()
 	}
 	return err
 }

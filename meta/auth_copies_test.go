@@ -17,7 +17,7 @@ import (
 // Each letter is a request: a is from the first boot, and so on; a dot is a minute.
 func TestTwoMachinesWithOneIdentityAreFound(t *testing.T) {
 	for name, c := range map[string]struct {
-		heard string
+		seen  string
 		found bool
 	}{
 		"one machine":                         {"aaa.aaa", false},
@@ -30,7 +30,7 @@ func TestTwoMachinesWithOneIdentityAreFound(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			copies, node := &copiedNodes{}, trust.Identity{Node: uuid.NameSpaceDNS, Machine: "host7"}
-			for _, step := range c.heard {
+			for _, step := range c.seen {
 				if step == '.' {
 					time.Sleep(time.Minute)
 					continue

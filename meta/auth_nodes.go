@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	// followTime is how long chunk servers and their clients may take to protect their connections
+	// followTimeout is how long chunk servers and their clients may take to protect their connections
 	// once they can. They hear of that within a second, and report it a second later.
-	followTime = 6 * time.Second
-	followPoll = 100 * time.Millisecond
+	followTimeout = 6 * time.Second
+	followPoll    = 100 * time.Millisecond
 )
 
 func (m *membership) listNodes(_ context.Context, _ *metapb.ListNodesRequest) (*metapb.ListNodesReply, error) {
-	out := &metapb.ListNodesReply{Strangers: m.t.strangers.list()}
+	out := &metapb.ListNodesReply{Strangers: m.t.unauthenticated.list()}
 	err := m.t.View(func(v *fsm.View) error {
 		p := v.Protection()
 		out.Mode, out.Authority = p.Mode, p.GetAuthority().GetCertificate()
@@ -78,7 +78,7 @@ func (m *membership) setProtection(ctx context.Context, in *metapb.SetProtection
 			next = fsm.ModeBoth
 		}
 		if next == fsm.ModeClosed && !in.Force {
-			if err := m.strangersLeft(ctx); err != nil {
+			if err := m.checkAuthenticated(ctx); err != nil {
 				return nil, leader.Status(err)
 			}
 			if err := m.dataExposed(ctx); err != nil {
@@ -102,24 +102,24 @@ func (m *membership) encryptData(ctx context.Context, encrypt bool) (*metapb.Set
 	return &metapb.SetProtectionReply{}, nil
 }
 
-// strangersLeft fails while closing the cluster would cut off machines that use it. Machines
+// checkAuthenticated fails while closing the cluster would cut off machines that use it. Machines
 // that have joined since they connected get some time to connect again with their certificates.
-func (m *membership) strangersLeft(ctx context.Context) error {
+func (m *membership) checkAuthenticated(ctx context.Context) error {
 	since := m.began
 	if ended := m.t.protection.since.Load(); ended != nil && ended.After(since) {
 		since = *ended
 	}
-	if time.Since(since) < returnTime {
+	if time.Since(since) < returnTimeout {
 		return fmt.Errorf("machines come back that have joined: %w", leader.ErrNotYet)
 	}
-	if len(m.t.strangers.list()) == 0 {
+	if len(m.t.unauthenticated.list()) == 0 {
 		return nil
 	}
 	m.t.protection.endpoint.EndPlain() // of machines, too, that have joined since they were last ended
-	if err := retry.Sleep(ctx, returnTime); err != nil {
+	if err := retry.Sleep(ctx, returnTimeout); err != nil {
 		return err
 	}
-	if who := m.t.strangers.list(); len(who) > 0 {
+	if who := m.t.unauthenticated.list(); len(who) > 0 {
 		return status.Errorf(codes.FailedPrecondition, "machines that have not joined would be cut off: %s (auth-node lets them join; -f cuts them off)", strings.Join(who, ", "))
 	}
 	return nil
@@ -129,7 +129,7 @@ func (m *membership) strangersLeft(ctx context.Context) error {
 // server that cannot protect its connections. It gives all that can some time to do so.
 func (m *membership) dataExposed(ctx context.Context) error {
 	revision := m.t.protection.now.Load().Revision
-	for end := time.Now().Add(followTime); ; {
+	for end := time.Now().Add(followTimeout); ; {
 		l := m.t.leader.Load()
 		if l == nil {
 			return leader.ErrDeposed
@@ -178,7 +178,7 @@ func (m *membership) allFollow() error {
 func (m *membership) provedBy(id uint64) uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if h := m.heard[id]; h != nil {
+	if h := m.reports[id]; h != nil {
 		return h.protection
 	}
 	return 0

@@ -30,11 +30,11 @@ import (
 )
 
 const (
-	// returnTime is how long machines may take to come back once their plain connections were ended.
-	returnTime = 3 * time.Second
-	// judgeEvery is how often a server checks who may talk to the cluster. Connections of a revoked
+	// returnTimeout is how long machines may take to come back once their plain connections were ended.
+	returnTimeout = 3 * time.Second
+	// protectionInterval is how often a server checks who may talk to the cluster. Connections of a revoked
 	// node, and plain ones in a cluster that was closed, live that long at most.
-	judgeEvery = time.Second
+	protectionInterval = time.Second
 	// authorityName is the name under which the authority's private key is sealed. No account can have
 	// it. Part of the format.
 	authorityName = "\x00authority"
@@ -385,7 +385,7 @@ func (s *Server) judge(ctx context.Context) {
 			return
 		case <-s.failed:
 			return
-		case <-time.After(judgeEvery):
+		case <-time.After(protectionInterval):
 		}
 	}
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // revokeNode returns when this server has closed the node's connections. The other metadata servers
-// do so within judgeEvery after they have applied the change.
+// do so within protectionInterval after they have applied the change.
 //
 // A metadata server goes on when its machine is revoked: it proves its identity with a certificate
 // of its own. So it has to be removed first, unless the request is forced.
@@ -117,7 +117,7 @@ func (m *membership) machineOf(id uint64) []byte {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if h := m.heard[id]; h != nil {
+	if h := m.reports[id]; h != nil {
 		return h.machine
 	}
 	return nil

@@ -167,7 +167,7 @@ func (s *Server) authorize(ctx context.Context, req any, info *grpc.UnaryServerI
 	if err := s.permitted(ctx, info.FullMethod); err != nil {
 		return nil, err
 	}
-	s.copies.hears(ctx)()
+	s.copies.tracker(ctx)()
 	if err := s.checkClaims(ctx, req); err != nil {
 		return nil, err
 	}
@@ -178,8 +178,8 @@ func (s *Server) authorizeStream(srv any, stream grpc.ServerStream, info *grpc.S
 	if err := s.permitted(stream.Context(), info.FullMethod); err != nil {
 		return err
 	}
-	defer s.strangers.enter(stream.Context())()
-	heard := s.copies.hears(stream.Context())
-	heard()
-	return handler(srv, &claimStream{ServerStream: &heardStream{stream, heard}, server: s})
+	defer s.unauthenticated.enter(stream.Context())()
+	markSeen := s.copies.tracker(stream.Context())
+	markSeen()
+	return handler(srv, &claimStream{ServerStream: &trackedStream{stream, markSeen}, server: s})
 }

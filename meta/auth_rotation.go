@@ -34,9 +34,9 @@ const expiryNotice = 180 * 24 * time.Hour
 
 // pace is how long nodes may take to follow.
 type pace struct {
-	// heard is how long ago a node was heard from that counts as up. Clients that have a stream
+	// upWithin is how long ago a node was heard from that counts as up. Clients that have a stream
 	// open, or send requests, are heard from every 10 s.
-	heard time.Duration
+	upWithin time.Duration
 	// settle is how old a certificate must be, to count as one that has arrived. A node that did
 	// not get the answer has asked again by then.
 	settle time.Duration
@@ -82,12 +82,12 @@ func (m *membership) goOn() {
 // all that are late count.
 func (m *membership) late() (machines []string) {
 	pace := m.pace()
-	hearsAll := time.Since(m.began) >= pace.heard
+	seenAll := time.Since(m.began) >= pace.upWithin
 	_ = m.t.View(func(v *fsm.View) error {
 		generation := v.Protection().Generation
 		for _, n := range v.CertifiedNodes() {
 			switch {
-			case n.Revoked != 0, hearsAll && !m.t.copies.heardLately(n.Id, pace.heard):
+			case n.Revoked != 0, seenAll && !m.t.copies.seenRecently(n.Id, pace.upWithin):
 			case n.Generation < generation, time.Since(time.Unix(n.Issued, 0)) < pace.settle:
 				machines = append(machines, n.Machine)
 			}

@@ -89,7 +89,7 @@ func believe(t *testing.T, a, b *trust.Credentials) {
 // The cluster gets another certificate authority while all go on. A machine that was off meanwhile
 // knows only the old one, and comes back.
 func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
-	c := &servers{t: t, password: "secret", pace: pace{heard: 4 * time.Second, settle: time.Second}}
+	c := &servers{t: t, password: "secret", pace: pace{upWithin: 4 * time.Second, settle: time.Second}}
 	c.run(3)
 	first, second, away := c.hostWithFile("first"), c.hostWithFile("second"), c.hostWithFile("away")
 	old := first.credentials().Authorities[0]

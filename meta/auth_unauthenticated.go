@@ -13,16 +13,16 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// strangers are the machines that have streams open without proving their identity: chunk servers,
+// unauthenticated are the machines that have streams open without proving their identity: chunk servers,
 // and clients that use volumes. Closing the cluster would cut them off.
-type strangers struct {
+type unauthenticated struct {
 	mu      sync.Mutex
 	streams map[string]int // by address
 }
 
 // enter counts a new stream if its caller has not proved its identity. The handler calls leave when
 // the stream ends.
-func (s *strangers) enter(ctx context.Context) (leave func()) {
+func (s *unauthenticated) enter(ctx context.Context) (leave func()) {
 	caller, known := grpcpeer.FromContext(ctx)
 	if _, proven := transport.PeerOf(ctx); proven || !known {
 		return func() {}
@@ -35,7 +35,7 @@ func (s *strangers) enter(ctx context.Context) (leave func()) {
 	return func() { s.add(from, -1) }
 }
 
-func (s *strangers) add(from string, n int) {
+func (s *unauthenticated) add(from string, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.streams == nil {
@@ -56,7 +56,7 @@ func (s *Server) isClosing() (closing bool) {
 }
 
 // list returns the addresses of these machines.
-func (s *strangers) list() []string {
+func (s *unauthenticated) list() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Sorted(maps.Keys(s.streams))

@@ -109,7 +109,7 @@ func (m *membership) diskOf(id uint64) *metapb.DiskSpace {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if h := m.heard[id]; h != nil {
+	if h := m.reports[id]; h != nil {
 		return h.disk
 	}
 	return nil

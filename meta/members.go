@@ -27,10 +27,10 @@ import (
 )
 
 const (
-	// presentEvery is how often a server that does not lead tells the leader of itself;
-	// joiningEvery, while it has no vote.
-	presentEvery = time.Second
-	joiningEvery = 200 * time.Millisecond
+	// presentInterval is how often a server that does not lead tells the leader of itself;
+	// joiningInterval, while it has no vote.
+	presentInterval = time.Second
+	joiningInterval = 200 * time.Millisecond
 	// upFor is how long after that it counts as up.
 	upFor = 3 * time.Second
 	// caughtUpRounds: so many times in a row a server must have had all that was committed one
@@ -48,9 +48,9 @@ type membership struct {
 	kick   chan struct{} // there may be something to reconcile
 	claims claimTable
 
-	mu     sync.Mutex
-	heard  map[uint64]*heard
-	copies map[uint64]*copied
+	mu      sync.Mutex
+	reports map[uint64]*memberReport
+	copies  map[uint64]*copied
 }
 
 // copied is a server that says the number of one which is heard from at another address.
@@ -59,8 +59,8 @@ type copied struct {
 	first, last time.Time
 }
 
-// heard is what a server said of itself.
-type heard struct {
+// memberReport is what a server said of itself.
+type memberReport struct {
 	at        time.Time
 	from      string // its address for the others
 	behind    uint64 // entries it lacked
@@ -76,7 +76,7 @@ type heard struct {
 }
 
 func newMembership(alive context.Context, t *term) *membership {
-	return &membership{t: t, alive: alive, began: time.Now(), kick: make(chan struct{}, 1), heard: map[uint64]*heard{}, copies: map[uint64]*copied{}}
+	return &membership{t: t, alive: alive, began: time.Now(), kick: make(chan struct{}, 1), reports: map[uint64]*memberReport{}, copies: map[uint64]*copied{}}
 }
 
 func (m *membership) kicked() {
@@ -142,7 +142,7 @@ func (m *membership) addressOf(have *fsmpb.Member, in *metapb.PresentMdsRequest)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if h := m.heard[in.Id]; h != nil && h.from != in.Address && time.Since(h.at) <= upFor || time.Since(m.began) <= upFor {
+	if h := m.reports[in.Id]; h != nil && h.from != in.Address && time.Since(h.at) <= upFor || time.Since(m.began) <= upFor {
 		if c := m.copies[in.Id]; c == nil || c.address != in.Address {
 			m.copies[in.Id] = &copied{address: in.Address, first: time.Now()}
 		}
@@ -159,7 +159,7 @@ func (m *membership) duplicates(_ *fsm.View, add func(health.Condition)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, c := range m.copies {
-		if h := m.heard[id]; h != nil && h.at.After(c.first) && time.Since(c.last) <= upFor {
+		if h := m.reports[id]; h != nil && h.at.After(c.first) && time.Since(c.last) <= upFor {
 			add(health.Condition{Code: "metadata-server-duplicate", Severity: health.Warning, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
 				What: fmt.Sprintf("runs at %s, and a copy of its folder at %s", h.from, c.address), Advice: "stop the copy, and delete its folder"})
 		}
@@ -171,10 +171,10 @@ func (m *membership) note(in *metapb.PresentMdsRequest) {
 	committed := m.t.node.raft.CommitIndex()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	h := m.heard[id]
+	h := m.reports[id]
 	if h == nil {
-		h = &heard{goal: committed}
-		m.heard[id] = h
+		h = &memberReport{goal: committed}
+		m.reports[id] = h
 	}
 	if h.rounds++; applied < h.goal || time.Since(h.at) > upFor {
 		h.rounds = 0
@@ -196,14 +196,14 @@ func (m *membership) up(id uint64) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	h := m.heard[id]
+	h := m.reports[id]
 	return h != nil && time.Since(h.at) <= upFor
 }
 
 func (m *membership) caughtUp(id uint64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	h := m.heard[id]
+	h := m.reports[id]
 	return h != nil && h.rounds >= caughtUpRounds
 }
 
@@ -399,7 +399,7 @@ func (m *membership) describe(member *fsmpb.Member, s raft.Server) *metapb.Mds {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	h := m.heard[d.Id]
+	h := m.reports[d.Id]
 	up := h != nil && time.Since(h.at) <= upFor
 	switch {
 	case up && s.ID != "" && s.Suffrage == raft.Voter:

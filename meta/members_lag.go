@@ -14,17 +14,17 @@ const (
 	// lagTime is how long a metadata server may lack a committed entry, or hear nothing from the
 	// leader.
 	lagTime = 3 * time.Second
-	// catchUpTime is how long it may lag after its start: Raft tries it again only after a pause that
+	// catchUpTimeout is how long it may lag after its start: Raft tries it again only after a pause that
 	// has grown while it was away.
-	catchUpTime = 30 * time.Second
-	// mostMarks bounds what is remembered of a server that lags.
-	mostMarks = 64
+	catchUpTimeout = 30 * time.Second
+	// maxMarks bounds what is remembered of a server that lags.
+	maxMarks = 64
 )
 
 // lag knows since when a metadata server lacks entries of the log.
 type lag struct {
 	marks   []commitMark  // that it has not reached, the oldest first
-	unheard time.Duration // for so long it had heard nothing from the leader at its last report
+	silence time.Duration // for so long it had heard nothing from the leader at its last report
 }
 
 // commitMark says how far the log was committed at some time.
@@ -34,9 +34,9 @@ type commitMark struct {
 }
 
 // note takes a server's report.
-func (l *lag) note(applied, committed uint64, unheard time.Duration) {
-	l.unheard = unheard
-	if len(l.marks) < mostMarks {
+func (l *lag) note(applied, committed uint64, silence time.Duration) {
+	l.silence = silence
+	if len(l.marks) < maxMarks {
 		l.marks = append(l.marks, commitMark{committed, time.Now()})
 	}
 	l.marks = slices.DeleteFunc(l.marks, func(m commitMark) bool { return m.index <= applied })
@@ -45,23 +45,23 @@ func (l *lag) note(applied, committed uint64, unheard time.Duration) {
 // length returns for how long the server had lagged when it reported.
 func (l *lag) length(reported time.Time) time.Duration {
 	if len(l.marks) == 0 {
-		return l.unheard
+		return l.silence
 	}
-	return max(l.unheard, reported.Sub(l.marks[0].at))
+	return max(l.silence, reported.Sub(l.marks[0].at))
 }
 
 // lagging is a health.Source: the metadata servers that run, and do not keep up with the log.
 func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for id, h := range m.heard {
+	for id, h := range m.reports {
 		length := h.lag.length(h.at)
-		if time.Since(h.at) > upFor || length < lagTime || h.load.GetUptimeSeconds() < uint64(catchUpTime.Seconds()) {
+		if time.Since(h.at) > upFor || length < lagTime || h.load.GetUptimeSeconds() < uint64(catchUpTimeout.Seconds()) {
 			continue
 		}
 		c := health.Condition{Code: "metadata-server-lagging", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Since: h.at.Add(-length),
 			What: fmt.Sprintf("lags behind the log by %d entries: fewer others may fail before everything stops", h.behind), Advice: "look at its disk (%CTIME), its load and its network"}
-		if h.lag.unheard >= lagTime {
+		if h.lag.silence >= lagTime {
 			c.What = fmt.Sprintf("runs, and gets no commits: the leader's do not arrive at %s", h.from)
 			c.Advice = "look at the network from the leader to that address and port: firewalls, routes"
 		}
@@ -69,9 +69,9 @@ func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
 	}
 }
 
-// unheard returns for how long this server has heard nothing from a leader by Raft; 0: it never
+// silence returns for how long this server has heard nothing from a leader by Raft; 0: it never
 // has.
-func (s *Server) unheard() time.Duration {
+func (s *Server) silence() time.Duration {
 	if last := s.node.raft.LastContact(); !last.IsZero() {
 		return time.Since(last)
 	}

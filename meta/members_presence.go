@@ -76,10 +76,10 @@ func (s *Server) noteNetworks() {
 func (s *Server) pauseBetween() time.Duration {
 	for _, r := range s.node.servers() {
 		if r.ID == s.node.id && r.Suffrage == raft.Voter {
-			return presentEvery
+			return presentInterval
 		}
 	}
-	return joiningEvery
+	return joiningInterval
 }
 
 // reach returns the options with which this server calls others: it proves its identity.
@@ -99,7 +99,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	in := &metapb.PresentMdsRequest{
 		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
 		Applied: s.node.raft.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
-		UnheardMs: uint32(min(s.unheard(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
+		UnheardMs: uint32(min(s.silence(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}
 	s.key.offer(in)
 	reply, err := c.PresentMds(metadata.AppendToOutgoingContext(ctx, position.Header, s.saysSeen()), in)

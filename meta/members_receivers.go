@@ -25,7 +25,7 @@ func (s *Server) receivers() (names []string) {
 func (m *membership) unequalReceivers(_ *fsm.View, add func(health.Condition)) {
 	has := map[uint64][]string{m.t.identity.Node: m.t.receivers()}
 	m.mu.Lock()
-	for id, h := range m.heard {
+	for id, h := range m.reports {
 		if time.Since(h.at) <= upFor {
 			has[id] = h.receivers
 		}

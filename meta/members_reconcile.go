@@ -11,9 +11,9 @@ import (
 	"pstorage/meta/fsm"
 )
 
-// reconcileEvery is how often the leader compares Raft's configuration with the members, if no
+// reconcileInterval is how often the leader compares Raft's configuration with the members, if no
 // event makes it do so earlier.
-const reconcileEvery = 500 * time.Millisecond
+const reconcileInterval = 500 * time.Millisecond
 
 // probeTimeout is how long a server that is up may take to answer.
 const probeTimeout = time.Second
@@ -149,7 +149,7 @@ func (m *membership) probe(ctx context.Context, peers []peer) []peer {
 
 // run makes Raft's configuration follow the list of members, until the term ends.
 func (m *membership) run() {
-	tick := time.NewTicker(reconcileEvery)
+	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -18,8 +18,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// survivorTime is how long another metadata server may take to answer.
-const survivorTime = 3 * time.Second
+// survivorTimeout is how long another metadata server may take to answer.
+const survivorTimeout = 3 * time.Second
 
 // Survivors names the other metadata servers of a folder's cluster that answer now. While there are
 // any, the folder's server must not go on alone (Recover): they may have a majority, or get one.
@@ -38,7 +38,7 @@ func Survivors(ctx context.Context, dir string) (found []string, err error) {
 	if err := errors.Join(err, proveErr); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, survivorTime)
+	ctx, cancel := context.WithTimeout(ctx, survivorTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup

@@ -28,15 +28,15 @@ import (
 )
 
 const (
-	// proveEvery is how often a restarted server checks whether its log is complete; askEvery, how
+	// proveInterval is how often a restarted server checks whether its log is complete; askInterval, how
 	// often it asks the other servers.
-	proveEvery = 10 * time.Millisecond
-	askEvery   = 100 * time.Millisecond
-	// speakTime is how long to wait for the remaining chunk servers after some have reported what they
+	proveInterval = 10 * time.Millisecond
+	askInterval   = 100 * time.Millisecond
+	// speakTimeout is how long to wait for the remaining chunk servers after some have reported what they
 	// have seen committed. A chunk server that is up looks for a leader more often than that.
-	speakTime = 3 * time.Second
-	// silenceTime is how long to wait if no chunk server has reported anything.
-	silenceTime = 30 * time.Second
+	speakTimeout = 3 * time.Second
+	// silenceTimeout is how long to wait if no chunk server has reported anything.
+	silenceTimeout = 30 * time.Second
 	// sameLeap: if another server that was started within so many seconds has raised the term, this
 	// one does not raise it again.
 	sameLeap = 60
@@ -65,16 +65,16 @@ func (s *Server) openSeen() (err error) {
 	return err
 }
 
-// hear handles a caller's claim of what it has seen committed. A leader that misses some of it
+// receive handles a caller's claim of what it has seen committed. A leader that misses some of it
 // should not have been elected, so it stops leading, and answers nothing. Of nodes, only metadata
 // servers and chunk servers keep such a record; claims of others are ignored, or any of them could
 // depose a leader.
-func (s *Server) hear(ctx context.Context) error {
+func (s *Server) receive(ctx context.Context) error {
 	if peer, proven := transport.PeerOf(ctx); proven && !peer.Roles.Any(trust.Metadata|trust.Chunks) {
 		return nil
 	}
 	for _, v := range metadata.ValueFromIncomingContext(ctx, position.Header) {
-		if s.hearClaim(v) {
+		if s.receiveClaim(v) {
 			return s.notLeader()
 		}
 		if c, ok := position.Decode(v); ok && c.Cluster == s.clusterID() {
@@ -84,13 +84,13 @@ func (s *Server) hear(ctx context.Context) error {
 	return nil
 }
 
-// hearClaim handles a claim, and tells whether this server leads and misses something of it.
-func (s *Server) hearClaim(v string) bool {
+// receiveClaim handles a claim, and tells whether this server leads and misses something of it.
+func (s *Server) receiveClaim(v string) bool {
 	c, ok := position.Decode(v)
 	if !ok || s.config.LeftOut.Has(rules.R14) || c.Cluster != s.clusterID() || c.Who == s.claim(position.Position{}).Who || s.underRecovery() {
 		return false
 	}
-	if !s.floor.hear(c) || s.node.raft.State() != raft.Leader {
+	if !s.floor.receive(c) || s.node.raft.State() != raft.Leader {
 		return false
 	}
 	s.node.transport.withhold()
@@ -113,7 +113,7 @@ func (s *Server) prove(ctx context.Context) {
 			s.proven(why)
 			return
 		}
-		if leader, _ := s.node.raft.LeaderWithID(); (leader == "" || s.node.alone()) && time.Since(asked) >= askEvery {
+		if leader, _ := s.node.raft.LeaderWithID(); (leader == "" || s.node.alone()) && time.Since(asked) >= askInterval {
 			asked = time.Now()
 			if s.askAll(ctx) {
 				s.proven("nobody who could know more does")
@@ -125,7 +125,7 @@ func (s *Server) prove(ctx context.Context) {
 			return
 		case <-s.failed:
 			return
-		case <-time.After(proveEvery):
+		case <-time.After(proveInterval):
 		}
 	}
 }
@@ -216,7 +216,7 @@ func (s *Server) askOthers(ctx context.Context) replies {
 			defer mu.Unlock()
 			a.take(address, r, s.ClientAddr())
 			for _, seen := range r.Seen {
-				s.hearClaim(seen)
+				s.receiveClaim(seen)
 			}
 		})
 	}
@@ -248,13 +248,13 @@ func (s *Server) silent(a replies) string {
 	var missing []string
 	known := readChunkServers(s.config.Dir)
 	for _, who := range known {
-		if !s.floor.hasHeard(who) {
+		if !s.floor.hasClaim(who) {
 			missing = append(missing, who)
 		}
 	}
-	patience := silenceTime
+	patience := silenceTimeout
 	if others == 0 || len(missing) < len(known) { // a lone server elects itself in any case, and stops leading if it hears of something that it misses
-		patience = speakTime
+		patience = speakTimeout
 	}
 	if len(missing) == 0 || time.Since(s.began) >= patience {
 		return ""

@@ -46,8 +46,8 @@ func newWitness(t *testing.T, c *servers) *witness {
 	return w
 }
 
-// heard makes the witness know what a stopped server has seen committed.
-func (w *witness) heard(dir string) {
+// record makes the witness know what a stopped server has seen committed.
+func (w *witness) record(dir string) {
 	w.t.Helper()
 	r, err := position.Open(filepath.Join(dir, seenFile))
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *servers) refusal() string {
 
 func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
 	c, w := forgetful(t)
-	w.heard(c.dirs[0])
+	w.record(c.dirs[0])
 	c.start(1)
 	c.start(2)
 	w.says(c)

@@ -30,7 +30,7 @@ const (
 	// hangLimit is how long an operation on the log may take before the server fails.
 	hangLimit = 4 * time.Second
 
-	snapshotEvery     = 2 * time.Minute
+	snapshotInterval  = 2 * time.Minute
 	snapshotThreshold = 8192 // entries; a restart applies at most so many again
 	trailingLogs      = 2048
 	snapshotsKept     = 2
@@ -61,7 +61,7 @@ func raftConfig(id raft.ServerID, log hclog.Logger) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID, c.Logger = id, log
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = heartbeatTimeout, electionTimeout, leaderLease
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotEvery, snapshotThreshold, trailingLogs
+	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = snapshotInterval, snapshotThreshold, trailingLogs
 	c.MaxAppendEntries = maxAppend
 	c.ShutdownOnRemove = false // a removed server is told so, and stops with that reason
 	c.NoLegacyTelemetry = true

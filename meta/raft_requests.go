@@ -49,18 +49,18 @@ func (g *raftTransport) intercept(in <-chan raft.RPC, out chan<- raft.RPC) {
 func (g *raftTransport) refuse(rpc raft.RPC) bool {
 	switch m := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
-		if ok, heard := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
-			if heard == m.Term {
+		if ok, latest := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
+			if latest == m.Term {
 				// A candidate adopts only a term above the one it proposes. Given the same one, it would
 				// propose it forever, and if it alone has the longest log, no leader would be elected.
-				heard++
+				latest++
 			}
-			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: m.RPCHeader, Term: heard}, nil)
+			rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: m.RPCHeader, Term: latest}, nil)
 			return true
 		}
 	case *raft.RequestVoteRequest:
-		if ok, heard := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
-			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: m.RPCHeader, Term: heard}, nil)
+		if ok, latest := g.floor.vote(mark{m.LastLogTerm, m.LastLogIndex}, m.Term); !ok {
+			rpc.Respond(&raft.RequestVoteResponse{RPCHeader: m.RPCHeader, Term: latest}, nil)
 			return true
 		}
 	case *raft.TimeoutNowRequest:
@@ -85,21 +85,21 @@ var errWithheld = errors.New("this metadata server lacks changes that were commi
 
 const (
 	// claimPause is how often a leader checks whether a member has reported what it has seen
-	// committed; claimTime, how long that may take. Members that are up report once a second.
-	claimPause = 20 * time.Millisecond
-	claimTime  = 5 * time.Second
+	// committed; claimWaitTimeout, how long that may take. Members that are up report once a second.
+	claimPause       = 20 * time.Millisecond
+	claimWaitTimeout = 5 * time.Second
 )
 
-// errUnheard: a member has not reported what it has seen committed.
-var errUnheard = errors.New("the metadata server has not said what it has seen committed, and gets no snapshot before")
+// errNoClaim: a member has not reported what it has seen committed.
+var errNoClaim = errors.New("the metadata server has not said what it has seen committed, and gets no snapshot before")
 
 // awaitClaim waits until a member that needs a snapshot has reported what it has seen committed.
 // The snapshot will replace all that the member has. If the member has seen more than this server
 // has, this server should not have been elected, and learns that from the report.
 func (g *raftTransport) awaitClaim(id raft.ServerID) error {
 	for began := time.Now(); !g.floor.hasSpoken(id, began); {
-		if time.Since(began) >= claimTime {
-			return errUnheard
+		if time.Since(began) >= claimWaitTimeout {
+			return errNoClaim
 		}
 		if !retry.Wait(g.closed, claimPause) {
 			return errShut

@@ -31,19 +31,19 @@ type voteFloor struct {
 	seen    *position.Record // what this server has seen committed
 	changed chan struct{}    // this server has heard of an entry that the log misses, or the member is proven
 
-	mu      sync.Mutex
-	history *history // nil: Raft has not been started
-	proven  bool
-	asked   bool   // every server that could know more has answered
-	reach   mark   // the farthest that the others' logs reach
-	term    uint64 // the latest that the others had heard of
-	heard   map[string]*heardClaim
-	spoke   map[string]time.Time // when each server last reported by itself, rather than through another
-	waits   string               // the reason for the wait
+	mu       sync.Mutex
+	history  *history // nil: Raft has not been started
+	proven   bool
+	asked    bool   // every server that could know more has answered
+	reach    mark   // the farthest that the others' logs reach
+	term     uint64 // the latest that the others had heard of
+	received map[string]*receivedClaim
+	spoke    map[string]time.Time // when each server last reported by itself, rather than through another
+	waits    string               // the reason for the wait
 }
 
-// heardClaim is the last claim of another server.
-type heardClaim struct {
+// receivedClaim is the last claim of another server.
+type receivedClaim struct {
 	position.Claim
 	held bool // the log has it
 }
@@ -61,7 +61,7 @@ func (m mark) reaches(other mark) bool {
 var errUnproven = errors.New("this metadata server may lack changes that were committed")
 
 func newVoteFloor(log *slog.Logger, seen *position.Record) *voteFloor {
-	return &voteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), heard: map[string]*heardClaim{}, spoke: map[string]time.Time{}, waits: "it has just been started"}
+	return &voteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), received: map[string]*receivedClaim{}, spoke: map[string]time.Time{}, waits: "it has just been started"}
 }
 
 // begin gives the floor the log that it compares claims with.
@@ -100,15 +100,15 @@ func (f *voteFloor) signal() {
 	}
 }
 
-// hear records another server's claim of what it has seen committed. It tells whether this server's
+// receive records another server's claim of what it has seen committed. It tells whether this server's
 // log misses it.
-func (f *voteFloor) hear(c position.Claim) bool {
+func (f *voteFloor) receive(c position.Claim) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	h := f.heard[c.Who]
+	h := f.received[c.Who]
 	if h == nil || h.Position != c.Position {
-		h = &heardClaim{Claim: c}
-		f.heard[c.Who] = h
+		h = &receivedClaim{Claim: c}
+		f.received[c.Who] = h
 	}
 	lacks := f.lacks(h)
 	if lacks {
@@ -118,7 +118,7 @@ func (f *voteFloor) hear(c position.Claim) bool {
 }
 
 // lacks tells whether the log misses a claim. It is called with mu held.
-func (f *voteFloor) lacks(h *heardClaim) bool {
+func (f *voteFloor) lacks(h *receivedClaim) bool {
 	if h.held || f.history == nil {
 		return false
 	}
@@ -132,8 +132,8 @@ func (f *voteFloor) lacks(h *heardClaim) bool {
 
 // missing returns the claims that the log misses. It is called with mu held.
 func (f *voteFloor) missing() (out []position.Claim) {
-	for _, who := range slices.Sorted(maps.Keys(f.heard)) {
-		if h := f.heard[who]; f.lacks(h) {
+	for _, who := range slices.Sorted(maps.Keys(f.received)) {
+		if h := f.received[who]; f.lacks(h) {
 			out = append(out, h.Claim)
 		}
 	}
@@ -144,17 +144,17 @@ func (f *voteFloor) missing() (out []position.Claim) {
 func (f *voteFloor) claims() (out []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, who := range slices.Sorted(maps.Keys(f.heard)) {
-		out = append(out, f.heard[who].Encode())
+	for _, who := range slices.Sorted(maps.Keys(f.received)) {
+		out = append(out, f.received[who].Encode())
 	}
 	return out
 }
 
-// hasHeard tells whether there is a claim of a server.
-func (f *voteFloor) hasHeard(who string) bool {
+// hasClaim tells whether there is a claim of a server.
+func (f *voteFloor) hasClaim(who string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.heard[who] != nil
+	return f.received[who] != nil
 }
 
 // hasCalled notes that a server has reported by itself; hear has recorded its claim.
@@ -226,7 +226,7 @@ func (f *voteFloor) describe(missing []position.Claim) string {
 
 // vote tells whether the floor allows a vote for a candidate. If only the term prevents that, it
 // returns the latest term that the others had heard of.
-func (f *voteFloor) vote(candidate mark, term uint64) (ok bool, heard uint64) {
+func (f *voteFloor) vote(candidate mark, term uint64) (ok bool, received uint64) {
 	if f == nil {
 		return true, 0
 	}

@@ -235,18 +235,18 @@ func TestALeaderTakesTheTermOfAServerThatRefusesIt(t *testing.T) {
 // The server with the shorter log may be in a later term. The other one must learn a term in which
 // it can get the vote, and Raft adopts only one above the term that it proposed.
 func TestACandidateRefusedForItsTermLearnsAHigherOne(t *testing.T) {
-	const heard = 7
+	const latest = 7
 	floor := newVoteFloor(slog.New(slog.DiscardHandler), nil)
-	floor.knows(mark{}, heard)
+	floor.knows(mark{}, latest)
 	g := newRaftTransport(nil, floor)
-	for proposed := uint64(1); proposed <= heard+1; proposed++ {
+	for proposed := uint64(1); proposed <= latest+1; proposed++ {
 		answers := make(chan raft.RPCResponse, 1)
 		refused := g.refuse(raft.RPC{Command: &raft.RequestPreVoteRequest{Term: proposed}, RespChan: answers})
-		if refused != (proposed <= heard) {
+		if refused != (proposed <= latest) {
 			t.Fatalf("term %d: refused %v", proposed, refused)
 		}
 		if refused {
-			if term := (<-answers).Response.(*raft.RequestPreVoteResponse).Term; term <= proposed || term < heard {
+			if term := (<-answers).Response.(*raft.RequestPreVoteResponse).Term; term <= proposed || term < latest {
 				t.Errorf("term %d: the refusal names term %d", proposed, term)
 			}
 		}

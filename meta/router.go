@@ -192,7 +192,7 @@ func (r *router) Status(ctx context.Context, in *metapb.StatusRequest) (*metapb.
 	}
 	reply.Protection = r.server.protection.status()
 	if r.server.isClosing() {
-		reply.Strangers = r.server.strangers.list()
+		reply.Strangers = r.server.unauthenticated.list()
 	}
 	return reply, nil
 }

@@ -38,15 +38,15 @@ func (s *Server) tell(e events.Event) {
 	}
 }
 
-// flushTime is how long a server that stops waits for its last events to be committed.
-const flushTime = 500 * time.Millisecond
+// flushTimeout is how long a server that stops waits for its last events to be committed.
+const flushTimeout = 500 * time.Millisecond
 
 func (s *Server) flushEvents() {
 	l := s.leader.Load()
 	if l == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), flushTime)
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
 	defer cancel()
 	go func() { // an earlier entry may be under way for longer
 		defer cancel()

@@ -33,22 +33,22 @@ const (
 	otherFiles    = 512
 	connectionBuf = 4 << 10 // for reading; nearly all requests are shorter
 	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every call to size it.
-	receiveWindow = 256 << 10
-	handshakeTime = 5 * time.Second
+	receiveWindow    = 256 << 10
+	handshakeTimeout = 5 * time.Second
 
-	keepaliveEvery   = 10 * time.Second
-	keepaliveTimeout = 3 * time.Second
-	keepaliveLeast   = 5 * time.Second // between pings of clients
+	keepaliveInterval = 10 * time.Second
+	keepaliveTimeout  = 3 * time.Second
+	keepaliveLeast    = 5 * time.Second // between pings of clients
 )
 
 // serve answers clients and chunk servers until the server is closed.
 func (s *Server) serve() {
 	s.grpc = grpc.NewServer(
 		grpc.MaxRecvMsgSize(maxRequest), grpc.MaxSendMsgSize(maxReply), grpc.MaxConcurrentStreams(maxStreams),
-		grpc.ConnectionTimeout(handshakeTime), grpc.Creds(s.protection.endpoint.GRPC(trust.Metadata)),
+		grpc.ConnectionTimeout(handshakeTimeout), grpc.Creds(s.protection.endpoint.GRPC(trust.Metadata)),
 		grpc.ReadBufferSize(connectionBuf),
 		grpc.StaticStreamWindowSize(receiveWindow), grpc.StaticConnWindowSize(receiveWindow),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: keepaliveTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.record),
 		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream),

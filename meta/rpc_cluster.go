@@ -17,7 +17,7 @@ func (s *Server) checkClusterUnary(ctx context.Context, req any, _ *grpc.UnarySe
 	if err := s.checkCluster(ctx); err != nil {
 		return nil, err
 	}
-	if err := s.hear(ctx); err != nil {
+	if err := s.receive(ctx); err != nil {
 		return nil, err
 	}
 	return handler(ctx, req)
@@ -27,7 +27,7 @@ func (s *Server) checkClusterStream(srv any, stream grpc.ServerStream, _ *grpc.S
 	if err := s.checkCluster(stream.Context()); err != nil {
 		return err
 	}
-	if err := s.hear(stream.Context()); err != nil {
+	if err := s.receive(stream.Context()); err != nil {
 		return err
 	}
 	return handler(srv, stream)

@@ -102,12 +102,12 @@ type Server struct {
 	key      *clusterKey
 	calls    activeCalls
 
-	networks   atomic.Pointer[networksKept]
-	protection *protection
-	strangers  strangers
-	copies     copiedNodes
-	refusals   transport.Refusals
-	judged     chan struct{} // judge has ended
+	networks        atomic.Pointer[networksKept]
+	protection      *protection
+	unauthenticated unauthenticated
+	copies          copiedNodes
+	refusals        transport.Refusals
+	judged          chan struct{} // judge has ended
 
 	began time.Time
 	floor *voteFloor
@@ -200,7 +200,7 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	var follow context.Context
 	follow, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	for _, c := range c.Seen {
-		s.hearClaim(c.Encode())
+		s.receiveClaim(c.Encode())
 	}
 	go s.prove(follow)
 	go s.follow(follow)

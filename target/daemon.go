@@ -18,8 +18,8 @@ import (
 	"pstorage/target/scsi"
 )
 
-// drainTime is how long Close waits for the requests of clients.
-const drainTime = 2 * time.Second
+// drainTimeout is how long Close waits for the requests of clients.
+const drainTimeout = 2 * time.Second
 
 // Config of a Daemon.
 type Config struct {
@@ -176,7 +176,7 @@ func (d *Daemon) ISCSIVolumes(ctx context.Context) ([]block.VolumeInfo, error) {
 // ends, more while disks are busy), disconnects the clients, and closes the catalog. If the time
 // was too short for some requests, Close returns an error; they are not lost by that.
 func (d *Daemon) Close(ctx context.Context) error {
-	ctx, cancel := WhileBusy(ctx, drainTime, d.busy)
+	ctx, cancel := WhileBusy(ctx, drainTimeout, d.busy)
 	defer cancel()
 	errs := make(chan error, 3)
 	var group sync.WaitGroup

@@ -81,7 +81,7 @@ func (v *Volumes) describeDisk(ctx context.Context, name string, d diskName) (bl
 
 // resolveDisk is describeDisk, and also returns the ID of the state.
 func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (info block.VolumeInfo, state descriptor.GUID, err error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	cluster, err := v.clusterID(ctx)
 	if err != nil {

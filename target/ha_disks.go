@@ -123,12 +123,12 @@ func (d *movingDisk) Unmap(ctx context.Context, force bool) error {
 	return d.of.volumes.handOver(ctx, d.volume)
 }
 
-// lastRequestsTime is how long requests of a disk that is removed by force may take.
-const lastRequestsTime = time.Second
+// lastRequestsTimeout is how long requests of a disk that is removed by force may take.
+const lastRequestsTimeout = time.Second
 
 // drains reports whether the last requests of a disk that is gone end by themselves.
 func (d *movingDisk) drains(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, lastRequestsTime)
+	ctx, cancel := context.WithTimeout(ctx, lastRequestsTimeout)
 	defer cancel()
 	return d.awaitServer(ctx) == nil
 }

@@ -182,7 +182,7 @@ func (p *exportPart) Quiesce(ctx context.Context) error {
 
 // Resume implements agent.Quiescer.
 func (p *exportPart) Resume() {
-	ctx, cancel := context.WithTimeout(context.Background(), rpcTime)
+	ctx, cancel := context.WithTimeout(context.Background(), rpcTimeout)
 	defer cancel()
 	if err := p.Start(ctx); err != nil {
 		p.all.log.Warn("an export is not served on yet", "export", p.name, "error", err) // Check tells the leader

@@ -23,7 +23,7 @@ func (v *Volumes) Older(ctx context.Context, name string) ([]block.State, error)
 	if err != nil || !ok {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	this, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true})
 	if err != nil {
@@ -83,8 +83,8 @@ func (v *Volumes) openShared(ctx context.Context, path string, id uuid.UUID) (*v
 type snapshotDiff struct{ newer, since *volumeHandle }
 
 // Changed implements block.Changes.
-func (c *snapshotDiff) Changed(ctx context.Context, offset, length int64, most int) ([]block.Change, error) {
-	return c.newer.Device.(snapshot).changed(ctx, c.since.Device.(snapshot), offset, length, most)
+func (c *snapshotDiff) Changed(ctx context.Context, offset, length int64, limit int) ([]block.Change, error) {
+	return c.newer.Device.(snapshot).changed(ctx, c.since.Device.(snapshot), offset, length, limit)
 }
 
 // Close implements block.Changes.
@@ -93,12 +93,12 @@ func (c *snapshotDiff) Close() error { return errors.Join(c.newer.Close(), c.sin
 // volumeSnapshot is a snapshot of a volume of the cluster.
 type volumeSnapshot struct{ *blockstore.Snapshot }
 
-func (s volumeSnapshot) changed(ctx context.Context, since snapshot, offset, length int64, most int) ([]block.Change, error) {
+func (s volumeSnapshot) changed(ctx context.Context, since snapshot, offset, length int64, limit int) ([]block.Change, error) {
 	older, ok := since.(volumeSnapshot)
 	if !ok {
 		return nil, blockstore.ErrNotComparable
 	}
-	return s.Changed(ctx, older.Snapshot, offset, length, most)
+	return s.Changed(ctx, older.Snapshot, offset, length, limit)
 }
 
 var _ block.Historian = (*Volumes)(nil)

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// probeTime limits the attempt to find out whether a process still listens on a unix socket.
-const probeTime = time.Second
+// probeTimeout limits the attempt to find out whether a process still listens on a unix socket.
+const probeTimeout = time.Second
 
 // listen opens a listener at HOST:PORT or unix:/path. With early, the host may get the address
 // later.
@@ -87,7 +87,7 @@ func removeStale(ctx context.Context, path string) error {
 	if err != nil || info.Mode().Type() != os.ModeSocket {
 		return err // Listen fails if it is not a socket
 	}
-	dialer := net.Dialer{Timeout: probeTime}
+	dialer := net.Dialer{Timeout: probeTimeout}
 	c, err := dialer.DialContext(ctx, "unix", path)
 	switch {
 	case err == nil:

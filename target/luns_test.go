@@ -62,11 +62,11 @@ func TestReleasedVolumeIsClosed(t *testing.T) {
 			t.Errorf("release of a volume in use: after %v, closed %v", took, c.devices[0].isClosed())
 		}
 		second.Close()
-		if took := release(); took >= idleTime || !c.devices[0].isClosed() {
+		if took := release(); took >= idleTimeout || !c.devices[0].isClosed() {
 			t.Errorf("release: after %v, closed %v", took, c.devices[0].isClosed())
 		}
 		open().Close()
-		time.Sleep(idleTime - time.Millisecond)
+		time.Sleep(idleTimeout - time.Millisecond)
 		if c.devices[1].isClosed() {
 			t.Error("a volume that was released once no longer lingers")
 		}

@@ -175,7 +175,7 @@ func (x *NBDExports) admitted(ctx context.Context, e *metapb.Export, t exportedV
 
 // records returns all registered exports. Older metadata servers have none.
 func (x *NBDExports) records(ctx context.Context) ([]*metapb.Export, error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	reply, err := x.Volumes.meta.ListExports(ctx, &metapb.ListExportsRequest{})
 	if status.Code(err) == codes.Unimplemented {

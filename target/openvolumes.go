@@ -37,7 +37,7 @@ func (o openVolumes) registered(ctx context.Context, name string) (map[string]bo
 	if o.registry == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	reply, err := o.registry.ListTargets(ctx, &targetpb.ListTargetsRequest{Name: name})
 	if code := status.Code(err); code == codes.Unimplemented || name != "" && (code == codes.NotFound || code == codes.InvalidArgument) {

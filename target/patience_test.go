@@ -7,10 +7,10 @@ import (
 )
 
 func TestAShutdownWaitsWhileDisksAreBusy(t *testing.T) {
-	for busyFor, want := range map[time.Duration]time.Duration{0: drainTime, 15 * time.Second: 15*time.Second + drainTime, time.Hour: maxBusy} {
+	for busyFor, want := range map[time.Duration]time.Duration{0: drainTimeout, 15 * time.Second: 15*time.Second + drainTimeout, time.Hour: maxBusy} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			ctx, cancel := WhileBusy(t.Context(), drainTime, func() bool { return time.Since(began) < busyFor })
+			ctx, cancel := WhileBusy(t.Context(), drainTimeout, func() bool { return time.Since(began) < busyFor })
 			defer cancel()
 			<-ctx.Done()
 			if took := time.Since(began); took != want {

@@ -23,7 +23,7 @@ type sharedVolume struct {
 	gone        chan struct{} // closed when it is closed
 	closing     bool
 	closeAtOnce bool        // close it with its last user
-	timer       *time.Timer // closes it after idleTime without users
+	timer       *time.Timer // closes it after idleTimeout without users
 
 	device block.Device
 	info   block.VolumeInfo
@@ -135,7 +135,7 @@ func (e *sharedVolume) awaitGone(ctx context.Context) error {
 // others may have joined.
 func (e *sharedVolume) open() {
 	v := e.volumes
-	ctx, cancel := context.WithTimeout(v.ctx, openTime)
+	ctx, cancel := context.WithTimeout(v.ctx, openTimeout)
 	defer cancel()
 	device, err := e.start(ctx, e)
 	v.mu.Lock()
@@ -251,13 +251,13 @@ func (e *sharedVolume) leave() {
 	e.idle()
 }
 
-// idle has an unused volume closed after idleTime, or at once if there is no reason to keep it. The
+// idle has an unused volume closed after idleTimeout, or at once if there is no reason to keep it. The
 // caller holds Volumes.mu.
 func (e *sharedVolume) idle() {
 	if e.users > 0 || e.closing || e.device == nil {
 		return
 	}
-	after := idleTime
+	after := idleTimeout
 	if e.closeAtOnce || e.volumes.closed || e.volumes.shared[e.name] != e {
 		after = 0
 	}

@@ -38,7 +38,7 @@ func (v *Volumes) snapshotNamed(ctx context.Context, name string) (f snapshotNam
 
 // describeSnapshot describes a snapshot without opening it.
 func (v *Volumes) describeSnapshot(ctx context.Context, name string, f snapshotName) (block.VolumeInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	rep, err := v.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: f.path, Name: f.name, ReadsParent: true})
 	if err != nil {
@@ -70,7 +70,7 @@ func (v *Volumes) useSnapshot(ctx context.Context, name string, f snapshotName) 
 type snapshot interface {
 	block.Device
 	// changed returns what was written since an older snapshot.
-	changed(ctx context.Context, since snapshot, offset, length int64, most int) ([]block.Change, error)
+	changed(ctx context.Context, since snapshot, offset, length int64, limit int) ([]block.Change, error)
 }
 
 // open is the opener of a snapshot.

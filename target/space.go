@@ -9,9 +9,9 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// spaceEvery is how often the space of all watched volumes is looked up. A cluster fills no faster
+// spaceInterval is how often the space of all watched volumes is looked up. A cluster fills no faster
 // than its disks write.
-const spaceEvery = 10 * time.Second
+const spaceInterval = 10 * time.Second
 
 // spaceMonitor asks the metadata servers for the space of the watched volumes: one call for all of
 // them, and none if there are no watchers. Its goroutine lives as long as there are watchers.
@@ -70,7 +70,7 @@ func (s *spaceMonitor) wakeUp() {
 
 // run calls look at once, and then at intervals until there are no watchers.
 func (s *spaceMonitor) run() {
-	again := time.NewTicker(spaceEvery)
+	again := time.NewTicker(spaceInterval)
 	defer again.Stop()
 	for s.look() {
 		select {
@@ -88,7 +88,7 @@ func (s *spaceMonitor) look() bool {
 	if files == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(s.ctx, rpcTimeout)
 	defer cancel()
 	reply, err := s.meta.Space(ctx, &metapb.SpaceRequest{Files: files})
 	if err != nil {

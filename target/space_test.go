@@ -78,7 +78,7 @@ func TestSpaceIsAskedForAllVolumesTogetherWhileAnybodyWantsToKnow(t *testing.T) 
 		}
 		c.questions()
 		c.setSpace(map[uint64]uint64{1: 9, 2: 20}, nil)
-		time.Sleep(spaceEvery + time.Second)
+		time.Sleep(spaceInterval + time.Second)
 		if x, asked := toldA(), c.questions(); !slices.Equal(x, []int64{9}) || len(asked) != 1 || !slices.Equal(asked[0], []uint64{1, 2}) {
 			t.Errorf("told %v after asking about %v", x, asked)
 		}
@@ -103,18 +103,18 @@ func TestSpaceThatIsNotKnownIsNotTold(t *testing.T) {
 		told, stop := available(a)
 		for _, mute := range []error{nil, errors.New("no leader")} {
 			c.setSpace(nil, mute)
-			time.Sleep(spaceEvery + time.Second)
+			time.Sleep(spaceInterval + time.Second)
 			if x := told(); x != nil {
 				t.Errorf("told %v", x)
 			}
 		}
 		c.setSpace(map[uint64]uint64{1: 10}, nil)
-		time.Sleep(spaceEvery)
+		time.Sleep(spaceInterval)
 		if x := told(); !slices.Equal(x, []int64{10}) {
 			t.Errorf("told %v", x)
 		}
 		c.setSpace(nil, nil) // unknown again: a new watcher gets the last known values
-		time.Sleep(spaceEvery)
+		time.Sleep(spaceInterval)
 		late, stopLate := available(a)
 		synctest.Wait()
 		if x := late(); !slices.Equal(x, []int64{10}) {

@@ -20,15 +20,15 @@ import (
 )
 
 const (
-	// idleTime is how long a volume stays open without users.
-	idleTime = 3 * time.Second
-	// openTime is how long opening a volume may take: longer than it takes until the lease of a holder
+	// idleTimeout is how long a volume stays open without users.
+	idleTimeout = 3 * time.Second
+	// openTimeout is how long opening a volume may take: longer than it takes until the lease of a holder
 	// that died expires.
-	openTime = 12 * time.Second
-	// rpcTime limits a call to the metadata servers. It is longer than an election takes at worst, as
+	openTimeout = 12 * time.Second
+	// rpcTimeout limits a call to the metadata servers. It is longer than an election takes at worst, as
 	// when the leader hangs while another server catches up: a client that connects then has to wait,
 	// and not be refused.
-	rpcTime = 10 * time.Second
+	rpcTimeout = 10 * time.Second
 )
 
 // Volumes is the catalog of a cluster's volumes: the regular files of its namespace. The name of a
@@ -81,7 +81,7 @@ func newVolumes(meta metapb.MetaClient, open func(context.Context, string) (bloc
 
 // List implements block.Catalog.
 func (v *Volumes) List(ctx context.Context) ([]block.VolumeInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	cluster, err := v.clusterID(ctx)
 	if err != nil {
@@ -127,7 +127,7 @@ func (v *Volumes) Lookup(ctx context.Context, name string) (block.VolumeInfo, er
 
 // describe returns the description of a volume, and its file.
 func (v *Volumes) describe(ctx context.Context, name, path string) (info block.VolumeInfo, f *metapb.FileInfo, err error) {
-	ctx, cancel := context.WithTimeout(ctx, rpcTime)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	cluster, err := v.clusterID(ctx)
 	if err != nil {

@@ -241,14 +241,14 @@ func TestVolumeIsSharedAndClosedAfterItsLastUser(t *testing.T) {
 			t.Fatal("not one volume that is open for its second user")
 		}
 		second.Close()
-		time.Sleep(idleTime - time.Millisecond)
+		time.Sleep(idleTimeout - time.Millisecond)
 		third := mustOpen(t, v, "a")
 		time.Sleep(time.Hour)
 		if c.opened() != 1 || c.devices[0].isClosed() {
 			t.Fatal("a new user did not find the volume still open")
 		}
 		third.Close()
-		time.Sleep(idleTime + 2*time.Second)
+		time.Sleep(idleTimeout + 2*time.Second)
 		if !c.devices[0].isClosed() {
 			t.Fatal("volume stays open without users")
 		}
@@ -267,7 +267,7 @@ func TestAVolumeWithoutUsersIsClosedWhenItIsWanted(t *testing.T) {
 		c := newCluster("/a")
 		v := newVolumes(c, c.open)
 		closed := func() bool {
-			time.Sleep(idleTime / 2)
+			time.Sleep(idleTimeout / 2)
 			return c.devices[len(c.devices)-1].isClosed()
 		}
 		handle := mustOpen(t, v, "a")
@@ -294,7 +294,7 @@ func TestOpeningWaitsForTheSameVolumeToClose(t *testing.T) {
 		c := newCluster("/a")
 		v := newVolumes(c, c.open)
 		mustOpen(t, v, "a").Close()
-		time.Sleep(idleTime + time.Millisecond) // it is closing now
+		time.Sleep(idleTimeout + time.Millisecond) // it is closing now
 		d := mustOpen(t, v, "a")
 		if c.opened() != 2 || !c.devices[0].isClosed() {
 			t.Error("opened twice at the same time")

@@ -10,8 +10,8 @@ import (
 	"pstorage/blockstore/block"
 )
 
-// mostExtents is how many extents Seek asks for at a time.
-const mostExtents = 256
+// maxExtents is how many extents Seek asks for at a time.
+const maxExtents = 256
 
 // file implements File.
 type file struct {

@@ -16,8 +16,8 @@ import (
 
 const (
 	randomSteps = 120
-	// mostBytes is how long files get: some times a chunk.
-	mostBytes = 5 << 19
+	// maxBytes is how long files get: some times a chunk.
+	maxBytes = 5 << 19
 )
 
 // twin is a file of the cluster, and what it should be.
@@ -110,7 +110,7 @@ func (r *run) both(w *twin, do func(context.Context, files.File) error) {
 
 // somewhere returns an offset, often one at which something begins.
 func (r *run) somewhere() int64 {
-	at := r.random.Int64N(mostBytes)
+	at := r.random.Int64N(maxBytes)
 	switch r.random.IntN(4) {
 	case 0:
 		return at % 5000

@@ -14,10 +14,10 @@ import (
 
 const (
 	sector = block.SectorSize
-	// leastStep and mostStep bound how far the capacity is raised at a time; in between it is an
+	// leastStep and maxStep bound how far the capacity is raised at a time; in between it is an
 	// eighth of the length.
 	leastStep = 64 << 20
-	mostStep  = 16 << 30
+	maxStep   = 16 << 30
 	// closeLimit is how long a file may take to be flushed when it is closed.
 	closeLimit = 30 * time.Second
 )
@@ -127,7 +127,7 @@ func (v *volume) reserve(end int64) error {
 	if end <= r.capacity {
 		return nil
 	}
-	step := min(max(end/8, leastStep), mostStep)
+	step := min(max(end/8, leastStep), maxStep)
 	err := v.commitLocked(r.size, (end+step+block.Size-1)/block.Size*block.Size)
 	if number := Errno(err); number == syscall.EDQUOT || number == syscall.EINVAL {
 		err = v.commitLocked(r.size, end)
@@ -293,7 +293,7 @@ func (v *volume) punch(ctx context.Context, offset, length int64) error {
 // seek finds the next data or the next hole. inode.mu is held.
 func (v *volume) seek(ctx context.Context, offset int64, data bool) (int64, error) {
 	for at := offset; at < v.length; {
-		extents, err := v.Extents(ctx, at, v.length-at, mostExtents)
+		extents, err := v.Extents(ctx, at, v.length-at, maxExtents)
 		if err != nil {
 			return 0, err
 		}
@@ -439,12 +439,12 @@ func (w *waiter) Complete(batch []*block.Request) {
 // ctx ends before; without p, it returns then.
 func (v *volume) run(ctx context.Context, op block.Op, offset, length int64, p []byte) error {
 	var batch []*block.Request
-	most := int64(block.MaxTransfer)
+	limit := int64(block.MaxTransfer)
 	if p == nil {
-		most = max(length, 1)
+		limit = max(length, 1)
 	}
-	for at := int64(0); at < length || at == 0 && length == 0; at += most {
-		r := &block.Request{Op: op, Offset: offset + at, Length: min(most, length-at)}
+	for at := int64(0); at < length || at == 0 && length == 0; at += limit {
+		r := &block.Request{Op: op, Offset: offset + at, Length: min(limit, length-at)}
 		if p != nil {
 			r.Data = p[at : at+r.Length]
 		}

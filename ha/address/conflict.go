@@ -28,7 +28,7 @@ type addressProbe struct {
 	answer chan net.HardwareAddr // holds one
 }
 
-func (p *addressProbe) hear(c claim) {
+func (p *addressProbe) receive(c claim) {
 	if c.ip != p.ip || slices.ContainsFunc(p.local, func(l Link) bool { return bytes.Equal(l.MAC, c.mac) }) {
 		return
 	}

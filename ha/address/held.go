@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// refreshEvery is how often the kernel is given an address again.
-	refreshEvery = 500 * time.Millisecond
+	// refreshInterval is how often the kernel is given an address again.
+	refreshInterval = 500 * time.Millisecond
 	// removedWithin is how much longer than the right to it an address may stay on an interface if
 	// this process hangs. Nobody else may use it so soon: the leading metadata server waits for
 	// half a second longer than the node's lease lasts here (leader.NodeLease, NodeHold).
@@ -33,8 +33,8 @@ const (
 	locateInterval = 5 * time.Second
 	// longestLifetime is for how many seconds the kernel gets an address at most.
 	longestLifetime = 5
-	// defendEvery is the least time between two announcements that answer those of another host.
-	defendEvery = time.Second
+	// defendInterval is the least time between two announcements that answer those of another host.
+	defendInterval = time.Second
 )
 
 // Kernel is what a Held needs of the host's network. Interfaces are named by their index.
@@ -177,12 +177,12 @@ func untilRefresh(left time.Duration) time.Duration {
 	case 1: // a renewal allows a longer one only for a moment
 		return 2 * refreshMargin
 	case longestLifetime:
-		return refreshEvery
+		return refreshInterval
 	}
 	if spare := (left - MinRight) % time.Second; spare > 2*refreshMargin {
-		return min(refreshEvery, spare-refreshMargin)
+		return min(refreshInterval, spare-refreshMargin)
 	}
-	return refreshEvery
+	return refreshInterval
 }
 
 // maintain refreshes the address, on the interface where it belongs now.
@@ -302,7 +302,7 @@ func pause(ip netip.Addr, age time.Duration) time.Duration {
 // does not know yet that it has lost it.
 func (h *Held) defend(c claim) {
 	now := time.Now()
-	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendEvery || h.cfg.Left() <= 0 || now.After(h.expires) {
+	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendInterval || h.cfg.Left() <= 0 || now.After(h.expires) {
 		return
 	}
 	h.cfg.Logger.Warn("another host says that it has an address of this one", "address", h.cfg.IP, "mac", c.mac)

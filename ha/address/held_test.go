@@ -260,7 +260,7 @@ func TestAnAddressThatCannotBeGivenOrRemovedIsReported(t *testing.T) {
 // TestAnAddressStaysWhileItsRightIsRenewed: whatever the phase of the renewals, the address is
 // there all the time, and for over two seconds after the last one.
 func TestAnAddressStaysWhileItsRightIsRenewed(t *testing.T) {
-	for phase := time.Duration(0); phase < refreshEvery; phase += 35 * time.Millisecond {
+	for phase := time.Duration(0); phase < refreshInterval; phase += 35 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
 			k := &fakeKernel{t: t, card: Link{MAC: testMAC, Up: true}}
 			began := time.Now().Add(-phase)

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	// probeEvery is the time from one round of probes to the next.
-	probeEvery = 250 * time.Millisecond
+	// probeInterval is the time from one round of probes to the next.
+	probeInterval = 250 * time.Millisecond
 	// isolatedAfter is after how many rounds without any answer a host is isolated. Rounds are
 	// counted, not the time, so that a process that was stopped does not blame the network.
 	isolatedAfter = 5
-	// mostNeighbours is how many hosts from the kernel's table are asked in a round.
-	mostNeighbours = 8
+	// maxNeighbours is how many hosts from the kernel's table are asked in a round.
+	maxNeighbours = 8
 )
 
 // Watch has the host ask its peers from now on, in each of its subnets that has some. links are
@@ -91,7 +91,7 @@ func (m *monitor) run() {
 		select {
 		case <-m.done:
 			return
-		case <-time.After(probeEvery):
+		case <-time.After(probeInterval):
 			m.round()
 		}
 	}
@@ -123,16 +123,16 @@ func (m *monitor) asked(own netip.Prefix, s *subnet) (all []station) {
 	}
 	if len(s.peers) == 1 {
 		known := m.prober.neighbours(s.link.Index, own)
-		for i := range min(len(known), mostNeighbours) {
-			all = append(all, known[(s.unanswered*mostNeighbours+i)%len(known)])
+		for i := range min(len(known), maxNeighbours) {
+			all = append(all, known[(s.unanswered*maxNeighbours+i)%len(known)])
 		}
 	}
 	return all
 }
 
-// hear takes an answer. Among several peers nobody else counts: a guest on this host's own bridge
+// receive takes an answer. Among several peers nobody else counts: a guest on this host's own bridge
 // would answer although the cable leads nowhere.
-func (m *monitor) hear(a answer) {
+func (m *monitor) receive(a answer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for own, s := range m.subnets {

@@ -56,7 +56,7 @@ func (s *fakeSubnet) rounds(count int, alive ...station) {
 
 func (s *fakeSubnet) receives(frame []byte) {
 	if a, ok := parseARPAnswer(frame[ethernetHeader:]); ok {
-		s.hear(a)
+		s.receive(a)
 	}
 }
 

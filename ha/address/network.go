@@ -21,8 +21,8 @@ var (
 	ErrNoRight = errors.New("this host has no right to the address")
 )
 
-// netlinkTime limits each call of the kernel. Only a bug would make one take so long.
-const netlinkTime = time.Second
+// netlinkTimeout limits each call of the kernel. Only a bug would make one take so long.
+const netlinkTimeout = time.Second
 
 // Network is the network of this host, or of the namespace that the calling thread was in at Open.
 type Network struct {
@@ -51,7 +51,7 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 	if n.handle, err = netlink.NewHandle(unix.NETLINK_ROUTE, unix.NETLINK_INET_DIAG); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
-	if err = n.handle.SetSocketTimeout(netlinkTime); err != nil {
+	if err = n.handle.SetSocketTimeout(netlinkTimeout); err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
 	if n.packets, err = socket("packets", unix.AF_PACKET, unix.SOCK_RAW, int(networkOrder(etherARP))); err != nil {
@@ -117,21 +117,21 @@ func (n *Network) listen(file *os.File, skip int, claims func([]byte) (claim, bo
 				continue
 			}
 			if c, ok := claims(buffer[skip:size]); ok {
-				n.hear(c)
+				n.receive(c)
 			}
 			if a, ok := answers(buffer[skip:size]); ok {
-				n.monitor.hear(a)
+				n.monitor.receive(a)
 			}
 		}
 	})
 }
 
-func (n *Network) hear(c claim) {
+func (n *Network) receive(c claim) {
 	c.mac = append(net.HardwareAddr(nil), c.mac...)
 	n.mu.Lock()
 	h := n.held[c.ip]
 	for p := range n.probes {
-		p.hear(c)
+		p.receive(c)
 	}
 	n.mu.Unlock()
 	if h == nil {

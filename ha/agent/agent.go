@@ -84,7 +84,7 @@ func (a *Agent) Start() {
 	if !a.cfg.LeftOut.Has(rules.R17left) {
 		a.restore()
 	}
-	a.wg.Go(a.attend)
+	a.wg.Go(a.heartbeat)
 	a.wg.Go(a.watchLease)
 }
 

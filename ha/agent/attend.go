@@ -32,12 +32,12 @@ var (
 	errEnded  = errors.New("the lease has ended")
 )
 
-// attend attends the leader until Stop.
-func (a *Agent) attend() {
+// heartbeat attends the leader until Stop.
+func (a *Agent) heartbeat() {
 	backoff, said := retry.NewBackoff(firstPause, lastPause), ""
 	for a.ctx.Err() == nil {
-		heard, err := a.attendOnce()
-		if heard {
+		confirmed, err := a.heartbeatStream()
+		if confirmed {
 			backoff.Reset()
 			said = ""
 		}
@@ -70,8 +70,8 @@ type stream struct {
 	load   time.Duration
 }
 
-// attendOnce attends the leader until the stream breaks, or does not confirm messages any more.
-func (a *Agent) attendOnce() (heard bool, err error) {
+// heartbeatStream attends the leader until the stream breaks, or does not confirm messages any more.
+func (a *Agent) heartbeatStream() (confirmed bool, err error) {
 	ctx, end := context.WithCancelCause(a.ctx)
 	defer end(nil)
 	a.forget(end)
@@ -88,19 +88,19 @@ func (a *Agent) attendOnce() (heard bool, err error) {
 	for {
 		select {
 		case m := <-received:
-			heard = true
+			confirmed = true
 			s.take(m)
 			continue
 		case err := <-failed:
-			return heard, cmp.Or(context.Cause(ctx), err)
+			return confirmed, cmp.Or(context.Cause(ctx), err)
 		case <-a.news:
 		case <-timer.C:
 		}
 		if a.cfg.Lease.Now()-s.oldest > silence {
-			return heard, errSilent
+			return confirmed, errSilent
 		}
 		if s.send() != nil {
-			return heard, cmp.Or(context.Cause(ctx), <-failed) // the reason is what Recv returns
+			return confirmed, cmp.Or(context.Cause(ctx), <-failed) // the reason is what Recv returns
 		}
 		timer.Reset(beat)
 	}
@@ -156,12 +156,12 @@ func (s *stream) send() error {
 	if report := s.a.report(); !proto.Equal(report, s.report) || s.number == 1 {
 		s.report, m.Report = report, report
 	}
-	if s.number == 1 || now-s.load >= loadEvery {
+	if s.number == 1 || now-s.load >= loadInterval {
 		s.load, m.Load = now, s.a.cfg.Load()
 	}
 	s.sent[s.number] = now
 	return s.calls.Send(m)
 }
 
-// loadEvery is how often the load is sent.
-const loadEvery = 5 * time.Second
+// loadInterval is how often the load is sent.
+const loadInterval = 5 * time.Second

@@ -10,8 +10,8 @@ import (
 	"pstorage/meta/hapb"
 )
 
-// resumeTime limits the start of what was stopped for another node that did not get it.
-const resumeTime = time.Minute
+// resumeTimeout limits the start of what was stopped for another node that did not get it.
+const resumeTimeout = time.Minute
 
 // handOver ends the resource in order, for another node. If that takes too long the resource is
 // served on.
@@ -30,7 +30,7 @@ func (r *runner) handOver(ctx context.Context, order *hapb.Order) time.Duration 
 	if ctx.Err() != nil {
 		return 0
 	}
-	resume, cancel := context.WithTimeout(ctx, resumeTime)
+	resume, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	if failure := r.start(resume); failure != nil {
 		return r.fail(ctx, hapb.Serving_FAILED, errors.Join(err, failure))

@@ -9,9 +9,9 @@ import (
 	"pstorage/meta/hapb"
 )
 
-// loadTime is over how long the rates of requests and bytes are averaged, about: a short burst does
+// loadWindow is over how long the rates of requests and bytes are averaged, about: a short burst does
 // not make a host a busy one.
-const loadTime = 30 * time.Second
+const loadWindow = 30 * time.Second
 
 // NewLoad returns a function that tells how busy the host was since its last call. served returns
 // how many requests of clients the host has answered, and their bytes; nil: that is not known.
@@ -47,7 +47,7 @@ type rate struct {
 // fallen, since a volume was closed, says nothing about that time.
 func (r *rate) at(now time.Time, count uint64) uint64 {
 	if took := now.Sub(r.when); !r.when.IsZero() && took > 0 && count >= r.count {
-		share := min(1, took.Seconds()/loadTime.Seconds())
+		share := min(1, took.Seconds()/loadWindow.Seconds())
 		r.perSecond += share * (float64(count-r.count)/took.Seconds() - r.perSecond)
 	}
 	r.when, r.count = now, count

@@ -26,7 +26,7 @@ func TestABurstDoesNotMakeAHostBusy(t *testing.T) {
 	now, count := time.Unix(0, 0), uint64(7e6)
 	look := func(times int, perSecond uint64) (rate uint64) {
 		for range times {
-			now, count = now.Add(loadEvery), count+5*perSecond
+			now, count = now.Add(loadInterval), count+5*perSecond
 			rate = r.at(now, count)
 		}
 		return rate

@@ -15,8 +15,8 @@ const (
 	// firstRetry and lastRetry bound the pause before something is tried again that has failed.
 	firstRetry = 500 * time.Millisecond
 	lastRetry  = 10 * time.Second
-	// checkEvery is how often the parts of a served resource are checked.
-	checkEvery = 5 * time.Second
+	// checkInterval is how often the parts of a served resource are checked.
+	checkInterval = 5 * time.Second
 )
 
 // runner runs one resource.
@@ -183,13 +183,13 @@ func (r *runner) serve(ctx context.Context, order *hapb.Order) time.Duration {
 		if c, ok := p.Part.(Checker); ok {
 			if err := c.Check(ctx); err != nil {
 				r.report(ctx, hapb.Serving_FAILED, fmt.Errorf("%s: %w", describe(p.is), err))
-				return checkEvery
+				return checkInterval
 			}
 		}
 	}
 	r.retry = 0
 	r.report(ctx, hapb.Serving_SERVING, nil)
-	return checkEvery
+	return checkInterval
 }
 
 // startOrder records the resource and starts it. After a failure it is reported as failed until it

@@ -10,8 +10,8 @@ import (
 	"pstorage/ha/agent"
 )
 
-// commandTime limits a command that has to end by force, as a unit or program may hang.
-const commandTime = 90 * time.Second
+// commandTimeout limits a command that has to end by force, as a unit or program may hang.
+const commandTimeout = 90 * time.Second
 
 // script is a program of the administrator's.
 type script struct {
@@ -21,7 +21,7 @@ type script struct {
 }
 
 func (s *script) call(ctx context.Context, event string) error {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	env := []string{"EVENT=" + event, "RESOURCE=" + s.of.Resource, "IP_ADDRESS=" + strings.Join(s.of.Addresses, " "), "SRC_NODE_ID=" + s.of.From}
 	_, err := s.host.command(ctx, env, s.path, event)
@@ -48,7 +48,7 @@ type unit struct {
 }
 
 func (u *unit) call(ctx context.Context, verb ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	_, err := u.host.command(ctx, nil, append(append([]string{"systemctl"}, verb...), u.name)...)
 	return err

@@ -32,8 +32,8 @@ const (
 	// ploopDisk is the type of a mount whose volume is the descriptor of a ploop disk in the
 	// cluster. The file system, of whatever type, is in its first partition.
 	ploopDisk = "ploop"
-	// unmountTime is how long a file system may write back when it has to end by force.
-	unmountTime = 20 * time.Second
+	// unmountTimeout is how long a file system may write back when it has to end by force.
+	unmountTimeout = 20 * time.Second
 )
 
 // mount is a volume that is a disk of this host, with a file system that is mounted.
@@ -138,7 +138,7 @@ func (m *mount) unmount(ctx context.Context, force bool) error {
 		_, err := m.host.command(ctx, nil, "umount", m.is.GetAt())
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, unmountTime)
+	limited, cancel := context.WithTimeout(ctx, unmountTimeout)
 	defer cancel()
 	_, err := m.host.command(limited, nil, "umount", m.is.GetAt())
 	if err != nil && m.isOwn(m.source(ctx)) {

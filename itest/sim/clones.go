@@ -17,7 +17,7 @@ import (
 
 const (
 	cloneGap   = 6 * time.Second // longest pause between two clones
-	mostClones = 3
+	maxClones  = 3
 	flattenTry = 3 * time.Second
 )
 
@@ -30,7 +30,7 @@ func (s *Sim) makeClones() {
 			return
 		}
 		var err error
-		if sn := s.chooseSnapshot(r); sn != nil && n < mostClones {
+		if sn := s.chooseSnapshot(r); sn != nil && n < maxClones {
 			if err = s.clone(sn); err == nil {
 				n++
 			}

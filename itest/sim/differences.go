@@ -14,12 +14,12 @@ import (
 // These checks compare what an export relies on with what is read: ranges that a device reports as
 // zeros, and changes that are reported between two snapshots.
 
-// mostRuns is more than the number of extents or changes of a device.
-const mostRuns = 1 << 20
+// maxRuns is more than the number of extents or changes of a device.
+const maxRuns = 1 << 20
 
 // checkHoles reads the blocks in use that a device reports as zeros.
 func (s *Sim) checkHoles(dev block.Device, what string) error {
-	list, err := dev.Extents(context.Background(), 0, dev.Size(), mostRuns)
+	list, err := dev.Extents(context.Background(), 0, dev.Size(), maxRuns)
 	if err != nil {
 		return fmt.Errorf("the extents of %s: %w", what, err)
 	}
@@ -86,7 +86,7 @@ func (s *Sim) changedSince(sn, older *volumeSnapshot) error {
 		}
 		defer open[i].Close()
 	}
-	list, err := open[0].Changed(ctx, open[1], 0, open[0].Size(), mostRuns)
+	list, err := open[0].Changed(ctx, open[1], 0, open[0].Size(), maxRuns)
 	if err != nil {
 		return err
 	}

@@ -11,13 +11,13 @@ import (
 )
 
 // slowness is the longest delay of a disk operation.
-type slowness struct{ most atomic.Int64 }
+type slowness struct{ limit atomic.Int64 }
 
-func (s *slowness) set(d time.Duration) { s.most.Store(int64(d)) }
+func (s *slowness) set(d time.Duration) { s.limit.Store(int64(d)) }
 
 func (s *slowness) wait() {
-	if most := s.most.Load(); most > 0 {
-		time.Sleep(time.Duration(rand.Int64N(most)))
+	if limit := s.limit.Load(); limit > 0 {
+		time.Sleep(time.Duration(rand.Int64N(limit)))
 	}
 }
 
@@ -32,7 +32,7 @@ type slowEngine struct {
 
 // Ready makes the server hand writes to workers while the disk is slow.
 func (e *slowEngine) Ready(id chunk.ID, layer uint32) bool {
-	return e.slow.most.Load() == 0 && e.Store.Ready(id, layer)
+	return e.slow.limit.Load() == 0 && e.Store.Ready(id, layer)
 }
 
 func (e *slowEngine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
@@ -61,7 +61,7 @@ func (e *slowEngine) Read(id chunk.ID, a storeapi.Access, off, length uint32, co
 }
 
 func (e *slowEngine) ReadNow(reads []storeapi.Read) {
-	if e.slow.most.Load() == 0 {
+	if e.slow.limit.Load() == 0 {
 		e.Store.ReadNow(reads)
 		return
 	}

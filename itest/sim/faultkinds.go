@@ -142,9 +142,9 @@ func outageOf(r *rand.Rand) time.Duration {
 }
 
 // outage stops a chunk server, and starts it again.
-func (s *Sim) outage(r *rand.Rand, c *chunkServer, power bool, most time.Duration) {
+func (s *Sim) outage(r *rand.Rand, c *chunkServer, power bool, limit time.Duration) {
 	s.end(c, power)
-	within(r, time.Millisecond, most)
+	within(r, time.Millisecond, limit)
 	s.must(c.back())
 }
 

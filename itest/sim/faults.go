@@ -77,8 +77,8 @@ func (b *broken) give(name string) {
 }
 
 // within sleeps for a random time.
-func within(r *rand.Rand, least, most time.Duration) {
-	time.Sleep(least + time.Duration(r.Int64N(int64(most-least))))
+func within(r *rand.Rand, least, limit time.Duration) {
+	time.Sleep(least + time.Duration(r.Int64N(int64(limit-least))))
 }
 
 // aServer applies a fault to a chunk server that no other fault is using.
@@ -134,7 +134,7 @@ func (s *Sim) everybody() (names []string) {
 
 // isolateMachine cuts a machine off from some or all others for a while, in one direction or both.
 // Afterwards waiting data arrive, or the connections are reset.
-func (s *Sim) isolateMachine(r *rand.Rand, name string, most time.Duration) {
+func (s *Sim) isolateMachine(r *rand.Rand, name string, limit time.Duration) {
 	others := s.everybody()
 	if r.IntN(2) == 0 {
 		r.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -149,7 +149,7 @@ func (s *Sim) isolateMachine(r *rand.Rand, name string, most time.Duration) {
 	}
 	s.trace.logf(name, "cut off from %v, in %v, out %v", others, in, out)
 	s.net.isolate(name, others, in, out, true)
-	within(r, 100*time.Millisecond, most)
+	within(r, 100*time.Millisecond, limit)
 	s.net.isolate(name, others, in, out, false)
 	s.trace.logf(name, "no longer cut off")
 	if r.IntN(2) == 0 {
@@ -158,10 +158,10 @@ func (s *Sim) isolateMachine(r *rand.Rand, name string, most time.Duration) {
 }
 
 // pauseMachine stops a machine's process for a while.
-func (s *Sim) pauseMachine(r *rand.Rand, name string, most time.Duration) {
+func (s *Sim) pauseMachine(r *rand.Rand, name string, limit time.Duration) {
 	s.trace.logf(name, "stopped")
 	s.net.freeze(name, true)
-	within(r, 100*time.Millisecond, most)
+	within(r, 100*time.Millisecond, limit)
 	s.net.freeze(name, false)
 	s.trace.logf(name, "goes on")
 }

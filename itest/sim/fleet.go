@@ -76,11 +76,11 @@ func (c *chunkServer) changeJournal(r *rand.Rand) error {
 
 // release has the replicas of a server moved away. If that takes too long, the server stays.
 // Otherwise a server with a new disk replaces it.
-func (s *Sim) release(r *rand.Rand, c *chunkServer, most time.Duration) {
+func (s *Sim) release(r *rand.Rand, c *chunkServer, limit time.Duration) {
 	if err := s.remove(c, metapb.RemoveServersRequest_RELEASE); err != nil { // an earlier request may have succeeded
 		s.trace.logf(c.name, "released: %v", err)
 	}
-	within(r, 100*time.Millisecond, most)
+	within(r, 100*time.Millisecond, limit)
 	left := false
 	s.untilDone(c.name, "kept", func() error {
 		err := s.remove(c, metapb.RemoveServersRequest_CANCEL)
@@ -97,7 +97,7 @@ func (s *Sim) release(r *rand.Rand, c *chunkServer, most time.Duration) {
 // untilDone repeats do until it succeeds, whatever faults there are. It returns false if that takes
 // too long, or the run has findings already.
 func (s *Sim) untilDone(who, what string, do func() error) bool {
-	err := s.await(healthTime, who+": "+what, func() string {
+	err := s.await(healthTimeout, who+": "+what, func() string {
 		err := do()
 		s.trace.logf(who, "%s: %v", what, err)
 		if err != nil {
@@ -222,15 +222,15 @@ func (s *Sim) replaceMeta(m *mds) {
 
 // furthest returns the metadata server with the longest log.
 func (s *Sim) furthest() (best *mds) {
-	var most *meta.StateRaft
+	var limit *meta.StateRaft
 	for _, m := range s.mds {
 		state, err := meta.Dump(m.dir, false)
 		if err != nil {
 			s.wrong("%s: %v", m.name, err)
 			continue
 		}
-		if l := &state.Raft; best == nil || l.Term > most.Term || l.Term == most.Term && l.Index > most.Index {
-			best, most = m, l
+		if l := &state.Raft; best == nil || l.Term > limit.Term || l.Term == limit.Term && l.Index > limit.Index {
+			best, limit = m, l
 		}
 	}
 	return best

@@ -13,9 +13,9 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// lookEvery is the interval at which the metadata servers' state is read. It is also read before
+// pollInterval is the interval at which the metadata servers' state is read. It is also read before
 // and after faults.
-const lookEvery = 100 * time.Millisecond
+const pollInterval = 100 * time.Millisecond
 
 // What the system promises about unflushed writes: an acknowledged write survives as long as, of
 // the replicas that were in sync when it was made, one has neither lost power nor been dropped.
@@ -333,7 +333,7 @@ func (s *Sim) mayDamage(server uint32, k fsm.ChunkKey, others int) bool {
 // watch reads the metadata servers' state at intervals until the workload ends.
 func (s *Sim) watch() {
 	for !s.stopping() {
-		s.pause(lookEvery)
+		s.pause(pollInterval)
 		s.look()
 	}
 }

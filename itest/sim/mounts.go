@@ -345,7 +345,7 @@ func (s *Sim) verifyFiles() error {
 		}
 	}
 	for _, id := range s.fileModel.ids() {
-		if err := s.await(healthTime, "every file can be opened", func() string { return m.verifyFile(id) }); err != nil {
+		if err := s.await(healthTimeout, "every file can be opened", func() string { return m.verifyFile(id) }); err != nil {
 			return err
 		}
 	}

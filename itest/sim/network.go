@@ -65,11 +65,11 @@ func (n *network) open(from, to string) bool {
 
 // delay returns the delay of the next segment. mu is held.
 func (n *network) delay() time.Duration {
-	most := usualDelay
+	limit := usualDelay
 	if n.rand.IntN(longOneIn) == 0 {
-		most = longDelay
+		limit = longDelay
 	}
-	return leastDelay + time.Duration(n.rand.Int64N(int64(most)))
+	return leastDelay + time.Duration(n.rand.Int64N(int64(limit)))
 }
 
 // change changes the state of the network, and wakes everything that waits for it.

@@ -15,8 +15,8 @@ import (
 const (
 	serviceName = "service"
 	haNodes     = 3
-	// watchEvery is how often it is looked who serves, and who has the address.
-	watchEvery = 5 * time.Millisecond
+	// watchInterval is how often it is looked who serves, and who has the address.
+	watchInterval = 5 * time.Millisecond
 )
 
 var serviceAddress = netip.MustParseAddr("10.0.0.100")
@@ -47,14 +47,14 @@ func withNodes(script func(f *failover, serving *node)) func(*stage) {
 		f.setUp()
 		script(f, f.served(nil))
 		s.heal()
-		if err := s.await(stepTime, "the service is served again", f.unserved); err != nil {
+		if err := s.await(stepTimeout, "the service is served again", f.unserved); err != nil {
 			s.wrong("%v", err)
 		}
 	}
 }
 
 func (f *failover) setUp() {
-	ctx, cancel := context.WithTimeout(context.Background(), stepTime)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	ha := hapb.NewHAClient(f.admin)
 	for _, n := range f.nodes {
@@ -88,7 +88,7 @@ func (f *failover) watch() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		for ; ctx.Err() == nil && !f.hasFound(); time.Sleep(watchEvery) {
+		for ; ctx.Err() == nil && !f.hasFound(); time.Sleep(watchInterval) {
 			switch serve, have := f.who(); {
 			case len(serve) > 1:
 				f.wrong("%s and %s serve at the same time", serve[0].host.name, serve[1].host.name)

@@ -173,7 +173,7 @@ func removedWhileFull(s *stage, a, _ *mount, id files.ID) {
 	written := make(chan error, 1)
 	go func() { written <- w.append(chunkSize / 2) }()
 	s.until("the write waits", func() bool { return a.WaitsForSpace(id) })
-	ctx, cancel := context.WithTimeout(context.Background(), stepTime)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	s.expect("removal", a.Remove(ctx, files.Root, "config", files.Regular), 0)
 	a.StopWaitingForSpace(id)

@@ -18,7 +18,7 @@ import (
 func (s *stage) joins(a *actor) (leave func()) {
 	name := a.p.host.name
 	node := hapb.NewHAClient(a.p.meta)
-	ctx, cancel := context.WithTimeout(context.Background(), stepTime)
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	_, err := node.Join(ctx, &hapb.JoinRequest{HostId: name, Name: name})
 	s.need(err)

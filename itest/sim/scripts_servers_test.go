@@ -132,7 +132,7 @@ var afterRevert = map[string]func(s *stage, v *volume, c *chunkServer, idle *act
 		return nil
 	},
 	"an idle client opens the volume": func(_ *stage, v *volume, _ *chunkServer, idle *actor, _ *volumeSnapshot) (err error) {
-		if idle.user, err = idle.p.open(v.path, stepTime, blockstore.OpenOptions{}); err == nil {
+		if idle.user, err = idle.p.open(v.path, stepTimeout, blockstore.OpenOptions{}); err == nil {
 			idle.does(idle.reads(0, few...))
 			err = idle.dev.Close()
 		}

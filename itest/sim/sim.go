@@ -89,7 +89,7 @@ const (
 	metaServers  = 3
 	chunkServers = 5
 	clientHosts  = 3
-	startTime    = 30 * time.Second // for the cluster to start
+	startTimeout = 30 * time.Second // for the cluster to start
 )
 
 // metaServers returns the number of metadata servers. One is enough, and fastest, if a run only
@@ -291,7 +291,7 @@ var settings = map[string]string{"mds.wd.offline_tout": "20s", "mds.wd.remove_gr
 
 // start starts the cluster.
 func (s *Sim) start() error {
-	ctx, cancel := context.WithTimeout(context.Background(), startTime)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if err := s.startMeta(ctx, s.options.metaServers()); err != nil {
 		return err
@@ -314,7 +314,7 @@ func (s *Sim) start() error {
 			return err
 		}
 	}
-	if err := s.await(startTime, "all chunk servers are active", func() string { return s.unhealthy(ctx, admin) }); err != nil {
+	if err := s.await(startTimeout, "all chunk servers are active", func() string { return s.unhealthy(ctx, admin) }); err != nil {
 		return err
 	}
 	for _, a := range []*metapb.Attributes{attributes(3, 2), attributes(2, 1)} {

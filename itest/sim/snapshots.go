@@ -309,17 +309,17 @@ func (s *Sim) unmerged() (found string) {
 func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) string {
 	empty := dataAt(0) // size of a file without blocks
 	gone := c.store.Gone(k.File)
-	most := empty // the last layer of a switched volume's file, on replicas created later
+	limit := empty // the last layer of a switched volume's file, on replicas created later
 	for _, layer := range s.layers(k.File) {
 		codes := make([]uint32, chunkSize/block.Size)
 		a := storeapi.Access{Version: rec.Version, Layer: layer, Below: gone.Below(layer), Frozen: true}
 		if err := c.store.Table(chunkID(k), a, 0, chunkSize, codes, true); err != nil {
 			return err.Error()
 		}
-		most += empty
+		limit += empty
 		for _, code := range codes {
 			if chunk.HasData(code) {
-				most += block.Size
+				limit += block.Size
 			}
 		}
 	}
@@ -331,8 +331,8 @@ func (s *Sim) wasted(c *chunkServer, k fsm.ChunkKey, rec fsm.Chunk) string {
 		}
 		has += n
 	}
-	if has > most {
-		return fmt.Sprintf("%v take %d bytes, where layers %v need %d", files, has, s.layers(k.File), most)
+	if has > limit {
+		return fmt.Sprintf("%v take %d bytes, where layers %v need %d", files, has, s.layers(k.File), limit)
 	}
 	return ""
 }

@@ -77,8 +77,8 @@ const known = knownLate + time.Second
 // voting is longer than it takes until all metadata servers have a vote.
 const voting = 5 * time.Second
 
-// stepTime is the most virtual time that a step may take.
-const stepTime = time.Minute
+// stepTimeout is the most virtual time that a step may take.
+const stepTimeout = time.Minute
 
 // directed returns a function that runs a script in a simulation. It sets err if a step does not
 // come about.
@@ -108,9 +108,9 @@ func (s *stage) need(err error) {
 
 // until waits until reached returns true.
 func (s *stage) until(what string, reached func() bool) {
-	for end := time.Now().Add(stepTime); !reached(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(stepTimeout); !reached(); time.Sleep(10 * time.Millisecond) {
 		if s.hasFound() || time.Now().After(end) {
-			s.need(fmt.Errorf("not within %v: %s\n%s", stepTime, what, s.inventory()))
+			s.need(fmt.Errorf("not within %v: %s\n%s", stepTimeout, what, s.inventory()))
 		}
 	}
 }
@@ -266,7 +266,7 @@ func (s *stage) openOn(host *clientHost, v *volume) *actor {
 	a := &actor{user: &user{p: p, v: v}, s: s}
 	s.actors = append(s.actors, a)
 	s.clients = append(s.clients, host)
-	u, err := p.open(v.path, stepTime, blockstore.OpenOptions{})
+	u, err := p.open(v.path, stepTimeout, blockstore.OpenOptions{})
 	s.need(err)
 	a.user = u
 	return a
@@ -291,8 +291,8 @@ func (a *actor) does(requests ...func()) {
 		})
 		select {
 		case <-done:
-		case <-time.After(stepTime):
-			a.s.need(fmt.Errorf("%s: a request was not answered within %v", a.p.host.name, stepTime))
+		case <-time.After(stepTimeout):
+			a.s.need(fmt.Errorf("%s: a request was not answered within %v", a.p.host.name, stepTimeout))
 		}
 	}
 }

@@ -28,15 +28,15 @@ import (
 // treats it as a new volume that begins with the snapshot's data, like a clone.
 
 const (
-	mostVolumes     = 6
-	mostUnderWay    = 4
-	burst           = 3                      // operations that begin together, on average
-	slowestDisk     = 40 * time.Millisecond  // for one request, with seeds that make disks slow
-	operationGap    = 50 * time.Millisecond  // on average
-	gapAmongFaults  = 300 * time.Millisecond // the same in a run with faults
-	mostAmongFaults = 12                     // operations in progress; most of them wait for something
-	requestsAtOnce  = 6                      // at most, in one operation
-	askTimeout      = 5 * time.Second        // for one answer of the metadata servers
+	maxVolumes     = 6
+	maxInFlight    = 4
+	burst          = 3                      // operations that begin together, on average
+	slowestDisk    = 40 * time.Millisecond  // for one request, with seeds that make disks slow
+	operationGap   = 50 * time.Millisecond  // on average
+	gapAmongFaults = 300 * time.Millisecond // the same in a run with faults
+	maxAmongFaults = 12                     // operations in progress; most of them wait for something
+	requestsAtOnce = 6                      // at most, in one operation
+	askTimeout     = 5 * time.Second        // for one answer of the metadata servers
 )
 
 // tree runs the operations.
@@ -71,9 +71,9 @@ func (s *Sim) growTree() {
 	for _, v := range s.allVolumes() {
 		t.branches = append(t.branches, newBranch(v.path))
 	}
-	gap, underWay := operationGap, 1+t.rand.IntN(2)*(mostUnderWay-1)
+	gap, underWay := operationGap, 1+t.rand.IntN(2)*(maxInFlight-1)
 	if len(s.options.Faults) > 0 {
-		gap, underWay = gapAmongFaults, mostAmongFaults
+		gap, underWay = gapAmongFaults, maxAmongFaults
 	}
 	if t.calm = underWay == 1; !t.calm {
 		t.slowDown()
@@ -169,7 +169,7 @@ func (t *tree) check(err error, format string, args ...any) bool {
 
 // ask sends a question to the metadata servers until they give a definite answer.
 func (t *tree) ask(question func(context.Context, metapb.MetaClient) error) error {
-	for end := time.Now().Add(healthTime); ; time.Sleep(askTimeout / 20) {
+	for end := time.Now().Add(healthTimeout); ; time.Sleep(askTimeout / 20) {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 		err := question(ctx, t.meta)
 		cancel()
@@ -179,7 +179,7 @@ func (t *tree) ask(question func(context.Context, metapb.MetaClient) error) erro
 			return err
 		}
 		if time.Now().After(end) {
-			t.wrong("the metadata servers have not answered for %v: %v", healthTime, err)
+			t.wrong("the metadata servers have not answered for %v: %v", healthTimeout, err)
 			return err
 		}
 	}
@@ -350,7 +350,7 @@ func (t *tree) deleteSnapshot(r *rand.Rand) bool {
 // branchOff creates a clone.
 func (t *tree) branchOff(r *rand.Rand) bool {
 	t.mu.Lock()
-	full := len(t.branches) >= mostVolumes
+	full := len(t.branches) >= maxVolumes
 	t.mu.Unlock()
 	sn := t.anySnapshot(r)
 	if full || sn == nil || !t.read(r, sn) || !sn.known() {

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	healthTime = 5 * time.Minute // for the cluster to be whole again
-	sweepTime  = 2 * time.Minute // until files that belong to no chunk are removed
+	healthTimeout = 5 * time.Minute // for the cluster to be whole again
+	sweepTimeout  = 2 * time.Minute // until files that belong to no chunk are removed
 )
 
 // verify checks the cluster's data after all faults are healed.
@@ -47,7 +47,7 @@ func (s *Sim) verify() error {
 		s.void = true
 		return nil
 	}
-	if err := s.await(healthTime, "the cluster is whole", func() string { return s.unhealthy(ctx, admin) }); err != nil {
+	if err := s.await(healthTimeout, "the cluster is whole", func() string { return s.unhealthy(ctx, admin) }); err != nil {
 		return err
 	}
 	for i, c := range s.views(len(s.servers)) {
@@ -59,17 +59,17 @@ func (s *Sim) verify() error {
 	}
 	s.readSnapshots()
 	s.checkChanges()
-	if err := s.await(healthTime, "the cluster is whole again", func() string { return s.unhealthy(ctx, admin) }); err != nil {
+	if err := s.await(healthTimeout, "the cluster is whole again", func() string { return s.unhealthy(ctx, admin) }); err != nil {
 		return err
 	}
 	if s.options.Brief {
 		s.compareReplicas()
 		return nil
 	}
-	if err := s.await(sweepTime, "deleted snapshots are merged", s.unmerged); err != nil {
+	if err := s.await(sweepTimeout, "deleted snapshots are merged", s.unmerged); err != nil {
 		return err
 	}
-	if err := s.await(sweepTime, "servers hold what they should and nothing else", s.leftovers); err != nil {
+	if err := s.await(sweepTimeout, "servers hold what they should and nothing else", s.leftovers); err != nil {
 		return err
 	}
 	s.compareReplicas()
@@ -79,7 +79,7 @@ func (s *Sim) verify() error {
 			return err
 		}
 	}
-	return s.await(sweepTime, "what was deleted is gone", s.leftovers)
+	return s.await(sweepTimeout, "what was deleted is gone", s.leftovers)
 }
 
 // faultless reports whether the run has no faults.
@@ -97,7 +97,7 @@ func (s *Sim) views(many int) []*chunkServer {
 // awaitTakeOvers waits until recovery has taken over all volumes that the clients have left, and
 // the cluster is whole, without any client.
 func (s *Sim) awaitTakeOvers(ctx context.Context, admin metapb.MetaClient) error {
-	if err := s.await(healthTime, "nothing is unclean", func() string {
+	if err := s.await(healthTimeout, "nothing is unclean", func() string {
 		if s.unrecoverable() {
 			return ""
 		}
@@ -105,10 +105,10 @@ func (s *Sim) awaitTakeOvers(ctx context.Context, admin metapb.MetaClient) error
 	}); err != nil || s.unrecoverable() {
 		return err
 	}
-	if err := s.await(healthTime, "the cluster is whole without clients", func() string { return s.unhealthy(ctx, admin) }); err != nil {
+	if err := s.await(healthTimeout, "the cluster is whole without clients", func() string { return s.unhealthy(ctx, admin) }); err != nil {
 		return err
 	}
-	if err := s.await(sweepTime, "servers hold what they should, without clients", s.leftovers); err != nil {
+	if err := s.await(sweepTimeout, "servers hold what they should, without clients", s.leftovers); err != nil {
 		return err
 	}
 	s.compareReplicas()
@@ -159,19 +159,19 @@ func (s *Sim) readAll(v *volume, machine string, number int) error {
 		return err
 	}
 	defer p.end()
-	u, err := p.open(v.path, healthTime, blockstore.OpenOptions{})
+	u, err := p.open(v.path, healthTimeout, blockstore.OpenOptions{})
 	if err != nil {
 		return fmt.Errorf("the last open: %w", err)
 	}
 	ended := make(chan struct{})
-	hung := time.AfterFunc(healthTime, func() { // fails the requests that wait
+	hung := time.AfterFunc(healthTimeout, func() { // fails the requests that wait
 		p.end()
 		close(ended)
 	})
 	u.lastRequests(s.options.Seed)
 	if !hung.Stop() { // it waited for a replica that will not come back
 		<-ended
-		err = fmt.Errorf("the last client waited for more than %v", healthTime)
+		err = fmt.Errorf("the last client waited for more than %v", healthTimeout)
 	} else if err = u.dev.Close(); err != nil {
 		err = fmt.Errorf("the last close: %w", err)
 	}
@@ -204,15 +204,15 @@ func (u *user) lastRequests(seed uint64) {
 // view calls read with the newest state of the running metadata servers, if any runs.
 func (s *Sim) view(read func(*fsm.View)) {
 	var best *meta.Server
-	most := uint64(0)
+	limit := uint64(0)
 	for _, m := range s.mds {
 		server := m.running()
 		if server == nil {
 			continue
 		}
 		_ = server.View(func(v *fsm.View) error {
-			if a := v.Applied(); best == nil || a > most {
-				best, most = server, a
+			if a := v.Applied(); best == nil || a > limit {
+				best, limit = server, a
 			}
 			return nil
 		})

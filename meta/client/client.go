@@ -55,17 +55,17 @@ const (
 	// maxLearned bounds the servers that the client learns of from others.
 	maxLearned = 64
 
-	// dialTime is how long a server may take to take a connection, and connectTime also to accept who
+	// dialTimeout is how long a server may take to take a connection, and connectTimeout also to accept who
 	// makes it: after a change of leader, thousands of clients may come at once.
-	dialTime    = time.Second
-	connectTime = 10 * time.Second
+	dialTimeout    = time.Second
+	connectTimeout = 10 * time.Second
 	// bufferSize is how much is read at a time; most replies are shorter.
 	bufferSize = 4 << 10
 	// receiveWindow is fixed because gRPC otherwise sends a ping with nearly every reply to size it.
 	receiveWindow = 4 << 20
 
-	keepaliveEvery   = 10 * time.Second
-	keepaliveTimeout = 3 * time.Second
+	keepaliveInterval = 10 * time.Second
+	keepaliveTimeout  = 3 * time.Second
 
 	// firstPause and lastPause bound the pause between two rounds of a call.
 	firstPause = 5 * time.Millisecond
@@ -185,7 +185,7 @@ func defaultOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage), grpc.MaxCallSendMsgSize(maxMessage)),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveEvery, Timeout: keepaliveTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveInterval, Timeout: keepaliveTimeout}),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 		grpc.WithReadBufferSize(bufferSize),
@@ -193,13 +193,13 @@ func defaultOptions() []grpc.DialOption {
 		grpc.WithContextDialer(dialTCP),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 500 * time.Millisecond},
-			MinConnectTimeout: connectTime,
+			MinConnectTimeout: connectTimeout,
 		}),
 	}
 }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return (&net.Dialer{Timeout: dialTime}).DialContext(ctx, "tcp", address)
+	return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", address)
 }
 
 // Close ends all connections and the calls on them.
@@ -267,13 +267,13 @@ func (c *Client) missed(address, hint string) (wrapped bool) {
 	return wrapped
 }
 
-// resolveEvery is the shortest time between two calls of the resolver.
-const resolveEvery = time.Second
+// resolveInterval is the shortest time between two calls of the resolver.
+const resolveInterval = time.Second
 
 // lookAgain calls the resolver in a goroutine of its own, so that the caller does not wait. c.mu is
 // held.
 func (c *Client) lookAgain() {
-	if c.resolve == nil || c.closed || time.Since(c.looked) < resolveEvery {
+	if c.resolve == nil || c.closed || time.Since(c.looked) < resolveInterval {
 		return
 	}
 	c.looked = time.Now()

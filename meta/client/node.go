@@ -48,8 +48,8 @@ func nodeOf(paths discovery.Layout) *member {
 		Mode: func() transport.Mode { return transport.Both }, Log: log}, file}
 }
 
-// followTime is how long the machine's certificate may take to be renewed.
-const followTime = 5 * time.Second
+// followTimeout is how long the machine's certificate may take to be renewed.
+const followTimeout = 5 * time.Second
 
 // follow renews the machine's certificate if the cluster's authorities have changed since it was
 // made. It does so to the end, also if the client is closed: commands end soon.
@@ -61,7 +61,7 @@ func (m *member) follow(now *metapb.MembersReply) {
 	if err != nil || own.Identity.Generation >= now.GetAuthorities() {
 		return
 	}
-	ctx, end := context.WithTimeout(context.Background(), followTime)
+	ctx, end := context.WithTimeout(context.Background(), followTimeout)
 	defer end()
 	servers := slices.DeleteFunc(append([]string{now.GetLeader()}, now.GetClientAddresses()...), func(a string) bool { return a == "" })
 	err = join.Follow(ctx, m.file, m.Endpoint, servers, now.GetAuthorities())

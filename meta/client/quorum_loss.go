@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// silenceAfter is how long a call waits until the client looks for the reason; silenceEvery, the
+	// silenceAfter is how long a call waits until the client looks for the reason; silenceInterval, the
 	// pause before it looks again.
-	silenceAfter = 700 * time.Millisecond
-	silenceEvery = time.Second
+	silenceAfter    = 700 * time.Millisecond
+	silenceInterval = time.Second
 )
 
 // Silence describes why no server answers calls: at least half of the metadata servers are silent,
@@ -45,7 +45,7 @@ func (c *Client) watchSilence(ctx context.Context) (end func()) {
 				c.toldSilence.Do(func() { c.silence(s) })
 				return
 			}
-			if retry.Sleep(ctx, silenceEvery) != nil {
+			if retry.Sleep(ctx, silenceInterval) != nil {
 				return
 			}
 		}

@@ -18,15 +18,15 @@ import (
 
 const (
 	// askAfter is how long a server may take to answer a call before the client asks the others who
-	// leads; askEvery, the pause between two such questions; streamAskEvery, that for streams, which
+	// leads; askInterval, the pause between two such questions; streamAskEvery, that for streams, which
 	// may be silent for long without a problem.
 	askAfter       = 300 * time.Millisecond
-	askEvery       = 500 * time.Millisecond
+	askInterval    = 500 * time.Millisecond
 	streamAskEvery = time.Second
 	// membersTimeout bounds one question.
 	membersTimeout = time.Second
-	// refreshEvery is how old the list of servers may become.
-	refreshEvery = 10 * time.Second
+	// refreshInterval is how old the list of servers may become.
+	refreshInterval = 10 * time.Second
 )
 
 // errMoved ends an attempt, since another server leads now.
@@ -60,7 +60,7 @@ func (c *Client) awaitOther(ctx context.Context, address string) string {
 		if l := c.askAll(ctx, address); l != "" && l != address {
 			return l
 		}
-		if retry.Sleep(ctx, askEvery) != nil {
+		if retry.Sleep(ctx, askInterval) != nil {
 			break
 		}
 	}
@@ -146,7 +146,7 @@ func (c *Client) membersAt(ctx context.Context, address string) (*metapb.Members
 func (c *Client) refresh(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || c.refreshing || address == c.refreshedAt && time.Since(c.refreshed) < refreshEvery {
+	if c.closed || c.refreshing || address == c.refreshedAt && time.Since(c.refreshed) < refreshInterval {
 		return
 	}
 	c.refreshing = true

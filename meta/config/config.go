@@ -92,11 +92,11 @@ func network(put func(*Settings, string) error) func(*Settings, string) error {
 	}
 }
 
-func number(least, most int, put func(*Settings, int)) func(*Settings, string) error {
+func number(least, limit int, put func(*Settings, int)) func(*Settings, string) error {
 	return func(s *Settings, text string) error {
 		n, err := strconv.Atoi(text)
-		if err != nil || n < least || n > most {
-			return fmt.Errorf("%q: a number from %d to %d: %w", text, least, most, ErrValue)
+		if err != nil || n < least || n > limit {
+			return fmt.Errorf("%q: a number from %d to %d: %w", text, least, limit, ErrValue)
 		}
 		put(s, n)
 		return nil

@@ -31,8 +31,8 @@ var limits = map[string]func(s Settings) string{
 		return when(s.RecoveryStreams > mostStreams, "no more than %d chunks are copied to a server at a time: more has hardly an effect", mostStreams)
 	},
 	"mds.wd.verify_chunks": func(s Settings) string {
-		most := s.VerifyRate * 60 / usualChunk
-		return when(s.VerifyRate > 0 && uint64(s.VerifyChunks) > max(most, 1), "mds.wd.verify_rate lets through about %d chunks of 64 MiB a minute: more has no effect", most)
+		limit := s.VerifyRate * 60 / usualChunk
+		return when(s.VerifyRate > 0 && uint64(s.VerifyChunks) > max(limit, 1), "mds.wd.verify_rate lets through about %d chunks of 64 MiB a minute: more has no effect", limit)
 	},
 }
 

@@ -36,7 +36,7 @@ type host struct {
 	expires       int64          // of its certificate; 0: it has none
 }
 
-func newHost(a *attendant) *host {
+func newHost(a *daemonSession) *host {
 	v := &a.vitals
 	h := &host{name: a.daemon.Host, offset: v.offset, doubt: v.doubt, usual: v.fastest, expires: v.said.CertificateExpiresUnix}
 	if v.slow() {
@@ -75,7 +75,7 @@ func (r *Registry) hosts() map[string]*host {
 }
 
 // answers tells whether a daemon has answered lately. Registry.mu is held.
-func (a *attendant) answers(now time.Time) bool {
+func (a *daemonSession) answers(now time.Time) bool {
 	return a.daemon.SilentUnix == 0 && now.Before(a.vitals.until)
 }
 

@@ -76,15 +76,15 @@ type Registry struct {
 	began   time.Time
 
 	mu         sync.Mutex
-	known      map[key]*attendant
+	known      map[key]*daemonSession
 	largeUntil time.Time // probes are large until then
 }
 
 // key tells daemons apart. It stays when one is started again.
 type key struct{ kind, host, name string }
 
-// attendant is a daemon that attends, or did.
-type attendant struct {
+// daemonSession is a daemon that attends, or did.
+type daemonSession struct {
 	daemon *metapb.Daemon
 	turn   chan struct{} // holds one: who has taken it may ask for a report
 	asked  chan uint64   // numbers of reports to send
@@ -100,7 +100,7 @@ type attendant struct {
 // New returns an empty list for a leader on the machine called here. deposed is closed when that
 // does not lead any more.
 func New(here string, deposed <-chan struct{}, watcher Watcher) *Registry {
-	return &Registry{here: here, watcher: watcher, deposed: deposed, began: time.Now(), known: map[key]*attendant{}}
+	return &Registry{here: here, watcher: watcher, deposed: deposed, began: time.Now(), known: map[key]*daemonSession{}}
 }
 
 // Attend listens to a daemon as long as it attends this leader.
@@ -129,7 +129,7 @@ func (r *Registry) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, met
 }
 
 // pass sends the daemon probes, and the numbers of reports that are wanted, until the stream ends.
-func (r *Registry) pass(ctx context.Context, a *attendant, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
+func (r *Registry) pass(ctx context.Context, a *daemonSession, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
 	due := time.NewTimer(0)
 	defer due.Stop()
 	for {
@@ -152,7 +152,7 @@ func (r *Registry) pass(ctx context.Context, a *attendant, stream grpc.BidiStrea
 	}
 }
 
-func (r *Registry) receive(ctx context.Context, a *attendant, hello *metapb.Daemon, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
+func (r *Registry) receive(ctx context.Context, a *daemonSession, hello *metapb.Daemon, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
 	for {
 		m, err := stream.Recv()
 		switch {
@@ -169,7 +169,7 @@ func (r *Registry) receive(ctx context.Context, a *attendant, hello *metapb.Daem
 }
 
 // offer hands a piece of a report to whoever waits for one.
-func (r *Registry) offer(ctx context.Context, a *attendant, p *metapb.ReportPart) {
+func (r *Registry) offer(ctx context.Context, a *daemonSession, p *metapb.ReportPart) {
 	r.mu.Lock()
 	wanted := a.wanted
 	a.vitals.disturbs = true
@@ -185,7 +185,7 @@ func (r *Registry) offer(ctx context.Context, a *attendant, p *metapb.ReportPart
 }
 
 // want notes that somebody waits for a daemon's report, until end is called.
-func (r *Registry) want(a *attendant) (end func()) {
+func (r *Registry) want(a *daemonSession) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	a.wanted = make(chan struct{})
@@ -198,7 +198,7 @@ func (r *Registry) want(a *attendant) (end func()) {
 }
 
 // enter lists a daemon, in the place of its earlier process.
-func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*attendant, error) {
+func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*daemonSession, error) {
 	for _, text := range []string{d.GetId(), d.GetKind(), d.GetName(), d.GetHost()} {
 		if text == "" || len(text) > maxText || !utf8.ValidString(text) {
 			return nil, status.Error(codes.InvalidArgument, "a daemon has to say who it is")
@@ -209,7 +209,7 @@ func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*attendant, err
 	}
 	d = proto.CloneOf(d)
 	d.SilentUnix, d.Metrics = 0, reachable(ctx, d.Metrics)
-	a := &attendant{daemon: d, turn: make(chan struct{}, 1), asked: make(chan uint64), parts: make(chan *metapb.ReportPart), gone: make(chan struct{})}
+	a := &daemonSession{daemon: d, turn: make(chan struct{}, 1), asked: make(chan uint64), parts: make(chan *metapb.ReportPart), gone: make(chan struct{})}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.forget()
@@ -239,7 +239,7 @@ func reachable(ctx context.Context, page string) string {
 }
 
 // leave notes the end of a stream.
-func (r *Registry) leave(a *attendant, inOrder bool) {
+func (r *Registry) leave(a *daemonSession, inOrder bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(a.gone)
@@ -273,7 +273,7 @@ func (r *Registry) List() *metapb.ListDaemonsReply {
 	return out
 }
 
-func (r *Registry) find(id string) (*attendant, error) {
+func (r *Registry) find(id string) (*daemonSession, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, a := range r.known {

@@ -7,12 +7,12 @@ import (
 )
 
 const (
-	// probeEvery is how often a daemon is probed. Front ends are probed less often when there are so
-	// many daemons that the leader would send more than mostProbes a second.
-	probeEvery = time.Second
-	mostProbes = 1000
-	// answerTime is how long after the next probe was due a daemon's last answer still counts.
-	answerTime = 3 * time.Second
+	// probeInterval is how often a daemon is probed. Front ends are probed less often when there are so
+	// many daemons that the leader would send more than maxProbes a second.
+	probeInterval = time.Second
+	maxProbes     = 1000
+	// answerTimeout is how long after the next probe was due a daemon's last answer still counts.
+	answerTimeout = 3 * time.Second
 
 	// A round trip is slow if it takes slowTrip, and slowFactor times as long as the daemon's fastest
 	// one: so a distant host is not slow.
@@ -24,9 +24,9 @@ const (
 	slowTrips     = 3
 	hurriedProbes = 200 * time.Millisecond
 	// While clients find their requests slow, probes are large: a narrow link need not have a queue,
-	// and then small ones pass in no time. Those of one round have at most mostPadding bytes.
-	largeProbe  = 256 << 10
-	mostPadding = 16 << 20
+	// and then small ones pass in no time. Those of one round have at most maxPadding bytes.
+	largeProbe = 256 << 10
+	maxPadding = 16 << 20
 	// slowFor is how long it counts as slow after that, since queues drain now and then.
 	slowFor = 8 * time.Second
 )
@@ -70,7 +70,7 @@ func (v *vitals) answer(said *metapb.Vitals, now time.Time, pause time.Duration)
 		return
 	}
 	trip := now.Sub(v.sent)
-	v.said, v.until = said, now.Add(pause+answerTime)
+	v.said, v.until = said, now.Add(pause+answerTimeout)
 	v.offset, v.doubt = time.UnixMicro(said.ClockUnixUs).Sub(v.sent.Add(trip/2)), trip/2
 	v.sent = time.Time{}
 	if !v.disturbs {
@@ -99,11 +99,11 @@ func (v *vitals) judge(trip time.Duration, now time.Time) {
 func (v *vitals) slow() bool { return time.Now().Before(v.slowUntil) }
 
 // pause returns the time between two probes of a daemon. r.mu is held.
-func (r *Registry) pause(a *attendant) time.Duration {
+func (r *Registry) pause(a *daemonSession) time.Duration {
 	if a.daemon.Number != 0 {
-		return probeEvery
+		return probeInterval
 	}
-	return max(probeEvery, time.Duration(len(r.known))*time.Second/mostProbes)
+	return max(probeInterval, time.Duration(len(r.known))*time.Second/maxProbes)
 }
 
 // padding is what makes probes large. Nothing writes to it.
@@ -116,24 +116,24 @@ func (r *Registry) Waited(d time.Duration) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.largeUntil = time.Now().Add(answerTime)
+	r.largeUntil = time.Now().Add(answerTimeout)
 }
 
 // probe makes m a probe, unless the last one is not answered yet, and returns when to ask again.
-func (r *Registry) probe(a *attendant, m *metapb.ToDaemon) (pause time.Duration) {
+func (r *Registry) probe(a *daemonSession, m *metapb.ToDaemon) (pause time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	v := &a.vitals
-	if pause = r.pause(a); pause == probeEvery && v.streak.trips > 0 && time.Since(v.streak.began) <= slowTime {
+	if pause = r.pause(a); pause == probeInterval && v.streak.trips > 0 && time.Since(v.streak.began) <= slowTime {
 		pause = hurriedProbes
 	}
 	if m.Probe = v.next(time.Now()); time.Now().Before(r.largeUntil) && a.daemon.Host != r.here {
-		m.Padding = padding[:min(largeProbe, mostPadding/max(len(r.known), 1))]
+		m.Padding = padding[:min(largeProbe, maxPadding/max(len(r.known), 1))]
 	}
 	return pause
 }
 
-func (r *Registry) answer(a *attendant, said *metapb.Vitals) {
+func (r *Registry) answer(a *daemonSession, said *metapb.Vitals) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(said.Link) <= maxText {

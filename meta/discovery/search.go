@@ -19,8 +19,8 @@ const (
 	// askTime bounds each way to find something; zeroconfTime is how long servers on the network may
 	// take to answer.
 	askTime, zeroconfTime = 2 * time.Second, time.Second
-	// followEvery is the shortest time between two searches for servers that have moved.
-	followEvery = 10 * time.Second
+	// followInterval is the shortest time between two searches for servers that have moved.
+	followInterval = 10 * time.Second
 )
 
 var (
@@ -210,7 +210,7 @@ func Follow(explicit []string, paths Layout) func() ([]string, error) {
 	due := func() bool {
 		mu.Lock()
 		defer mu.Unlock()
-		if !asked.IsZero() && time.Since(asked) < followEvery {
+		if !asked.IsZero() && time.Since(asked) < followInterval {
 			return false
 		}
 		asked = time.Now()

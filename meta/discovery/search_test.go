@@ -62,7 +62,7 @@ func TestOthersAreAskedNowAndThenWhereServersAre(t *testing.T) {
 			if _, err := where(); !errors.Is(err, ErrUnknown) || askedDNS(err) != want {
 				t.Errorf("after %d steps: %v", step, err)
 			}
-			time.Sleep(followEvery/3 + time.Millisecond)
+			time.Sleep(followInterval/3 + time.Millisecond)
 		}
 	})
 	if err := Learn(paths, []string{"b:2"}); err != nil {

@@ -44,8 +44,8 @@ func condition(d *metapb.Disk, code, what string) health.Condition {
 	return health.Condition{Code: code, Severity: health.Warning, Kind: health.Disk, Object: d.Host + ":" + d.Name, What: what + " (" + about(d) + ")"}
 }
 
-// mostUses is how many uses of a disk a condition names.
-const mostUses = 6
+// maxUses is how many uses of a disk a condition names.
+const maxUses = 6
 
 // about returns how to recognize a disk, and whom it concerns.
 func about(d *metapb.Disk) string {
@@ -56,10 +56,10 @@ func about(d *metapb.Disk) string {
 	if d.Serial != "" {
 		parts = append(parts, "serial "+d.Serial)
 	}
-	for _, u := range d.Uses[:min(len(d.Uses), mostUses)] {
+	for _, u := range d.Uses[:min(len(d.Uses), maxUses)] {
 		parts = append(parts, purpose(u))
 	}
-	switch more := len(d.Uses) - mostUses; {
+	switch more := len(d.Uses) - maxUses; {
 	case more > 0:
 		parts = append(parts, fmt.Sprintf("and %d more", more))
 	case len(d.Uses) == 0:

@@ -23,7 +23,7 @@ func use(kind string, server uint64) *metapb.DiskUse {
 	return &metapb.DiskUse{Kind: kind, Server: server}
 }
 
-func (r *Registry) hear(t *testing.T, host, daemon string, disks ...*metapb.Disk) {
+func (r *Registry) receive(t *testing.T, host, daemon string, disks ...*metapb.Disk) {
 	t.Helper()
 	if err := r.Report(&metapb.ReportDisksRequest{Host: host, Daemon: daemon, Disks: disks}); err != nil {
 		t.Fatal(err)
@@ -41,10 +41,10 @@ func (r *Registry) said(after time.Duration) (out string) {
 
 func TestADiskOfSeveralDaemonsIsOneConditionWithAllItsUses(t *testing.T) {
 	var r Registry
-	r.hear(t, "a", "csd 2", disk("S1", metapb.Smart_WARN, use("journal", 1026)))
-	r.hear(t, "a", "csd 1", disk("S1", metapb.Smart_WARN, use("journal", 1025)))
-	r.hear(t, "a", "mdsd", &metapb.Disk{Name: "sda", Uses: []*metapb.DiskUse{use("metadata", 3)}})
-	r.hear(t, "b", "csd 1", disk("S2", metapb.Smart_OK, use("chunks", 1027)))
+	r.receive(t, "a", "csd 2", disk("S1", metapb.Smart_WARN, use("journal", 1026)))
+	r.receive(t, "a", "csd 1", disk("S1", metapb.Smart_WARN, use("journal", 1025)))
+	r.receive(t, "a", "mdsd", &metapb.Disk{Name: "sda", Uses: []*metapb.DiskUse{use("metadata", 3)}})
+	r.receive(t, "b", "csd 1", disk("S2", metapb.Smart_OK, use("chunks", 1027)))
 	want := "disk-smart a:sda: S.M.A.R.T. warns: 8 pending sectors (M, serial S1, write journal of 1025, write journal of 1026, metadata server 3)" +
 		" -> drop its write journals (configure-cs -d), move the metadata server (make-mds, then rm-mds), and replace it\n"
 	if got := r.said(0); got != want || len(r.List()) != 2 {
@@ -55,9 +55,9 @@ func TestADiskOfSeveralDaemonsIsOneConditionWithAllItsUses(t *testing.T) {
 func TestAWarningOutlastsItsDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r Registry
-		r.hear(t, "a", "csd", disk("S1", metapb.Smart_WARN))
-		r.hear(t, "a", "csd", &metapb.Disk{Name: "sda"})
-		r.hear(t, "a", "csd", &metapb.Disk{Name: "sda", Smart: &metapb.Smart{Error: "smartctl does not answer"}})
+		r.receive(t, "a", "csd", disk("S1", metapb.Smart_WARN))
+		r.receive(t, "a", "csd", &metapb.Disk{Name: "sda"})
+		r.receive(t, "a", "csd", &metapb.Disk{Name: "sda", Smart: &metapb.Smart{Error: "smartctl does not answer"}})
 		if !strings.Contains(r.said(0), "serial S1") {
 			t.Error("a restart has ended the warning")
 		}
@@ -74,9 +74,9 @@ func TestAWarningEndsWhenTheDiskIsReplaced(t *testing.T) {
 	for _, daemon := range []string{"csd", "csd in another folder"} {
 		synctest.Test(t, func(t *testing.T) {
 			var r Registry
-			r.hear(t, "a", "csd", disk("S1", metapb.Smart_FAILING))
+			r.receive(t, "a", "csd", disk("S1", metapb.Smart_FAILING))
 			time.Sleep(time.Minute)
-			r.hear(t, "a", daemon, disk("S2", metapb.Smart_OK))
+			r.receive(t, "a", daemon, disk("S2", metapb.Smart_OK))
 			if got := r.said(0); got != "" || len(r.List()) != 1 {
 				t.Errorf("%s: %v: %s", daemon, r.List(), got)
 			}
@@ -86,9 +86,9 @@ func TestAWarningEndsWhenTheDiskIsReplaced(t *testing.T) {
 
 func TestSwitchingChecksOffEndsAWarning(t *testing.T) {
 	var r Registry
-	r.hear(t, "a", "csd", disk("S1", metapb.Smart_WARN))
-	r.hear(t, "a", "csd", &metapb.Disk{Name: "sda"})
-	r.hear(t, "a", "csd", &metapb.Disk{Name: "sda", Smart: &metapb.Smart{Off: true}})
+	r.receive(t, "a", "csd", disk("S1", metapb.Smart_WARN))
+	r.receive(t, "a", "csd", &metapb.Disk{Name: "sda"})
+	r.receive(t, "a", "csd", &metapb.Disk{Name: "sda", Smart: &metapb.Smart{Off: true}})
 	if got := r.said(0); got != "" {
 		t.Error(got)
 	}
@@ -96,8 +96,8 @@ func TestSwitchingChecksOffEndsAWarning(t *testing.T) {
 
 func TestASoundDiskHidesNoneOfAHostWithTheSameName(t *testing.T) {
 	var r Registry
-	r.hear(t, "localhost", "csd 1", disk("S1", metapb.Smart_WARN))
-	r.hear(t, "localhost", "csd 2", disk("S2", metapb.Smart_OK))
+	r.receive(t, "localhost", "csd 1", disk("S1", metapb.Smart_WARN))
+	r.receive(t, "localhost", "csd 2", disk("S2", metapb.Smart_OK))
 	if got := r.said(0); !strings.Contains(got, "serial S1") {
 		t.Errorf("%q", got)
 	}
@@ -105,7 +105,7 @@ func TestASoundDiskHidesNoneOfAHostWithTheSameName(t *testing.T) {
 
 func TestTextsOfFirmwareCommandNoTerminal(t *testing.T) {
 	var r Registry
-	r.hear(t, "a", "csd", disk("S\x1b[2J\n1", metapb.Smart_WARN))
+	r.receive(t, "a", "csd", disk("S\x1b[2J\n1", metapb.Smart_WARN))
 	if got := r.List()[0].Serial; got != "S [2J 1" {
 		t.Errorf("%q", got)
 	}
@@ -127,10 +127,10 @@ func TestReportsAreLimited(t *testing.T) {
 	refused("too many at once", many(MaxPerReport+1)...)
 	refused("a long text", disk(strings.Repeat("x", maxDiskBytes), metapb.Smart_OK))
 	for i := range MaxDisks / 1000 {
-		r.hear(t, fmt.Sprint(i), "csd", many(1000)...)
+		r.receive(t, fmt.Sprint(i), "csd", many(1000)...)
 	}
 	refused("one too many", many(1)...)
-	r.hear(t, "0", "csd", many(1000)...)
+	r.receive(t, "0", "csd", many(1000)...)
 }
 
 // load is a disk's model and what it does.
@@ -146,7 +146,7 @@ var usual = load{"M", 100, 10, 8}
 func (r *Registry) run(t *testing.T, span time.Duration, loads ...load) (said string) {
 	for range span / (5 * time.Second) {
 		for i, l := range loads {
-			r.hear(t, fmt.Sprint("h", i), "csd", &metapb.Disk{Name: "sda", Model: l.model, Uses: []*metapb.DiskUse{use("chunks", uint64(1025+i))},
+			r.receive(t, fmt.Sprint("h", i), "csd", &metapb.Disk{Name: "sda", Model: l.model, Uses: []*metapb.DiskUse{use("chunks", uint64(1025+i))},
 				Traffic: &metapb.DiskTraffic{Transfers: l.transfers, Bytes: l.mb << 20, LatencyUs: uint32(l.ms * 1000)}})
 		}
 		said = r.said(5 * time.Second)

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// mostSingle is how many objects may have the same condition, each with an event of its own. If
+	// maxSingle is how many objects may have the same condition, each with an event of its own. If
 	// more have it, it is one condition of all of them until the last has recovered.
-	mostSingle = 32
+	maxSingle = 32
 	// longObject is the length from which an object's name is replaced in keys.
 	longObject = 200
 )
@@ -61,7 +61,7 @@ func (r *record) conditions(holding health.List, certain bool) {
 		return // the leader cannot tell yet
 	}
 	stands := map[key]*fsmpb.StandingCondition{}
-	for _, s := range r.standing {
+	for _, s := range r.active {
 		stands[key{s.Code, s.Kind, s.Object}] = s
 	}
 	facts := r.facts(append(holding[:len(holding):len(holding)], r.clusterHealth(holding)...), stands)
@@ -102,7 +102,7 @@ func (r *record) facts(holding health.List, stands map[key]*fsmpb.StandingCondit
 	}
 	out := map[key]*fact{}
 	for g, list := range groups {
-		if list[0].objects != nil && (list[0].kind.Together || len(list) > mostSingle || stands[key{g.code, g.of, ""}] != nil) {
+		if list[0].objects != nil && (list[0].kind.Together || len(list) > maxSingle || stands[key{g.code, g.of, ""}] != nil) {
 			list = []*fact{united(list)}
 		}
 		for _, f := range list {

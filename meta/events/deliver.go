@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	// deliverEvery is how often the receivers and the log are looked at.
-	deliverEvery = 500 * time.Millisecond
+	// deliverInterval is how often the receivers and the log are looked at.
+	deliverInterval = 500 * time.Millisecond
 	// firstRetry and lastRetry bound the pause after a receiver has failed.
 	firstRetry = time.Second
 	lastRetry  = 30 * time.Second
 	// tooOld is the age from which an event is not delivered any more.
 	tooOld = 24 * time.Hour
-	// mostAtOnce is how many events are delivered before the log notes how far that has come.
-	mostAtOnce = 100
+	// maxBatch is how many events are delivered before the log notes how far that has come.
+	maxBatch = 100
 )
 
 // Receiver takes events out of the cluster.
@@ -70,7 +70,7 @@ func NewDelivery(state State, receivers Receivers) *Delivery {
 func (d *Delivery) Run(ctx context.Context) {
 	var rounds sync.WaitGroup
 	defer rounds.Wait()
-	tick := time.NewTicker(deliverEvery)
+	tick := time.NewTicker(deliverInterval)
 	defer tick.Stop()
 	for {
 		for _, r := range d.due() {
@@ -158,11 +158,11 @@ func unsent(v *fsm.View, least Severity, after uint64) (out []*metapb.Event, las
 	v.Events(after, func(e *fsmpb.Event) bool {
 		if last = e.Number; time.Since(time.UnixMilli(e.Time)) < tooOld && weight(v, e) >= least {
 			if stands == nil {
-				stands = standingEvents(v)
+				stands = activeEvents(v)
 			}
 			out = append(out, message(e, stands[e.Number]))
 		}
-		return len(out) < mostAtOnce
+		return len(out) < maxBatch
 	})
 	return out, last
 }

@@ -80,10 +80,10 @@ func ParseSeverity(text string) (Severity, error) {
 }
 
 const (
-	// writeEvery is how often the log is written, if there is anything new.
-	writeEvery = time.Second
-	// mostQueued bounds the events that wait to be written.
-	mostQueued = 1000
+	// writeInterval is how often the log is written, if there is anything new.
+	writeInterval = time.Second
+	// maxQueued bounds the events that wait to be written.
+	maxQueued = 1000
 	// uncertain is how long a new leader says nothing of conditions that end: clients and chunk
 	// servers have to report first.
 	uncertain = 15 * time.Second
@@ -157,8 +157,8 @@ func (l *Log) exceedsBound(e Event) bool {
 
 // enqueue adds an event, unless too many wait. l.mu is held.
 func (l *Log) enqueue(h happened) {
-	if l.queue = merge(l.queue, h); len(l.queue) > mostQueued {
-		l.queue = l.queue[:mostQueued]
+	if l.queue = merge(l.queue, h); len(l.queue) > maxQueued {
+		l.queue = l.queue[:maxQueued]
 		l.lost++
 	}
 }
@@ -192,7 +192,7 @@ func (l *Log) Observe(now health.List, servers Servers) {
 
 // Run writes the log until the context ends.
 func (l *Log) Run(ctx context.Context) {
-	tick := time.NewTicker(writeEvery)
+	tick := time.NewTicker(writeInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -200,7 +200,7 @@ func (l *Log) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 		case <-l.observed: // so that a condition does not wait for two clocks
-			tick.Reset(writeEvery + writeEvery/2)
+			tick.Reset(writeInterval + writeInterval/2)
 		}
 		l.Write(ctx)
 	}

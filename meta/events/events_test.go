@@ -216,11 +216,11 @@ func TestManyObjectsAreOneCondition(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.begins(code, health.Warning, "0")
 		c.pass(uncertain)
-		for i := range 3 * mostSingle {
+		for i := range 3 * maxSingle {
 			c.begins(code, health.Warning, fmt.Sprintf("%03d", i+1))
 		}
 		c.pass(time.Second)
-		c.holding = c.holding[:mostSingle/2] // they recover one by one
+		c.holding = c.holding[:maxSingle/2] // they recover one by one
 		c.pass(time.Minute)
 		c.holding = nil
 		c.pass(time.Minute)
@@ -310,7 +310,7 @@ func TestTheManualHasEveryEvent(t *testing.T) {
 
 func TestABurstOfOneKindDisplacesNoOtherEvent(t *testing.T) {
 	l := New(nil, slog.New(slog.DiscardHandler))
-	for i := range 2 * mostQueued {
+	for i := range 2 * maxQueued {
 		l.Report(Event{Code: "file-removed", Objects: []string{fmt.Sprint(i)}, What: "was removed"})
 	}
 	l.Report(Event{Code: "node-revoked", What: "was revoked"})
@@ -318,7 +318,7 @@ func TestABurstOfOneKindDisplacesNoOtherEvent(t *testing.T) {
 	for _, h := range l.queue {
 		total += h.count
 	}
-	if l.lost != 0 || total != 2*mostQueued+1 || len(l.queue) > 2*many {
+	if l.lost != 0 || total != 2*maxQueued+1 || len(l.queue) > 2*many {
 		t.Errorf("%d lines count %d events, and %d are lost", len(l.queue), total, l.lost)
 	}
 }

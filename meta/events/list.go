@@ -11,7 +11,7 @@ import (
 // List answers a request for events.
 func List(v *fsm.View, in *metapb.ListEventsRequest) *metapb.ListEventsReply {
 	out := &metapb.ListEventsReply{Last: v.LastEvent()}
-	stands := standingEvents(v)
+	stands := activeEvents(v)
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		if e.Number <= in.After || in.Limit > 0 && len(out.Events) >= int(in.Limit) {
 			return false
@@ -25,8 +25,8 @@ func List(v *fsm.View, in *metapb.ListEventsRequest) *metapb.ListEventsReply {
 	return out
 }
 
-// standingEvents returns the numbers of the events whose conditions still hold.
-func standingEvents(v *fsm.View) map[uint64]bool {
+// activeEvents returns the numbers of the events whose conditions still hold.
+func activeEvents(v *fsm.View) map[uint64]bool {
 	stands := map[uint64]bool{}
 	for _, s := range v.StandingConditions() {
 		stands[s.Event] = true

@@ -34,14 +34,14 @@ type record struct {
 	now      time.Time
 	servers  Servers
 	entry    *fsmpb.RecordEvents
-	standing []*fsmpb.StandingCondition
+	active   []*fsmpb.StandingCondition
 	earlier  map[string]*fsmpb.Event // the last event of each name and objects
 	lately   map[string]int          // how many lines each code has among those
 	deferred []happened              // repetitions that are to be written later
 }
 
 func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
-	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, standing: v.StandingConditions(), earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
+	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, active: v.StandingConditions(), earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
 	left := compared
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		if left--; left < 0 || now.Sub(time.UnixMilli(e.Time)).Abs() > repeats { // the clock may have been ahead
@@ -100,8 +100,8 @@ func (r *record) append(e *fsmpb.Event) uint64 {
 func (r *record) happened(all []happened) {
 	var surplus []happened
 	for _, h := range all {
-		if most := KindOf(h.Code).Hourly; most > 0 && h.What != tooMany && r.earlier[identity(h.event())] == nil {
-			if r.lately[h.Code] >= most {
+		if limit := KindOf(h.Code).Hourly; limit > 0 && h.What != tooMany && r.earlier[identity(h.event())] == nil {
+			if r.lately[h.Code] >= limit {
 				h.Event = Event{Code: h.Code, What: tooMany}
 			}
 			r.lately[h.Code]++
@@ -159,17 +159,17 @@ func fitting(objects []string) []string {
 	return objects
 }
 
-func shorten(text string, most int) string {
+func shorten(text string, limit int) string {
 	text = strings.ToValidUTF8(strings.Map(func(c rune) rune {
 		if c < ' ' || c == 0x7f {
 			return ' '
 		}
 		return c
 	}, text), "?")
-	if len(text) <= most {
+	if len(text) <= limit {
 		return text
 	}
-	for most -= len("..."); !utf8.RuneStart(text[most]); most-- {
+	for limit -= len("..."); !utf8.RuneStart(text[limit]); limit-- {
 	}
-	return text[:most] + "..."
+	return text[:limit] + "..."
 }

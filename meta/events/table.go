@@ -26,7 +26,7 @@ type Kind struct {
 	System   string
 	Severity Severity // of most; a condition that makes users wait is an Error
 	Object   string   // kind of the objects
-	// Hourly bounds the lines of an hour, so that a script or a stranger cannot push everything
+	// Hourly bounds the lines of an hour, so that a script or an intruder cannot push everything
 	// else out of the log; 0: there is no bound.
 	Hourly int
 

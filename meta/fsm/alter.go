@@ -46,7 +46,7 @@ func (tx *txn) guard(f *fsmpb.FileChanges) (*fsmpb.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx.applyHeard(f.File, n, f.Heard)
+	tx.applyReported(f.File, n, f.Heard)
 	if f.HolderEpoch != 0 {
 		if _, err := tx.held(f.File, f.HolderEpoch, f.Holder); err != nil {
 			return n, err

@@ -142,7 +142,7 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 		return err
 	}
 	if have == nil && !tx.roomForNode(c.Now) {
-		return fmt.Errorf("%d nodes have certificates, no more than that: %w", tx.mostCertified(), ErrInvalid)
+		return fmt.Errorf("%d nodes have certificates, no more than that: %w", tx.certifiedLimit(), ErrInvalid)
 	}
 	if len(c.Token) > 0 {
 		tx.delete(tx.tokens, c.Token)
@@ -155,8 +155,8 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 	return nil
 }
 
-// mostCertified returns the limit that all metadata servers go by.
-func (tx *txn) mostCertified() int {
+// certifiedLimit returns the limit that all metadata servers go by.
+func (tx *txn) certifiedLimit() int {
 	if tx.level() < manyLevel {
 		return firstMaxCertified
 	}
@@ -177,7 +177,7 @@ func (tx *txn) checkToken(c *fsmpb.AdmitNode) error {
 // roomForNode forgets nodes that were revoked so long ago that all their certificates have expired,
 // if there are too many.
 func (tx *txn) roomForNode(now int64) bool {
-	if len(keysWith(tx.certified, nil)) < tx.mostCertified() {
+	if len(keysWith(tx.certified, nil)) < tx.certifiedLimit() {
 		return true
 	}
 	room := false

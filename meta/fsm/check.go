@@ -124,7 +124,7 @@ func (v *View) Dump() map[string]map[string]string {
 		{exportsBucket, v.exports}, {hostsBucket, v.hosts},
 		{certifiedBucket, v.certified}, {tokensBucket, v.tokens}, {contentsBucket, v.contents},
 		{servingBucket, v.serving}, {resourcesBucket, v.resources},
-		{eventsBucket, v.events}, {standingBucket, v.standing}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
+		{eventsBucket, v.events}, {conditionsBucket, v.conditions}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
 		{requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
 	} {
 		m := map[string]string{}

@@ -48,9 +48,9 @@ func (v *View) LastEvent() uint64 { return number(v.cluster.Get(lastEventKey)) }
 
 // StandingConditions returns the conditions that hold as far as the events say.
 func (v *View) StandingConditions() (out []*fsmpb.StandingCondition) {
-	for _, key := range keysWith(v.standing, nil) {
+	for _, key := range keysWith(v.conditions, nil) {
 		s := &fsmpb.StandingCondition{}
-		if v.getMessage(v.standing, key, s) {
+		if v.getMessage(v.conditions, key, s) {
 			out = append(out, s)
 		}
 	}
@@ -62,7 +62,7 @@ func (v *View) Delivered(to string) uint64 { return number(v.delivered.Get([]byt
 
 // recordEvents appends events. It refuses the whole command if that would exceed a limit.
 func (tx *txn) recordEvents(c *fsmpb.RecordEvents) error {
-	for _, check := range []func(*fsmpb.RecordEvents) error{checkEventsIn, tx.checkStandingIn, tx.checkDeliveredIn} {
+	for _, check := range []func(*fsmpb.RecordEvents) error{checkEventsIn, tx.checkConditionsIn, tx.checkDeliveredIn} {
 		if err := check(c); err != nil {
 			return err
 		}
@@ -72,7 +72,7 @@ func (tx *txn) recordEvents(c *fsmpb.RecordEvents) error {
 		numbers[i] = tx.appendEvent(proto.CloneOf(e))
 	}
 	for _, s := range c.Ended {
-		tx.delete(tx.standing, standingKey(s))
+		tx.delete(tx.conditions, conditionKey(s))
 	}
 	for _, s := range c.Began {
 		tx.stand(proto.CloneOf(s), numbers)
@@ -105,16 +105,16 @@ func (tx *txn) appendEvent(e *fsmpb.Event) uint64 {
 // stand keeps a condition. The events that the command has appended have these numbers.
 func (tx *txn) stand(s *fsmpb.StandingCondition, numbers []uint64) {
 	before := &fsmpb.StandingCondition{}
-	tx.getMessage(tx.standing, standingKey(s), before)
+	tx.getMessage(tx.conditions, conditionKey(s), before)
 	if s.Event != 0 {
 		s.Event = numbers[s.Event-1]
 	} else {
 		s.Event = before.Event
 	}
-	tx.putMessage(tx.standing, standingKey(s), s)
+	tx.putMessage(tx.conditions, conditionKey(s), s)
 }
 
-func standingKey(s *fsmpb.StandingCondition) []byte {
+func conditionKey(s *fsmpb.StandingCondition) []byte {
 	return []byte(s.Code + "\x00" + s.Kind + "\x00" + s.Object)
 }
 
@@ -127,13 +127,13 @@ func checkEventsIn(c *fsmpb.RecordEvents) error {
 	return nil
 }
 
-func (tx *txn) checkStandingIn(c *fsmpb.RecordEvents) error {
+func (tx *txn) checkConditionsIn(c *fsmpb.RecordEvents) error {
 	for _, s := range c.Began {
 		if n := proto.Size(s); n > MaxEventBytes || !printable(s.Code) || s.Event > uint64(len(c.Events)) {
 			return fmt.Errorf("condition %q of %d bytes, with event %d of %d: %w", shorten(s.Code), n, s.Event, len(c.Events), ErrInvalid)
 		}
 	}
-	if len(c.Began) > 0 && len(keysWith(tx.standing, nil))+len(c.Began) > MaxStanding {
+	if len(c.Began) > 0 && len(keysWith(tx.conditions, nil))+len(c.Began) > MaxStanding {
 		return fmt.Errorf("more than %d conditions: %w", MaxStanding, ErrInvalid)
 	}
 	return nil
@@ -159,7 +159,7 @@ func (v *View) checkEvents() error {
 		return fmt.Errorf("%d events up to number %d, counted are %d: %w", kept, last, counted, ErrCorrupt)
 	}
 	for _, s := range v.StandingConditions() {
-		if v.standing.Get(standingKey(s)) == nil || s.Event > last {
+		if v.conditions.Get(conditionKey(s)) == nil || s.Event > last {
 			return fmt.Errorf("condition %q of event %d, the last is %d: %w", s.Code, s.Event, last, ErrCorrupt)
 		}
 	}

@@ -261,9 +261,9 @@ func TestLossesAreOnRecordUntilUsersHaveHeardOfThem(t *testing.T) {
 	for n := uint64(1); n <= 3; n++ {
 		change(t, b, &fsmpb.FileChanges{File: f.ID, Changes: []*fsmpb.Change{{Version: n, Lost: true}}})
 	}
-	for _, x := range []struct{ heard, left uint64 }{{0, 3}, {2, 1}, {1, 1}, {3, 0}, {2, 0}} {
-		if got := must[*File](t, b, &fsmpb.Reconciled{File: f.ID, Epoch: 1, Client: alice, Heard: x.heard}); got.Node.Unheard != x.left {
-			t.Errorf("heard of %d: %d are left, want %d", x.heard, got.Node.Unheard, x.left)
+	for _, x := range []struct{ reported, left uint64 }{{0, 3}, {2, 1}, {1, 1}, {3, 0}, {2, 0}} {
+		if got := must[*File](t, b, &fsmpb.Reconciled{File: f.ID, Epoch: 1, Client: alice, Heard: x.reported}); got.Node.Unheard != x.left {
+			t.Errorf("heard of %d: %d are left, want %d", x.reported, got.Node.Unheard, x.left)
 		}
 	}
 }

@@ -42,9 +42,9 @@ func (v *View) KnowsAllInitiators(file uint64) bool {
 }
 
 // checkPorts checks a list of initiator ports.
-func checkPorts(ports []string, most int) error {
-	if len(ports) > most || slices.ContainsFunc(ports, func(port string) bool { return len(port) > MaxHost }) {
-		return fmt.Errorf("%d initiator ports, at most %d of %d bytes: %w", len(ports), most, MaxHost, ErrInvalid)
+func checkPorts(ports []string, limit int) error {
+	if len(ports) > limit || slices.ContainsFunc(ports, func(port string) bool { return len(port) > MaxHost }) {
+		return fmt.Errorf("%d initiator ports, at most %d of %d bytes: %w", len(ports), limit, MaxHost, ErrInvalid)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ var (
 	servingBucket      = []byte("serving")
 	resourcesBucket    = []byte("resources")
 	eventsBucket       = []byte("events")
-	standingBucket     = []byte("standing")
+	conditionsBucket   = []byte("standing")
 	deliveredBucket    = []byte("delivered")
 	samplesBucket      = []byte("samples")
 	requestsBucket     = []byte("requests")
@@ -63,7 +63,7 @@ var (
 		snapshotsBucket, layersBucket, childrenBucket, retiredBucket, exportsBucket}, laterBuckets)
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
-		eventsBucket, standingBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket}
+		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")

@@ -163,14 +163,14 @@ func TestFilesGoOnInLayersThatBeganWithLostSnapshots(t *testing.T) {
 			t.Errorf("%v, want layers %v, epoch %d, held: %t", n, want, epoch, isHeld)
 		}
 	}
-	hear := func(epoch uint64, layer uint32) {
+	receive := func(epoch uint64, layer uint32) {
 		must[*Altered](t, b, &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID, Heard: &fsmpb.Heard{Epoch: epoch, Layer: layer}}}})
 	}
-	hear(1, 1)
+	receive(1, 1)
 	check(1, true, 1)
-	hear(1, 3)
+	receive(1, 3)
 	check(1, false, 1, 3)
-	hear(7, 2)
+	receive(7, 2)
 	check(7, false, 1, 3)
 	must[*Granted](t, b, &fsmpb.Grant{File: f.ID, Epoch: 7, Holder: &fsmpb.Holder{Id: alice}})
 	must[*File](t, b, &fsmpb.Merged{File: f.ID, Layer: 1}) // it is merged as a deleted snapshot's

@@ -20,8 +20,8 @@ func drawCommand(t *rapid.T) any {
 	file := rapid.Uint64Range(firstNode, firstNode+4).Draw(t, "file")
 	epoch := rapid.Uint64Range(0, 3).Draw(t, "epoch")
 	server := rapid.Uint32Range(firstServer, firstServer+4)
-	servers := func(name string, least, most int) []uint32 {
-		return rapid.SliceOfNDistinct(server, least, most, rapid.ID[uint32]).Draw(t, name)
+	servers := func(name string, least, limit int) []uint32 {
+		return rapid.SliceOfNDistinct(server, least, limit, rapid.ID[uint32]).Draw(t, name)
 	}
 	index := rapid.SampledFrom([]uint32{0, 1, 511, 512, 513}).Draw(t, "index")
 	switch rapid.IntRange(0, 40).Draw(t, "kind") {

@@ -99,14 +99,14 @@ func decodeChunk(v []byte, c *Chunk) error {
 }
 
 // takeServers reads one list: ascending numbers up to most.
-func takeServers(v []byte, most uint64, add func(uint64)) (rest []byte, err error) {
+func takeServers(v []byte, limit uint64, add func(uint64)) (rest []byte, err error) {
 	if len(v) == 0 || v[0] > MaxReplicas {
 		return nil, fmt.Errorf("list of servers: %w", ErrCorrupt)
 	}
 	count, last, v := int(v[0]), uint64(0), v[1:]
 	for range count {
 		s, n := binary.Uvarint(v)
-		if n <= 0 || s > most || s <= last {
+		if n <= 0 || s > limit || s <= last {
 			return nil, fmt.Errorf("server in a list: %w", ErrCorrupt)
 		}
 		add(s)

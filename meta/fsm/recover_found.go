@@ -70,9 +70,9 @@ func isBehind(n *fsmpb.Node, epoch uint64, layer uint32) bool {
 	return epoch > n.Epoch || layer > n.Layers[len(n.Layers)-1]
 }
 
-// applyHeard treats a file as one that an unknown holder has left: it has no holder now, and its
+// applyReported treats a file as one that an unknown holder has left: it has no holder now, and its
 // replicas may differ in the last layer, where writes were in flight (R5).
-func (tx *txn) applyHeard(file uint64, n *fsmpb.Node, h *fsmpb.Heard) {
+func (tx *txn) applyReported(file uint64, n *fsmpb.Node, h *fsmpb.Heard) {
 	if h == nil || !isBehind(n, h.Epoch, h.Layer) {
 		return
 	}

@@ -20,7 +20,7 @@ type txn struct {
 
 	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bucket
 	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bucket
-	certified, tokens, contents, serving, resources, events, standing, delivered, samples     *bucket
+	certified, tokens, contents, serving, resources, events, conditions, delivered, samples   *bucket
 	requests, requestOrder                                                                    *bucket
 
 	index *bucket
@@ -48,7 +48,7 @@ func open(tx *bolt.Tx) *txn {
 		exports: lazy(exportsBucket), hosts: lazy(hostsBucket),
 		certified: lazy(certifiedBucket), tokens: lazy(tokensBucket), contents: lazy(contentsBucket),
 		serving: lazy(servingBucket), resources: lazy(resourcesBucket),
-		events: lazy(eventsBucket), standing: lazy(standingBucket), delivered: lazy(deliveredBucket), samples: lazy(samplesBucket),
+		events: lazy(eventsBucket), conditions: lazy(conditionsBucket), delivered: lazy(deliveredBucket), samples: lazy(samplesBucket),
 		requests: lazy(requestsBucket), requestOrder: lazy(requestOrderBucket),
 		index:    lazy(indexBucket),
 		policies: map[uint64]Policy{}, changed: map[uint64]Counts{}, blocks: map[blockID]*Block{},

@@ -7,20 +7,20 @@ import (
 	"pstorage/meta/hapb"
 )
 
-// standing says whether an address may be another machine's. Nodes probe an address before they use
+// addressState says whether an address may be another machine's. Nodes probe an address before they use
 // it for the first time, and never in a failover: that would delay it, and a switch that answers
 // ARP requests from its cache would prevent it.
-type standing int
+type addressState int
 
 const (
-	unproven standing = iota // it is new, was stopped, or has only failed
-	presumed                 // its resource had a node when this leader began
-	proven                   // a node has reported to this leader that it serves it
+	unproven addressState = iota // it is new, was stopped, or has only failed
+	presumed                     // its resource had a node when this leader began
+	proven                       // a node has reported to this leader that it serves it
 )
 
 // noteAddresses forgets the addresses that are out of service. s.mu is held.
 func (s *Service) noteAddresses() {
-	next := map[netip.Addr]standing{}
+	next := map[netip.Addr]addressState{}
 	for _, r := range s.resources {
 		if r.GetSettings().GetStopped() {
 			continue

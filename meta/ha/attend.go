@@ -37,11 +37,11 @@ type session struct {
 	push    chan struct{} // holds one: there is something to send
 	ended   bool
 
-	heard  time.Time
-	number uint64 // of the last message
-	links  *hapb.Links
-	load   *hapb.Load
-	report *hapb.Report
+	lastSeen time.Time
+	number   uint64 // of the last message
+	links    *hapb.Links
+	load     *hapb.Load
+	report   *hapb.Report
 
 	linksChanged time.Time
 	recorded     time.Time // when the log was last given its connections
@@ -90,7 +90,7 @@ func (s *Service) open(ctx context.Context, first *hapb.FromNode) (*session, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.mayAttend(h); err != nil {
+	if err := s.mayConnect(h); err != nil {
 		return nil, err
 	}
 	if old := s.sessions[x.node]; old != nil {
@@ -104,9 +104,9 @@ func (s *Service) open(ctx context.Context, first *hapb.FromNode) (*session, err
 	return x, s.take(x, first)
 }
 
-// mayAttend refuses a copy of a machine whose original is alive, and an earlier process. s.mu is
+// mayConnect refuses a copy of a machine whose original is alive, and an earlier process. s.mu is
 // held.
-func (s *Service) mayAttend(h *hapb.Hello) error {
+func (s *Service) mayConnect(h *hapb.Hello) error {
 	old := s.sessions[h.HostId]
 	switch {
 	case old == nil && len(s.sessions) >= maxSessions:
@@ -156,7 +156,7 @@ func (s *Service) take(x *session, m *hapb.FromNode) error {
 		return err
 	}
 	s.leader.HearNode(x.node)
-	x.heard, x.number = time.Now(), m.Number
+	x.lastSeen, x.number = time.Now(), m.Number
 	if m.Links != nil {
 		x.links, x.linksChanged = m.Links, time.Now()
 	}

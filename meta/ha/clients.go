@@ -10,9 +10,9 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// recordEvery is the least time between two entries of the log that only update a node's
+// recordInterval is the least time between two entries of the log that only update a node's
 // connections.
-const recordEvery = time.Second
+const recordInterval = time.Second
 
 // clients are connected to a resource's addresses. The next node resets them: if they wait for an
 // answer, they would not notice for long that the resource has moved. The log has them too, a
@@ -74,7 +74,7 @@ func (s *Service) recordedClients(r *fsmpb.Resource, node string) (out []string)
 // connections returns the connections that the log is to have for a node: as it has them, unless it
 // is time for an update. s.mu is held.
 func (s *Service) connections(x *session) (out []string) {
-	if !s.recordsClients || time.Since(x.recorded) < recordEvery {
+	if !s.recordsClients || time.Since(x.recorded) < recordInterval {
 		return s.nodes[x.node].GetAttendance().GetConnections()
 	}
 	x.recorded = time.Now()

@@ -21,13 +21,13 @@ import (
 )
 
 const (
-	// lookEvery is how often the engine looks, at least. What others change in the log is noticed
+	// pollInterval is how often the engine looks, at least. What others change in the log is noticed
 	// as late as that.
-	lookEvery = 250 * time.Millisecond
-	// failTime is how long a resource may fail where it is before it is tried on another node.
-	failTime = 5 * time.Second
-	// proposeTime limits each entry.
-	proposeTime = 10 * time.Second
+	pollInterval = 250 * time.Millisecond
+	// failTimeout is how long a resource may fail where it is before it is tried on another node.
+	failTimeout = 5 * time.Second
+	// proposeTimeout limits each entry.
+	proposeTimeout = 10 * time.Second
 )
 
 // run decides until the leader ends.
@@ -58,7 +58,7 @@ func (s *Service) run() {
 func (s *Service) pause() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	next := lookEvery
+	next := pollInterval
 	for node := range s.nodes {
 		if left := s.leader.NodeLeft(node); left > 0 {
 			next = min(next, left)
@@ -86,7 +86,7 @@ func (s *Service) round(ctx context.Context) {
 	for _, name := range dead {
 		s.leader.MachineSilent(name)
 	}
-	s.attend(ctx, attendances)
+	s.recordAttendance(ctx, attendances)
 	s.place(ctx, entries)
 }
 
@@ -149,7 +149,7 @@ func (s *Service) own(x *session) (out []netip.Addr) {
 	return slices.Compact(out)
 }
 
-func (s *Service) attend(ctx context.Context, all []*fsmpb.SetServingNode) {
+func (s *Service) recordAttendance(ctx context.Context, all []*fsmpb.SetServingNode) {
 	for _, c := range all {
 		if _, err := s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetServingNode{SetServingNode: c}}); err != nil && ctx.Err() == nil {
 			s.log.Warn("high availability: what a node said is not kept", "node", c.Id, "error", err)
@@ -161,7 +161,7 @@ func (s *Service) attend(ctx context.Context, all []*fsmpb.SetServingNode) {
 }
 
 func (s *Service) propose(ctx context.Context, c *fsmpb.Command) (any, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeTime)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	return s.leader.Propose(ctx, c)
 }
@@ -199,7 +199,7 @@ func (s *Service) commitOne(ctx context.Context, e *fsmpb.PlaceResource) outcome
 	out := outcome{PlaceResource: e, event: proto.CloneOf(e.Event)}
 	_, out.err = s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_PlaceResource{PlaceResource: e}})
 	for errors.Is(out.err, leader.ErrDeposed) && s.leader.Barrier(ctx) != nil {
-		if !retry.Wait(s.leader.Done(), lookEvery) {
+		if !retry.Wait(s.leader.Done(), pollInterval) {
 			return out
 		}
 	}
@@ -313,7 +313,7 @@ func (s *Service) state() decide.State {
 	}
 	for name, r := range s.resources {
 		d := s.describeResource(r, time.Now().Add(-s.settings.ServePeriod))
-		if since, fails := s.failing[name]; fails && time.Since(since) >= failTime {
+		if since, fails := s.failing[name]; fails && time.Since(since) >= failTimeout {
 			d.Failure = s.sessions[r.Node].serving(name).GetFailure()
 			if d.Failure == "" {
 				d.Failure = "it does not say why"
@@ -340,7 +340,7 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 		out.Silent = time.Since(s.began)
 		return out
 	}
-	out.Silent, out.Requests, out.Bytes = time.Since(x.heard), x.load.GetRequests(), x.load.GetBytes()
+	out.Silent, out.Requests, out.Bytes = time.Since(x.lastSeen), x.load.GetRequests(), x.load.GetBytes()
 	out.Networks, out.Isolated = x.networks()
 	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out

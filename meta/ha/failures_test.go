@@ -92,7 +92,7 @@ func TestAnAddressIsProbedUntilItWasServed(t *testing.T) {
 		if len(conditions) != 1 || !strings.Contains(conditions[0], "it does not start") {
 			t.Errorf("conditions of a resource that fails: %q", conditions)
 		}
-		for _, then := range []func(){func() {}, l.lead, func() { time.Sleep(failTime) }} {
+		for _, then := range []func(){func() {}, l.lead, func() { time.Sleep(failTimeout) }} {
 			then()
 			time.Sleep(2 * time.Second)
 			if got := l.probes("r"); !slices.Equal(got, []string{"10.0.0.1"}) {

@@ -52,7 +52,7 @@ func TestClientsAreResetWhenTheLeaderDiesWithTheirNode(t *testing.T) {
 		first, _ := l.served("r", time.Second)
 		connected := []string{"10.0.0.1:3260 10.0.0.77:40000"}
 		l.boxes[first].set(func() { l.boxes[first].clients = connected })
-		time.Sleep(2 * recordEvery)
+		time.Sleep(2 * recordInterval)
 		l.boxes[first].end()
 		l.lead()
 		second, _ := l.served("r", 2*leader.NodeLease)
@@ -497,7 +497,7 @@ func TestWhatRunsIsNotDeleted(t *testing.T) {
 }
 
 func TestWhatRunsProgramsHasTimeToEnd(t *testing.T) {
-	for kind, want := range map[uint32]time.Duration{fsm.TargetPart: handOverTime, fsm.VolumePart: handOverTime, fsm.MountPart: programTime, fsm.UnitPart: programTime, fsm.ScriptPart: programTime} {
+	for kind, want := range map[uint32]time.Duration{fsm.TargetPart: handOverTimeout, fsm.VolumePart: handOverTimeout, fsm.MountPart: programTimeout, fsm.UnitPart: programTimeout, fsm.ScriptPart: programTimeout} {
 		r := &fsmpb.Resource{Settings: &fsmpb.ResourceSettings{Parts: []*fsmpb.Part{{Kind: kind}, {Kind: fsm.AddressPart}}}}
 		if got := timeOf(r); got != want {
 			t.Errorf("part of kind %d: %v, want %v", kind, got, want)

@@ -325,16 +325,16 @@ func (b *box) run() {
 			_ = service.Attend(there)
 			cancel()
 		})
-		b.attend(here)
+		b.heartbeat(here)
 		cancel()
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-func (b *box) attend(p *pipe) {
+func (b *box) heartbeat(p *pipe) {
 	tick := time.NewTicker(500 * time.Millisecond)
 	defer tick.Stop()
-	sent, number, heard := map[uint64]time.Time{}, uint64(0), time.Now()
+	sent, number, lastSeen := map[uint64]time.Time{}, uint64(0), time.Now()
 	send := func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -348,15 +348,15 @@ func (b *box) attend(p *pipe) {
 	for send(); ; {
 		select {
 		case m := <-p.down:
-			if !b.hears() {
+			if !b.receives() {
 				continue
 			}
-			heard = time.Now()
+			lastSeen = time.Now()
 			if b.take(m, sent[m.Confirmed]) {
 				send()
 			}
 		case <-tick.C:
-			if time.Since(heard) > 1200*time.Millisecond {
+			if time.Since(lastSeen) > 1200*time.Millisecond {
 				return
 			}
 			send()
@@ -366,7 +366,7 @@ func (b *box) attend(p *pipe) {
 	}
 }
 
-func (b *box) hears() bool {
+func (b *box) receives() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return !b.cut && !b.off

@@ -12,21 +12,21 @@ import (
 )
 
 const (
-	// prepareTime is how long the new node may prepare, while the present one serves.
-	prepareTime = 2 * time.Second
-	// handOverTime is how long the present node may take to end what it has begun. Clients bear
+	// prepareTimeout is how long the new node may prepare, while the present one serves.
+	prepareTimeout = 2 * time.Second
+	// handOverTimeout is how long the present node may take to end what it has begun. Clients bear
 	// such a pause. If it takes longer, the node serves on.
-	handOverTime = 3 * time.Second
-	// programTime is that time for a resource with programs or file systems. It is not served while
+	handOverTimeout = 3 * time.Second
+	// programTimeout is that time for a resource with programs or file systems. It is not served while
 	// it ends, and would have to be started again if it took too long: so it is given time.
-	programTime = time.Minute
-	// answerTime is how much later its answer may come.
-	answerTime = 2 * time.Second
-	// stopTime is how long a resource may take that is stopped by force.
-	stopTime = 30 * time.Second
-	// arriveTime is how long an administrator waits for the resource to be served on its new node,
+	programTimeout = time.Minute
+	// answerTimeout is how much later its answer may come.
+	answerTimeout = 2 * time.Second
+	// stopTimeout is how long a resource may take that is stopped by force.
+	stopTimeout = 30 * time.Second
+	// arriveTimeout is how long an administrator waits for the resource to be served on its new node,
 	// besides the time that its parts take.
-	arriveTime = 17 * time.Second
+	arriveTimeout = 17 * time.Second
 	// handOvers is how often a move by request is tried. Those from drained nodes go on.
 	handOvers = 3
 	// firstRest and lastRest bound the pause between two tries.
@@ -38,10 +38,10 @@ const (
 func timeOf(r *fsmpb.Resource) time.Duration {
 	for _, p := range r.GetSettings().GetParts() {
 		if p.Kind == fsm.MountPart || p.Kind == fsm.UnitPart || p.Kind == fsm.ScriptPart {
-			return programTime
+			return programTimeout
 		}
 	}
-	return handOverTime
+	return handOverTimeout
 }
 
 // phase is how far a move has come.
@@ -128,7 +128,7 @@ func (s *Service) obstacle(name string, m *move) error {
 func (s *Service) step(name string, m *move) bool {
 	switch m.phase {
 	case preparing:
-		if m.force || s.sessions[m.to].serving(name).GetState() == hapb.Serving_PREPARED || time.Since(m.began) >= prepareTime {
+		if m.force || s.sessions[m.to].serving(name).GetState() == hapb.Serving_PREPARED || time.Since(m.began) >= prepareTimeout {
 			m.enter(handing)
 		}
 	case handing:
@@ -157,10 +157,10 @@ func (s *Service) handed(name string, m *move) bool {
 	}
 	took := time.Since(m.began)
 	switch {
-	case m.force && took >= stopTime:
+	case m.force && took >= stopTimeout:
 		s.end(name, m, fmt.Errorf("node %s cannot stop it: %s", s.nameOf(m.from), last.GetFailure()))
 	case m.force:
-	case last.GetState() == hapb.Serving_KEPT, took >= timeOf(s.resources[name])+answerTime:
+	case last.GetState() == hapb.Serving_KEPT, took >= timeOf(s.resources[name])+answerTimeout:
 		s.retry(name, m, last.GetFailure())
 	}
 	return false
@@ -199,7 +199,7 @@ func (s *Service) arrive(name string, m *move) {
 		s.end(name, m, nil)
 	case last.GetState() == hapb.Serving_FAILED && last.GetGeneration() == s.resources[name].Generation:
 		s.end(name, m, fmt.Errorf("it went to node %s, and does not work there: %s", s.nameOf(m.to), last.GetFailure()))
-	case time.Since(m.began) >= timeOf(s.resources[name])+arriveTime:
+	case time.Since(m.began) >= timeOf(s.resources[name])+arriveTimeout:
 		s.end(name, m, fmt.Errorf("it went to node %s, which has not started it yet", s.nameOf(m.to)))
 	}
 }

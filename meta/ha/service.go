@@ -89,16 +89,16 @@ type Service struct {
 	settings  config.Settings
 	nodes     map[string]*fsmpb.ServingNode // as in the log when it was last read
 	resources map[string]*fsmpb.Resource
-	secrets   map[string]bool         // resources that are targets with CHAP accounts
-	sessions  map[string]*session     // the newest of each node, joined or not
-	moves     map[string]*move        // under way, by resource
-	proposed  map[string]bool         // resources that an entry is about whose outcome is not known; true: it takes them to another node
-	failing   map[string]time.Time    // since when resources do not work where they are
-	clients   map[string]*clients     // of resources, as their nodes have last reported them
-	waiting   map[string]string       // why resources do not get a node
-	peers     map[string][]string     // by node: addresses of others, by which it checks its links
-	addresses map[netip.Addr]standing // of resources that are to run; nil: the log has not been read
-	restarts  map[string][]time.Time  // of the daemons of nodes
+	secrets   map[string]bool             // resources that are targets with CHAP accounts
+	sessions  map[string]*session         // the newest of each node, joined or not
+	moves     map[string]*move            // under way, by resource
+	proposed  map[string]bool             // resources that an entry is about whose outcome is not known; true: it takes them to another node
+	failing   map[string]time.Time        // since when resources do not work where they are
+	clients   map[string]*clients         // of resources, as their nodes have last reported them
+	waiting   map[string]string           // why resources do not get a node
+	peers     map[string][]string         // by node: addresses of others, by which it checks its links
+	addresses map[netip.Addr]addressState // of resources that are to run; nil: the log has not been read
+	restarts  map[string][]time.Time      // of the daemons of nodes
 	began     time.Time
 	waits     string // why nothing is taken from silent nodes
 	last      string // the node that was taken last

@@ -71,7 +71,7 @@ func (s *Service) describe(id string) *hapb.Node {
 	}
 	if x := s.sessions[id]; x != nil {
 		out.Address, out.Links, out.Load, out.Version = x.address, x.links, x.load, x.hello.Version
-		out.SilentMs = uint32(min(time.Since(x.heard).Milliseconds(), 1<<31))
+		out.SilentMs = uint32(min(time.Since(x.lastSeen).Milliseconds(), 1<<31))
 	}
 	switch {
 	case s.life(id) != decide.Alive:

@@ -47,7 +47,7 @@ func TestTheGravestComesFirstAndWhatSaysTheSameIsPutTogether(t *testing.T) {
 	at := time.Unix(1700000000, 0)
 	b := NewBoard(func(_ *fsm.View, add func(Condition)) {
 		add(Condition{Code: "low", Severity: Warning, What: "w", Since: at})
-		for i := range 2 * mostObjects {
+		for i := range 2 * maxObjects {
 			add(Condition{Code: "down", Severity: Degraded, Kind: ChunkServer, Object: fmt.Sprint(1000 + i), What: "gone", Since: at.Add(-time.Duration(i) * time.Second)})
 		}
 	})
@@ -59,7 +59,7 @@ func TestTheGravestComesFirstAndWhatSaysTheSameIsPutTogether(t *testing.T) {
 	if len(got) != 3 || l.Worst() != Blocked || got[0].Code != "wait" || got[1].Code != "down" || got[2].Code != "low" {
 		t.Fatalf("%v: %v", l.Worst(), got)
 	}
-	if d := got[1]; d.Count != 2*mostObjects || len(d.Objects) != mostObjects || !slices.IsSorted(d.Objects) || d.SinceUnix != at.Unix()-2*mostObjects+1 {
+	if d := got[1]; d.Count != 2*maxObjects || len(d.Objects) != maxObjects || !slices.IsSorted(d.Objects) || d.SinceUnix != at.Unix()-2*maxObjects+1 {
 		t.Errorf("%v", d)
 	}
 	if got[2].Count != 1 || len(got[2].Objects) != 0 || len(l.Of(Volume)["v"]) != 1 {

@@ -8,8 +8,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// mostObjects is how many objects a condition names.
-const mostObjects = 100
+// maxObjects is how many objects a condition names.
+const maxObjects = 100
 
 // List has all conditions, the gravest first.
 type List []Condition
@@ -55,7 +55,7 @@ func (l List) Together() (out []*metapb.Condition) {
 		}
 		named[s][c.Object] = true
 		g.Count++
-		if c.Object != "" && len(g.Objects) < mostObjects {
+		if c.Object != "" && len(g.Objects) < maxObjects {
 			g.Objects = append(g.Objects, c.Object)
 		}
 	}
@@ -68,12 +68,12 @@ func (l List) Together() (out []*metapb.Condition) {
 // Word returns the name of a severity, as people and programs read it.
 func Word(s Severity) string { return strings.ToLower(s.String()) }
 
-// mostNamed is how many objects Name names.
-const mostNamed = 5
+// maxNamed is how many objects Name names.
+const maxNamed = 5
 
 // Name names objects of one kind in a sentence: "volumes a, b".
 func Name(kind string, objects []string) string {
-	named := objects[:min(len(objects), mostNamed)]
+	named := objects[:min(len(objects), maxNamed)]
 	if len(objects) > 1 {
 		kind += "s"
 	}

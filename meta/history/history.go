@@ -33,8 +33,8 @@ import (
 const (
 	// Kept is how far the history goes back.
 	Kept = fsm.SampleSlots * time.Minute
-	// readEvery is shorter than the span of the daemons' averages, so that no peak is missed.
-	readEvery = 10 * time.Second
+	// readInterval is shorter than the span of the daemons' averages, so that no peak is missed.
+	readInterval = 10 * time.Second
 	// readShare bounds the share of the time that reading takes, in a cluster with very many volumes.
 	readShare = 20
 )
@@ -60,7 +60,7 @@ func New(c Cluster, log *slog.Logger) *Recorder { return &Recorder{cluster: c, l
 
 // Run records until the context ends.
 func (r *Recorder) Run(ctx context.Context) {
-	timer := time.NewTimer(readEvery)
+	timer := time.NewTimer(readInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -70,7 +70,7 @@ func (r *Recorder) Run(ctx context.Context) {
 		}
 		began := time.Now()
 		status, err := r.cluster.Status(ctx, &metapb.StatusRequest{})
-		timer.Reset(max(readEvery, time.Since(began)*readShare))
+		timer.Reset(max(readInterval, time.Since(began)*readShare))
 		if err == nil && status.Health != metapb.Condition_UNKNOWN { // else servers would seem to be missing
 			r.add(ctx, reading(status, began))
 		}

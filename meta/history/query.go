@@ -70,10 +70,10 @@ var steps = []int64{1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440}
 
 // stepFor returns the shortest step, in seconds, that divides the time of the minutes into at most
 // so many parts; 0: any number.
-func stepFor(minutes []*metapb.Sample, most int64) (step int64) {
+func stepFor(minutes []*metapb.Sample, limit int64) (step int64) {
 	for _, n := range steps {
 		step = n * 60
-		if most == 0 || len(minutes) == 0 || minutes[len(minutes)-1].StartUnix/step-minutes[0].StartUnix/step < most {
+		if limit == 0 || len(minutes) == 0 || minutes[len(minutes)-1].StartUnix/step-minutes[0].StartUnix/step < limit {
 			break
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// mostConditions is how many codes a sample has. With these it is far below fsm.MaxSampleBytes.
-const mostConditions = 12
+// maxConditions is how many codes a sample has. With these it is far below fsm.MaxSampleBytes.
+const maxConditions = 12
 
 // reading returns a sample of one moment.
 func reading(status *metapb.StatusReply, at time.Time) *metapb.Sample {
@@ -80,7 +80,7 @@ func between[N uint32 | uint64 | float32](a, b N, share float64) N {
 func union(first, second []string) []string {
 	all := slices.Clone(first)
 	for _, code := range second {
-		if len(all) < mostConditions && !slices.Contains(all, code) {
+		if len(all) < maxConditions && !slices.Contains(all, code) {
 			all = append(all, code)
 		}
 	}

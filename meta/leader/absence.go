@@ -23,8 +23,8 @@ import (
 const (
 	// maintenance is how long such a server may stay away.
 	maintenance = 15 * time.Minute
-	// startTime is how long it may take to serve once it is started again.
-	startTime = 30 * time.Second
+	// startTimeout is how long it may take to serve once it is started again.
+	startTimeout = 30 * time.Second
 )
 
 // daemonKinds has, for the daemons whose starts and stops are events, the kind of their objects and
@@ -54,8 +54,8 @@ func (e *excuses) note(code string, who subject, at time.Time) {
 	switch {
 	case strings.HasSuffix(code, "-stopped"):
 		e.until[who] = at.Add(maintenance)
-	case strings.HasSuffix(code, "-started") && e.until[who].After(at.Add(startTime)):
-		e.until[who] = at.Add(startTime)
+	case strings.HasSuffix(code, "-started") && e.until[who].After(at.Add(startTimeout)):
+		e.until[who] = at.Add(startTimeout)
 	}
 }
 

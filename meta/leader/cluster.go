@@ -110,26 +110,26 @@ func (l *Leader) CreateServer(ctx context.Context, in *metapb.CreateServerReques
 	return l.serverCreated(s)
 }
 
-// ailing counts chunks that are worse off than the number of their in-sync replicas says, because
+// degradation counts chunks that are worse off than the number of their in-sync replicas says, because
 // some of these replicas are unverified or on servers that are down.
-type ailing struct {
+type degradation struct {
 	degraded, unwritable uint64   // not among those that the metadata count
 	lost                 uint64   // no server can serve them now
 	unverified           uint64   // of the lost ones: a server that is up has an unverified replica
 	awaited              []uint32 // some of the servers that have copies and are not up
 }
 
-// mostAwaited bounds the missing servers that are named for each file.
-const mostAwaited = 16
+// maxAwaited bounds the missing servers that are named for each file.
+const maxAwaited = 16
 
 // await adds a server that has replicas and is not up.
-func (a *ailing) await(server uint32) {
-	if i, known := slices.BinarySearch(a.awaited, server); !known && len(a.awaited) < mostAwaited {
+func (a *degradation) await(server uint32) {
+	if i, known := slices.BinarySearch(a.awaited, server); !known && len(a.awaited) < maxAwaited {
 		a.awaited = slices.Insert(a.awaited, i, server)
 	}
 }
 
-func (a *ailing) add(b ailing) {
+func (a *degradation) add(b degradation) {
 	a.degraded += b.degraded
 	a.unwritable += b.unwritable
 	a.lost += b.lost
@@ -139,24 +139,24 @@ func (a *ailing) add(b ailing) {
 	}
 }
 
-// on returns the counts of the metadata, corrected by the ailing chunks.
-func (a ailing) on(n fsm.Counts) fsm.Counts {
+// on returns the counts of the metadata, corrected by the degraded chunks.
+func (a degradation) on(n fsm.Counts) fsm.Counts {
 	n.Degraded = min(n.Degraded+a.degraded, n.Chunks) // the count may be of a moment before
 	n.Unwritable = min(n.Unwritable+a.unwritable, n.Chunks)
 	return n
 }
 
-// ailing counts, by file, the chunks that lack replicas now.
-func (l *Leader) ailing(v *fsm.View) map[uint64]ailing { return l.chunkSurvey(v).ailing }
+// degradation counts, by file, the chunks that lack replicas now.
+func (l *Leader) degradation(v *fsm.View) map[uint64]degradation { return l.chunkSurvey(v).degraded }
 
-// faring corrects the counts of all chunks, which the metadata give as n, by those that are ailing.
+// faring corrects the counts of all chunks, which the metadata give as n, by those that are degraded.
 func (l *Leader) faring(v *fsm.View, n fsm.Counts) (now fsm.Counts, lost uint64) {
 	all := l.chunkSurvey(v).total
 	return all.on(n), all.lost
 }
 
-func (l *Leader) countAiling(v *fsm.View) (map[uint64]ailing, states) {
-	out, judge := map[uint64]ailing{}, l.newJudge(v)
+func (l *Leader) countDegraded(v *fsm.View) (map[uint64]degradation, states) {
+	out, judge := map[uint64]degradation{}, l.newJudge(v)
 	var c fsm.Chunk
 	for _, s := range v.Servers() {
 		if l.sessions.MayComeBack(s.Id) {
@@ -205,7 +205,7 @@ func (l *Leader) away(server uint32) bool {
 }
 
 // awaited adds those of a chunk's servers that are away.
-func (l *Leader) awaited(servers []uint32, a *ailing) {
+func (l *Leader) awaited(servers []uint32, a *degradation) {
 	for _, s := range servers {
 		if l.away(s) {
 			a.await(s)
@@ -213,13 +213,13 @@ func (l *Leader) awaited(servers []uint32, a *ailing) {
 	}
 }
 
-// mostWatched is how many chunks without enough replicas are searched for the servers that had some
+// maxWatched is how many chunks without enough replicas are searched for the servers that had some
 // before.
-const mostWatched = 4096
+const maxWatched = 4096
 
 // countFormers adds the servers that are down and had replicas which were given up since. It begins
 // with the chunks that have the fewest replicas.
-func (l *Leader) countFormers(v *fsm.View, out map[uint64]ailing) {
+func (l *Leader) countFormers(v *fsm.View, out map[uint64]degradation) {
 	var c fsm.Chunk
 	seen := 0
 	v.Watch(0, fsm.ChunkKey{}, func(_ int, k fsm.ChunkKey) bool {
@@ -232,12 +232,12 @@ func (l *Leader) countFormers(v *fsm.View, out map[uint64]ailing) {
 			}
 			out[k.File] = a
 		}
-		return seen < mostWatched
+		return seen < maxWatched
 	})
 }
 
 // ails tells how a chunk fares if only good of its in-sync replicas can be used now.
-func ails(good, insync int, p fsm.Policy) (a ailing) {
+func ails(good, insync int, p fsm.Policy) (a degradation) {
 	if good < int(p.Norm) && insync >= int(p.Norm) {
 		a.degraded = 1
 	}

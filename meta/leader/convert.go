@@ -22,7 +22,7 @@ func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
 // record of such a holder stays until the next one opens the file, but it does not use the file.
-func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a ailing) *metapb.FileInfo {
+func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileInfo {
 	f.Counts = a.on(f.Counts)
 	out := info(f)
 	out.LostChunks = a.lost

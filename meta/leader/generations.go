@@ -12,15 +12,15 @@ import (
 	"pstorage/meta/sessions"
 )
 
-// noteEvery is how often the leader commits when each chunk server's folder last changed, and how
+// noteInterval is how often the leader commits when each chunk server's folder last changed, and how
 // many heartbeats its process had sent by then. This leader hears both with every heartbeat; the
 // next leader starts from the committed record.
-const noteEvery = 2 * time.Second
+const noteInterval = 2 * time.Second
 
 // noteChanges keeps that record, so that every later leader notices a folder or a process that was
 // set back in time.
 func (l *Leader) noteChanges(ctx context.Context) {
-	t := time.NewTicker(noteEvery)
+	t := time.NewTicker(noteInterval)
 	defer t.Stop()
 	for {
 		select {

@@ -13,8 +13,8 @@ import (
 const (
 	NodeHold  = 3 * time.Second
 	NodeLease = 3500 * time.Millisecond
-	// attendTimeout is how long nodes have to find a new leader, even if their leases are over.
-	attendTimeout = 1500 * time.Millisecond
+	// heartbeatTimeout is how long nodes have to find a new leader, even if their leases are over.
+	heartbeatTimeout = 1500 * time.Millisecond
 )
 
 // boundClient is a process whose leases on files end with the lease of its node (R1node).
@@ -49,7 +49,7 @@ func firstNodeDeadline(c Consensus, began time.Time) time.Time {
 	if !ok {
 		return began.Add(NodeLease)
 	}
-	return began.Add(max(attendTimeout, p.LastProof().Add(NodeLease).Sub(began)))
+	return began.Add(max(heartbeatTimeout, p.LastProof().Add(NodeLease).Sub(began)))
 }
 
 // endOf is when a holder's lease on a file is over: when it has not been renewed, or with the lease

@@ -15,13 +15,13 @@ import (
 	"pstorage/meta/sessions"
 )
 
-// healthEvery is how often the leader checks the cluster's health without being asked: so it knows
+// healthInterval is how often the leader checks the cluster's health without being asked: so it knows
 // since when a condition holds, and events say so.
-const healthEvery = time.Second
+const healthInterval = time.Second
 
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
-	return []health.Source{l.unheardServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.licenseConditions, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
+	return []health.Source{l.unreachableServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.licenseConditions, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
@@ -51,7 +51,7 @@ func (l *Leader) Watch(s health.Source) { l.health.Watch(s) }
 func (l *Leader) watchHealth(ctx context.Context) {
 	var seen trends
 	_ = l.View(seen.recall) // if that fails, this leader is ending
-	t := time.NewTimer(healthEvery)
+	t := time.NewTimer(healthInterval)
 	defer t.Stop()
 	var before time.Duration // that the last check took
 	for {
@@ -70,12 +70,12 @@ func (l *Leader) watchHealth(ctx context.Context) {
 			return nil
 		})
 		took := time.Since(start)
-		t.Reset(max(healthEvery, min(before, took)*surveyShare)) // a single hiccup delays no event
+		t.Reset(max(healthInterval, min(before, took)*surveyShare)) // a single hiccup delays no event
 		before = took
 		if err != nil { // this server does not lead any more
 			continue
 		}
-		l.ailingChunks.forget() // so that the next request for the status counts again
+		l.degradedChunks.forget() // so that the next request for the status counts again
 		l.events.Observe(now, servers)
 	}
 }
@@ -94,9 +94,9 @@ func countStates(all []*metapb.Server) (n events.Servers) {
 	return n
 }
 
-// unheardServers reports chunk servers that have not attached to this leader yet. They need a
+// unreachableServers reports chunk servers that have not attached to this leader yet. They need a
 // moment after a change of leader, and until then the state of their data is unknown.
-func (l *Leader) unheardServers(v *fsm.View, add func(health.Condition)) {
+func (l *Leader) unreachableServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range v.Servers() {
 		if !s.Dropped && l.sessions.MayComeBack(s.Id) {
 			add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Kind: health.ChunkServer, Object: number(s.Id), Since: l.sessions.DownSince(s.Id),

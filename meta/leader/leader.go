@@ -127,7 +127,7 @@ type Leader struct {
 	partlyReconciled partlyReconciled
 	files            fileLocks
 	licensed         licensedData
-	ailingChunks     chunkCache
+	degradedChunks   chunkCache
 	surveys          surveys
 	verified         chan struct{} // closed when the metadata are verified (verify_metadata.go)
 	end              context.CancelFunc

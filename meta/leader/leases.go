@@ -56,8 +56,8 @@ func (l *leases) over(file uint64) bool {
 	return time.Until(l.deadline(file)) <= 0
 }
 
-// lastHeard is when the file's lease was last renewed, or else when this leader began.
-func (l *leases) lastHeard(file uint64) time.Time {
+// lastContact is when the file's lease was last renewed, or else when this leader began.
+func (l *leases) lastContact(file uint64) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.deadline(file).Add(-LeaseTime)

@@ -27,9 +27,9 @@ func (l *Leader) List(_ context.Context, in *metapb.ListRequest) (*metapb.ListRe
 		default:
 			files, err = v.List(in.Path, in.Recursive, maxList)
 		}
-		ailing := l.ailing(v)
+		degraded := l.degradation(v)
 		for _, f := range files {
-			out.Files = append(out.Files, l.dated(l.infoNow(v, f, ailing[f.ID])))
+			out.Files = append(out.Files, l.dated(l.infoNow(v, f, degraded[f.ID])))
 		}
 		return err
 	})

@@ -126,7 +126,7 @@ func (l *Leader) Lookup(_ context.Context, in *metapb.LookupRequest) (out *metap
 		if err != nil {
 			return err
 		}
-		out = l.dated(l.infoNow(v, f, l.ailing(v)[f.ID]))
+		out = l.dated(l.infoNow(v, f, l.degradation(v)[f.ID]))
 		return nil
 	})
 	return out, Status(err)

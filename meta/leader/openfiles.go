@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// reopenTime is how long a new leader waits for mounts to report their open files.
-	reopenTime = 3 * RenewEvery
+	// reopenTimeout is how long a new leader waits for mounts to report their open files.
+	reopenTimeout = 3 * RenewEvery
 	// writerWait is how long one OpenInode waits for another writer to close the file.
 	writerWait = time.Second
 )
@@ -57,7 +57,7 @@ func lastNode(c Consensus) (last uint64) {
 
 // checkKnown fails while a file may have users that this leader has not heard from.
 func (o *openFiles) checkKnown(f *fsm.File) error {
-	if !f.Node.Directory && f.ID <= o.inherited && time.Since(o.since) < reopenTime {
+	if !f.Node.Directory && f.ID <= o.inherited && time.Since(o.since) < reopenTimeout {
 		return fmt.Errorf("%s: mounts are reporting their open files to a new leader: %w", f.Path, ErrNotYet)
 	}
 	return nil
@@ -179,10 +179,10 @@ func (o *openFiles) open(ctx context.Context, f *fsm.File, c *metapb.Client, s *
 	})
 }
 
-// beginRemoval waits up to recallTime for other clients to close a file, and keeps them from
+// beginRemoval waits up to recallTimeout for other clients to close a file, and keeps them from
 // opening it until end is called. The readers of a small file do not count: they keep its content.
 func (o *openFiles) beginRemoval(ctx context.Context, f *fsm.File, caller *metapb.Client) (end func(), err error) {
-	err = o.await(ctx, recallTime, func() error {
+	err = o.await(ctx, recallTimeout, func() error {
 		if u, found := o.other(f.ID, caller, f.Node.Small != 0); found {
 			return fmt.Errorf("%s: %w: it is open in a mount on host %s: close it there", f.Path, fsm.ErrInUse, u.host)
 		}

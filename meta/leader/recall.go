@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// recallTime is how long a client that needs a file for itself waits for the holder to close it. A
+	// recallTimeout is how long a client that needs a file for itself waits for the holder to close it. A
 	// front end keeps a volume open for some seconds after its last user has left.
-	recallTime = 3 * time.Second
-	recallLook = 10 * time.Millisecond
+	recallTimeout = 3 * time.Second
+	recallLook    = 10 * time.Millisecond
 )
 
 // Recall is recall for a client, which looks up afterwards whether the file is still held.
@@ -26,13 +26,13 @@ func (l *Leader) Recall(ctx context.Context, in *metapb.RecallRequest) (*metapb.
 }
 
 // recall asks the holder of a file to close it if it has no users, and waits for that up to
-// recallTime. It tells whether the holder has changed.
+// recallTimeout. It tells whether the holder has changed.
 func (l *Leader) recall(ctx context.Context, f *fsm.File) bool {
 	h := f.Node.Holder
 	if h == nil || yields(h) || l.leases.over(f.ID) {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, recallTime)
+	ctx, cancel := context.WithTimeout(ctx, recallTimeout)
 	defer cancel()
 	defer l.snapshots.Release(h.Id, f.ID)()
 	look := time.NewTicker(recallLook)

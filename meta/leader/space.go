@@ -23,7 +23,7 @@ func (l *Leader) Space(_ context.Context, in *metapb.SpaceRequest) (*metapb.Spac
 	out := &metapb.SpaceReply{}
 	err := l.View(func(v *fsm.View) error {
 		set := config.Parse(v.Config())
-		if !l.allHeard(v, set) {
+		if !l.allReported(v, set) {
 			return nil
 		}
 		r := newRooms(l.sessions.Fleet(v, set), set.StrictFailureDomain)
@@ -37,8 +37,8 @@ func (l *Leader) Space(_ context.Context, in *metapb.SpaceRequest) (*metapb.Spac
 	return out, Status(err)
 }
 
-// allHeard tells whether every server that counts has reported its replicas, or is given up.
-func (l *Leader) allHeard(v *fsm.View, set config.Settings) bool {
+// allReported tells whether every server that counts has reported its replicas, or is given up.
+func (l *Leader) allReported(v *fsm.View, set config.Settings) bool {
 	for _, s := range v.Servers() {
 		session := l.sessions.Get(s.Id)
 		switch {

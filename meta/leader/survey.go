@@ -24,8 +24,8 @@ const (
 
 // survey is the state of volumes and chunks at one moment. It is not changed once it is published.
 type survey struct {
-	ailing     map[uint64]ailing
-	total      ailing
+	degraded   map[uint64]degradation
+	total      degradation
 	states     states
 	conditions health.List
 	holdings   []holding
@@ -81,7 +81,7 @@ func (l *Leader) runSurvey() {
 	err := l.View(func(v *fsm.View) error {
 		next = l.surveyChunks(v)
 		next.holdings, next.clients = l.findHoldings(v)
-		l.judgeVolumes(v, next.ailing, func(c health.Condition) { next.conditions = append(next.conditions, c) })
+		l.judgeVolumes(v, next.degraded, func(c health.Condition) { next.conditions = append(next.conditions, c) })
 		return nil
 	})
 	s := &l.surveys
@@ -96,8 +96,8 @@ func (l *Leader) runSurvey() {
 // surveyChunks returns a survey of the chunks only.
 func (l *Leader) surveyChunks(v *fsm.View) *survey {
 	s := &survey{}
-	s.ailing, s.states = l.countAiling(v)
-	for _, a := range s.ailing {
+	s.degraded, s.states = l.countDegraded(v)
+	for _, a := range s.degraded {
 		s.total.add(a)
 	}
 	return s
@@ -122,7 +122,7 @@ func (l *Leader) chunkSurvey(v *fsm.View) *survey {
 	if s := l.surveyed(v); s != nil {
 		return s
 	}
-	c := &l.ailingChunks
+	c := &l.degradedChunks
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !time.Now().Before(c.until) {

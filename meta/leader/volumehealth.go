@@ -23,7 +23,7 @@ const maxConditions = 10_000
 func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
 	s := l.surveyed(v)
 	if s == nil {
-		l.judgeVolumes(v, l.ailing(v), add)
+		l.judgeVolumes(v, l.degradation(v), add)
 		return
 	}
 	for _, c := range s.conditions {
@@ -32,7 +32,7 @@ func (l *Leader) volumes(v *fsm.View, add func(health.Condition)) {
 }
 
 // judgeVolumes visits only the volumes that can have a condition.
-func (l *Leader) judgeVolumes(v *fsm.View, ailing map[uint64]ailing, add func(health.Condition)) {
+func (l *Leader) judgeVolumes(v *fsm.View, degradation map[uint64]degradation, add func(health.Condition)) {
 	v.Each(fsm.Limited, func(id uint64, n *fsmpb.Node) bool {
 		l.quota(v, id, n.Quota, add)
 		return true
@@ -40,18 +40,18 @@ func (l *Leader) judgeVolumes(v *fsm.View, ailing map[uint64]ailing, add func(he
 	j := &volumeJudge{v: v, places: l.newPlaces(v)}
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
-	suspects := slices.Concat(slices.Collect(maps.Keys(ailing)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
+	suspects := slices.Concat(slices.Collect(maps.Keys(degradation)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
 	slices.Sort(suspects)
 	for _, id := range slices.Compact(slices.Clone(suspects)) {
 		if n := v.Node(id); n != nil {
-			l.judgeVolume(j, id, n, ailing[id])
+			l.judgeVolume(j, id, n, degradation[id])
 		}
 	}
 	if j.lacksPlaces() {
 		limit := len(found) + maxConditions
 		v.Each(fsm.Volumes, func(id uint64, n *fsmpb.Node) bool {
 			if _, judged := slices.BinarySearch(suspects, id); !judged {
-				l.judgeVolume(j, id, n, ailing[id])
+				l.judgeVolume(j, id, n, degradation[id])
 			}
 			return len(found) < limit
 		})
@@ -69,7 +69,7 @@ func gravest(all health.List) health.List {
 	return all[:min(len(all), maxConditions)]
 }
 
-func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a ailing) {
+func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a degradation) {
 	j.name, j.policy = strings.TrimPrefix(j.v.Path(cmp.Or(n.ReplacedBy, id)), "/"), j.v.Policy(id, n)
 	counts := j.v.CountsOf(id)
 	if !j.copies(a.on(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
@@ -110,7 +110,7 @@ func (l *Leader) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
 		j.add(c)
 	}
 	if n.Holder != nil && !n.Clean && !yields(n.Holder) && l.leases.over(id) {
-		c.Code, c.Severity, c.Since = "front-end-gone", health.Degraded, l.leases.lastHeard(id)
+		c.Code, c.Severity, c.Since = "front-end-gone", health.Degraded, l.leases.lastContact(id)
 		c.What = "the front end on " + n.Holder.Host + " had it open, and is not heard of: its users wait, if there are any"
 		c.Advice = "start it there, or open the volume elsewhere; after mds.wd.takeover_tout nobody is waited for"
 		j.add(c)
@@ -134,7 +134,7 @@ func (j *volumeJudge) tell(code string, severity health.Severity, what, advice s
 }
 
 // copies reports the state of the volume's worst chunks, if any lack replicas.
-func (j *volumeJudge) copies(n fsm.Counts, a ailing) bool {
+func (j *volumeJudge) copies(n fsm.Counts, a degradation) bool {
 	missing, down := j.missing(a.awaited)
 	short, remedy := j.places.short(j.policy, int(j.policy.Norm))
 	switch {

@@ -43,7 +43,7 @@ func (w *waiting) note(held []*metapb.Held, lost []uint64) {
 		if was := w.byFile[h.File]; was.now() > 0 {
 			began = was.began
 		}
-		w.byFile[h.File] = waits{uint64(h.Waiting), began, time.Now(), time.Duration(h.StalledMs) * time.Millisecond, h.Awaited[:min(len(h.Awaited), mostAwaited)]}
+		w.byFile[h.File] = waits{uint64(h.Waiting), began, time.Now(), time.Duration(h.StalledMs) * time.Millisecond, h.Awaited[:min(len(h.Awaited), maxAwaited)]}
 	}
 }
 

@@ -15,7 +15,7 @@ var (
 	update = flag.Bool("update", false, "write the golden file")
 
 	provider = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{1}, ed25519.SeedSize))
-	stranger = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, ed25519.SeedSize))
+	otherKey = ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, ed25519.SeedSize))
 	start    = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	end      = start.AddDate(1, 0, 0)
 	cluster  = HWID(bytes.Repeat([]byte{0x3f, 0x96}, 8))
@@ -108,7 +108,7 @@ func TestOnlyTheProviderReplacesALicense(t *testing.T) {
 	if err := errors.Join(first.MayReplace(nil), first.MayReplace(first), renewed.MayReplace(first)); err != nil {
 		t.Error(err)
 	}
-	if !errors.Is(first.MayReplace(renewed), ErrRefused) || !errors.Is(sign(t, later, stranger).MayReplace(first), ErrRefused) {
+	if !errors.Is(first.MayReplace(renewed), ErrRefused) || !errors.Is(sign(t, later, otherKey).MayReplace(first), ErrRefused) {
 		t.Error("an older license replaces it, or a stranger's")
 	}
 }

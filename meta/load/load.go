@@ -13,8 +13,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// loadEvery is the shortest time that a load is measured over.
-const loadEvery = 3 * time.Second
+// loadInterval is the shortest time that a load is measured over.
+const loadInterval = 3 * time.Second
 
 // Meter measures the work of a metadata server.
 type Meter struct {
@@ -41,7 +41,7 @@ func (l *Meter) Measure() *metapb.MdsLoad {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if passed := now.Sub(l.at); l.last == nil || passed >= loadEvery {
+	if passed := now.Sub(l.at); l.last == nil || passed >= loadInterval {
 		writes, took := l.written()
 		cpu := processorTime()
 		seconds := max(passed.Seconds(), 1)

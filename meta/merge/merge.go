@@ -42,14 +42,14 @@ import (
 const (
 	// tick is how often the engine looks at its jobs.
 	tick = time.Second
-	// scanEvery is how often the engine looks for deleted snapshots without being told of any.
-	scanEvery = 30 * time.Second
+	// scanInterval is how often the engine looks for deleted snapshots without being told of any.
+	scanInterval = 30 * time.Second
 	// maxJobs is how many files are under way at once, besides those that only wait for servers which
 	// are down.
 	maxJobs = 64
-	// lookEvery is how often a job that waits for servers reads again which servers have replicas of
+	// pollInterval is how often a job that waits for servers reads again which servers have replicas of
 	// its file. With many files it does so less often.
-	lookEvery = 10 * time.Second
+	pollInterval = 10 * time.Second
 	// stall is how long a server may report no progress on an order.
 	stall = time.Minute
 	// pause is the time until a failed order or entry is repeated.
@@ -139,7 +139,7 @@ func (e *Engine) Run(ctx context.Context) {
 			scanned = time.Time{}
 		case <-timer.C:
 		}
-		if time.Since(scanned) >= scanEvery {
+		if time.Since(scanned) >= scanInterval {
 			e.scan()
 			scanned = time.Now()
 		}
@@ -204,7 +204,7 @@ func (e *Engine) begin(v *fsm.View, s *fsmpb.Snapshot) {
 func (e *Engine) pass(ctx context.Context) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	every := lookEvery * time.Duration(1+len(e.jobs)/maxJobs)
+	every := pollInterval * time.Duration(1+len(e.jobs)/maxJobs)
 	for file, j := range e.jobs {
 		if j.over {
 			delete(e.jobs, file)

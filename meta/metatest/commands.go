@@ -25,7 +25,7 @@ func (s *process) command(p *pipe, c *metapb.Command, work *sync.WaitGroup) {
 	s.answer(p, c)
 }
 
-// BadLeft is the error of a mending that has left so many bad blocks.
+// BadLeft is the error of a repair that has left so many bad blocks.
 type BadLeft uint64
 
 func (n BadLeft) Error() string { return fmt.Sprintf("%d bad blocks are left", uint64(n)) }

@@ -34,8 +34,8 @@ var (
 const (
 	// All is the word for all front networks.
 	All = "front"
-	// mostPrefixes bounds a setting.
-	mostPrefixes = 64
+	// maxPrefixes bounds a setting.
+	maxPrefixes = 64
 )
 
 // Network is a network with one purpose. It may have several prefixes: of IPv4 and IPv6, or of
@@ -117,8 +117,8 @@ func split(text string) []string {
 }
 
 func few(all []netip.Prefix) error {
-	if len(all) > mostPrefixes {
-		return refuse(ErrSyntax, "%d prefixes: %d at most", len(all), mostPrefixes)
+	if len(all) > maxPrefixes {
+		return refuse(ErrSyntax, "%d prefixes: %d at most", len(all), maxPrefixes)
 	}
 	return nil
 }

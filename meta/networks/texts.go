@@ -9,8 +9,8 @@ import (
 	"pstorage/meta/smallfile"
 )
 
-// mostText bounds the file that is read.
-const mostText = 64 << 10
+// maxText bounds the file that is read.
+const maxText = 64 << 10
 
 // Texts are the settings as an administrator writes them. A host keeps them in a JSON file, for
 // daemons that start while no metadata server answers. Part of the format.
@@ -28,7 +28,7 @@ func Load(path string) (t Texts, err error) {
 	if err != nil {
 		return t, err
 	}
-	if len(data) > mostText || json.Unmarshal(data, &t) != nil {
+	if len(data) > maxText || json.Unmarshal(data, &t) != nil {
 		return Texts{}, fmt.Errorf("%s: %w", path, ErrSyntax)
 	}
 	return t, nil

@@ -60,8 +60,8 @@ func TestNewChunksGetAsManyReplicasAsServersAllow(t *testing.T) {
 	}
 }
 
-// most tries every way to place units of data.
-func most(free [4]uint64, replicas int, known map[[4]uint64]uint64) (best uint64) {
+// limit tries every way to place units of data.
+func limit(free [4]uint64, replicas int, known map[[4]uint64]uint64) (best uint64) {
 	if n, ok := known[free]; ok {
 		return n
 	}
@@ -74,7 +74,7 @@ func most(free [4]uint64, replicas int, known map[[4]uint64]uint64) (best uint64
 			}
 		}
 		if ok {
-			best = max(best, 1+most(left, replicas, known))
+			best = max(best, 1+limit(left, replicas, known))
 		}
 	}
 	known[free] = best
@@ -90,7 +90,7 @@ func TestNoWayOfPlacingDataBeatsRoom(t *testing.T) {
 			for i, f := range free {
 				all = append(all, Candidate{Place: place(uint32(i+1), fmt.Sprint(i)), Free: f})
 			}
-			if got, want := Room(all, topology.Host, replicas), most(free, replicas, known); got != want {
+			if got, want := Room(all, topology.Host, replicas), limit(free, replicas, known); got != want {
 				t.Fatalf("%d replicas in %v: %d, and %d can be placed", replicas, free, got, want)
 			}
 		}

@@ -43,21 +43,21 @@ type told struct {
 func (e *Engine) findAhead() (marks changes, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	seen, heard := map[fsm.ChunkKey]bool{}, map[uint32]told{}
+	seen, reported := map[fsm.ChunkKey]bool{}, map[uint32]told{}
 	for _, s := range e.sessions.Up() {
-		heard[s.ID] = told{s, s.Ahead()}
+		reported[s.ID] = told{s, s.Ahead()}
 	}
 	err = e.leader.View(func(v *fsm.View) error {
 		gone := droppedServers(v)
 		var c fsm.Chunk
-		for id, s := range heard {
+		for id, s := range reported {
 			for k, newer := range s.ahead {
 				switch {
 				case !v.Chunk(k, &c) || !slices.Contains(c.Insync, id) || c.Version >= newer.Version:
 					s.Followed(k)
 				case !seen[k] && !e.clearing[k] && len(c.Syncing) == 0:
 					seen[k] = true
-					followOne(k, &c, heard, gone, &marks)
+					followOne(k, &c, reported, gone, &marks)
 				}
 			}
 		}
@@ -69,14 +69,14 @@ func (e *Engine) findAhead() (marks changes, err error) {
 // followOne updates one chunk. It does nothing while a member is down that may be newer than all
 // others, unless its server was dropped by force. If a replica is a single version ahead of the
 // table, beside unverified ones, it was made the source, and the others are about to leave.
-func followOne(k fsm.ChunkKey, c *fsm.Chunk, heard map[uint32]told, gone []uint32, marks *changes) {
+func followOne(k fsm.ChunkKey, c *fsm.Chunk, reported map[uint32]told, gone []uint32, marks *changes) {
 	newest, sound, best := uint64(0), true, sessions.Missing
 	for _, id := range c.Insync {
-		newest = max(newest, heard[id].ahead[k].Version)
+		newest = max(newest, reported[id].ahead[k].Version)
 	}
 	var behind []uint32
 	for _, id := range c.Insync {
-		s, up := heard[id]
+		s, up := reported[id]
 		if !up && slices.Contains(gone, id) {
 			behind = append(behind, id)
 			continue
@@ -85,7 +85,7 @@ func followOne(k fsm.ChunkKey, c *fsm.Chunk, heard map[uint32]told, gone []uint3
 			return
 		}
 		level := s.Health(k)
-		if sound = sound && level == sessions.Sound; heard[id].ahead[k].Version < newest {
+		if sound = sound && level == sessions.Sound; reported[id].ahead[k].Version < newest {
 			behind = append(behind, id)
 		} else {
 			best = min(best, level)

@@ -22,7 +22,7 @@ func (e *Engine) replaceLost(ctx context.Context) error {
 		return err
 	}
 	if len(p.attempts) == 0 {
-		e.nextLost = time.Now().Add(offlineEvery)
+		e.nextLost = time.Now().Add(offlineInterval)
 	}
 	p.start(ctx)
 	return nil

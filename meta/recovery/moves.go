@@ -21,10 +21,10 @@ const (
 	// which heartbeats report its effect.
 	maxRound  = 128
 	roundRest = 3 * time.Second
-	// lookEvery is how often all chunks are searched without an event; lookShare bounds the share of
+	// pollInterval is how often all chunks are searched without an event; lookShare bounds the share of
 	// the time that this takes.
-	lookEvery = time.Minute
-	lookShare = 50
+	pollInterval = time.Minute
+	lookShare    = 50
 	// evenPause is how long balancing pauses after a search that found nothing to move, unless servers
 	// or attributes change.
 	evenPause = 10 * time.Minute
@@ -213,7 +213,7 @@ func (m *mover) lookThrough(v *fsm.View) {
 	})
 	m.spent += time.Since(now)
 	if done {
-		m.looking, m.nextLook = false, now.Add(max(lookEvery, lookShare*m.spent))
+		m.looking, m.nextLook = false, now.Add(max(pollInterval, lookShare*m.spent))
 		if m.again {
 			m.again, m.nextLook = false, time.Time{}
 			m.Kick()

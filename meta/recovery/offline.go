@@ -35,7 +35,7 @@ func (e *Engine) dropOffline(ctx context.Context) error {
 	})
 	if err != nil || drops.count == 0 {
 		if e.anyOffline {
-			e.nextOffline = time.Now().Add(offlineEvery)
+			e.nextOffline = time.Now().Add(offlineInterval)
 		}
 		return err
 	}
@@ -56,7 +56,7 @@ func (e *Engine) countOffline(context.Context) error {
 		offline := e.offline(v, set.OfflineAfter)
 		maps.DeleteFunc(e.unmissed, func(id uint32, _ bool) bool { return !slices.Contains(offline, id) })
 		if stop = e.isDisaster(v, set); stop && !time.Now().Before(e.nextCount) {
-			e.nextCount = time.Now().Add(offlineEvery)
+			e.nextCount = time.Now().Add(offlineInterval)
 			e.findUnmissed(v, offline)
 			stop = e.isDisaster(v, set)
 		}

@@ -184,9 +184,9 @@ func wanted(have int, p fsm.Policy) int {
 // the grace period; a chunk that cannot be written does not wait for that one. While recovery is
 // stopped, replicas on servers that are away are not replaced, but other missing ones are.
 func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (targets []target) {
-	want, most := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
+	want, limit := placement.WantOf(f.Policy, p.set.StrictFailureDomain), maxPerTarget
 	if urgent(c, f) {
-		most *= 2
+		limit *= 2
 	}
 	taken := p.fleet.Places(p.fleet.Staying(c.Insync))
 	var corrupt []uint32
@@ -197,7 +197,7 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 		case len(targets) >= need || p.fleet.Leaving(former.Server) || !p.fits(place, want, taken):
 		case former.Corrupt:
 			corrupt = append(corrupt, former.Server)
-		case p.usable(former.Server, k, most):
+		case p.usable(former.Server, k, limit):
 			targets = append(targets, target{former.Server, true})
 			taken = append(taken, place)
 		case p.sessions.StateOf(former.Server, p.set.OfflineAfter) == metapb.Server_INACTIVE, p.heldLately(former.Server):
@@ -213,7 +213,7 @@ func (p *planner) choose(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, need int) (t
 	if need -= len(targets); need <= 0 {
 		return targets
 	}
-	fresh := placement.Pick(p.newcomers(k, c, most), need, want, taken, p.random)
+	fresh := placement.Pick(p.newcomers(k, c, limit), need, want, taken, p.random)
 	for _, s := range fresh {
 		targets = append(targets, target{s, false})
 	}
@@ -251,17 +251,17 @@ func (p *planner) fits(place topology.Place, want placement.Want, taken []topolo
 // usable tells whether a server can take one more rebuild now: it is up, its disk is neither
 // failing nor full, no replica of the chunk is being removed there, no rebuild of the chunk has
 // just failed there, and fewer than most are under way there.
-func (p *planner) usable(server uint32, k fsm.ChunkKey, most int) bool {
+func (p *planner) usable(server uint32, k fsm.ChunkKey, limit int) bool {
 	room := slices.ContainsFunc(p.candidates, func(c placement.Candidate) bool { return c.Server == server && c.Free > 0 })
 	s := p.sessions.Get(server)
-	return room && s != nil && p.targets[server] < most && !p.pauses.on(k, server) && !p.removing[replica{server, k}]
+	return room && s != nil && p.targets[server] < limit && !p.pauses.on(k, server) && !p.removing[replica{server, k}]
 }
 
 // newcomers returns the candidates that have no replica of the chunk, not even a stale one.
-func (p *planner) newcomers(k fsm.ChunkKey, c *fsm.Chunk, most int) []placement.Candidate {
+func (p *planner) newcomers(k fsm.ChunkKey, c *fsm.Chunk, limit int) []placement.Candidate {
 	return slices.DeleteFunc(slices.Clone(p.candidates), func(n placement.Candidate) bool {
 		former := slices.ContainsFunc(c.Former, func(f fsm.FormerMember) bool { return f.Server == n.Server })
-		return former || c.Member(n.Server) || !p.usable(n.Server, k, most)
+		return former || c.Member(n.Server) || !p.usable(n.Server, k, limit)
 	})
 }
 

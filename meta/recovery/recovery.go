@@ -109,11 +109,11 @@ import (
 const (
 	// tick is how often a pass runs without an event.
 	tick = time.Second
-	// sweepEvery is how often the sweeper looks.
-	sweepEvery = 5 * time.Second
-	// offlineEvery is how often the engine searches the chunks of offline servers again, once none of
+	// sweepInterval is how often the sweeper looks.
+	sweepInterval = 5 * time.Second
+	// offlineInterval is how often the engine searches the chunks of offline servers again, once none of
 	// them could be dropped.
-	offlineEvery = 10 * time.Second
+	offlineInterval = 10 * time.Second
 	// scanLimit is the most chunks that one pass looks at.
 	scanLimit = 20000
 )

@@ -18,8 +18,8 @@ import (
 
 const (
 	chunks = 5
-	// sweepEvery is how often the sweeper looks.
-	sweepEvery = 5 * time.Second
+	// sweepInterval is how often the sweeper looks.
+	sweepInterval = 5 * time.Second
 )
 
 // scene is a cluster with a file open, reconciled, and allocated on the first three of its servers.

@@ -34,7 +34,7 @@ type sweeper struct {
 
 func (e *Engine) sweepLoop(ctx context.Context) {
 	s := &sweeper{Engine: e, graces: map[replica]time.Time{}}
-	timer := time.NewTicker(sweepEvery)
+	timer := time.NewTicker(sweepInterval)
 	defer timer.Stop()
 	for {
 		select {

@@ -39,7 +39,7 @@ func TestAReplicaIsSweptThatWasBeingPreparedWhenItsFileWasDeleted(t *testing.T) 
 		c.returns(t, func(m *metapb.Command) error {
 			if m.GetPrepare() != nil {
 				close(preparing)
-				time.Sleep(2 * sweepEvery)
+				time.Sleep(2 * sweepInterval)
 			}
 			return nil
 		})
@@ -47,7 +47,7 @@ func TestAReplicaIsSweptThatWasBeingPreparedWhenItsFileWasDeleted(t *testing.T) 
 		if _, err := c.Leader().Remove(context.Background(), &metapb.RemoveRequest{Path: "/f", Force: true}); err != nil {
 			t.Fatal(err)
 		}
-		c.Within(4*sweepEvery, "all is swept", func() bool { return c.s[0].Held()+c.s[1].Held()+c.s[2].Held() == 0 })
+		c.Within(4*sweepInterval, "all is swept", func() bool { return c.s[0].Held()+c.s[1].Held()+c.s[2].Held() == 0 })
 	})
 }
 

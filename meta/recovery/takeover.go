@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// takeOverEvery is how often recovery looks for files that were left unclean.
-	takeOverEvery = 5 * time.Second
+	// takeOverInterval is how often recovery looks for files that were left unclean.
+	takeOverInterval = 5 * time.Second
 	// takeOverGrace is how long the last holder may take to come back after its lease has ended, if a
 	// rebuild or a move waits for the file. Otherwise it has mds.wd.takeover_tout, so that a holder
 	// that was only cut off can continue as if nothing had happened.
@@ -21,7 +21,7 @@ const (
 	takeOverLimit = 2 * time.Minute
 	// firstRetry is the pause after a file could not be taken over. It is doubled each time, up to
 	// lastRetry, or up to lastLook while the file is not ready.
-	firstRetry = takeOverEvery
+	firstRetry = takeOverInterval
 	lastLook   = 30 * time.Second
 	lastRetry  = 5 * time.Minute
 )
@@ -34,8 +34,8 @@ type abandoned struct {
 	busy  bool          // being taken over
 }
 
-func (a *abandoned) retry(most time.Duration) {
-	a.wait = min(max(2*a.wait, firstRetry), most)
+func (a *abandoned) retry(limit time.Duration) {
+	a.wait = min(max(2*a.wait, firstRetry), limit)
 	a.next = time.Now().Add(a.wait)
 }
 
@@ -56,7 +56,7 @@ type ending struct {
 
 func (e *Engine) takeOverLoop(ctx context.Context) {
 	s := &succession{Engine: e, files: map[uint64]*abandoned{}, ended: make(chan ending, maxTakeOvers)}
-	timer := time.NewTicker(takeOverEvery)
+	timer := time.NewTicker(takeOverInterval)
 	defer timer.Stop()
 	for {
 		select {

@@ -88,7 +88,7 @@ func (e *Engine) judge() (drops changes, sources []newSource, err error) {
 					seen[k] = true
 					e.resolveOne(v, k, &drops, &sources)
 				}
-				e.clearStranger(v, s, k)
+				e.clearNonMember(v, s, k)
 			}
 		}
 		return nil
@@ -111,8 +111,8 @@ func succeeded(outcomes []fsm.Outcome) (n int) {
 	return n
 }
 
-// clearStranger removes the health record of a replica that is no member's.
-func (e *Engine) clearStranger(v *fsm.View, s *sessions.Session, k fsm.ChunkKey) {
+// clearNonMember removes the health record of a replica that is no member's.
+func (e *Engine) clearNonMember(v *fsm.View, s *sessions.Session, k fsm.ChunkKey) {
 	var c fsm.Chunk
 	if !v.Chunk(k, &c) || !c.Member(s.ID) {
 		s.Clear(k)

@@ -50,12 +50,12 @@ func (c *scene) detain(servers ...*metatest.Server) *atomic.Int32 {
 }
 
 func TestWhatCannotBeWrittenDoesNotWaitForAServerThatIsBusy(t *testing.T) {
-	for streams, most := range map[string]int32{"256": 128, "1": 1} {
-		t.Run(streams, func(t *testing.T) { play(t, func(t *testing.T, c *scene) { busyServer(t, c, streams, most) }) })
+	for streams, limit := range map[string]int32{"256": 128, "1": 1} {
+		t.Run(streams, func(t *testing.T) { play(t, func(t *testing.T, c *scene) { busyServer(t, c, streams, limit) }) })
 	}
 }
 
-func busyServer(t *testing.T, c *scene, streams string, most int32) {
+func busyServer(t *testing.T, c *scene, streams string, limit int32) {
 	c.Config("mds.wd.recovery_streams", streams)
 	all := c.others(9)
 	c.s[2].Stop()
@@ -66,7 +66,7 @@ func busyServer(t *testing.T, c *scene, streams string, most int32) {
 	}
 	busy := c.detain(c.s[2])
 	c.s[2].Start()
-	c.Within(5*time.Second, "as busy as others make it", func() bool { return busy.Load() == most })
+	c.Within(5*time.Second, "as busy as others make it", func() bool { return busy.Load() == limit })
 	c.drop(t, 2)
 	c.s[1].Stop()
 	c.drop(t, 1)

@@ -17,7 +17,7 @@ import (
 func (e *Engine) verifyMetadata(ctx context.Context) error {
 	up := e.sessions.Up() // read first: a server that leaves now has reported, and one that comes now has not
 	var silent []uint32
-	err := e.leader.View(func(v *fsm.View) error { silent = unheard(v, up); return nil })
+	err := e.leader.View(func(v *fsm.View) error { silent = unreported(v, up); return nil })
 	if err != nil || len(silent) > 0 {
 		return err
 	}
@@ -42,10 +42,10 @@ func (e *Engine) verifyMetadata(ctx context.Context) error {
 	return nil
 }
 
-// unheard returns the chunk servers that have not reported their replicas: all but those in up and
+// unreported returns the chunk servers that have not reported their replicas: all but those in up and
 // those that were dropped. A server without replicas counts too, since it may have got some in the
 // lost changes.
-func unheard(v *fsm.View, up []*sessions.Session) (silent []uint32) {
+func unreported(v *fsm.View, up []*sessions.Session) (silent []uint32) {
 	for _, s := range v.Servers() {
 		if !s.Dropped && !slices.ContainsFunc(up, func(u *sessions.Session) bool { return u.ID == s.Id }) {
 			silent = append(silent, s.Id)
@@ -100,9 +100,9 @@ func listen(up []*sessions.Session) map[uint64]sessions.Heard {
 // findings makes the servers with the newest usable replicas the members of their chunks. If none
 // of these is newer than the table, the members stay: a replica that was dropped may know a higher
 // version than those that went on without it.
-func (e *Engine) findings(found map[fsm.ChunkKey]*finding, heard map[uint64]sessions.Heard) (marks changes, err error) {
+func (e *Engine) findings(found map[fsm.ChunkKey]*finding, reported map[uint64]sessions.Heard) (marks changes, err error) {
 	err = e.leader.View(func(v *fsm.View) error {
-		for file, h := range heard {
+		for file, h := range reported {
 			if v.Behind(file, h.Epoch, h.Layer) {
 				marks.file(file).Heard = &fsmpb.Heard{Epoch: h.Epoch, Layer: h.Layer}
 			}
@@ -114,7 +114,7 @@ func (e *Engine) findings(found map[fsm.ChunkKey]*finding, heard map[uint64]sess
 			}
 			file := marks.add(k, &fsmpb.Change{Version: c.Version, Found: f.holders, FoundVersion: f.Version})
 			if v.Lacks(k.File) {
-				file.Heard = &fsmpb.Heard{Epoch: heard[k.File].Epoch, Layer: heard[k.File].Layer}
+				file.Heard = &fsmpb.Heard{Epoch: reported[k.File].Epoch, Layer: reported[k.File].Layer}
 				file.Found = &fsmpb.FoundFile{ChunkSize: uint64(f.Blocks) * 4096, Created: time.Now().Unix()}
 			}
 			if marks.count == maxEntry {

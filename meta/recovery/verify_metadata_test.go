@@ -135,21 +135,21 @@ func TestRecoveredMetadataHearOfUsesThatTheyLack(t *testing.T) {
 				}
 				later = sessions.Heard{} // the report of one server is enough
 			}
-			heard := c.s[0].Replica(metatest.Keys(c.v.File, 1)[0])
+			reported := c.s[0].Replica(metatest.Keys(c.v.File, 1)[0])
 			c.Recovered.Store(true)
 			c.Lead()
 			for _, s := range c.s {
 				s.Start()
 			}
 			c.Within(20*time.Second, "the metadata are verified", func() bool { return !c.Leader().Verifying() })
-			goesOn := heard.Epoch == c.v.Epoch && heard.Layer == layer
+			goesOn := reported.Epoch == c.v.Epoch && reported.Layer == layer
 			if mine, err := c.v.Renew(); err != nil || mine != goesOn {
-				t.Errorf("with %+v on a server the holder goes on: %t, %v", heard, mine, err)
+				t.Errorf("with %+v on a server the holder goes on: %t, %v", reported, mine, err)
 			}
 			_ = c.Leader().View(func(v *fsm.View) error {
 				f, err := v.File(c.v.File)
-				if err != nil || f.Reconciled() != goesOn || !goesOn && f.Node.Layers[len(f.Node.Layers)-1] < heard.Layer {
-					t.Errorf("with %+v on a server the file is %v, %v", heard, f.Node, err)
+				if err != nil || f.Reconciled() != goesOn || !goesOn && f.Node.Layers[len(f.Node.Layers)-1] < reported.Layer {
+					t.Errorf("with %+v on a server the file is %v, %v", reported, f.Node, err)
 				}
 				return nil
 			})

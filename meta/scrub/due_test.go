@@ -8,14 +8,14 @@ import (
 	"pstorage/meta/fsm"
 )
 
-// A rebuild that begins and is undone changes a chunk's version. Mending its only replica is then
+// A rebuild that begins and is undone changes a chunk's version. Repair its only replica is then
 // repeated soon, and not only after the long pause for chunks whose other members are bad as well.
 func TestMendingIsRepeatedSoonWhereMembersHaveChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := fsm.ChunkKey{File: 17}
 		e := &Engine{failed: map[fsm.ChunkKey]failure{k: {at: time.Now(), version: 8, left: 1}}}
-		changed := &mending{key: k, version: 10, last: true}
-		syncing := &mending{key: k, version: 9}
+		changed := &repairJob{key: k, version: 10, last: true}
+		syncing := &repairJob{key: k, version: 9}
 		time.Sleep(losePause - 1)
 		if e.isDue(changed) {
 			t.Error("due before the pause is over")
@@ -27,7 +27,7 @@ func TestMendingIsRepeatedSoonWhereMembersHaveChanged(t *testing.T) {
 		if e.isDue(syncing) {
 			t.Error("due although a replica is being made")
 		}
-		time.Sleep(mendPause - losePause)
+		time.Sleep(repairPause - losePause)
 		if !e.isDue(syncing) {
 			t.Error("never due")
 		}

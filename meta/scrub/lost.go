@@ -10,12 +10,12 @@ import (
 	"pstorage/meta/rules"
 )
 
-// losePause is the time between a failed mending of the only replica and giving up its bad blocks.
+// losePause is the time between a failed repair of the only replica and giving up its bad blocks.
 // A disk that cannot be read for a moment gets that time to recover.
 const losePause = time.Minute
 
-// mending is a bad replica that is to be mended.
-type mending struct {
+// repairJob is a bad replica that is to be repaired.
+type repairJob struct {
 	key     fsm.ChunkKey
 	version uint64
 	others  []string // addresses of members in sync, whose replicas are bad too
@@ -25,10 +25,10 @@ type mending struct {
 	last    bool     // every other replica that is in sync, or becomes so, is bad
 	sole    bool     // the others are to leave, so that it is the only one in sync
 	lose    bool     // blocks that no server has are to be given up
-	left    uint64   // bad blocks that the mending before did not mend
+	left    uint64   // bad blocks that the previous repair has left
 }
 
-// failure is the result of a mending that has failed.
+// failure is the result of a repair that has failed.
 type failure struct {
 	at      time.Time
 	version uint64
@@ -44,7 +44,7 @@ func isDropped(v *fsm.View, id uint32) bool {
 }
 
 // formers finds other servers that may have a replica, in whatever state.
-func (e *Engine) formers(v *fsm.View, c *fsm.Chunk, m *mending) {
+func (e *Engine) formers(v *fsm.View, c *fsm.Chunk, m *repairJob) {
 	for _, f := range c.Former {
 		switch s := e.sessions.Get(f.Server); {
 		case s != nil:
@@ -65,10 +65,10 @@ func (e *Engine) formers(v *fsm.View, c *fsm.Chunk, m *mending) {
 	}
 }
 
-// isDue tells whether a replica may be mended now, and decides whether blocks that no server has
+// isDue tells whether a replica may be repaired now, and decides whether blocks that no server has
 // are given up. That is allowed only in the only replica in sync, since there is no other that it
 // could differ from then. Called with mu held.
-func (e *Engine) isDue(m *mending) bool {
+func (e *Engine) isDue(m *repairJob) bool {
 	f, failed := e.failed[m.key]
 	if !failed {
 		return true
@@ -77,18 +77,18 @@ func (e *Engine) isDue(m *mending) bool {
 	m.left = f.left
 	switch {
 	case !m.last || since < losePause || f.left == 0:
-		return since >= mendPause
+		return since >= repairPause
 	case f.version != m.version:
 		return true // the members have changed since
 	}
-	m.lose = len(m.away)+f.away == 0 || e.leader.LeftOut().Has(rules.R10lost) // no server was away at the last mending, nor is one now: all were asked
+	m.lose = len(m.away)+f.away == 0 || e.leader.LeftOut().Has(rules.R10lost) // no server was away at the last repair, nor is one now: all were asked
 	m.sole = m.lose && len(m.others) > 0
-	return m.lose || len(m.away) < f.away || since >= mendPause // a server has come back
+	return m.lose || len(m.away) < f.away || since >= repairPause // a server has come back
 }
 
 // makeSole drops the other members in sync, in which the same blocks are bad. They are asked for
 // their blocks once more, as former members.
-func (e *Engine) makeSole(ctx context.Context, m *mending) {
+func (e *Engine) makeSole(ctx context.Context, m *repairJob) {
 	outcomes, err := e.leader.Alter(ctx, []*fsmpb.FileChanges{{File: m.key.File,
 		Changes: []*fsmpb.Change{{Index: m.key.Index, Version: m.version, Drop: m.beside}}}})
 	if err != nil || len(outcomes) != 1 || outcomes[0].Err != nil {
@@ -105,7 +105,7 @@ func (e *Engine) makeSole(ctx context.Context, m *mending) {
 
 // giveUp commits how many blocks are given up, before they are. It returns false if the chunk has
 // changed.
-func (e *Engine) giveUp(ctx context.Context, m *mending) bool {
+func (e *Engine) giveUp(ctx context.Context, m *repairJob) bool {
 	e.mu.Lock()
 	more := m.left - min(m.left, e.failed[m.key].counted)
 	e.mu.Unlock()
@@ -134,8 +134,8 @@ func (e *Engine) giveUp(ctx context.Context, m *mending) bool {
 	return true
 }
 
-// hasFailed records a mending that has failed.
-func (e *Engine) hasFailed(m *mending, left uint64) {
+// hasFailed records a repair that has failed.
+func (e *Engine) hasFailed(m *repairJob, left uint64) {
 	if m.lose && left == 0 { // it could not begin
 		left = m.left
 	}

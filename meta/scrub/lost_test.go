@@ -83,7 +83,7 @@ func TestWhoeverIsBackIsAskedSoon(t *testing.T) {
 		c.lastOne(t)
 		c.bad(0, true)
 		time.Sleep(8 * time.Minute)
-		before := mends(c.s[0])
+		before := repairs(c.s[0])
 		c.s[0].Hook(func(cmd *metapb.Command) error {
 			if m := cmd.GetMend(); m != nil && (m.Lose || len(m.Former) == 0) {
 				t.Errorf("former members asked: %v, then given up: %t", m.Former, m.Lose)
@@ -92,7 +92,7 @@ func TestWhoeverIsBackIsAskedSoon(t *testing.T) {
 		})
 		c.s[1].Start()
 		c.s[2].Start()
-		c.Within(5*time.Second, "it is mended", func() bool { return mends(c.s[0]) > before })
+		c.Within(5*time.Second, "it is mended", func() bool { return repairs(c.s[0]) > before })
 		c.Within(time.Minute, "all three in sync", c.whole)
 		if c.lost(t) != 0 {
 			t.Error("blocks are given up")

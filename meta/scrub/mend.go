@@ -16,15 +16,15 @@ import (
 const (
 	// maxLooked is the most bad replicas of a server, and bad chunks, that one pass examines.
 	maxLooked = 256
-	// mendPause is the pause before the next attempt on a chunk of which some blocks are bad in every
+	// repairPause is the pause before the next attempt on a chunk of which some blocks are bad in every
 	// replica.
-	mendPause = 10 * time.Minute
+	repairPause = 10 * time.Minute
 	// maxFound bounds the bad chunks that are remembered.
 	maxFound = 100_000
 )
 
-// mend orders a server to mend one of its bad replicas, unless it is still busy with another.
-func (e *Engine) mend(ctx context.Context, s *sessions.Session, set config.Settings) {
+// repair orders a server to repair one of its bad replicas, unless it is still busy with another.
+func (e *Engine) repair(ctx context.Context, s *sessions.Session, set config.Settings) {
 	bad := s.Bad(maxLooked)
 	if len(bad) == 0 {
 		return
@@ -33,19 +33,19 @@ func (e *Engine) mend(ctx context.Context, s *sessions.Session, set config.Setti
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	own := e.server(s.ID)
-	if own.mending {
+	if own.repairing {
 		return
 	}
 	m := e.choose(s, bad)
 	if m == nil {
 		return
 	}
-	own.mending = true
+	own.repairing = true
 	e.work.Go(func() {
-		e.mendOne(ctx, s, m, set.VerifyRate)
+		e.repairOne(ctx, s, m, set.VerifyRate)
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		own.mending = false
+		own.repairing = false
 	})
 }
 
@@ -61,9 +61,9 @@ func (e *Engine) Found(bad []fsm.ChunkKey) {
 	}
 }
 
-// choose finds a bad replica that can be mended from others. Called with mu held.
-func (e *Engine) choose(s *sessions.Session, bad []fsm.ChunkKey) (m *mending) {
-	maps.DeleteFunc(e.failed, func(_ fsm.ChunkKey, f failure) bool { return time.Since(f.at) > 2*mendPause })
+// choose finds a bad replica that can be repaired from others. Called with mu held.
+func (e *Engine) choose(s *sessions.Session, bad []fsm.ChunkKey) (m *repairJob) {
+	maps.DeleteFunc(e.failed, func(_ fsm.ChunkKey, f failure) bool { return time.Since(f.at) > 2*repairPause })
 	_ = e.leader.View(func(v *fsm.View) error {
 		for _, k := range bad {
 			if m = e.judge(v, s.ID, k); m != nil && e.isDue(m) {
@@ -76,14 +76,14 @@ func (e *Engine) choose(s *sessions.Session, bad []fsm.ChunkKey) (m *mending) {
 	return m
 }
 
-// judge tells whether a member's replica is to be mended. If another one is sound, or may become so
+// judge tells whether a member's replica is to be repaired. If another one is sound, or may become so
 // when its server is back or it is cleared, recovery drops this one instead.
-func (e *Engine) judge(v *fsm.View, server uint32, k fsm.ChunkKey) *mending {
+func (e *Engine) judge(v *fsm.View, server uint32, k fsm.ChunkKey) *repairJob {
 	var c fsm.Chunk
 	if !v.Chunk(k, &c) || !slices.Contains(c.Insync, server) {
 		return nil
 	}
-	m := &mending{key: k, version: c.Version}
+	m := &repairJob{key: k, version: c.Version}
 	for _, id := range c.Insync {
 		s := e.sessions.Get(id)
 		switch {
@@ -99,7 +99,7 @@ func (e *Engine) judge(v *fsm.View, server uint32, k fsm.ChunkKey) *mending {
 	return m // even without others, since clients may have rewritten the bad blocks
 }
 
-func (e *Engine) mendOne(ctx context.Context, s *sessions.Session, m *mending, rate uint64) {
+func (e *Engine) repairOne(ctx context.Context, s *sessions.Session, m *repairJob, rate uint64) {
 	if m.sole {
 		e.makeSole(ctx, m)
 		return
@@ -122,7 +122,7 @@ func (e *Engine) mendOne(ctx context.Context, s *sessions.Session, m *mending, r
 	e.mu.Lock()
 	delete(e.failed, m.key)
 	e.mu.Unlock()
-	e.metrics.mended.Inc()
+	e.metrics.replicasRepaired.Inc()
 	s.Clear(m.key)
 	e.changed()
 }

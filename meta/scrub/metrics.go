@@ -2,7 +2,7 @@ package scrub
 
 import "github.com/prometheus/client_golang/prometheus"
 
-type metrics struct{ found, mended, repaired, lost prometheus.Counter }
+type metrics struct{ found, replicasRepaired, repaired, lost prometheus.Counter }
 
 func counter(name, help string) prometheus.Counter {
 	return prometheus.NewCounter(prometheus.CounterOpts{Name: "pstorage_mds_scrub_" + name, Help: help})
@@ -10,15 +10,15 @@ func counter(name, help string) prometheus.Counter {
 
 func newMetrics() metrics {
 	return metrics{
-		found:    counter("found_total", "Chunks of which a replica was found bad."),
-		mended:   counter("mended_total", "Bad replicas mended block by block."),
-		repaired: counter("repaired_total", "Chunks with bad replicas that were made whole."),
-		lost:     counter("lost_blocks_total", "Blocks given up: no good copy of them was left."),
+		found:            counter("found_total", "Chunks of which a replica was found bad."),
+		replicasRepaired: counter("mended_total", "Bad replicas mended block by block."),
+		repaired:         counter("repaired_total", "Chunks with bad replicas that were made whole."),
+		lost:             counter("lost_blocks_total", "Blocks given up: no good copy of them was left."),
 	}
 }
 
 func (m *metrics) all() []prometheus.Counter {
-	return []prometheus.Counter{m.found, m.mended, m.repaired, m.lost}
+	return []prometheus.Counter{m.found, m.replicasRepaired, m.repaired, m.lost}
 }
 
 // Describe describes the metrics.

@@ -66,7 +66,7 @@ func due(s *metatest.Server) (n int) {
 	return n
 }
 
-func mends(s *metatest.Server) int {
+func repairs(s *metatest.Server) int {
 	return s.Commands(func(c *metapb.Command) bool { return c.GetMend() != nil })
 }
 
@@ -96,10 +96,10 @@ func TestEachServerVerifiesSoManyReplicasAMinute(t *testing.T) {
 func TestASlowServerIsNotAskedForMoreMeanwhile(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.verify_chunks", "10")
-		var running, most atomic.Int32
+		var running, limit atomic.Int32
 		slow := func(cmd *metapb.Command) error {
 			if cmd.GetVerify() != nil {
-				most.Store(max(most.Load(), running.Add(1)))
+				limit.Store(max(limit.Load(), running.Add(1)))
 				time.Sleep(50 * time.Second)
 				running.Add(-1)
 			}
@@ -107,8 +107,8 @@ func TestASlowServerIsNotAskedForMoreMeanwhile(t *testing.T) {
 		}
 		c.s[0].Hook(slow)
 		time.Sleep(20 * time.Minute)
-		if most.Load() != 1 {
-			t.Errorf("%d verifications at once", most.Load())
+		if limit.Load() != 1 {
+			t.Errorf("%d verifications at once", limit.Load())
 		}
 		if n := c.s[0].Commands(func(cmd *metapb.Command) bool { return cmd.GetVerify().GetDue() > 10 }); n > 0 {
 			t.Errorf("%d commands ask for more than a minute's", n)
@@ -131,7 +131,7 @@ func TestABadReplicaIsReplacedFromAGoodOne(t *testing.T) {
 				t.Errorf("corrupt %t: %d commands say so", corrupt, n)
 			}
 			c.Within(3*time.Second, "it counts as repaired", func() bool { return c.repaired(t) == 1 })
-			if n := mends(c.s[0]); n != 0 {
+			if n := repairs(c.s[0]); n != 0 {
 				t.Errorf("%d times mended, though another replica is good", n)
 			}
 		})
@@ -170,7 +170,7 @@ func TestBlocksThatAreBadEverywhereCostNobodyItsReplica(t *testing.T) {
 		c.allBad()
 		c.Never(9*time.Minute, "a replica leaves", func() bool { return !c.whole() })
 		for _, s := range c.s {
-			if n := mends(s); n > 1 {
+			if n := repairs(s); n > 1 {
 				t.Errorf("server %d was asked %d times", s.ID, n)
 			}
 		}
@@ -187,11 +187,11 @@ func TestAnUnverifiedReplicaIsClearedBeforeABadOneIsMended(t *testing.T) {
 		c.s[0].Start()
 		time.Sleep(100 * time.Millisecond)
 		c.bad(0, true)
-		c.Never(10*time.Second, "it is mended while others are away", func() bool { return mends(c.s[0]) > 0 })
+		c.Never(10*time.Second, "it is mended while others are away", func() bool { return repairs(c.s[0]) > 0 })
 		c.s[1].Start()
 		c.s[2].Start()
 		c.Within(time.Minute, "all three in sync", c.whole)
-		if n := mends(c.s[0]); n != 0 {
+		if n := repairs(c.s[0]); n != 0 {
 			t.Errorf("%d times mended", n)
 		}
 	})

@@ -1,11 +1,11 @@
-// Package scrub orders chunk servers to verify their replicas, and to mend chunks that are bad in
+// Package scrub orders chunk servers to verify their replicas, and to repair chunks that are bad in
 // every replica.
 //
 // # DESIGN
 //
 // Invariant: scrubbing changes no members, except to give up blocks. Chunk servers report what they
 // find as bad replicas; package recovery drops and rebuilds these by its rules (R4, R6, R7).
-// Mending replaces a block by one that matches the checksum which the replica already has. The
+// Repair replaces a block by one that matches the checksum which the replica already has. The
 // replica's contents do not change, so no version or epoch matters, and nothing has to be
 // committed.
 //
@@ -14,18 +14,18 @@
 // Raft entry, or 8 bytes of memory for each replica. The leader only tells it how many to verify,
 // and hears the dates by file, for administrators.
 //
-// Mending is for chunks without a sound replica. Each replica gets its bad blocks from the others.
+// Repair is for chunks without a sound replica. Each replica gets its bad blocks from the others.
 // The first one that is whole again is sound, and recovery then drops the others. Blocks that no
 // member has are taken from former members' replicas, if they match the checksum.
 //
 // Giving up (lost.go, R10lost): a block that no server has becomes lost in the only replica in
-// sync, and reading it fails from then on. That happens only after mending has failed, and while no
+// sync, and reading it fails from then on. That happens only after a repair has failed, and while no
 // server is away that may have a good copy: all that are up have answered, for each block, that
 // they have none. If several replicas are in sync, and the same block is bad in all, the others
 // leave first. The leader counts the blocks in the file's record before they are given up (twice,
 // if the leader changes in between). The replica is sound then, and rebuilds go on.
 //
-// Goroutines: Run, one for each server that verifies, and one for each that mends. Locks:
+// Goroutines: Run, one for each server that verifies, and one for each that repairs. Locks:
 // Engine.mu, taken before views of the state machine and the locks of package sessions.
 package scrub
 
@@ -81,7 +81,7 @@ type Engine struct {
 	mu      sync.Mutex
 	servers map[uint32]*server
 	found   map[fsm.ChunkKey]bool    // chunks with a bad replica, until they are whole
-	failed  map[fsm.ChunkKey]failure // chunks that could not be mended
+	failed  map[fsm.ChunkKey]failure // chunks that could not be repaired
 }
 
 // server is the state of one chunk server's verification.
@@ -89,7 +89,7 @@ type server struct {
 	credit    float64 // replicas that are due for verification
 	asked     []fsm.ChunkKey
 	verifying bool
-	mending   bool
+	repairing bool
 }
 
 // New returns an engine that does nothing before Run. changed must not block.
@@ -121,7 +121,7 @@ func (e *Engine) pass(ctx context.Context) {
 	set := e.leader.Settings()
 	for _, s := range e.sessions.Up() {
 		e.verify(ctx, s, set)
-		e.mend(ctx, s, set)
+		e.repair(ctx, s, set)
 	}
 	e.countRepaired()
 }

@@ -32,7 +32,7 @@ type admission struct {
 	unsound  [levels][]fsm.ChunkKey
 	leftover []fsm.ChunkKey
 	ahead    []held // newer than the table says: members', and, while it is being verified, others'
-	heard    map[uint64]Heard
+	reported map[uint64]Heard
 }
 
 // judge compares the inventory with the chunk table.
@@ -43,7 +43,7 @@ func (a *admission) judge(v *fsm.View, all []held) {
 		seen.Add(h.key)
 		known := v.Chunk(h.key, &c)
 		if a.verifying {
-			a.heard[h.key.File] = a.heard[h.key.File].Max(h.heard)
+			a.reported[h.key.File] = a.reported[h.key.File].Max(h.reported)
 		}
 		if a.verifying && !(known && (c.Member(a.server) || c.Version >= h.version)) && h.inUse(v) {
 			a.ahead = append(a.ahead, h)
@@ -133,7 +133,7 @@ func (a *admission) mark(s *Session) {
 	for _, k := range a.leftover {
 		s.leftover.Add(k)
 	}
-	s.files = a.heard
+	s.files = a.reported
 	for _, h := range a.ahead {
 		s.ahead[h.key] = Newer{h.version, h.blocks}
 	}

@@ -190,14 +190,14 @@ func (r *Registry) register(stream Stream, host Host) (*metapb.Register, error) 
 
 // held is one replica of the inventory.
 type held struct {
-	key     fsm.ChunkKey
-	version uint64
-	state   uint8
-	cause   uint8
-	damaged bool
-	unused  bool
-	blocks  uint32
-	heard   Heard
+	key      fsm.ChunkKey
+	version  uint64
+	state    uint8
+	cause    uint8
+	damaged  bool
+	unused   bool
+	blocks   uint32
+	reported Heard
 }
 
 // inventory reads pages up to the last one.
@@ -207,7 +207,7 @@ func inventory(stream Stream, s *Session) (all []held, err error) {
 		if err != nil {
 			return nil, err
 		}
-		s.hear()
+		s.markSeen()
 		page := m.GetInventory()
 		if page == nil {
 			if m.GetHeartbeat() != nil {
@@ -242,7 +242,7 @@ func (r *Registry) admit(stream Stream, s *Session, host Host) error {
 	if err := r.pendingReplicas.wait(stream.Context(), s.ID); err != nil {
 		return fmt.Errorf("admit chunk server %d: %w", s.ID, err)
 	}
-	a := &admission{server: s.ID, verifying: host.Verifying(), heard: map[uint64]Heard{}}
+	a := &admission{server: s.ID, verifying: host.Verifying(), reported: map[uint64]Heard{}}
 	err = host.View(func(v *fsm.View) error {
 		if known := v.Server(s.ID); known == nil || known.Dropped { // dropped while it sent its inventory
 			return fmt.Errorf("chunk server %d: %w", s.ID, fsm.ErrDropped)
@@ -262,7 +262,7 @@ func (r *Registry) admit(stream Stream, s *Session, host Host) error {
 		}
 	}
 	s.since = time.Now()
-	s.hear()
+	s.markSeen()
 	s.admitted.Store(true)
 	return nil
 }

@@ -95,16 +95,16 @@ func (r *Registry) mayTakePlace(s *Session, recorded *fsmpb.Generation) error {
 		return nil
 	}
 	last := recorded
-	now, standing := s.folder.register.Generation, current
+	now, recency := s.folder.register.Generation, current
 	if f := r.folders[s.ID]; f != nil {
 		last = f.generation()
 		if f.lacks(now) {
-			standing = earlier
+			recency = earlier
 		}
 	}
-	standing = max(standing, compare(last, now))
+	recency = max(recency, compare(last, now))
 	here := last != nil && now.GetPlace() != 0 && now.Place == last.Place // the process admitted last has ended then: it would have locked the folder
-	switch standing {
+	switch recency {
 	case earlier:
 		if here && now.Started < last.Started {
 			return ErrNewer // the stream of an earlier process has arrived late
@@ -123,7 +123,7 @@ func (r *Registry) mayTakePlace(s *Session, recorded *fsmpb.Generation) error {
 // it has not yet had the time to attach to this leader. Called with mu held.
 func (r *Registry) mayRun(server uint32) bool {
 	if s := r.sessions[server]; s != nil {
-		return time.Since(s.lastHeard()) < InactiveAfter
+		return time.Since(s.lastContact()) < InactiveAfter
 	}
 	if t, ok := r.left[server]; ok {
 		return time.Since(t) < InactiveAfter
@@ -163,7 +163,7 @@ func hostOf(reg *metapb.Register) string {
 // beside it: until then their folders look the same.
 func (r *Registry) tellApart(s *Session) {
 	d, other := r.note(s), r.sessions[s.ID]
-	if other != nil && other.Up() && !d.told && other.lastHeard().Sub(d.Since) >= bothUp {
+	if other != nil && other.Up() && !d.told && other.lastContact().Sub(d.Since) >= bothUp {
 		d.told = other.tell(d, true)
 	}
 }

@@ -91,7 +91,7 @@ func TestTwoCopiesThatAreBothUpAreToldApart(t *testing.T) {
 				t.Fatalf("beside the original: %v", err)
 			}
 			time.Sleep(HeartbeatEvery / 2)
-			original.hear()
+			original.markSeen()
 		}
 		if m := told(original); !m.GetRenew() || m.Folder != "c" {
 			t.Fatalf("the original hears %v", m)

@@ -19,9 +19,9 @@ const (
 	// complaintAge is how long a complaint counts in the decision whether the client or a server is at
 	// fault.
 	complaintAge = time.Minute
-	// heardLately: a complaint counts only if the leader has heard of the server within this time. If
+	// recentContact: a complaint counts only if the leader has heard of the server within this time. If
 	// it has not, the server is away, and no network is at fault.
-	heardLately = 2500 * time.Millisecond
+	recentContact = 2500 * time.Millisecond
 )
 
 // Here names the leading metadata server in the list of clients that complain.
@@ -61,7 +61,7 @@ func (r *Registry) Unanswered(server uint32, client string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now, s := time.Now(), r.sessions[server]
-	if s == nil || !s.Up() || now.Sub(s.lastHeard()) > heardLately {
+	if s == nil || !s.Up() || now.Sub(s.lastContact()) > recentContact {
 		return
 	}
 	r.complain(server, client, now)

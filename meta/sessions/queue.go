@@ -297,18 +297,18 @@ func (s *Session) sendNext() bool {
 // takeMergeable takes the first request from the queue, and later ones of its kind. It skips a
 // later one if that would overtake a request that concerns the same chunks.
 func (s *Session) takeMergeable() (calls []*queuedCall) {
-	total, most := 0, maxMerge
+	total, limit := 0, maxMerge
 	passed := map[fsm.ChunkKey]bool{}
 	var left []*queuedCall
 	for i, c := range s.queue {
-		if i > 0 && total >= most || len(passed) > maxMerge { // searching further costs more than another command
+		if i > 0 && total >= limit || len(passed) > maxMerge { // searching further costs more than another command
 			left = append(left, s.queue[i:]...)
 			break
 		}
 		if i == 0 && len(c.prepares) > 0 {
-			most = maxPrepare
+			limit = maxPrepare
 		}
-		if i == 0 || c.kind == calls[0].kind && c.urgent == calls[0].urgent && total+c.size() <= most && !c.concerns(passed) {
+		if i == 0 || c.kind == calls[0].kind && c.urgent == calls[0].urgent && total+c.size() <= limit && !c.concerns(passed) {
 			calls, total = append(calls, c), total+c.size()
 			continue
 		}

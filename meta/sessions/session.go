@@ -51,7 +51,7 @@ type Session struct {
 	done     chan struct{}
 	admitted atomic.Bool
 	failing  atomic.Bool
-	heard    atomic.Int64 // ns since registry.started
+	lastSeen atomic.Int64 // ns since registry.started
 	folder   *folder
 
 	mu        sync.Mutex
@@ -81,11 +81,11 @@ func newSession(r *Registry, reg *metapb.Register) *Session {
 		dates: map[uint64]FileDates{}, ahead: map[fsm.ChunkKey]Newer{}}
 	s.folder.writes.Store(reg.Generation.GetWrites())
 	s.folder.beats.Store(reg.Generation.GetBeats())
-	s.hear()
+	s.markSeen()
 	return s
 }
 
-func (s *Session) hear() { s.heard.Store(int64(time.Since(s.registry.started))) }
+func (s *Session) markSeen() { s.lastSeen.Store(int64(time.Since(s.registry.started))) }
 
 func (s *Session) admittedAt() time.Time {
 	s.mu.Lock()
@@ -93,7 +93,9 @@ func (s *Session) admittedAt() time.Time {
 	return s.since
 }
 
-func (s *Session) lastHeard() time.Time { return s.registry.started.Add(time.Duration(s.heard.Load())) }
+func (s *Session) lastContact() time.Time {
+	return s.registry.started.Add(time.Duration(s.lastSeen.Load()))
+}
 
 // Up tells whether the server is admitted and attached, and has sent something lately.
 func (s *Session) Up() bool {
@@ -101,7 +103,7 @@ func (s *Session) Up() bool {
 	case <-s.done:
 		return false
 	default:
-		return s.admitted.Load() && time.Since(s.lastHeard()) < InactiveAfter
+		return s.admitted.Load() && time.Since(s.lastContact()) < InactiveAfter
 	}
 }
 
@@ -182,7 +184,7 @@ func (s *Session) read(stream Stream, bad func(*Session, *metapb.BadReplicas)) {
 			s.End(err)
 			return
 		}
-		s.hear()
+		s.markSeen()
 		switch m := m.Message.(type) {
 		case *metapb.FromServer_Heartbeat:
 			s.beatWith(m.Heartbeat)

@@ -152,8 +152,8 @@ func (r *Registry) DownSince(server uint32) time.Time {
 		if s.Up() {
 			return time.Time{}
 		}
-		if heard := s.lastHeard(); s.admitted.Load() {
-			return heard
+		if lastSeen := s.lastContact(); s.admitted.Load() {
+			return lastSeen
 		}
 	}
 	if t, ok := r.left[server]; ok {
@@ -200,7 +200,7 @@ func (r *Registry) MachineSilent(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range r.sessions {
-		if hostOf(s.folder.register) == name && time.Since(s.lastHeard()) >= silentMachine {
+		if hostOf(s.folder.register) == name && time.Since(s.lastContact()) >= silentMachine {
 			s.End(errSilentMachine)
 		}
 	}
@@ -228,7 +228,7 @@ func (r *Registry) enter(s *Session, recorded *fsmpb.Generation) error {
 		if s.folder.register.Generation == nil && old.Incarnation > s.Incarnation {
 			return ErrNewer
 		}
-		r.left[s.ID] = old.lastHeard()
+		r.left[s.ID] = old.lastContact()
 		old.End(ErrReplaced)
 	}
 	r.sessions[s.ID] = s

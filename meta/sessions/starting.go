@@ -11,8 +11,8 @@ import (
 
 // starting is the last report of a server that cannot attach yet.
 type starting struct {
-	replay *metapb.Replay
-	heard  time.Time
+	replay   *metapb.Replay
+	lastSeen time.Time
 }
 
 // Starting notes that a server is starting, and its progress.
@@ -38,7 +38,7 @@ func (r *Registry) Replay(server uint32) *metapb.Replay {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s, said := r.starting[server]
-	if session := r.sessions[server]; !said || session != nil && session.Up() || time.Since(s.heard) > InactiveAfter {
+	if session := r.sessions[server]; !said || session != nil && session.Up() || time.Since(s.lastSeen) > InactiveAfter {
 		delete(r.starting, server)
 		return nil
 	}

@@ -19,7 +19,7 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 		switch now, failure := state(t, served, how, false); {
 		case now == targetpb.Target_FAILED && how == silent:
 			c.Code, c.What = "target-down", "its initiators wait: host "+name+", which is to serve it, is not heard of"
-			c.Advice, c.Since = "start targetd there; or have another host serve it (iscsi move, or unregister --force and register)", s.heardOf(t.Host)
+			c.Advice, c.Since = "start targetd there; or have another host serve it (iscsi move, or unregister --force and register)", s.lastSeen(t.Host)
 		case now == targetpb.Target_FAILED:
 			c.Code, c.What, c.Advice = "target-down", "its initiators wait: host "+name+" cannot serve it: "+failure, "mend that, or have another host serve it (iscsi move)"
 		case failure != "":

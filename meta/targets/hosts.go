@@ -251,7 +251,7 @@ func (s *Service) refuse(from *targetpb.Host, other *node, in *targetpb.SyncRequ
 	r.last = time.Now()
 	r.refused = refusal(from, other.host)
 	switch before := r.proven; {
-	case !before && !other.heard.After(r.first) && in.Beside != other.host.Place:
+	case !before && !other.lastSeen.After(r.first) && in.Beside != other.host.Place:
 		return nil, notYet("host %s: the one at %s has just been heard from", from.Name, other.host.Address)
 	case !before:
 		r.proven = true

@@ -32,12 +32,12 @@ type node struct {
 	name        string // for people
 	incarnation uint64
 	client      []byte // the client that has the leases
-	heard       time.Time
+	lastSeen    time.Time
 	left        bool // it has shut down in order, and serves nothing
 	served      map[string]*targetpb.Served
 }
 
-func (n *node) live() bool { return !n.left && time.Since(n.heard) < silentAfter }
+func (n *node) live() bool { return !n.left && time.Since(n.lastSeen) < silentAfter }
 
 // hearing tells whether a node is alive.
 type hearing int
@@ -60,12 +60,12 @@ func (s *Service) hearingOf(host string) hearing {
 	return silent
 }
 
-// heardOf is when a node last sent a report, or else when this leader began.
-func (s *Service) heardOf(host string) time.Time {
+// lastSeen is when a node last sent a report, or else when this leader began.
+func (s *Service) lastSeen(host string) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n := s.nodes[host]; n != nil {
-		return n.heard
+		return n.lastSeen
 	}
 	return s.began
 }
@@ -96,7 +96,7 @@ func (s *Service) report(host, target string) (served *targetpb.Served, how hear
 
 // note records a node's report, unless a newer process on the node has reported. s.mu is held.
 func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncRequest) error {
-	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client, heard: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}}
+	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client, lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}}
 	for _, t := range in.Served {
 		t.Failure = shorten(t.Failure)
 		n.served[t.Name] = t
@@ -116,7 +116,7 @@ func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncReques
 func (s *Service) forgetOne() {
 	var oldest string
 	for host, n := range s.nodes {
-		if have := s.nodes[oldest]; have == nil || n.heard.Before(have.heard) {
+		if have := s.nodes[oldest]; have == nil || n.lastSeen.Before(have.lastSeen) {
 			oldest = host
 		}
 	}

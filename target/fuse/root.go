@@ -11,8 +11,8 @@ import (
 const (
 	// patience is how long a question about the mount as a whole waits for the namespace.
 	patience = 2 * time.Second
-	// firstAnswerTime is how long Mount waits for it.
-	firstAnswerTime = time.Minute
+	// firstAnswerTimeout is how long Mount waits for it.
+	firstAnswerTimeout = time.Minute
 )
 
 // lastKnown is the last answer to a question about the mount as a whole. umount(8) asks for the
@@ -44,7 +44,7 @@ func (s *system) rootInfo(ctx context.Context) (files.Info, error) {
 
 // learn gets the first answers, before the kernel asks.
 func (s *system) learn() error {
-	ctx, cancel := context.WithTimeout(context.Background(), firstAnswerTime)
+	ctx, cancel := context.WithTimeout(context.Background(), firstAnswerTimeout)
 	defer cancel()
 	if _, err := s.rootInfo(ctx); err != nil {
 		return err

@@ -206,9 +206,9 @@ func (s *system) StatFs(cancel <-chan struct{}, in *fuse.InHeader, out *fuse.Sta
 	if err != nil {
 		return s.status(err)
 	}
-	const block, mostFiles = 4096, 1 << 32
+	const block, maxFiles = 4096, 1 << 32
 	free := uint64(max(space.Free, 0)) / block
 	*out = fuse.StatfsOut{Blocks: uint64(space.Total) / block, Bfree: free, Bavail: free, Bsize: block, Frsize: block,
-		NameLen: longestName, Files: mostFiles, Ffree: mostFiles - min(space.Files, mostFiles)}
+		NameLen: longestName, Files: maxFiles, Ffree: maxFiles - min(space.Files, maxFiles)}
 	return fuse.OK
 }

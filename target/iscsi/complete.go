@@ -21,7 +21,7 @@ func (s *session) finish(t *task) {
 }
 
 // ReaderTeam implements block.ConnectionReader.
-func (s *session) ReaderTeam() *handoff.Team { return &s.team }
+func (s *session) ReaderTeam() *handoff.Team { return &s.pool }
 
 // Complete gets completed requests from the device, in batches and on any goroutine.
 func (s *session) Complete(batch []*block.Request) {

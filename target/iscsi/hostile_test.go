@@ -122,7 +122,7 @@ func TestPingsOfAClientThatNeverReadsAreBounded(t *testing.T) {
 		}
 		start := time.Now()
 		c.waitClosed(p)
-		if took := time.Since(start); took > writeTime+tickTime {
+		if took := time.Since(start); took > writeTimeout+tickInterval {
 			t.Errorf("given up after %v", took)
 		}
 	})
@@ -278,7 +278,7 @@ func TestSilentClientIsAskedAndThenGivenUp(t *testing.T) {
 		if r.opcode() != opNopIn || r.tag() != reservedTag || r.u32(20) == reservedTag {
 			t.Fatalf("instead of a ping: %x", r.header)
 		}
-		if asked := time.Since(start); asked < pingAfter || asked > pingAfter+tickTime {
+		if asked := time.Since(start); asked < pingAfter || asked > pingAfter+tickInterval {
 			t.Errorf("asked after %v", asked)
 		}
 		h := c.newHeader(opNopOut | flagImmediate) // the answer keeps the session
@@ -288,7 +288,7 @@ func TestSilentClientIsAskedAndThenGivenUp(t *testing.T) {
 		c.send(h, nil)
 		start = time.Now()
 		c.closed()
-		if took := time.Since(start); took < giveUpTime || took > giveUpTime+2*tickTime {
+		if took := time.Since(start); took < giveUpTimeout || took > giveUpTimeout+2*tickInterval {
 			t.Errorf("given up after %v", took)
 		}
 	})
@@ -316,7 +316,7 @@ func TestClientThatOwesDataIsGivenUp(t *testing.T) {
 			}
 		}()
 		<-ended
-		if took := time.Since(start); took > dataTime+2*tickTime {
+		if took := time.Since(start); took > dataTimeout+2*tickInterval {
 			t.Errorf("given up after %v", took)
 		}
 	})

@@ -108,11 +108,11 @@ func TestHostsOfAnEarlierVersionGoOn(t *testing.T) {
 // deaf saves nothing until it is told to.
 type deaf struct {
 	*memoryReservations
-	hears atomic.Bool
+	receives atomic.Bool
 }
 
 func (d *deaf) Save(volume [16]byte, s scsi.ReservationState) error {
-	if !d.hears.Load() {
+	if !d.receives.Load() {
 		return errors.New("no answer")
 	}
 	return d.memoryReservations.Save(volume, s)
@@ -131,8 +131,8 @@ func TestNoInitiatorUsesADiskBeforeItIsKeptThatItKnowsIt(t *testing.T) {
 		c, _ := p.again()
 		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
 		c.expectStatus(0, scsi.Busy)
-		store.hears.Store(true)
-		time.Sleep(reopenMost)
+		store.receives.Store(true)
+		time.Sleep(maxReopenDelay)
 		synctest.Wait()
 		if s := store.m[shelfID("disk")]; len(s.Known) != 1 {
 			t.Errorf("kept: %+v", s)

@@ -2,14 +2,14 @@ package iscsi
 
 import "time"
 
-// An initiator that is silent for pingAfter gets a ping. If it stays silent until giveUpTime, its
+// An initiator that is silent for pingAfter gets a ping. If it stays silent until giveUpTimeout, its
 // session ends.
 const (
-	pingAfter  = 30 * time.Second
-	giveUpTime = 60 * time.Second
-	tickTime   = 10 * time.Second
-	// dataTime is how long an initiator may take to send data that it has announced.
-	dataTime = 60 * time.Second
+	pingAfter     = 30 * time.Second
+	giveUpTimeout = 60 * time.Second
+	tickInterval  = 10 * time.Second
+	// dataTimeout is how long an initiator may take to send data that it has announced.
+	dataTimeout = 60 * time.Second
 )
 
 // elapsed returns the session's age at a time, in nanoseconds. Changes of the wall clock do not
@@ -21,7 +21,7 @@ func (s *session) keepAlive() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ticking = true
-	s.ticker = time.AfterFunc(tickTime, s.tickAgain)
+	s.ticker = time.AfterFunc(tickInterval, s.tickAgain)
 }
 
 func (s *session) stopKeepAlive() {
@@ -36,15 +36,15 @@ func (s *session) tickAgain() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ticking {
-		s.ticker.Reset(tickTime)
+		s.ticker.Reset(tickInterval)
 	}
 }
 
 func (s *session) tick() {
 	now := s.now()
-	silent := time.Duration(s.elapsed(now) - s.heard.Load())
+	silent := time.Duration(s.elapsed(now) - s.lastSeen.Load())
 	switch {
-	case silent >= giveUpTime:
+	case silent >= giveUpTimeout:
 		s.log.Warn("session given up", "err", errSilent, "silent", silent)
 		s.kill()
 	case s.stalled(now):
@@ -60,7 +60,7 @@ func (s *session) stalled(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.tasks {
-		if t.receiving() && s.elapsed(now)-t.lastData.Load() > int64(dataTime) && !t.want {
+		if t.receiving() && s.elapsed(now)-t.lastData.Load() > int64(dataTimeout) && !t.want {
 			return true
 		}
 	}

@@ -22,7 +22,7 @@ func TestAStepOfTheWallClockEndsNoSession(t *testing.T) {
 		if moved := s.now().Unix() - time.Now().Unix(); moved < seconds-1 || moved > seconds+1 || s.now().Sub(s.since) > time.Minute {
 			t.Fatalf("the wall clock was moved by %d s, not %d", moved, seconds)
 		}
-		s.heard.Store(s.elapsed(time.Now()))
+		s.lastSeen.Store(s.elapsed(time.Now()))
 		w := &task{}
 		w.state.Store(taskReceiving)
 		w.lastData.Store(s.elapsed(time.Now()))

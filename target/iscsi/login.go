@@ -198,5 +198,5 @@ func (l *login) reply(h header, transit bool, current, next byte) error {
 	return nil
 }
 
-// loginTime limits the duration of a login.
-const loginTime = 15 * time.Second
+// loginTimeout limits the duration of a login.
+const loginTimeout = 15 * time.Second

@@ -150,7 +150,7 @@ func TestSlowLoginIsCutOff(t *testing.T) {
 	within(t, Config{}, func(t *testing.T, p *portal) {
 		c := p.client()
 		c.conn.Write(loginHeader(c, stageOperational, stageFull)[:20])
-		c.closed() // after loginTime, which passes at once when every goroutine waits
+		c.closed() // after loginTimeout, which passes at once when every goroutine waits
 	})
 }
 

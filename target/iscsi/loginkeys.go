@@ -258,15 +258,15 @@ func (l *login) join(ctx context.Context) error {
 	return l.sess.openPaths(ctx)
 }
 
-// reinstatementTime is how long a login waits for devices to complete commands of older sessions.
-const reinstatementTime = time.Second
+// reinstatementTimeout is how long a login waits for devices to complete commands of older sessions.
+const reinstatementTimeout = time.Second
 
 // reinstate ends older sessions of the same initiator port (RFC 7143, 6.3.5). When it returns, they
 // begin no further command, and their commands have ended. Logical units whose device takes longer
 // are an exception: they answer BUSY until it is done (scsi.Nexus.Leave), so that they do not keep
 // the initiator from the others.
 func (l *login) reinstate(ctx context.Context, older []*session) error {
-	patience, cancel := context.WithTimeout(ctx, reinstatementTime)
+	patience, cancel := context.WithTimeout(ctx, reinstatementTimeout)
 	defer cancel()
 	for _, old := range older { // end all before waiting for any: they share the time limit
 		old.kill()

@@ -161,7 +161,7 @@ func TestLUNWhoseVolumeIsNotThereIsBusyUntilItIs(t *testing.T) {
 		time.Sleep(2 * identifyAfter)
 		known := c.at(300, identity, 256, nil)
 		p.shelf.put("other", other, nil)
-		time.Sleep(reopenMost)
+		time.Sleep(maxReopenDelay)
 		c.expectSense(c.at(0, tur(), 0, nil), 6, 0x3f0e)
 		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
 		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2a09)

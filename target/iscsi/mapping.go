@@ -226,7 +226,7 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 	go func() {
 		defer s.ways.Done()
 		defer s.srv.releaseUnit(u)
-		for backoff := retry.NewBackoff(reopenTime, reopenMost); ; {
+		for backoff := retry.NewBackoff(firstReopenDelay, maxReopenDelay); ; {
 			err := u.lu.SaveRecognitions()
 			if err == nil {
 				return

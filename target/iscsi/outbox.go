@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// writeTime is how long an initiator may accept no data before its connection is closed.
-const writeTime = 60 * time.Second
+// writeTimeout is how long an initiator may accept no data before its connection is closed.
+const writeTimeout = 60 * time.Second
 
 // control is a PDU that does not answer a SCSI command.
 type control struct {
@@ -167,7 +167,7 @@ func (s *session) nextPieces() bool {
 // write makes one attempt. Only the writer goroutine waits for the socket.
 func (s *session) write(wait bool) (int, error) {
 	if wait {
-		s.conn.SetWriteDeadline(time.Now().Add(writeTime))
+		s.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 		defer s.conn.SetWriteDeadline(time.Time{})
 	}
 	switch {

@@ -22,7 +22,7 @@ var errStopping = errors.New("the session is being ended")
 
 // read handles PDUs until the connection fails or the session is to end.
 func (s *session) read() error {
-	if err := s.team.Run(s.receiveOnce); err != errStopping {
+	if err := s.pool.Run(s.receiveOnce); err != errStopping {
 		return err
 	}
 	return nil
@@ -38,7 +38,7 @@ func (s *session) receiveOnce() error {
 	}
 	n, err := s.receiver.fill()
 	if n > 0 {
-		s.heard.Store(s.elapsed(s.now()))
+		s.lastSeen.Store(s.elapsed(s.now()))
 	}
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
@@ -61,14 +61,14 @@ func (s *session) handle() error {
 		s.serviceTasks()
 	}
 	if err == nil {
-		s.team.Open(s.sole())
+		s.pool.Open(s.sole())
 	}
 	s.submit()
 	s.uncork()
 	if err != nil {
 		return err
 	}
-	return s.team.Work()
+	return s.pool.Work()
 }
 
 // sole reports whether the initiator has only one command under way, which has just become ready.

@@ -98,8 +98,8 @@ func (s *session) logoutDone(tag uint32, response byte, last bool) {
 	s.flush()
 }
 
-// textTime limits the listing of targets.
-const textTime = 5 * time.Second
+// textTimeout limits the listing of targets.
+const textTimeout = 5 * time.Second
 
 // textTag marks a text reply that continues. There is one at a time.
 const textTag = 1
@@ -211,7 +211,7 @@ func (s *session) sendTargets(b []byte, value string) []byte {
 	if value == "" && s.target != nil {
 		value = s.target.name
 	}
-	ctx, cancel := context.WithTimeout(s.srv.ctx, textTime)
+	ctx, cancel := context.WithTimeout(s.srv.ctx, textTimeout)
 	defer cancel()
 	if value == "All" && s.target != nil || value != "All" && !isName(value) {
 		return appendPair(b, "SendTargets", reject)

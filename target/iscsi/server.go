@@ -233,9 +233,9 @@ func (s *Server) connection(c net.Conn) {
 
 // login limits the time that a connection may take to log in.
 func (s *Server) login(l *login) error {
-	ctx, cancel := context.WithTimeout(s.ctx, loginTime)
+	ctx, cancel := context.WithTimeout(s.ctx, loginTimeout)
 	defer cancel()
-	l.conn.SetDeadline(time.Now().Add(loginTime))
+	l.conn.SetDeadline(time.Now().Add(loginTimeout))
 	stop := context.AfterFunc(s.ctx, func() { l.conn.Close() })
 	defer stop()
 	if err := l.run(ctx); err != nil {

@@ -88,7 +88,7 @@ type session struct {
 	since    time.Time
 	abandon  context.CancelFunc // cancels the login that makes the session
 
-	team handoff.Team // reads the connection
+	pool handoff.Team // reads the connection
 
 	// used by the reader alone
 	receiver
@@ -98,7 +98,7 @@ type session struct {
 	textOverflow int64  // memory of the overflow, taken for it
 	leaving      bool   // a logout was received: further requests are ignored
 	batchTime    time.Time
-	heard        atomic.Int64 // age of the session at the last PDU
+	lastSeen     atomic.Int64 // age of the session at the last PDU
 
 	stopping      atomic.Bool // Shutdown
 	quiet         atomic.Bool // the initiator is not told of the end
@@ -149,8 +149,8 @@ func newSession(l *login, tgt *target) *session {
 	return s
 }
 
-// openTime is how long a login waits for the other volumes of a target once one is open.
-const openTime = 3 * time.Second
+// openTimeout is how long a login waits for the other volumes of a target once one is open.
+const openTimeout = 3 * time.Second
 
 // openPaths opens the paths to the target's LUNs. It fails if none of them can be opened, with the
 // error of the first that failed. Volumes that take longer become ready later.
@@ -168,7 +168,7 @@ func (s *session) openPaths(ctx context.Context) (err error) {
 		case e := <-first:
 			if e == nil && open == 0 {
 				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, openTime)
+				ctx, cancel = context.WithTimeout(ctx, openTimeout)
 				defer cancel()
 			}
 			if e == nil {
@@ -195,7 +195,7 @@ func (s *session) begin(l *login) {
 	s.maxCmdSN = s.expCmdSN + uint32(s.srv.cfg.Queue) - 1
 	s.receiver.init(s.conn)
 	s.outbox.init(s)
-	s.heard.Store(s.elapsed(s.now()))
+	s.lastSeen.Store(s.elapsed(s.now()))
 	if s.serviceNeeded.Load() { // the login has reset the deadline that was to wake the reader
 		s.wake()
 	}

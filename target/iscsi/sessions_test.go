@@ -259,7 +259,7 @@ func TestLUNWhoseReservationsAreNotKnownIsBusyUntilTheyAre(t *testing.T) {
 			t.Errorf("its volume is open %d times", n)
 		}
 		store.fail(nil)
-		time.Sleep(reopenMost)
+		time.Sleep(maxReopenDelay)
 		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)
 		c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2a09)
 		if r := c.at(300, tur(), 0, nil); r.header[3] != 0 {

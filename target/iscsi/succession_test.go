@@ -51,7 +51,7 @@ func TestALUNThatHangsIsBusyForTheNextSessionAlone(t *testing.T) {
 		var c *client
 		for range 3 { // a host that tries again finds the same
 			var took time.Duration
-			if c, took = p.again(); took > reinstatementTime {
+			if c, took = p.again(); took > reinstatementTimeout {
 				t.Errorf("logged in after %v", took)
 			}
 			c.expectSense(c.at(300, tur(), 0, nil), 6, 0x2900)

@@ -76,7 +76,7 @@ func (s *Server) openUnit(ctx context.Context, l LUN) (*unit, error) {
 // open opens the volume. It does not end with the login that has started it, as others may wait for
 // the volume too.
 func (s *Server) open(u *unit) {
-	ctx, cancel := context.WithTimeout(s.ctx, loginTime)
+	ctx, cancel := context.WithTimeout(s.ctx, loginTimeout)
 	defer cancel()
 	dev, info, err := s.cfg.Catalog.Open(ctx, u.volume)
 	if err == nil {
@@ -210,8 +210,8 @@ type openLUN struct {
 
 // Times of opening a volume.
 const (
-	reopenTime = time.Second // between attempts, at first
-	reopenMost = 10 * time.Second
+	firstReopenDelay = time.Second // between attempts, at first
+	maxReopenDelay   = 10 * time.Second
 )
 
 // newPath begins to open a LUN for a session. It sends the result of the first attempt to first.
@@ -227,7 +227,7 @@ func (s *session) newPath(l LUN, first chan<- error) *path {
 func (p *path) open(first chan<- error) {
 	defer close(p.ended)
 	defer p.identifyInBackground()()
-	for backoff := retry.NewBackoff(reopenTime, reopenMost); ; {
+	for backoff := retry.NewBackoff(firstReopenDelay, maxReopenDelay); ; {
 		u, err := p.sess.srv.openUnit(p.ctx, p.lun)
 		if err == nil {
 			err = p.saveIdentified(u)

@@ -10,7 +10,7 @@ import (
 )
 
 // ReaderTeam implements block.ConnectionReader.
-func (c *conn) ReaderTeam() *handoff.Team { return &c.team }
+func (c *conn) ReaderTeam() *handoff.Team { return &c.pool }
 
 // Complete implements block.Completer. It queues the replies and sends what the socket takes,
 // unless the receiver or another goroutine is about to send.

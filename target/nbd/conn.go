@@ -25,7 +25,7 @@ type conn struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 
-	team     handoff.Team // reads the connection
+	pool     handoff.Team // reads the connection
 	receiver              // used by the goroutine that reads
 
 	mu       sync.Mutex

@@ -153,12 +153,12 @@ func closeContexts(all []metaContext) (err error) {
 }
 
 // states returns the status of a range in the context.
-func (m *metaContext) states(ctx context.Context, d block.Device, offset, length int64, most int) ([]statusRun, error) {
+func (m *metaContext) states(ctx context.Context, d block.Device, offset, length int64, limit int) ([]statusRun, error) {
 	if m.changes == nil {
-		extents, err := d.Extents(ctx, offset, length, most)
+		extents, err := d.Extents(ctx, offset, length, limit)
 		return allocationRuns(extents), err
 	}
-	changes, err := m.changes.Changed(ctx, offset, length, most)
+	changes, err := m.changes.Changed(ctx, offset, length, limit)
 	return changeRuns(changes, strings.HasPrefix(m.name, contextChanged)), err
 }
 

@@ -51,8 +51,8 @@ type pages struct {
 	older [16]byte
 }
 
-func (p *pages) Changed(_ context.Context, offset, length int64, most int) (list []block.Change, err error) {
-	for end := offset + length; offset < end && len(list) < most; offset += block.Size {
+func (p *pages) Changed(_ context.Context, offset, length int64, limit int) (list []block.Change, err error) {
+	for end := offset + length; offset < end && len(list) < limit; offset += block.Size {
 		no := offset / block.Size
 		written := p.older == stateOne.ID && (no == 1 || no == 3)
 		list = append(list, block.Change{Offset: offset, Length: block.Size, Changed: written, Zero: written && no == 3})

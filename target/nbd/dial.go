@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// greetTime is how long the client waits for a connection, and then for the server's greeting. If
+	// greetTimeout is how long the client waits for a connection, and then for the server's greeting. If
 	// a server was stopped, or its host is gone, the client should soon try the next one.
-	greetTime = 5 * time.Second
-	// dialTime is how long the rest of the handshake may take: the server may first have to recover
+	greetTimeout = 5 * time.Second
+	// dialTimeout is how long the rest of the handshake may take: the server may first have to recover
 	// the volume.
-	dialTime = 60 * time.Second
+	dialTimeout = 60 * time.Second
 )
 
 // maxExports is how many exports of a server are listed at most.
@@ -132,7 +132,7 @@ func startHandshake(ctx context.Context, address string) (*clientHandshake, erro
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
 		network, address = "unix", path
 	}
-	dialer := net.Dialer{Timeout: greetTime}
+	dialer := net.Dialer{Timeout: greetTimeout}
 	conn, err := dialer.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (d *clientHandshake) end(err error) error {
 
 // greet is the part before the options: the server's greeting and the client's flags.
 func (d *clientHandshake) greet() error {
-	if err := d.allow(greetTime); err != nil {
+	if err := d.allow(greetTimeout); err != nil {
 		return err
 	}
 	var b [18]byte
@@ -179,7 +179,7 @@ func (d *clientHandshake) greet() error {
 		flags&(flagFixedNewstyle|flagNoZeroes) != flagFixedNewstyle|flagNoZeroes {
 		return fmt.Errorf("%w: it begins with %x", ErrServer, b)
 	}
-	if err := d.allow(dialTime); err != nil {
+	if err := d.allow(dialTimeout); err != nil {
 		return err
 	}
 	_, err := d.conn.Write(be.AppendUint32(nil, flagFixedNewstyle|flagNoZeroes))

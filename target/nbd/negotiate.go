@@ -58,8 +58,8 @@ func (a *handshakeResult) close() error {
 func (n *negotiation) run() (*handshakeResult, error) {
 	a, err := n.inTime(func() (*handshakeResult, error) { return nil, n.greet() })
 	for options := 0; a == nil && err == nil; options++ {
-		if most := maxOptions + optionsEach*n.listed; options == most {
-			return nil, fmt.Errorf("over %d options: %w", most, errLimit)
+		if limit := maxOptions + optionsEach*n.listed; options == limit {
+			return nil, fmt.Errorf("over %d options: %w", limit, errLimit)
 		}
 		a, err = n.inTime(n.next)
 	}

@@ -75,7 +75,7 @@ func (c *conn) receive() error {
 	if err := c.begin(); err != nil {
 		return err
 	}
-	return c.team.Run(c.receiveOnce)
+	return c.pool.Run(c.receiveOnce)
 }
 
 func (c *conn) begin() (err error) {
@@ -102,14 +102,14 @@ func (c *conn) receiveOnce() error {
 	if ahead && c.windowGrown {
 		return nil
 	}
-	c.team.Open(c.sole())
+	c.pool.Open(c.sole())
 	c.submit()
 	if ahead {
 		return nil
 	}
 	c.ahead = 0
 	c.sendCompleted(true) // replies to reads, which need not wait for a disk
-	return c.team.Work()
+	return c.pool.Work()
 }
 
 // sole reports whether the batch is the client's only request under way.
@@ -229,7 +229,7 @@ func (c *conn) overdue() bool {
 // flush submits the parsed requests, and sends the replies that are complete then.
 func (c *conn) flush() {
 	c.submit()
-	c.team.Pass()
+	c.pool.Pass()
 	c.uncork()
 	c.rewind()
 }
@@ -252,7 +252,7 @@ func (c *conn) flushAhead() error {
 // flushBehind is flush, but another goroutine sends the replies meanwhile.
 func (c *conn) flushBehind() {
 	c.submit()
-	c.team.Pass()
+	c.pool.Pass()
 	if c.takeCompleted(false) {
 		go c.sendBlockedFunc()
 	}
@@ -279,13 +279,13 @@ func (c *conn) awaitRefusals() (waited bool) {
 
 // awaitReplies waits while more than most replies are unread. It reports whether it had to wait.
 // Called with mu held.
-func (c *conn) awaitReplies(most int) (waited bool) {
-	if len(c.queue) > most {
+func (c *conn) awaitReplies(limit int) (waited bool) {
+	if len(c.queue) > limit {
 		c.mu.Unlock()
 		c.flush()
 		c.mu.Lock()
 	}
-	for ; len(c.queue) > most && !c.broken; waited = true {
+	for ; len(c.queue) > limit && !c.broken; waited = true {
 		c.changed.Wait()
 	}
 	return waited

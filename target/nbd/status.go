@@ -71,9 +71,9 @@ func changeRuns(changes []block.Change, zeros bool) []statusRun {
 
 // status encodes the reply to r, with a chunk for each context that the client asks for.
 func (c *conn) status(r *request) error {
-	most := maxExtents
+	limit := maxExtents
 	if r.flags&cmdFlagReqOne != 0 {
-		most = 1
+		limit = 1
 	}
 	var told [maxContexts][]statusRun
 	space, last := 0, 0
@@ -82,14 +82,14 @@ func (c *conn) status(r *request) error {
 		if !r.asked.has(i) {
 			continue
 		}
-		list, err := c.about[i].states(c.ctx, c.device, first, length, most)
+		list, err := c.about[i].states(c.ctx, c.device, first, length, limit)
 		if err != nil {
 			return err
 		}
 		if len(list) > 0 {
 			list[0].length -= r.Offset - first
 		}
-		if list = truncateRuns(list, r.Length); len(list) == 0 || len(list) > most {
+		if list = truncateRuns(list, r.Length); len(list) == 0 || len(list) > limit {
 			return block.ErrIO
 		}
 		told[i], last = list, i

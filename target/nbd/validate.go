@@ -85,7 +85,7 @@ func validate(h *header, t features, size int64) error {
 
 // validateFilterSize checks that the payload names some of the contexts, and none twice.
 func (t features) validateFilterSize(h *header) error {
-	if most := filterSize + 4*uint64(t.contexts); h.payload <= filterSize || h.payload > most || h.payload%4 != 0 {
+	if limit := filterSize + 4*uint64(t.contexts); h.payload <= filterSize || h.payload > limit || h.payload%4 != 0 {
 		return errFilter
 	}
 	return nil

@@ -118,13 +118,13 @@ func (a *Agent) Stop() {
 	a.hangUpAll()
 }
 
-// reportStoppedTime limits the last call, as ending the daemon waits for it.
-const reportStoppedTime = 500 * time.Millisecond
+// reportStoppedTimeout limits the last call, as ending the daemon waits for it.
+const reportStoppedTimeout = 500 * time.Millisecond
 
 // ReportStopped tells the metadata servers that this node serves no target any more. If the call
 // fails, they notice it by themselves later.
 func (a *Agent) ReportStopped() {
-	ctx, cancel := context.WithTimeout(context.Background(), reportStoppedTime)
+	ctx, cancel := context.WithTimeout(context.Background(), reportStoppedTimeout)
 	defer cancel()
 	request := a.request()
 	request.Served, request.WaitMs, request.Leaving = nil, 0, true

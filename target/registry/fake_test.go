@@ -61,7 +61,7 @@ func (b *book) Sync(ctx context.Context, r *targetpb.SyncRequest, _ ...grpc.Call
 	if reply.Revision != r.Revision || r.WaitMs == 0 || reply.Refused != nil {
 		return reply, nil
 	}
-	wait, cancel := context.WithTimeout(ctx, pollTime)
+	wait, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	select {
 	case <-changed:

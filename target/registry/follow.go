@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// pollTime is how long the metadata servers may wait for a change before they answer. Listeners
+	// pollTimeout is how long the metadata servers may wait for a change before they answer. Listeners
 	// that have failed are tried again at the same interval.
-	pollTime = 5 * time.Second
-	// callTime is how much longer a call may take.
-	callTime = 10 * time.Second
-	// reportEvery is the least time between the starts of two calls, if the first is ended because
+	pollTimeout = 5 * time.Second
+	// callTimeout is how much longer a call may take.
+	callTimeout = 10 * time.Second
+	// reportInterval is the least time between the starts of two calls, if the first is ended because
 	// there is something new to report.
-	reportEvery = 200 * time.Millisecond
+	reportInterval = 200 * time.Millisecond
 	// firstPause and lastPause are the shortest and the longest pause between calls that fail.
 	firstPause = 100 * time.Millisecond
 	lastPause  = 5 * time.Second
@@ -45,7 +45,7 @@ func (a *Agent) follow() {
 // sync reports the served targets, and receives those that should run. It returns errChanged if the
 // call was ended because there is more to report.
 func (a *Agent) sync() error {
-	ctx, cancel := context.WithTimeout(a.ctx, pollTime+callTime)
+	ctx, cancel := context.WithTimeout(a.ctx, pollTimeout+callTimeout)
 	defer cancel()
 	call, end := context.WithCancelCause(ctx)
 	defer end(nil)
@@ -100,7 +100,7 @@ func (a *Agent) interrupt(call context.Context, end context.CancelCauseFunc) {
 	case <-call.Done():
 		return
 	}
-	t := time.NewTimer(time.Until(a.began.Add(reportEvery)))
+	t := time.NewTimer(time.Until(a.began.Add(reportInterval)))
 	defer t.Stop()
 	select {
 	case <-a.urgent:
@@ -139,6 +139,6 @@ func (a *Agent) apply(reply *targetpb.SyncReply) {
 func (a *Agent) request() *targetpb.SyncRequest {
 	return &targetpb.SyncRequest{
 		Host: a.cfg.Host, HostName: a.cfg.HostName, HostId: a.cfg.HostID, Place: a.cfg.Place, Beside: a.beside, Client: a.cfg.Client[:], Incarnation: a.cfg.Incarnation,
-		Revision: a.revision, Served: a.report(), WaitMs: uint32(pollTime / time.Millisecond),
+		Revision: a.revision, Served: a.report(), WaitMs: uint32(pollTimeout / time.Millisecond),
 	}
 }

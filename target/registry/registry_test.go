@@ -109,7 +109,7 @@ func TestCommandsThatHangDoNotKeepATargetFromEnding(t *testing.T) {
 		s.desk.do(func() { s.desk.held[one] = make(chan struct{}) })
 		settle(time.Second)
 		s.book.set(stopped(first))
-		settle(drainTime + time.Second)
+		settle(drainTimeout + time.Second)
 		if x := s.served(one); x != nil || !slices.Equal(s.desk.forced, []string{"iscsi/" + one + "/1"}) || !slices.Equal(s.desk.drained, []string{one}) {
 			t.Errorf("report %v, closed by force %q, drained %q", x, s.desk.forced, s.desk.drained)
 		}
@@ -173,12 +173,12 @@ func TestAPortalThatCannotBeIsReportedAndTriedAgain(t *testing.T) {
 			t.Errorf("no portal: %v", x)
 		}
 		s.desk.do(func() { delete(s.desk.foreign, "192.0.2.1:3260") })
-		settle(pollTime + time.Second)
+		settle(pollTimeout + time.Second)
 		if x := s.served(one); !x.GetRunning() || strings.Contains(x.GetFailure(), "192.0.2.1 ") || !strings.Contains(x.GetFailure(), "192.0.2.2 ") {
 			t.Errorf("one of two portals: %v", x)
 		}
 		s.desk.do(func() { clear(s.desk.foreign) })
-		settle(pollTime + time.Second)
+		settle(pollTimeout + time.Second)
 		if x := s.served(one); !x.GetRunning() || x.GetFailure() != "" {
 			t.Errorf("both portals: %v", x)
 		}
@@ -199,7 +199,7 @@ func TestAnAddressThatGoesAwayIsMissedAndNotListed(t *testing.T) {
 					s.desk.foreign[address] = true
 				}
 			})
-			settle(pollTime + time.Second)
+			settle(pollTimeout + time.Second)
 			info, err := s.Lookup(t.Context(), one)
 			var absent []string
 			for _, p := range info.Portals {
@@ -278,7 +278,7 @@ func TestSessionsAreReportedSoonButNotEachOfThem(t *testing.T) {
 			s.desk.sessions[one] = []iscsi.SessionInfo{{Initiator: "iqn.x:host", ISID: [6]byte{1}, Address: "192.0.2.7:1234", Portal: "192.0.2.1:3260", Account: "host", Since: since}}
 		})
 		s.Watch(one)
-		settle(reportEvery + time.Millisecond)
+		settle(reportInterval + time.Millisecond)
 		want := &targetpb.Session{Initiator: "iqn.x:host", Isid: []byte{1, 0, 0, 0, 0, 0}, Address: "192.0.2.7:1234", Portal: "192.0.2.1:3260", Account: "host", SinceUnix: since.Unix()}
 		if x := s.served(one); len(x.GetSessions()) != 1 || !proto.Equal(x.Sessions[0], want) {
 			t.Errorf("report %v", x)

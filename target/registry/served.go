@@ -25,10 +25,10 @@ type servedTarget struct {
 }
 
 const (
-	// drainTime is how long initiators may take to finish their commands when a target ends.
-	drainTime = 5 * time.Second
-	// releaseTime limits the closing of a volume.
-	releaseTime = 30 * time.Second
+	// drainTimeout is how long initiators may take to finish their commands when a target ends.
+	drainTimeout = 5 * time.Second
+	// releaseTimeout limits the closing of a volume.
+	releaseTimeout = 30 * time.Second
 )
 
 // visibleInfo returns the description for initiators. It marks the portals without a listener, so
@@ -107,7 +107,7 @@ func (a *Agent) end(name string, e *servedTarget) {
 }
 
 func (a *Agent) drained(e *servedTarget) bool {
-	ctx, cancel := context.WithTimeout(a.ctx, drainTime)
+	ctx, cancel := context.WithTimeout(a.ctx, drainTimeout)
 	defer cancel()
 	a.mu.Lock()
 	quiet := e.quiet
@@ -131,7 +131,7 @@ func (a *Agent) releaseAll(e *servedTarget, force bool) {
 }
 
 func (a *Agent) release(volume string, force bool) {
-	ctx, cancel := context.WithTimeout(a.ctx, releaseTime)
+	ctx, cancel := context.WithTimeout(a.ctx, releaseTimeout)
 	defer cancel()
 	if err := a.cfg.Release(ctx, volume, force); err != nil && a.ctx.Err() == nil {
 		a.log.Warn("a volume was not closed in order", "volume", volume, "error", err)

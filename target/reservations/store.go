@@ -57,10 +57,10 @@ import (
 )
 
 const (
-	// loadTime and saveTime limit one call to the metadata servers, including a change of their
+	// loadTimeout and saveTimeout limit one call to the metadata servers, including a change of their
 	// leader. Both are well below the time that initiators wait for a command.
-	loadTime = 10 * time.Second
-	saveTime = 20 * time.Second
+	loadTimeout = 10 * time.Second
+	saveTimeout = 20 * time.Second
 )
 
 // errNotHeld means that this process does not hold the volume's lease, or not any more.
@@ -145,7 +145,7 @@ func (v *volume) learn(r *targetpb.Reservations) {
 }
 
 func (s *Store) ask(file uint64) (*targetpb.Reservations, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), loadTime)
+	ctx, cancel := context.WithTimeout(context.Background(), loadTimeout)
 	defer cancel()
 	return s.meta.LoadReservations(ctx, &targetpb.LoadReservationsRequest{File: file})
 }
@@ -192,7 +192,7 @@ func (s *Store) settle(v *volume) error {
 // save sends the lists of initiator ports only if they have changed, as older metadata servers do
 // not know them.
 func (s *Store) save(v *volume, text []byte, state *scsi.ReservationState) error {
-	ctx, cancel := context.WithTimeout(context.Background(), saveTime)
+	ctx, cancel := context.WithTimeout(context.Background(), saveTimeout)
 	defer cancel()
 	request := &targetpb.SaveReservationsRequest{File: v.lease.File, Revision: v.revision, State: text, Client: v.lease.Client[:], Epoch: v.lease.Epoch}
 	if !slices.Equal(state.Mistaken, v.outsiders) {

@@ -5,14 +5,14 @@ import "pstorage/blockstore/block"
 // atomicity returns the limits of the device's atomic writes, in blocks: the longest one, the
 // granularity of their start and length, and the distance of the boundaries that they must not
 // cross. most is 0 if there are no atomic writes; the LU then does not offer WRITE ATOMIC.
-func (u *LU) atomicity() (most, granularity, within uint64) {
+func (u *LU) atomicity() (limit, granularity, within uint64) {
 	a := block.AtomicWrites(u.dev)
 	return u.inBlocks(min(a.Most, block.MaxTransfer)), u.inBlocks(a.Granularity), u.inBlocks(a.Within)
 }
 
 func offersAtomic(u *LU) bool {
-	most, _, _ := u.atomicity()
-	return most > 0
+	limit, _, _ := u.atomicity()
+	return limit > 0
 }
 
 // prepareWriteAtomic decodes the CDB: the number of blocks has two bytes, and the two before them,
@@ -20,12 +20,12 @@ func offersAtomic(u *LU) bool {
 // boundaries of its own, so a write across one is refused like one that is too long.
 func prepareWriteAtomic(t *Task) {
 	t.lba, t.blocks = t.u64(2), uint64(t.u16(12))
-	most, granularity, within := t.lu.atomicity()
+	limit, granularity, within := t.lu.atomicity()
 	switch {
 	case t.u16(10) != 0:
 		t.badField(10)
 	case !t.inTransfer():
-	case t.blocks > most, t.blocks%granularity != 0:
+	case t.blocks > limit, t.blocks%granularity != 0:
 		t.badField(12)
 	case t.lba%granularity != 0, t.lba%within+t.blocks > within:
 		t.badField(2)

@@ -27,8 +27,8 @@ func atomicLimits(r *rig) (limits [5]uint32) {
 func TestAtomicWritesAreOfferedWhereTheDeviceHasThem(t *testing.T) {
 	r := newRig(t, Options{})
 	a := r.mem.AtomicWrites()
-	most := uint16(a.Most / 512)
-	if limits := atomicLimits(r); limits != [5]uint32{uint32(most), 8, 8, 0, 0} {
+	limit := uint16(a.Most / 512)
+	if limits := atomicLimits(r); limits != [5]uint32{uint32(limit), 8, 8, 0, 0} {
 		t.Errorf("limits of atomic writes are %v", limits)
 	}
 	data := pattern(8, 1)
@@ -38,12 +38,12 @@ func TestAtomicWritesAreOfferedWhereTheDeviceHasThem(t *testing.T) {
 	}
 	r.good(atomicWrite(0, 0, 0), nil)
 	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(16, 8, 8), data)
-	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(0, 0, most+8), nil)
+	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(0, 0, limit+8), nil)
 	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(0, 0, 4), nil)
 	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(4, 0, 8), data)
-	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(uint64(most)-8, 0, 16), nil)
+	r.bad(keyIllegal, ascInvalidFieldCDB, atomicWrite(uint64(limit)-8, 0, 16), nil)
 	r.bad(keyIllegal, ascRange, atomicWrite(r.lu.capacity(), 0, 8), data)
-	r.bad(keyIllegal, ascRange, atomicWrite(r.lu.capacity()-8, 0, most+8), nil)
+	r.bad(keyIllegal, ascRange, atomicWrite(r.lu.capacity()-8, 0, limit+8), nil)
 	r.bad(keyIllegal, ascInfoUnit, atomicWrite(16, 0, 8), data[:512])
 }
 

@@ -179,8 +179,8 @@ func (u *LU) blockLimits() []byte {
 	put32(24, maxUnmapDescriptors)
 	put32(28, perUnit)
 	put32(32, 1<<31) // UGAVALID, alignment 0
-	most, granularity, _ := u.atomicity()
-	put32(44, uint32(most))
+	limit, granularity, _ := u.atomicity()
+	put32(44, uint32(limit))
 	put32(48, uint32(granularity)) // atomic alignment
 	put32(52, uint32(granularity))
 	binary.BigEndian.PutUint64(b[36-4:], u.inBlocks(maxWriteSame))

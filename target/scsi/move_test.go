@@ -22,9 +22,9 @@ func (r *rig) move(list []byte) *Task {
 }
 
 func TestReservationMovesToWhoIsNamed(t *testing.T) {
-	holder, member, stranger := trio(t, Options{})
+	holder, member, outsider := trio(t, Options{})
 	holder.mustOut(prReserve, exclusiveAccess, 0xa, 0)
-	to := stranger.port.Initiator
+	to := outsider.port.Initiator
 	for what, list := range map[string][]byte{
 		"no key":            moveList(0xa, 0, 0, 1, to),
 		"no such port":      moveList(0xa, 0xc, 0, 9, to),
@@ -42,13 +42,13 @@ func TestReservationMovesToWhoIsNamed(t *testing.T) {
 	if r := holder.move(moveList(0xa, 0xc, flagUnregister, 1, to)); r.Status != Good {
 		t.Fatalf("status %02x %s", r.Status, describeSense(r))
 	}
-	if key, kind := stranger.held(); key != 0xc || kind != exclusiveAccess {
+	if key, kind := outsider.held(); key != 0xc || kind != exclusiveAccess {
 		t.Errorf("reservation of %x, type %d", key, kind)
 	}
-	if _, keys := stranger.keyList(); len(keys) != 2 || keys[0] != 0xb || keys[1] != 0xc {
+	if _, keys := outsider.keyList(); len(keys) != 2 || keys[0] != 0xb || keys[1] != 0xc {
 		t.Errorf("keys %x", keys)
 	}
-	stranger.in(cdb16(opRead16, 0, 0, 1), 512)
+	outsider.in(cdb16(opRead16, 0, 0, 1), 512)
 	if r := holder.run(cdb16(opRead16, 0, 0, 1), nil, 512); r.Status != ReservationConflict {
 		t.Errorf("the old holder reads: status %02x", r.Status)
 	}

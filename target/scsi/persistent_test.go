@@ -48,20 +48,20 @@ func (r *rig) held() (key uint64, kind byte) {
 }
 
 // trio returns a holder, another registrant, and an initiator without registration.
-func trio(t *testing.T, o Options) (holder, member, stranger *rig) {
+func trio(t *testing.T, o Options) (holder, member, outsider *rig) {
 	holder = newRig(t, o)
 	member = holder.on(holder.attach("iqn.test:b,i,0x2"))
-	stranger = holder.on(holder.attach("iqn.test:c,i,0x3"))
+	outsider = holder.on(holder.attach("iqn.test:c,i,0x3"))
 	holder.register(0xa)
 	member.register(0xb)
-	return holder, member, stranger
+	return holder, member, outsider
 }
 
 var allTypes = []byte{writeExclusive, exclusiveAccess, writeExclusiveRegistrants, exclusiveRegistrants, writeExclusiveAll, exclusiveAll}
 
 func TestReservationsKeepOutWhomTheStandardSays(t *testing.T) {
 	const may, conflict = Good, ReservationConflict
-	// by type: member reads, member writes, stranger reads, stranger writes
+	// by type: member reads, member writes, outsider reads, outsider writes
 	table := map[byte][4]byte{
 		writeExclusive:            {may, conflict, may, conflict},
 		exclusiveAccess:           {conflict, conflict, conflict, conflict},
@@ -71,10 +71,10 @@ func TestReservationsKeepOutWhomTheStandardSays(t *testing.T) {
 		exclusiveAll:              {may, may, conflict, conflict},
 	}
 	for kind, want := range table {
-		holder, member, stranger := trio(t, Options{})
+		holder, member, outsider := trio(t, Options{})
 		holder.mustOut(prReserve, kind, 0xa, 0)
 		got := [4]byte{}
-		for i, r := range []*rig{member, stranger} {
+		for i, r := range []*rig{member, outsider} {
 			got[2*i] = r.run(cdb10(opRead10, 0, 0, 1), nil, 512).Status
 			got[2*i+1] = r.run(cdb10(opWrite10, 0, 0, 1), pattern(1, 1), 0).Status
 		}
@@ -82,10 +82,10 @@ func TestReservationsKeepOutWhomTheStandardSays(t *testing.T) {
 			t.Errorf("type %d: %x, want %x", kind, got, want)
 		}
 		holder.good(cdb10(opWrite10, 0, 0, 1), pattern(1, 1))
-		stranger.in([]byte{opInquiry, 0, 0, 0, 36, 0}, 36)
-		stranger.good([]byte{opTestUnitReady, 0, 0, 0, 0, 0}, nil)
+		outsider.in([]byte{opInquiry, 0, 0, 0, 36, 0}, 36)
+		outsider.good([]byte{opTestUnitReady, 0, 0, 0, 0, 0}, nil)
 		// An initiator that may read may also learn that there is a cache, which it has to flush.
-		if s := stranger.run([]byte{opModeSense6, 0, 0x3f, 0, 255, 0}, nil, 255).Status; s != want[2] {
+		if s := outsider.run([]byte{opModeSense6, 0, 0x3f, 0, 255, 0}, nil, 255).Status; s != want[2] {
 			t.Errorf("type %d: MODE SENSE of a stranger: %02x", kind, s)
 		}
 	}
@@ -93,14 +93,14 @@ func TestReservationsKeepOutWhomTheStandardSays(t *testing.T) {
 
 // This depends on more than the operation code.
 func TestReservationsLetOthersStartTheUnitAndAllowRemoval(t *testing.T) {
-	holder, _, stranger := trio(t, Options{})
+	holder, _, outsider := trio(t, Options{})
 	check := func() {
 		t.Helper()
 		for cdb, want := range map[[6]byte]byte{
 			{opStartStop, 0, 0, 0, startBit}: Good, {opStartStop}: ReservationConflict, {opStartStop, 0, 0, 0, 0x10 | startBit}: ReservationConflict,
 			{opPreventAllow}: Good, {opPreventAllow, 0, 0, 0, 1}: ReservationConflict,
 		} {
-			if s := stranger.run(cdb[:], nil, 0).Status; s != want {
+			if s := outsider.run(cdb[:], nil, 0).Status; s != want {
 				t.Errorf("%x: status %02x, want %02x", cdb, s, want)
 			}
 		}
@@ -108,7 +108,7 @@ func TestReservationsLetOthersStartTheUnitAndAllowRemoval(t *testing.T) {
 	holder.mustOut(prReserve, exclusiveAccess, 0xa, 0)
 	check()
 	holder.mustOut(prClear, 0, 0xa, 0)
-	stranger.takeAttention()
+	outsider.takeAttention()
 	holder.good([]byte{opReserve6, 0, 0, 0, 0, 0}, nil)
 	check()
 }
@@ -303,8 +303,8 @@ func TestReservationsOutliveTheUnitAndTheSessions(t *testing.T) {
 	if key, kind := again.held(); key != 0xa || kind != exclusiveAccess {
 		t.Fatalf("held by %x type %d", key, kind)
 	}
-	stranger := again.on(again.attach("iqn.test:z,i,0x9"))
-	if s := stranger.run(cdb10(opRead10, 0, 0, 1), nil, 512).Status; s != ReservationConflict {
+	outsider := again.on(again.attach("iqn.test:z,i,0x9"))
+	if s := outsider.run(cdb10(opRead10, 0, 0, 1), nil, 512).Status; s != ReservationConflict {
 		t.Errorf("a stranger reads: %02x", s)
 	}
 	again.read(0, 1)
@@ -317,9 +317,9 @@ func TestWhoIsNotRegisteredUnregistersNothing(t *testing.T) {
 	if s := r.reserveOut(prRegister, 0, 0, 0xa, flagAPTPL).Status; s != Good {
 		t.Fatalf("status %02x", s)
 	}
-	stranger := r.on(r.attach("iqn.test:b,i,0x2"))
+	outsider := r.on(r.attach("iqn.test:b,i,0x2"))
 	for _, action := range []byte{prRegister, prRegisterIgnore} {
-		stranger.mustOut(action, 0, 0, 0)
+		outsider.mustOut(action, 0, 0, 0)
 		if c := r.in([]byte{opReserveIn, prReportCapabilities, 0, 0, 0, 0, 0, 0, 8, 0}, 8); c[3]&1 == 0 {
 			t.Errorf("action %d: reservations count as lost with the power", action)
 		}

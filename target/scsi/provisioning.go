@@ -194,9 +194,9 @@ func startLBAStatus(t *Task) bool {
 // lbaStatus asks the device which extents are allocated.
 func (t *Task) lbaStatus(ctx context.Context) error {
 	allocation := int(min(t.u32(10), 1<<20))
-	most := min(max((allocation-lbaStatusHeader)/lbaStatusDescriptor, 1), maxLBADescriptors)
+	limit := min(max((allocation-lbaStatusHeader)/lbaStatusDescriptor, 1), maxLBADescriptors)
 	length := min(t.lu.inBytes(t.lu.capacity()-min(t.lba, t.lu.capacity())), maxLBAStatus)
-	extents, err := t.lu.dev.Extents(ctx, t.offset(), length, most)
+	extents, err := t.lu.dev.Extents(ctx, t.offset(), length, limit)
 	if err == nil {
 		t.reply(t.lu.lbaStatusData(extents, t.lba), allocation)
 	}

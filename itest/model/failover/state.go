@@ -60,13 +60,13 @@ type node struct {
 
 // view is what the leader knows of the node.
 type view struct {
-	heard  uint8 // how long the node's lease may still last
-	stream uint8 // the newest that the node has opened to this leader
-	empty  bool  // its last report
-	taken  uint8
-	number uint8 // of the last orders, 0: none on this stream
-	serve  bool  // what they say
-	plan   bool  // the node is to hand over
+	leaseLeft uint8 // how long the node's lease may still last
+	stream    uint8 // the newest that the node has opened to this leader
+	empty     bool  // its last report
+	taken     uint8
+	number    uint8 // of the last orders, 0: none on this stream
+	serve     bool  // what they say
+	plan      bool  // the node is to hand over
 }
 
 // renewal of a lease on the volume, on its way to the leader and back.
@@ -130,7 +130,7 @@ type Model struct {
 func (m *Model) Start() (s state) {
 	s.term = 1
 	s.node = node{lease: hold, addr: hold, stream: 1, term: 1, taken: 1, serves: true}
-	s.view = view{heard: lease, stream: 1, number: 1, taken: 1, serve: true}
+	s.view = view{leaseLeft: lease, stream: 1, number: 1, taken: 1, serve: true}
 	if m.Elections > 0 {
 		s.contact = lease
 	}
@@ -215,7 +215,7 @@ func (n *node) pack(p *search.Packer) {
 }
 
 func (v *view) pack(p *search.Packer) {
-	p.Num(&v.heard, 2)
+	p.Num(&v.leaseLeft, 2)
 	p.Num(&v.stream, 2)
 	p.Num(&v.taken, 3)
 	p.Num(&v.number, 3)

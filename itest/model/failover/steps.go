@@ -14,7 +14,7 @@ func (m *Model) Steps(s *state, out steps) steps {
 	out = m.elect(s, out)
 	out = m.daemon(s, out)
 	if !s.node.hung {
-		out = m.attend(s, out)
+		out = m.heartbeat(s, out)
 		out = m.send(s, out)
 		out = m.take(s, out)
 		out = m.confirmed(s, out)
@@ -49,7 +49,7 @@ func (m *Model) tick(s *state, out steps) steps {
 	if n.answer.stream != 0 {
 		n.answer.age = min(n.answer.age+1, hold)
 	}
-	less(&next.view.heard)
+	less(&next.view.leaseLeft)
 	less(&next.contact)
 	less(&next.cutOff)
 	less(&next.held)
@@ -76,13 +76,13 @@ func (m *Model) elect(s *state, out steps) steps {
 	next := *s
 	next.elections--
 	next.term++
-	next.view, next.proposed, next.before = view{heard: s.contact}, false, s.other
+	next.view, next.proposed, next.before = view{leaseLeft: s.contact}, false, s.other
 	next.contact, next.cutOff = 0, 0
 	switch m.Without {
 	case R16begin:
-		next.view.heard = 0
+		next.view.leaseLeft = 0
 	case R16voters:
-		next.view.heard = s.cutOff
+		next.view.leaseLeft = s.cutOff
 	}
 	out = step(next, out, "another metadata server leads")
 	if s.proposed {
@@ -119,8 +119,8 @@ func (m *Model) daemon(s *state, out steps) steps {
 	return out
 }
 
-// attend: the node opens a stream to the leader, and forgets the one before.
-func (m *Model) attend(s *state, out steps) steps {
+// heartbeat: the node opens a stream to the leader, and forgets the one before.
+func (m *Model) heartbeat(s *state, out steps) steps {
 	if int(s.node.stream) >= m.Streams {
 		return out
 	}
@@ -161,7 +161,7 @@ func (m *Model) receive(s *state, out steps) steps {
 		case !present && (n.term != s.term || a.stream < v.stream):
 			out = step(next, out, "a message of an old stream is not read")
 		default:
-			m.hear(&next, a)
+			m.deliver(&next, a)
 			if present {
 				n.answer = confirmation{stream: a.stream, age: a.age, after: v.number}
 				if s.elections > 0 { // the proof that it leads is a contact with a quorum
@@ -175,12 +175,12 @@ func (m *Model) receive(s *state, out steps) steps {
 }
 
 // hear: the leader has a message, and sends new orders if there are any.
-func (m *Model) hear(s *state, a message) {
+func (m *Model) deliver(s *state, a message) {
 	v := &s.view
 	if a.stream > v.stream {
 		v.stream, v.number = a.stream, 0
 	}
-	v.heard, v.empty, v.taken = lease, a.empty, a.taken
+	v.leaseLeft, v.empty, v.taken = lease, a.empty, a.taken
 	m.order(s)
 }
 
@@ -295,7 +295,7 @@ func (m *Model) move(s *state, out steps) steps {
 	v := &s.view
 	told := v.number > 0 && !v.serve
 	stopped := told && v.empty && (v.taken >= v.number || m.Without == R16orders)
-	if s.moves == 0 || !s.other && v.heard > 0 && !stopped && !(told && m.Without == R16stopped) {
+	if s.moves == 0 || !s.other && v.leaseLeft > 0 && !stopped && !(told && m.Without == R16stopped) {
 		return out
 	}
 	next.moves--

@@ -39,7 +39,7 @@ func (m *Model) taken(s *state) bool {
 }
 
 // expired tells whether the leader counts the holder's lease as over: with that of its node.
-func (m *Model) expired(s *state) bool { return s.left == 0 || s.view.heard == 0 }
+func (m *Model) expired(s *state) bool { return s.left == 0 || s.view.leaseLeft == 0 }
 
 // grant: another client gets the lease, in two steps, as the entry has to be committed.
 func (m *Model) grant(s *state, out steps) steps {

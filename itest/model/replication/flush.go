@@ -66,8 +66,8 @@ func (s *State) kept(id uint8) bool {
 	return true
 }
 
-// hear makes a client compare the recorded losses with those that it knows (R9loss).
-func (c *client) hear(losses uint8) {
+// receive makes a client compare the recorded losses with those that it knows (R9loss).
+func (c *client) receive(losses uint8) {
 	if c.losses != losses {
 		c.losses = losses
 		c.ackedLost, c.coverLost = c.ackedLost || c.acked != 0, c.coverLost || c.covers != 0

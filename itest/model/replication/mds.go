@@ -73,7 +73,7 @@ func (t *turn) chooseSource(j int) {
 // so that it serves no client before the others are dropped. Earlier records of its journal do not
 // count any more.
 func (t *turn) clear(j int) {
-	for _, block := range t.mended(j) {
+	for _, block := range t.repaired(j) {
 		n := *t.s
 		v := &n.servers[j]
 		v.value, v.torn, v.tornLayer = block, 0, 0
@@ -107,11 +107,11 @@ func (s *State) noteLoss(counted bool) {
 	}
 }
 
-// mended returns the possible contents of the source's block after its verification. If the block
+// repaired returns the possible contents of the source's block after its verification. If the block
 // matches its checksum, it stays. If not, it takes the copy of another unverified replica that
 // matches, and that has lost no more than the source (R6copy, R6other). If there is none, it keeps
 // its bytes: old, new, or mixed.
-func (t *turn) mended(j int) []block {
+func (t *turn) repaired(j int) []block {
 	v := t.s.servers[j]
 	if v.torn == 0 && !v.bad {
 		return []block{v.value}

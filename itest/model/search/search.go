@@ -64,12 +64,12 @@ type Options struct {
 	Progress  func(Progress) // called every few seconds, if not nil
 }
 
-// progressEvery is how often Progress is called.
-const progressEvery = 5 * time.Second
+// progressInterval is how often Progress is called.
+const progressInterval = 5 * time.Second
 
 // Run searches until it finds a violation, has visited all states, or reaches the bound.
 func Run[S any](sys System[S], o Options) Result {
-	e := &explorer[S]{sys: sys, o: o, seed: maphash.MakeSeed(), report: time.Now().Add(progressEvery)}
+	e := &explorer[S]{sys: sys, o: o, seed: maphash.MakeSeed(), report: time.Now().Add(progressInterval)}
 	start := sys.Start()
 	level := &keys{}
 	e.found(&start, level, 0, 0)
@@ -109,7 +109,7 @@ func (e *explorer[S]) walk(level, next *keys) {
 			}
 		}
 		if e.o.Progress != nil && i%1024 == 0 && time.Now().After(e.report) {
-			e.report = time.Now().Add(progressEvery)
+			e.report = time.Now().Add(progressInterval)
 			e.o.Progress(Progress{e.result.Depth, e.history.len(), level.len() - i + next.len()})
 		}
 		if e.full() {

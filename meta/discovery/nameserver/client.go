@@ -33,8 +33,8 @@ import (
 )
 
 const (
-	// questionTime is how long one server may take to answer one question.
-	questionTime = time.Second
+	// questionTimeout is how long one server may take to answer one question.
+	questionTimeout = time.Second
 	// maxServers and maxDomains bound how many name servers and domains of resolv.conf are used.
 	maxServers, maxDomains = 3, 6
 	// dnsPort is the port of name servers.
@@ -146,7 +146,7 @@ func (c *Client) ask(ctx context.Context, name string, kind uint16) (reply *dns.
 
 // exchange asks by UDP, and by TCP if the answer is too long for a datagram.
 func exchange(ctx context.Context, question *dns.Msg, server string) (*dns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, questionTime)
+	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()
 	reply, _, err := (&dns.Client{}).ExchangeContext(ctx, question, server)
 	if err == nil && reply.Truncated {

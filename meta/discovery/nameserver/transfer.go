@@ -66,7 +66,7 @@ func (c *Client) zoneOf(ctx context.Context, domain string) (string, error) {
 
 // transfer reads a zone from one of its servers, and keeps only the names of clusters.
 func transfer(ctx context.Context, server, zone, domain string) (names []string, err error) {
-	raw, err := (&net.Dialer{Timeout: questionTime}).DialContext(ctx, "tcp", server)
+	raw, err := (&net.Dialer{Timeout: questionTimeout}).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return nil, err
 	}

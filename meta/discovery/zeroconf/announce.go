@@ -63,7 +63,7 @@ func Announce(s Server) (*Announcement, error) {
 	if err != nil {
 		return nil, fmt.Errorf("announce %s: %w", s.Address, err)
 	}
-	if err := heardHere(conn, to.Addr()); err != nil {
+	if err := checkReceives(conn, to.Addr()); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	a := &Announcement{server: s, conn: conn, near: near, ended: make(chan struct{})}
@@ -106,8 +106,8 @@ func prefixes(link net.Interface) (out []netip.Prefix) {
 	return out
 }
 
-// heardHere makes the socket's multicasts reach programs on this machine, too.
-func heardHere(conn *net.UDPConn, like netip.Addr) error {
+// checkReceives makes the socket's multicasts reach programs on this machine, too.
+func checkReceives(conn *net.UDPConn, like netip.Addr) error {
 	return option(conn, func(fd int) error {
 		if like.Is4() {
 			return unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP, 1)
@@ -143,15 +143,15 @@ func (a *Announcement) serve() {
 		}
 		n, from, err := a.conn.ReadFromUDPAddrPort(buffer)
 		if err == nil {
-			a.hear(buffer[:n], from)
+			a.receive(buffer[:n], from)
 		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return
 		}
 	}
 }
 
-// hear answers a question if it comes from the server's network.
-func (a *Announcement) hear(packet []byte, from netip.AddrPort) {
+// receive answers a question if it comes from the server's network.
+func (a *Announcement) receive(packet []byte, from netip.AddrPort) {
 	isNear := func(p netip.Prefix) bool { return p.Contains(from.Addr().Unmap().WithZone("")) }
 	var question dns.Msg
 	if !slices.ContainsFunc(a.near, isNear) || question.Unpack(packet) != nil {

@@ -64,14 +64,14 @@ func browse(ctx context.Context, like netip.Addr, enough func([]Server) bool) ([
 	if err != nil {
 		return nil, err
 	}
-	var heard answers
-	for ctx.Err() == nil && !enough(heard.servers()) {
+	var received answers
+	for ctx.Err() == nil && !enough(received.servers()) {
 		if !ask(conn, like, packed) {
 			return nil, ErrNoNetwork
 		}
-		heard.listen(ctx, conn, question.Id)
+		received.listen(ctx, conn, question.Id)
 	}
-	return heard.servers(), nil
+	return received.servers(), nil
 }
 
 // ask sends a question to every network, and tells whether there is any.

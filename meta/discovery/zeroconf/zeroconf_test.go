@@ -36,7 +36,7 @@ func unpack(t testing.TB, packet []byte) *dns.Msg {
 
 func TestWhatServersAnswerTellsWhereTheyAre(t *testing.T) {
 	question := new(dns.Msg).SetQuestion("_PStorage._tcp.local.", dns.TypePTR)
-	var heard answers
+	var received answers
 	for _, s := range []Server{other, second, first, first} {
 		reply := once(s.answer(unpack(t, pack(t, question))), question)
 		for _, r := range append(reply.Answer, reply.Extra...) {
@@ -44,10 +44,10 @@ func TestWhatServersAnswerTellsWhereTheyAre(t *testing.T) {
 				t.Errorf("%v is not for those who ask once", r)
 			}
 		}
-		heard.add(pack(t, reply), question.Id)
-		heard.add(pack(t, Server{"forged", s.Address}.answer(question)), question.Id+1)
+		received.add(pack(t, reply), question.Id)
+		received.add(pack(t, Server{"forged", s.Address}.answer(question)), question.Id+1)
 	}
-	if got, want := heard.servers(), []Server{first, second, other}; !slices.Equal(got, want) {
+	if got, want := received.servers(), []Server{first, second, other}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
@@ -89,16 +89,16 @@ func TestLoopbackIsNotAnnounced(t *testing.T) {
 }
 
 func TestWhatIsKeptOfAnswersIsBounded(t *testing.T) {
-	var heard answers
+	var received answers
 	for i := range 10 {
 		reply := &dns.Msg{MsgHdr: dns.MsgHdr{Response: true}}
 		for j := range maxRecords / 4 {
 			reply.Answer = append(reply.Answer, &dns.PTR{Hdr: header(serviceName, dns.TypePTR, 0, 1), Ptr: fmt.Sprintf("%d-%d.", i, j)})
 		}
-		heard.add(pack(t, reply), 0)
+		received.add(pack(t, reply), 0)
 	}
-	if len(heard.records) != maxRecords {
-		t.Errorf("%d records", len(heard.records))
+	if len(received.records) != maxRecords {
+		t.Errorf("%d records", len(received.records))
 	}
 }
 
@@ -109,9 +109,9 @@ func FuzzPackets(f *testing.F) {
 	f.Add(pack(f, first.answer(question)))
 	f.Add(pack(f, second.goodbye()))
 	f.Fuzz(func(t *testing.T, packet []byte) {
-		var heard answers
-		heard.add(packet, 0)
-		for _, s := range heard.servers() {
+		var received answers
+		received.add(packet, 0)
+		for _, s := range received.servers() {
 			if s.Cluster == "" || !s.Address.IsValid() || s.Address.Port() == 0 {
 				t.Errorf("%+v", s)
 			}

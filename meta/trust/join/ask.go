@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// dialTime is how long a metadata server may take to be reached.
-	dialTime = 5 * time.Second
+	// dialTimeout is how long a metadata server may take to be reached.
+	dialTimeout = 5 * time.Second
 	// maxAsked bounds how many are asked: each may name another.
 	maxAsked = 64
 )
@@ -43,7 +43,7 @@ func Ask(ctx context.Context, servers []string, attempt func(context.Context, ne
 }
 
 func askOne(ctx context.Context, address string, attempt func(context.Context, net.Conn) (*trust.Credentials, error)) (*trust.Credentials, error) {
-	dialer := net.Dialer{Timeout: dialTime}
+	dialer := net.Dialer{Timeout: dialTimeout}
 	raw, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err

@@ -200,7 +200,7 @@ func TestSomebodyInTheMiddleLearnsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	var mu sync.Mutex
-	var heard []byte
+	var received []byte
 	l := fake.Listen(inner, nil, func(ctx context.Context, victim *transport.Conn) {
 		server, err := transport.Stranger(ctx, reach(t, address), "", func(tls.ConnectionState) error { return nil })
 		if err != nil {
@@ -214,7 +214,7 @@ func TestSomebodyInTheMiddleLearnsNothing(t *testing.T) {
 				return
 			}
 			mu.Lock()
-			heard = append(heard, m.kind())
+			received = append(received, m.kind())
 			mu.Unlock()
 			if err := send(server, m); err != nil {
 				return
@@ -231,8 +231,8 @@ func TestSomebodyInTheMiddleLearnsNothing(t *testing.T) {
 		t.Errorf("the machine says %v", err)
 	}
 	l.Close()
-	if want := []byte{(&Begin{}).kind(), (&Share{}).kind()}; !slices.Equal(heard, want) {
-		t.Errorf("who sits in the middle heard messages %v, want %v", heard, want)
+	if want := []byte{(&Begin{}).kind(), (&Share{}).kind()}; !slices.Equal(received, want) {
+		t.Errorf("who sits in the middle heard messages %v, want %v", received, want)
 	}
 	if n := h.guests(); n != 0 {
 		t.Errorf("%d machines were admitted", n)

@@ -10,7 +10,7 @@ import (
 type allowance struct {
 	free  int           // attempts without a pause
 	first time.Duration // pause after the next one; each further one doubles it
-	most  time.Duration
+	limit time.Duration
 }
 
 // Limits of wrong passwords: 5 from an address, then a pause from 1 s to 5 min; 50 from all, then
@@ -59,10 +59,10 @@ func (a allowance) pause(wrong int) time.Duration {
 		return 0
 	}
 	pause := a.first
-	for ; wrong > a.free+1 && pause < a.most; wrong-- {
+	for ; wrong > a.free+1 && pause < a.limit; wrong-- {
 		pause *= 2
 	}
-	return min(pause, a.most)
+	return min(pause, a.limit)
 }
 
 // Take counts an attempt as wrong, and returns 0; or how long the address has to wait for one.

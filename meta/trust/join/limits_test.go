@@ -32,7 +32,7 @@ func TestThePauseGrowsWithEachWrongPassword(t *testing.T) {
 			}
 		}
 		for i, pause := range pauses {
-			if want := min(time.Second<<i, ofAddress.most); pause != want {
+			if want := min(time.Second<<i, ofAddress.limit); pause != want {
 				t.Errorf("pause %d is %v, want %v", i, pause, want)
 			}
 		}

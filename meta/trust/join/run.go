@@ -16,8 +16,8 @@ import (
 
 // Limits of the exchanges.
 const (
-	// exchangeTime is how long one may take. Of that the machine hashes for less than a second.
-	exchangeTime = 30 * time.Second
+	// exchangeTimeout is how long one may take. Of that the machine hashes for less than a second.
+	exchangeTimeout = 30 * time.Second
 	// maxExchanges is how many a server has at a time.
 	maxExchanges = 64
 )
@@ -118,7 +118,7 @@ func (s *Service) Serve(ctx context.Context, c *transport.Conn) {
 		_ = send(c, refuse(ErrNotNow, false))
 		return
 	}
-	ctx, end := context.WithTimeout(ctx, exchangeTime)
+	ctx, end := context.WithTimeout(ctx, exchangeTimeout)
 	defer end()
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()

@@ -55,7 +55,7 @@ func TestSilentMachinesAreFewAndDoNotStay(t *testing.T) {
 		if m, err := receive(p.visit(t)); err != nil || !errors.Is(m.(*Refused), ErrNotNow) {
 			t.Errorf("one too many: %+v, %v", m, err)
 		}
-		if _, err := first.Read(make([]byte, 1)); !errors.Is(err, io.EOF) || time.Since(begin) != exchangeTime {
+		if _, err := first.Read(make([]byte, 1)); !errors.Is(err, io.EOF) || time.Since(begin) != exchangeTimeout {
 			t.Errorf("%v after %v", err, time.Since(begin))
 		}
 	})

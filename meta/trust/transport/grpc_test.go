@@ -82,7 +82,7 @@ func TestAClientIsToldWhyItCannotCall(t *testing.T) {
 		by   credentials.TransportCredentials
 		says string
 	}{
-		"no credentials":         {endpoint(stranger(), Closed).GRPC(trust.Metadata), trust.ErrNoCredentials.Error()},
+		"no credentials":         {endpoint(foreignNode(), Closed).GRPC(trust.Metadata), trust.ErrNoCredentials.Error()},
 		"the wrong server":       {endpoint(ours.Join("client", trust.Client), Closed).GRPC(trust.Chunks), trust.ErrRole.Error()},
 		"another cluster":        {endpoint(trusttest.New(t, "pcs2").Join("client", trust.Client), Closed).GRPC(trust.Metadata), trust.ErrForeign.Error()},
 		"a release without them": {insecure.NewCredentials(), "this cluster is closed"},

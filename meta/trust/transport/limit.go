@@ -16,34 +16,34 @@ const least = 64
 
 // Fitting returns how many connections a server can take, if each needs some files, and it opens
 // others besides: the most that are given, or fewer if the process may not open so many files.
-func Fitting(most, each, others int, log *slog.Logger) int {
+func Fitting(limit, each, others int, log *slog.Logger) int {
 	var files unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil {
-		return most
+		return limit
 	}
-	fit := fitting(most, each, others, files.Cur)
-	if fit < most {
-		log.Info("fewer connections than usual are taken, as the process may not open more files", "connections", fit, "usual", most,
-			"files", files.Cur, "needed", most*each+others)
+	fit := fitting(limit, each, others, files.Cur)
+	if fit < limit {
+		log.Info("fewer connections than usual are taken, as the process may not open more files", "connections", fit, "usual", limit,
+			"files", files.Cur, "needed", limit*each+others)
 	}
 	return fit
 }
 
-func fitting(most, each, others int, files uint64) int {
-	if files >= uint64(most*each+others) {
-		return most
+func fitting(limit, each, others int, files uint64) int {
+	if files >= uint64(limit*each+others) {
+		return limit
 	}
 	return max((int(files)-others)/each, least)
 }
 
 // Limit sets how many connections may be open at a time that Accept returns. Whoever makes a
 // further one is told so. Machines that join do not count.
-func (l *Listener) Limit(most int) { l.most.Store(int64(most)) }
+func (l *Listener) Limit(limit int) { l.limit.Store(int64(limit)) }
 
 // take counts a connection until it is closed, if there is room for it.
 func (l *Listener) take(c *Conn) error {
-	most := l.most.Load()
-	if taken := l.taken.Add(1); most > 0 && taken > most {
+	limit := l.limit.Load()
+	if taken := l.taken.Add(1); limit > 0 && taken > limit {
 		l.taken.Add(-1)
 		return ErrFull
 	}

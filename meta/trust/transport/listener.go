@@ -18,7 +18,7 @@ type Listener struct {
 	join     func(context.Context, *Conn)
 
 	lobby    *lobby
-	most     atomic.Int64 // connections; 0: any number
+	limit    atomic.Int64 // connections; 0: any number
 	taken    atomic.Int64
 	accepted chan accepted
 	refusals Refusals
@@ -104,7 +104,7 @@ func (l *Listener) give(a accepted) bool {
 
 // meet finds out who has connected, and hands the connection on.
 func (l *Listener) meet(ctx context.Context, g *guest, raw net.Conn) {
-	ctx, end := context.WithTimeout(ctx, handshakeTime)
+	ctx, end := context.WithTimeout(ctx, handshakeTimeout)
 	defer end()
 	c, err := l.identify(ctx, g, raw)
 	if err != nil {

@@ -67,7 +67,7 @@ func TestWhoStaysSilentIsSentAway(t *testing.T) {
 		if _, err := silent.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Error(err)
 		}
-		if took := time.Since(begin); took != handshakeTime {
+		if took := time.Since(begin); took != handshakeTimeout {
 			t.Errorf("it took %v", took)
 		}
 	})

@@ -11,8 +11,8 @@ import (
 
 // Limits of a listener.
 const (
-	// handshakeTime is how long a client may take to prove who it is.
-	handshakeTime = 10 * time.Second
+	// handshakeTimeout is how long a client may take to prove who it is.
+	handshakeTimeout = 10 * time.Second
 	// maxHalfOpen is how many may be at it at a time.
 	maxHalfOpen = 256
 	// halfOpenGrace is how long each of them may keep the server waiting, when there are more.

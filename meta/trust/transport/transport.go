@@ -169,7 +169,7 @@ func (e *Endpoint) Client(ctx context.Context, raw net.Conn, protocol string, ro
 		raw.Close()
 		return nil, err
 	}
-	ctx, end := context.WithTimeout(ctx, handshakeTime)
+	ctx, end := context.WithTimeout(ctx, handshakeTimeout)
 	defer end()
 	var c *Conn
 	err = within(ctx, raw, func() (err error) {
@@ -225,7 +225,7 @@ func (e *Endpoint) plain(raw net.Conn) (*Conn, error) {
 // name (trust.NameOf). Of the server it knows what believe finds out.
 func Stranger(ctx context.Context, raw net.Conn, authority string, believe func(tls.ConnectionState) error) (*tls.Conn, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{trust.Join}, ServerName: authority, InsecureSkipVerify: true, VerifyConnection: believe}
-	ctx, end := context.WithTimeout(ctx, handshakeTime)
+	ctx, end := context.WithTimeout(ctx, handshakeTimeout)
 	defer end()
 	var secure *tls.Conn
 	err := within(ctx, raw, func() (err error) {

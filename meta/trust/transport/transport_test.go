@@ -26,8 +26,8 @@ func endpoint(node *trust.Node, mode Mode) *Endpoint {
 	return &Endpoint{Node: node, Mode: func() Mode { return mode }, CRC: func() bool { return true }, Log: slog.New(slog.DiscardHandler)}
 }
 
-// stranger is a machine without credentials.
-func stranger() *trust.Node {
+// foreignNode is a machine without credentials.
+func foreignNode() *trust.Node {
 	return &trust.Node{Credentials: func() (*trust.Credentials, error) { return nil, trust.ErrNoCredentials }}
 }
 
@@ -97,15 +97,15 @@ func TestWhoGetsInWhileAClusterIsClosed(t *testing.T) {
 		peer           trust.Identity
 		refused        bool
 	}{
-		{Open, Open, stranger(), nobody, false},
-		{Both, Open, stranger(), nobody, false},
-		{Both, Both, stranger(), nobody, false},
+		{Open, Open, foreignNode(), nobody, false},
+		{Both, Open, foreignNode(), nobody, false},
+		{Both, Both, foreignNode(), nobody, false},
 		{Open, Both, member, known, false},
 		{Both, Both, member, known, false},
 		{Closed, Both, member, known, false},
 		{Closed, Closed, member, known, false},
 		{Closed, Open, member, nobody, true},
-		{Closed, Both, stranger(), nobody, true},
+		{Closed, Both, foreignNode(), nobody, true},
 	} {
 		address, peers := serve(t, endpoint(server, test.server), everybody, nil)
 		c, err := dial(t, endpoint(test.node, test.client), address, trust.Data, trust.Metadata)
@@ -131,7 +131,7 @@ func TestWhoGetsInWhileAClusterIsClosed(t *testing.T) {
 func TestWithoutCredentialsNobodyConnectsToAClosedCluster(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
-	if _, err := endpoint(stranger(), Closed).Client(context.Background(), near, trust.Control, trust.Metadata); !errors.Is(err, trust.ErrNoCredentials) {
+	if _, err := endpoint(foreignNode(), Closed).Client(context.Background(), near, trust.Control, trust.Metadata); !errors.Is(err, trust.ErrNoCredentials) {
 		t.Error(err)
 	}
 }
@@ -301,7 +301,7 @@ func TestWhatMayNotBeAnyMoreEnds(t *testing.T) {
 				open(name+" "+protocol, protocol, endpoint(ours.Join(name, trust.Client), Closed))
 			}
 		}
-		open("plain", trust.Data, endpoint(stranger(), Open))
+		open("plain", trust.Data, endpoint(foreignNode(), Open))
 		if n := server.Recheck(); n != 0 {
 			t.Errorf("%s: before, %d have ended", what, n)
 		}

@@ -242,13 +242,13 @@ func checkUnused(path string) error {
 }
 
 const (
-	endTime  = 30 * time.Second
-	pollEnds = 20 * time.Millisecond
+	endTimeout = 30 * time.Second
+	pollEnds   = 20 * time.Millisecond
 )
 
 // disconnect ends a device and waits until it is gone.
 func (h *Host) disconnect(ctx context.Context, s Status) error {
-	ctx, cancel := context.WithTimeout(ctx, endTime)
+	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
 	if err := h.Kernel.Disconnect(s.Index); err != nil {
 		return err

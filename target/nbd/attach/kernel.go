@@ -84,11 +84,11 @@ const (
 	defaultMinBlock = 512
 )
 
-// requestTime is how long the kernel waits for the answer to a request. Then it gives up the
+// requestTimeout is how long the kernel waits for the answer to a request. Then it gives up the
 // connection and sends the request on another one. After the end of a connection it waits for the
 // same time. It has to be longer than the cluster takes to continue without one of its servers, and
 // longer than any request may properly take: otherwise such a request would be sent again forever.
-const requestTime = nbd.RequestTime
+const requestTimeout = nbd.RequestTime
 
 // Netlink is the Kernel of the host.
 type Netlink struct {
@@ -158,7 +158,7 @@ func (d *Device) backend() nl.NetlinkRequestData {
 // 6.11 the kernel first sets a changed size, then takes the connections. To set the size it waits
 // until all requests are answered, and these may be waiting for a connection.
 func (d *Device) attributes(fds []int) []nl.NetlinkRequestData {
-	timeout := requestTime
+	timeout := requestTimeout
 	if d.Patient {
 		timeout = 0
 	}
