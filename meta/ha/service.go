@@ -21,7 +21,7 @@
 //
 // # Where to look
 //
-//	attend.go    the streams of nodes
+//	heartbeat.go the streams of nodes
 //	orders.go    what each node is to do
 //	clients.go   who is connected to resources, and is reset after a move
 //	networks.go  the networks of nodes, and whom each asks there
