@@ -196,7 +196,8 @@ func snapshotUnopened(t *testing.T, s *Server, name string) error {
 		return err
 	}
 	take := &fsmpb.TakeSnapshot{File: f.ID, Idle: true, Snapshot: &fsmpb.Snapshot{Id: slices.Repeat([]byte{1}, 16), Layer: f.Node.Layers[0]}}
-	return errorOf(s.leader.Load().Propose(within(t), &fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{take}}}}))
+	return errorOf(s.leader.Load().Propose(within(t),
+		&fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{take}}}}))
 }
 
 func TestAClientDestroysNeitherSnapshotsNorQuotas(t *testing.T) {
@@ -234,7 +235,8 @@ func TestAClientDestroysNeitherSnapshotsNorQuotas(t *testing.T) {
 	}
 	// The state machine checks again, for a snapshot or quota that arrives after the leader's check.
 	late := &fsmpb.RemoveName{Folder: fsm.Root, Name: "q", Directory: true, Restricted: true}
-	if _, err := c.running[0].leader.Load().Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: late}}); !errors.Is(err, fsm.ErrRestricted) {
+	if _, err := c.running[0].leader.Load().Propose(ctx,
+		&fsmpb.Command{Command: &fsmpb.Command_RemoveName{RemoveName: late}}); !errors.Is(err, fsm.ErrRestricted) {
 		t.Errorf("the state machine: %v", err)
 	}
 	wantCode(t, "an ordinary file", remove(files, "file"), codes.OK)

@@ -89,7 +89,8 @@ func (m *membership) admit(ctx context.Context, who join.Applicant) (*join.Issue
 		return nil, fmt.Errorf("%w: %w", err, fsm.ErrInvalid)
 	}
 	c.Node.Roles, c.Node.Generation = roles.String(), j.Generation
-	id := trust.Identity{Cluster: m.t.identity.ClusterID, Node: uuid.UUID(c.Node.Id), Roles: roles, Generation: j.Generation, Machine: c.Node.Machine, ClusterName: m.t.identity.Cluster}
+	id := trust.Identity{Cluster: m.t.identity.ClusterID, Node: uuid.UUID(c.Node.Id), Roles: roles,
+		Generation: j.Generation, Machine: c.Node.Machine, ClusterName: m.t.identity.Cluster}
 	certificate, err := authority.Sign(who.Request, id, time.Now())
 	if err != nil {
 		return nil, err

@@ -31,7 +31,8 @@ func (m *membership) listNodes(_ context.Context, _ *metapb.ListNodesRequest) (*
 		p := v.Protection()
 		out.Mode, out.Authority = p.Mode, p.GetAuthority().GetCertificate()
 		for _, n := range v.CertifiedNodes() {
-			out.Nodes = append(out.Nodes, &metapb.CertifiedNode{Id: n.Id, Machine: n.Machine, Roles: n.Roles, JoinedUnix: n.Joined, IssuedUnix: n.Issued, RevokedUnix: n.Revoked})
+			out.Nodes = append(out.Nodes, &metapb.CertifiedNode{Id: n.Id, Machine: n.Machine, Roles: n.Roles,
+				JoinedUnix: n.Joined, IssuedUnix: n.Issued, RevokedUnix: n.Revoked})
 		}
 		return nil
 	})
@@ -120,7 +121,8 @@ func (m *membership) checkAuthenticated(ctx context.Context) error {
 		return err
 	}
 	if who := m.t.unauthenticated.list(); len(who) > 0 {
-		return status.Errorf(codes.FailedPrecondition, "machines that have not joined would be cut off: %s (auth-node lets them join; -f cuts them off)", strings.Join(who, ", "))
+		return status.Errorf(codes.FailedPrecondition,
+			"machines that have not joined would be cut off: %s (auth-node lets them join; -f cuts them off)", strings.Join(who, ", "))
 	}
 	return nil
 }
@@ -139,9 +141,13 @@ func (m *membership) dataExposed(ctx context.Context) error {
 		case len(servers)+len(hosts) == 0:
 			return nil
 		case late && len(servers) > 0:
-			return status.Errorf(codes.FailedPrecondition, "chunk servers would be cut off that cannot prove who they are: %s (upgrade them, and let their machines join with auth-node; -f cuts them off)", numbers(servers))
+			return status.Errorf(codes.FailedPrecondition,
+				"chunk servers would be cut off that cannot prove who they are: %s (upgrade them, and let their machines join with auth-node; -f cuts them off)",
+				numbers(servers))
 		case late:
-			return status.Errorf(codes.FailedPrecondition, "machines that read or write data would be cut off: %s (upgrade what runs there, and let them join with auth-node; -f cuts them off)", strings.Join(hosts, ", "))
+			return status.Errorf(codes.FailedPrecondition,
+				"machines that read or write data would be cut off: %s (upgrade what runs there, and let them join with auth-node; -f cuts them off)",
+				strings.Join(hosts, ", "))
 		}
 		if err := retry.Sleep(ctx, followPoll); err != nil {
 			return err

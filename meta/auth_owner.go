@@ -48,9 +48,11 @@ func (m *membership) own(ctx context.Context, server uint32) error {
 	case known == nil, known.Dropped, string(known.Node) == string(peer.Node[:]):
 		return nil // its session reports other problems
 	case owner != nil && !peer.Roles.Any(trust.Admin):
-		return status.Errorf(codes.PermissionDenied, "chunk server %d belongs to machine %q (%x), not to %v: if its disk was moved, revoke the old machine, or let the new one join with the role admin",
+		return status.Errorf(codes.PermissionDenied,
+			"chunk server %d belongs to machine %q (%x), not to %v: if its disk was moved, revoke the old machine, or let the new one join with the role admin",
 			server, owner.Machine, owner.Id, peer)
 	}
-	_, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_BindServer{BindServer: &fsmpb.BindServer{Id: server, Node: peer.Node[:], Before: known.Node}}})
+	_, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_BindServer{BindServer: &fsmpb.BindServer{Id: server,
+		Node: peer.Node[:], Before: known.Node}}})
 	return leader.Status(err)
 }

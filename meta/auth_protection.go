@@ -30,10 +30,11 @@ import (
 )
 
 const (
-	// returnTimeout is how long machines may take to come back once their plain connections were ended.
+	// returnTimeout is how long machines may take to come back once their plain connections were
+	// ended.
 	returnTimeout = 3 * time.Second
-	// protectionInterval is how often a server checks who may talk to the cluster. Connections of a revoked
-	// node, and plain ones in a cluster that was closed, live that long at most.
+	// protectionInterval is how often a server checks who may talk to the cluster. Connections of a
+	// revoked node, and plain ones in a cluster that was closed, live that long at most.
 	protectionInterval = time.Second
 	// authorityName is the name under which the authority's private key is sealed. No account can have
 	// it. Part of the format.
@@ -287,7 +288,8 @@ func newAuthority(k *clusterKey, id *identity) (*fsmpb.Authority, error) {
 // learn that they were removed, and could sign themselves another certificate anyway.
 func judgementOf(v *fsm.View) *judgement {
 	p := v.Protection()
-	j := &judgement{Applied: v.Applied(), Revision: p.Revision, Mode: p.Mode, CRC: p.Crc, Certificate: p.GetAuthority().GetCertificate(), Sealed: p.GetAuthority().GetSealed()}
+	j := &judgement{Applied: v.Applied(), Revision: p.Revision, Mode: p.Mode, CRC: p.Crc,
+		Certificate: p.GetAuthority().GetCertificate(), Sealed: p.GetAuthority().GetSealed()}
 	j.Next, j.Former, j.Leaving, j.Generation = boxOf(p.Next), boxOf(p.Former), p.Leaving, p.Generation
 	for _, n := range v.CertifiedNodes() {
 		if n.Revoked != 0 {

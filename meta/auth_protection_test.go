@@ -32,7 +32,9 @@ import (
 
 func TestEveryRequestHasItsRights(t *testing.T) {
 	served := map[string]bool{}
-	for _, service := range []grpc.ServiceDesc{metapb.Meta_ServiceDesc, metapb.ChunkServers_ServiceDesc, metapb.Files_ServiceDesc, metapb.Events_ServiceDesc, metapb.Disks_ServiceDesc, metapb.History_ServiceDesc, metapb.Console_ServiceDesc, metapb.Licenses_ServiceDesc, metapb.Daemons_ServiceDesc, targetpb.Targets_ServiceDesc, hapb.HA_ServiceDesc} {
+	for _, service := range []grpc.ServiceDesc{metapb.Meta_ServiceDesc, metapb.ChunkServers_ServiceDesc,
+		metapb.Files_ServiceDesc, metapb.Events_ServiceDesc, metapb.Disks_ServiceDesc, metapb.History_ServiceDesc,
+		metapb.Console_ServiceDesc, metapb.Licenses_ServiceDesc, metapb.Daemons_ServiceDesc, targetpb.Targets_ServiceDesc, hapb.HA_ServiceDesc} {
 		for _, m := range service.Methods {
 			served["/"+service.ServiceName+"/"+m.MethodName] = true
 		}
@@ -259,12 +261,13 @@ func TestAClusterIsClosedWhileItRuns(t *testing.T) {
 	_, err := plain.SetProtection(ctx, &metapb.SetProtectionRequest{Mode: fsm.ModeClosed})
 	wantCode(t, "closed by a machine that has not joined", err, codes.FailedPrecondition)
 	var certificate atomic.Pointer[trust.Credentials]
-	guest := &machine{c: c, node: &transport.Endpoint{Mode: func() transport.Mode { return transport.Both }, Log: slog.New(slog.DiscardHandler), Node: &trust.Node{Credentials: func() (*trust.Credentials, error) {
-		if got := certificate.Load(); got != nil {
-			return got, nil
-		}
-		return nil, trust.ErrNoCredentials
-	}}}}
+	guest := &machine{c: c, node: &transport.Endpoint{Mode: func() transport.Mode { return transport.Both },
+		Log: slog.New(slog.DiscardHandler), Node: &trust.Node{Credentials: func() (*trust.Credentials, error) {
+			if got := certificate.Load(); got != nil {
+				return got, nil
+			}
+			return nil, trust.ErrNoCredentials
+		}}}}
 	volumes := guest.client()
 	user, leave := context.WithCancel(ctx)
 	defer leave()

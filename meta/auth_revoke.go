@@ -26,7 +26,8 @@ func (m *membership) revokeNode(ctx context.Context, in *metapb.RevokeNodeReques
 		return nil, status.Error(codes.FailedPrecondition, "a machine cannot revoke itself: do it on another one")
 	}
 	if who := m.runsOn(in.Id); len(who) > 0 && !in.Force {
-		return nil, status.Errorf(codes.FailedPrecondition, "a metadata server runs there, and would go on: remove it first (rm-mds %s), or revoke the machine all the same (-f)", strings.Join(who, " "))
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"a metadata server runs there, and would go on: remove it first (rm-mds %s), or revoke the machine all the same (-f)", strings.Join(who, " "))
 	}
 	servers, err := m.storedOn(ctx, in.Id)
 	if err != nil && !in.Force {
@@ -34,7 +35,9 @@ func (m *membership) revokeNode(ctx context.Context, in *metapb.RevokeNodeReques
 	}
 	for _, s := range servers {
 		if s.Lost > 0 && !in.Force {
-			return nil, status.Errorf(codes.FailedPrecondition, "%d chunks have their only good copies on chunk server %[2]d there: move them away first (rm-cs --wait %[2]d), or revoke the machine all the same (-f)", s.Lost, s.Id)
+			return nil, status.Errorf(codes.FailedPrecondition,
+				"%d chunks have their only good copies on chunk server %[2]d there: "+
+					"move them away first (rm-cs --wait %[2]d), or revoke the machine all the same (-f)", s.Lost, s.Id)
 		}
 	}
 	c, reply := &fsmpb.RevokeNode{Id: in.Id, Now: time.Now().Unix()}, &metapb.RevokeNodeReply{Servers: servers}

@@ -146,7 +146,8 @@ func permitted(ctx context.Context, method string) error {
 	case !served:
 		return status.Errorf(codes.PermissionDenied, "nobody may ask for %s", method)
 	case !peer.Roles.Any(need):
-		return status.Errorf(codes.PermissionDenied, "%v may not do that: it has the roles %v, and needs one of %v (list-nodes shows who has it)", peer, peer.Roles, need)
+		return status.Errorf(codes.PermissionDenied,
+			"%v may not do that: it has the roles %v, and needs one of %v (list-nodes shows who has it)", peer, peer.Roles, need)
 	}
 	return nil
 }

@@ -123,8 +123,9 @@ func (m *membership) authorityConditions(_ *fsm.View, add func(health.Condition)
 		return
 	}
 	if c, err := x509.ParseCertificate(j.Certificate); err == nil && time.Until(c.NotAfter) < expiryNotice {
-		add(health.Condition{Code: "authority-expires", Severity: health.Warning, What: "the certificate authority expires on " + c.NotAfter.UTC().Format(time.DateOnly) +
-			", and all machines' certificates with it", Advice: "run rotate-ca"})
+		add(health.Condition{Code: "authority-expires", Severity: health.Warning,
+			What: "the certificate authority expires on " + c.NotAfter.UTC().Format(time.DateOnly) +
+				", and all machines' certificates with it", Advice: "run rotate-ca"})
 	}
 }
 

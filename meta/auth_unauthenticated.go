@@ -13,8 +13,8 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// unauthenticated are the machines that have streams open without proving their identity: chunk servers,
-// and clients that use volumes. Closing the cluster would cut them off.
+// unauthenticated are the machines that have streams open without proving their identity: chunk
+// servers, and clients that use volumes. Closing the cluster would cut them off.
 type unauthenticated struct {
 	mu      sync.Mutex
 	streams map[string]int // by address

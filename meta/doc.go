@@ -34,8 +34,8 @@
 // # Who answers
 //
 //  1. Raft elects a leader.
-//  2. The elected server waits until it is known to have every committed entry (raft_votefloor.go), and
-//     its state machine has applied them.
+//  2. The elected server waits until it is known to have every committed entry (raft_votefloor.go),
+//     and its state machine has applied them.
 //  3. It creates a leader.Leader for this term, which answers clients and chunk servers.
 //  4. All other servers answer with the leader's address.
 //  5. When the server stops leading, its leader.Leader ends. Later terms refuse the proposals that

@@ -39,8 +39,8 @@ const (
 )
 
 // membership is the leader's knowledge of the metadata servers, in one term. Who is a member is in
-// the state machine; Raft's configuration is made to follow that (members_reconcile.go), by one goroutine.
-// What is heard from members is memory of this leader alone.
+// the state machine; Raft's configuration is made to follow that (members_reconcile.go), by one
+// goroutine. What is heard from members is memory of this leader alone.
 type membership struct {
 	t      *term
 	alive  context.Context // until the term ends
@@ -215,7 +215,8 @@ func (m *membership) join(ctx context.Context, in *metapb.JoinMdsRequest) (*meta
 	if m.t.Verifying() { // only this server knows of that, and another may lead once it has joined
 		return nil, leader.Status(fmt.Errorf("another metadata server can join when volumes can be opened again, after the recovery: %w", leader.ErrNotYet))
 	}
-	c := &fsmpb.JoinMember{Address: in.Address, ClientAddress: in.ClientAddress, Version: in.Version, Level: in.Level, Nonce: in.Nonce, Replaces: m.neverRun(in.Address)}
+	c := &fsmpb.JoinMember{Address: in.Address, ClientAddress: in.ClientAddress, Version: in.Version,
+		Level: in.Level, Nonce: in.Nonce, Replaces: m.neverRun(in.Address)}
 	r, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_JoinMember{JoinMember: c}})
 	if err != nil {
 		return nil, leader.Status(err)
@@ -352,7 +353,8 @@ func (m *membership) removable(ctx context.Context, in *metapb.RemoveMdsRequest)
 		return status.Error(codes.Unavailable, "this leader has not heard from all metadata servers yet")
 	}
 	return status.Errorf(codes.FailedPrecondition,
-		"without metadata server %d, %d of the %d others that vote would be up, and %d are needed: start them or remove those that are lost first (force does it all the same)",
+		"without metadata server %d, %d of the %d others that vote would be up, and %d are needed: "+
+			"start them or remove those that are lost first (force does it all the same)",
 		in.Id, left.up, left.voters, left.voters/2+1)
 }
 

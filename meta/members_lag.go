@@ -14,8 +14,8 @@ const (
 	// lagTime is how long a metadata server may lack a committed entry, or hear nothing from the
 	// leader.
 	lagTime = 3 * time.Second
-	// catchUpTimeout is how long it may lag after its start: Raft tries it again only after a pause that
-	// has grown while it was away.
+	// catchUpTimeout is how long it may lag after its start: Raft tries it again only after a pause
+	// that has grown while it was away.
 	catchUpTimeout = 30 * time.Second
 	// maxMarks bounds what is remembered of a server that lags.
 	maxMarks = 64
@@ -59,8 +59,10 @@ func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
 		if time.Since(h.at) > upFor || length < lagTime || h.load.GetUptimeSeconds() < uint64(catchUpTimeout.Seconds()) {
 			continue
 		}
-		c := health.Condition{Code: "metadata-server-lagging", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Since: h.at.Add(-length),
-			What: fmt.Sprintf("lags behind the log by %d entries: fewer others may fail before everything stops", h.behind), Advice: "look at its disk (%CTIME), its load and its network"}
+		c := health.Condition{Code: "metadata-server-lagging", Severity: health.Degraded, Kind: health.MetadataServer,
+			Object: strconv.FormatUint(id, 10), Since: h.at.Add(-length),
+			What:   fmt.Sprintf("lags behind the log by %d entries: fewer others may fail before everything stops", h.behind),
+			Advice: "look at its disk (%CTIME), its load and its network"}
 		if h.lag.silence >= lagTime {
 			c.What = fmt.Sprintf("runs, and gets no commits: the leader's do not arrive at %s", h.from)
 			c.Advice = "look at the network from the leader to that address and port: firewalls, routes"

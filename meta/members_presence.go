@@ -97,7 +97,8 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, presentTimeout)
 	defer cancel()
 	in := &metapb.PresentMdsRequest{
-		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address, ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
+		Id: s.identity.Node, ClusterId: s.identity.ClusterID[:], Address: s.config.Address,
+		ClientAddress: s.ClientAddr(), Version: s.config.Version, Level: s.level(),
 		Applied: s.node.raft.AppliedIndex(), Load: s.load.Measure(), Protection: s.protection.proves(), Node: s.machine(),
 		UnheardMs: uint32(min(s.silence(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}

@@ -110,7 +110,8 @@ func agree(ctx context.Context, id *identity, address string, others []string, r
 		return err
 	}
 	defer c.Close()
-	reply, err := c.PresentMds(ctx, &metapb.PresentMdsRequest{Id: id.Node, ClusterId: id.ClusterID[:], Address: address, ClientAddress: clients, Version: Version, Level: fsm.Level})
+	reply, err := c.PresentMds(ctx, &metapb.PresentMdsRequest{Id: id.Node, ClusterId: id.ClusterID[:],
+		Address: address, ClientAddress: clients, Version: Version, Level: fsm.Level})
 	switch {
 	case err != nil:
 		return err

@@ -32,7 +32,8 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 func fixed(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "mds")
-	id := &identity{Format: identityFormat, Cluster: "pcs1", ClusterID: uuid.MustParse("6ba7b810-9dad-11d1-80b4-00c04fd430c8"), Node: 1, Address: "10.30.100.101:2510"}
+	id := &identity{Format: identityFormat, Cluster: "pcs1",
+		ClusterID: uuid.MustParse("6ba7b810-9dad-11d1-80b4-00c04fd430c8"), Node: 1, Address: "10.30.100.101:2510"}
 	if err := errors.Join(emptyDir(dir), bootstrap(dir, id), writeIdentity(dir, id)); err != nil {
 		t.Fatal(err)
 	}
@@ -45,30 +46,38 @@ func fixed(t *testing.T) string {
 	for i, c := range []*fsmpb.Command{
 		{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "pcs1", ClusterId: id.ClusterID[:]}}},
 		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: id.Address, ClientAddress: "10.30.100.101:2511", Version: "0.1"}}},
-		{Command: &fsmpb.Command_JoinMember{JoinMember: &fsmpb.JoinMember{Address: "10.30.100.102:2510", ClientAddress: "10.30.100.102:2511", Version: "0.1", Nonce: []byte("n")}}},
+		{Command: &fsmpb.Command_JoinMember{JoinMember: &fsmpb.JoinMember{Address: "10.30.100.102:2510",
+			ClientAddress: "10.30.100.102:2511", Version: "0.1", Nonce: []byte("n")}}},
 		{Command: &fsmpb.Command_CreateServer{CreateServer: &fsmpb.CreateServer{Address: "10.30.100.103:1000", Host: "h1", Created: 1700000000}}},
 		{Command: &fsmpb.Command_CreateServer{CreateServer: &fsmpb.CreateServer{Address: "10.30.100.104:1000", Host: "h2", Created: 1700000000}}},
 		{Command: &fsmpb.Command_SetConfig{SetConfig: &fsmpb.SetConfig{Set: map[string]string{"mds.alloc.fill_margin": "7"}}}},
 		{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/vm", Directory: true, Attributes: &fsmpb.Attributes{Norm: 2, Min: 1}}}},
 		{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/vm/disk", Size: 10 << 30, Created: 1700000001}}},
 		{Command: &fsmpb.Command_Grant{Grant: &fsmpb.Grant{File: 17, Holder: &fsmpb.Holder{Id: alice, Incarnation: 5, Host: "h9"}}}},
-		{Command: &fsmpb.Command_Allocate{Allocate: &fsmpb.Allocate{File: 17, Epoch: 1, Client: alice, Chunks: []*fsmpb.NewChunk{{Index: 0, Servers: []uint32{1025, 1026}}, {Index: 9, Servers: []uint32{1026}}}}}},
-		{Command: &fsmpb.Command_Alter{Alter: &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: 17, Changes: []*fsmpb.Change{{Index: 0, Version: 1, Drop: []uint32{1025}, Corrupt: true}}}}}}},
+		{Command: &fsmpb.Command_Allocate{Allocate: &fsmpb.Allocate{File: 17, Epoch: 1, Client: alice,
+			Chunks: []*fsmpb.NewChunk{{Index: 0, Servers: []uint32{1025, 1026}}, {Index: 9, Servers: []uint32{1026}}}}}},
+		{Command: &fsmpb.Command_Alter{Alter: &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: 17,
+			Changes: []*fsmpb.Change{{Index: 0, Version: 1, Drop: []uint32{1025}, Corrupt: true}}}}}}},
 		{Command: &fsmpb.Command_SetAccount{SetAccount: &fsmpb.SetAccount{User: "host1", Sealed: []byte("not to be seen"), Changed: 1700000001, Create: true}}},
 		{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: &fsmpb.Target{Name: "test1", Account: "host1",
 			Portals: []*fsmpb.Portal{{Address: "10.30.100.110"}}}}}},
 		{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: "iqn.2014-04.com.pstorage:test1", Revision: 2, Number: 1, Size: 1 << 30, Created: 1700000001}}},
 		{Command: &fsmpb.Command_Grant{Grant: &fsmpb.Grant{File: 20, Holder: &fsmpb.Holder{Id: alice, Incarnation: 5, Host: "h9"}}}},
 		{Command: &fsmpb.Command_SaveReservations{SaveReservations: &fsmpb.SaveReservations{File: 20, State: []byte("reserved"), Client: alice, Epoch: 1}}},
-		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: id.Address, ClientAddress: "10.30.100.101:2511", Version: "0.2", Level: fsm.FirstLevel}}},
-		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "2", Address: "10.30.100.102:2510", ClientAddress: "10.30.100.102:2511", Version: "0.2", Level: fsm.FirstLevel}}},
+		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: id.Address,
+			ClientAddress: "10.30.100.101:2511", Version: "0.2", Level: fsm.FirstLevel}}},
+		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "2", Address: "10.30.100.102:2510",
+			ClientAddress: "10.30.100.102:2511", Version: "0.2", Level: fsm.FirstLevel}}},
 		{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: fsm.FirstLevel}}},
 		{Command: &fsmpb.Command_Reconciled{Reconciled: &fsmpb.Reconciled{File: 17, Epoch: 1, Client: alice}}},
-		takeSnapshot(alice, 1, &fsmpb.Snapshot{Id: slices.Repeat([]byte{1}, fsm.SnapshotIDSize), Layer: 1, Name: "before", Description: "before the upgrade", Created: 1700000002}),
+		takeSnapshot(alice, 1, &fsmpb.Snapshot{Id: slices.Repeat([]byte{1}, fsm.SnapshotIDSize),
+			Layer: 1, Name: "before", Description: "before the upgrade", Created: 1700000002}),
 		takeSnapshot(alice, 1, &fsmpb.Snapshot{Id: slices.Repeat([]byte{2}, fsm.SnapshotIDSize), Layer: 2, Protected: true, Created: 1700000003}),
 		{Command: &fsmpb.Command_DeleteSnapshot{DeleteSnapshot: &fsmpb.DeleteSnapshot{Id: slices.Repeat([]byte{1}, fsm.SnapshotIDSize)}}},
-		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: id.Address, ClientAddress: "10.30.100.101:2511", Version: "0.3", Level: fsm.FirstLevel + 1}}},
-		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "2", Address: "10.30.100.102:2510", ClientAddress: "10.30.100.102:2511", Version: "0.3", Level: fsm.FirstLevel + 1}}},
+		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: id.Address,
+			ClientAddress: "10.30.100.101:2511", Version: "0.3", Level: fsm.FirstLevel + 1}}},
+		{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "2", Address: "10.30.100.102:2510",
+			ClientAddress: "10.30.100.102:2511", Version: "0.3", Level: fsm.FirstLevel + 1}}},
 		{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: fsm.FirstLevel + 1}}},
 		{Command: &fsmpb.Command_SetExport{SetExport: &fsmpb.SetExport{Export: &fsmpb.Export{Name: "disk", Path: "/vm/disk", ReadOnly: true, Hosts: []string{"h1"},
 			Clients: []string{"cert:guest1"}, Created: 1700000004}}}},

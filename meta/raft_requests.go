@@ -71,7 +71,8 @@ func (g *raftTransport) refuse(rpc raft.RPC) bool {
 	case *raft.InstallSnapshotRequest:
 		if known := g.floor.committed(); m.LastLogIndex < known {
 			_, _ = io.Copy(io.Discard, rpc.Reader)
-			rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: m.RPCHeader}, fmt.Errorf("a snapshot up to entry %d, and %d were committed: %w", m.LastLogIndex, known, raftstore.ErrCommitted))
+			rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: m.RPCHeader},
+				fmt.Errorf("a snapshot up to entry %d, and %d were committed: %w", m.LastLogIndex, known, raftstore.ErrCommitted))
 			return true
 		}
 	case *raft.AppendEntriesRequest:
@@ -130,7 +131,8 @@ func (g *raftTransport) withhold() { g.withheld.Store(true) }
 // seconds, since no cluster has more than one election in a second. raiseTerm hands Raft a request
 // for a vote in that term, which Raft cannot grant.
 func (g *raftTransport) raiseTerm(id raft.ServerID, term uint64) {
-	ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: g.EncodePeer(id, g.LocalAddr())}, Term: term}
+	ask := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax,
+		ID: []byte(id), Addr: g.EncodePeer(id, g.LocalAddr())}, Term: term}
 	select {
 	case g.consumed <- raft.RPC{Command: ask, RespChan: make(chan raft.RPCResponse, 1)}:
 	case <-g.ended:

@@ -127,7 +127,8 @@ func (t *rerouted) RequestPreVote(id raft.ServerID, at raft.ServerAddress, in *r
 }
 
 // InstallSnapshot is the transport's.
-func (t *rerouted) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *rerouted) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in *raft.InstallSnapshotRequest,
+	out *raft.InstallSnapshotResponse, data io.Reader) error {
 	return t.Transport.InstallSnapshot(id, t.at(id, at), in, out, data)
 }
 

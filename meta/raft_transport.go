@@ -139,7 +139,8 @@ func (g *raftTransport) AppendEntriesPipeline(id raft.ServerID, at raft.ServerAd
 }
 
 // InstallSnapshot is the transport's.
-func (g *raftTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader) error {
+func (g *raftTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, in *raft.InstallSnapshotRequest,
+	out *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := g.awaitClaim(id); err != nil {
 		return err
 	}

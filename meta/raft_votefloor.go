@@ -61,7 +61,8 @@ func (m mark) reaches(other mark) bool {
 var errUnproven = errors.New("this metadata server may lack changes that were committed")
 
 func newVoteFloor(log *slog.Logger, seen *position.Record) *voteFloor {
-	return &voteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), received: map[string]*receivedClaim{}, spoke: map[string]time.Time{}, waits: "it has just been started"}
+	return &voteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), received: map[string]*receivedClaim{},
+		spoke: map[string]time.Time{}, waits: "it has just been started"}
 }
 
 // begin gives the floor the log that it compares claims with.
@@ -100,8 +101,8 @@ func (f *voteFloor) signal() {
 	}
 }
 
-// receive records another server's claim of what it has seen committed. It tells whether this server's
-// log misses it.
+// receive records another server's claim of what it has seen committed. It tells whether this
+// server's log misses it.
 func (f *voteFloor) receive(c position.Claim) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -220,7 +221,8 @@ func (f *voteFloor) describe(missing []position.Claim) string {
 		others = fmt.Sprintf(" and %d others", n)
 	}
 	end, _ := f.history.end()
-	return fmt.Sprintf("changes up to %v were seen by %s%s, and here they end with %v, as if a folder was restored from an older copy: start the metadata server that is missing; "+
+	return fmt.Sprintf("changes up to %v were seen by %s%s, and here they end with %v, as if "+
+		"a folder was restored from an older copy: start the metadata server that is missing; "+
 		"if it is lost for good, go on with mds-recover", newest.Position, newest.Who, others, end)
 }
 

@@ -132,7 +132,8 @@ func TestAShutServerAsksForNoMorePreVotes(t *testing.T) {
 		g := newRaftTransport(other, nil)
 		time.AfterFunc(3*preVotePause-1, g.shut)
 		var out raft.RequestPreVoteResponse
-		if err := g.RequestPreVote("2", "other", &raft.RequestPreVoteRequest{Term: 5}, &out); !errors.Is(err, errShut) || time.Since(other.began) != 3*preVotePause-1 {
+		if err := g.RequestPreVote("2", "other", &raft.RequestPreVoteRequest{Term: 5}, &out); !errors.Is(err, errShut) ||
+			time.Since(other.began) != 3*preVotePause-1 {
 			t.Errorf("after %v: %v", time.Since(other.began), err)
 		}
 	})

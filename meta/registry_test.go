@@ -74,7 +74,8 @@ func TestTheRegistryOutlivesItsLeader(t *testing.T) {
 		old := c.leader()
 		c.stop(old)
 		name := fmt.Sprint("next", round)
-		if _, err := cl.CreateTarget(within(t), &targetpb.CreateTargetRequest{Name: name, Portals: []*targetpb.Portal{{Address: fmt.Sprint("10.0.1.", round+1)}}, Host: "node"}); err != nil {
+		if _, err := cl.CreateTarget(within(t), &targetpb.CreateTargetRequest{Name: name,
+			Portals: []*targetpb.Portal{{Address: fmt.Sprint("10.0.1.", round+1)}}, Host: "node"}); err != nil {
 			t.Fatal(err)
 		}
 		if told = <-waits; len(told.GetTargets()) != round+2 || len(told.Credentials) != 1 || string(told.Credentials[0].Secret) != hushed {
@@ -102,7 +103,8 @@ func TestTheRegistryIsInSnapshots(t *testing.T) {
 	c := found(t, 1)
 	cl := c.client()
 	x := withTarget(t, cl, "t", "10.0.0.1")
-	o, err := cl.Open(within(t), &metapb.OpenRequest{Client: &metapb.Client{Id: bytes.Repeat([]byte{7}, fsm.ClientIDSize)}, Path: x.Luns[0].Path, Initiators: true})
+	o, err := cl.Open(within(t), &metapb.OpenRequest{Client: &metapb.Client{Id: bytes.Repeat([]byte{7}, fsm.ClientIDSize)},
+		Path: x.Luns[0].Path, Initiators: true})
 	if err != nil {
 		t.Fatal(err)
 	}

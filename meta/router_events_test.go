@@ -42,6 +42,7 @@ func TestWhatAdministratorsChangeIsOnRecord(t *testing.T) {
 	await(t, "the next leader has the events", func() bool {
 		r, err := c.client().ListEvents(within(t), &metapb.ListEventsRequest{})
 		text := r.String()
-		return err == nil && strings.Contains(text, "metadata server 3: was made") && strings.Contains(text, "volume v: was removed; asked from 127.0.0.1") && !strings.Contains(text, "missing")
+		return err == nil && strings.Contains(text, "metadata server 3: was made") &&
+			strings.Contains(text, "volume v: was removed; asked from 127.0.0.1") && !strings.Contains(text, "missing")
 	})
 }

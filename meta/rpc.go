@@ -128,7 +128,8 @@ func (s *Server) leaderAddress() (address string) {
 
 // members tells who the metadata servers are and which of them leads, as far as this one knows.
 func (s *Server) members() (*metapb.MembersReply, error) {
-	out := &metapb.MembersReply{Term: s.node.raft.CurrentTerm(), Leader: s.leaderAddress(), ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation,
+	out := &metapb.MembersReply{Term: s.node.raft.CurrentTerm(), Leader: s.leaderAddress(),
+		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation,
 		Id: s.identity.Node, Seen: append(s.floor.claims(), s.saysSeen())}
 	end, err := s.node.history.end()
 	if err != nil {

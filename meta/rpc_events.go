@@ -40,7 +40,8 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 
 // eventOf describes a request. The code is empty if the request is worth no event.
 func (s *Server) eventOf(req any) events.Event {
-	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent, serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent} {
+	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent,
+		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent} {
 		if e := describe(req); e.Code != "" {
 			return e
 		}

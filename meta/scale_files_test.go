@@ -112,7 +112,8 @@ func populateFiles(b *testing.B, dir string, files int) {
 			Posix: &fsmpb.Posix{Mode: 0o644, Accessed: now, Modified: now, Changed: now}}}}
 	})
 	p.many(files, func(i int) *fsmpb.Command {
-		return &fsmpb.Command{Command: &fsmpb.Command_WriteContent{WriteContent: &fsmpb.WriteContent{Id: small + 1 + uint64(i), Revision: 1, Content: make([]byte, 8)}}}
+		return &fsmpb.Command{Command: &fsmpb.Command_WriteContent{WriteContent: &fsmpb.WriteContent{Id: small + 1 + uint64(i),
+			Revision: 1, Content: make([]byte, 8)}}}
 	})
 	p.many(scaleVolumes, func(i int) *fsmpb.Command {
 		return &fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: fmt.Sprint("/v", i)}}}

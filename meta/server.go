@@ -147,7 +147,8 @@ func Start(ctx context.Context, c Config) (s *Server, err error) {
 	if c.Receivers == nil {
 		c.Receivers = func() ([]events.Receiver, error) { return nil, nil }
 	}
-	s = &Server{config: c, log: c.Logger, refusals: transport.Refusals{Log: c.Logger}, stopped: make(chan struct{}), absent: make(chan struct{}), proving: make(chan struct{}), judged: make(chan struct{}), began: time.Now(), failed: make(chan struct{}), stop: func() {}}
+	s = &Server{config: c, log: c.Logger, refusals: transport.Refusals{Log: c.Logger}, stopped: make(chan struct{}),
+		absent: make(chan struct{}), proving: make(chan struct{}), judged: make(chan struct{}), began: time.Now(), failed: make(chan struct{}), stop: func() {}}
 	defer func() {
 		if err != nil {
 			close(s.stopped)

@@ -27,8 +27,9 @@ func TestAnExportIsServedWhereItsAddressIs(t *testing.T) {
 		&metapb.Export{Name: "backup", Path: "/a", ReadOnly: true})
 	leader := &theLeader{down: make(chan *hapb.ToNode, 1000), report: make(chan *hapb.Report, 1)}
 	book := &oneTarget{served: make(chan []*targetpb.Served, 1), changed: make(chan struct{}), target: &targetpb.Target{}}
-	d, err := Start(t.Context(), Config{Catalog: exports.Volumes, NBD: []string{"127.0.0.1:0"}, NBDExports: exports, Registered: &Registered{Registry: book, Host: "id-1", LUNs: exports.Volumes.LUNs(),
-		HA: &HA{Client: leader, Lease: &longLease{began: time.Now()}, Hello: &hapb.Hello{}, Folder: t.TempDir()}}})
+	d, err := Start(t.Context(), Config{Catalog: exports.Volumes, NBD: []string{"127.0.0.1:0"},
+		NBDExports: exports, Registered: &Registered{Registry: book, Host: "id-1", LUNs: exports.Volumes.LUNs(),
+			HA: &HA{Client: leader, Lease: &longLease{began: time.Now()}, Hello: &hapb.Hello{}, Folder: t.TempDir()}}})
 	if err != nil {
 		t.Fatal(err)
 	}

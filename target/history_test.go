@@ -67,7 +67,8 @@ func TestOlderSnapshotsAreThoseOfAllStates(t *testing.T) {
 	h := newHistory()
 	v := newVolumes(h, h.open)
 	for name, want := range map[string][]string{
-		"a@three": {"two", "00000000-0000-0000-0000-000000000003", "one", "of a former"}, "a@two": {"00000000-0000-0000-0000-000000000003", "one", "of a former"}, "a@one": {"of a former"},
+		"a@three": {"two", "00000000-0000-0000-0000-000000000003", "one", "of a former"},
+		"a@two":   {"00000000-0000-0000-0000-000000000003", "one", "of a former"}, "a@one": {"of a former"},
 		"a@of a former": nil, "a": nil, "none": nil,
 	} {
 		older, err := v.Older(t.Context(), name)

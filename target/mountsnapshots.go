@@ -46,7 +46,8 @@ func (m mountSnapshots) In(ctx context.Context, folder files.ID, volume string) 
 	for _, s := range reply.Snapshots {
 		if path.Dir(s.Path) == in && len(s.Id) == 16 && !s.Deleting {
 			id := uuid.UUID(s.Id)
-			all = append(all, fuse.Snapshot{ID: id, Name: path.Base(s.Path) + "@" + cmp.Or(s.Name, id.String()), Size: int64(s.Size), Created: time.Unix(s.CreatedUnix, 0)})
+			all = append(all, fuse.Snapshot{ID: id, Name: path.Base(s.Path) + "@" + cmp.Or(s.Name, id.String()),
+				Size: int64(s.Size), Created: time.Unix(s.CreatedUnix, 0)})
 		}
 	}
 	slices.SortFunc(all, func(a, b fuse.Snapshot) int { return strings.Compare(a.Name, b.Name) })

@@ -65,7 +65,8 @@ func (x *NBDExports) opens(t *testing.T, ctx context.Context, name string) (volu
 	if openErr == nil {
 		_ = d.Close()
 	}
-	if (err == nil) != (openErr == nil) || err != nil && (!errors.Is(err, block.ErrNotFound) || !errors.Is(openErr, block.ErrNotFound)) || info != opened || err == nil && info.Name != name {
+	if (err == nil) != (openErr == nil) || err != nil && (!errors.Is(err, block.ErrNotFound) ||
+		!errors.Is(openErr, block.ErrNotFound)) || info != opened || err == nil && info.Name != name {
 		t.Errorf("%s: %+v, %v; opened: %+v, %v", name, info, err, opened, openErr)
 	}
 	return err == nil, info.ReadOnly
@@ -91,14 +92,16 @@ func TestWithoutExportsOnRecordEverythingIsServed(t *testing.T) {
 }
 
 func TestExportsAreServedAsTheyAreOnRecord(t *testing.T) {
-	_, x := newChosen(&metapb.Export{Name: "a", Path: "/a", ReadOnly: true}, &metapb.Export{Name: "other", Path: "/d/e"}, &metapb.Export{Name: "frozen", Path: "/b", Snapshot: "s"},
+	_, x := newChosen(&metapb.Export{Name: "a", Path: "/a", ReadOnly: true}, &metapb.Export{Name: "other", Path: "/d/e"},
+		&metapb.Export{Name: "frozen", Path: "/b", Snapshot: "s"},
 		&metapb.Export{Name: "lost", Path: "/gone"})
 	local := from("", "")
 	if got := x.names(t, local); got != "a b frozen other z@s" {
 		t.Error(got)
 	}
 	type served struct{ matchesClient, readOnly bool }
-	for name, want := range map[string]served{"a": {true, true}, "a@s": {true, true}, "other": {true, false}, "other@s": {true, true}, "frozen": {true, true}, "b": {true, false},
+	for name, want := range map[string]served{"a": {true, true}, "a@s": {true, true}, "other": {true, false},
+		"other@s": {true, true}, "frozen": {true, true}, "b": {true, false},
 		"b@s": {true, true}, "d/e": {}, "d/e@s": {}, "d/e@" + testUUID: {}, "lost": {}, "frozen@s": {}, "other@none": {}, "./d/e": {}, "d//e@s": {}} {
 		if opened, ro := x.opens(t, local, name); (served{opened, ro}) != want {
 			t.Errorf("%s: served %v, read-only %v, want %v", name, opened, ro, want)
@@ -113,7 +116,8 @@ func TestExportsAreServedAsTheyAreOnRecord(t *testing.T) {
 }
 
 func TestExportsAreForWhomTheyAreMade(t *testing.T) {
-	contexts := map[string]context.Context{"socket": from("", ""), "10.0.0.5": from("10.0.0.5", ""), "10.0.1.5": from("10.0.1.5", ""), "fe80::1": from("fe80::1%eth0", ""),
+	contexts := map[string]context.Context{"socket": from("", ""), "10.0.0.5": from("10.0.0.5", ""),
+		"10.0.1.5": from("10.0.1.5", ""), "fe80::1": from("fe80::1%eth0", ""),
 		"guest": from("192.0.2.1", "guest"), "nobody": context.Background()}
 	for who, want := range map[string]string{
 		"": "10.0.0.5 10.0.1.5 fe80::1 guest nobody socket", "unix": "socket", "10.0.0.5": "10.0.0.5", "::ffff:10.0.0.5": "10.0.0.5", "10.0.0.0/24": "10.0.0.5",

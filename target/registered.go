@@ -62,7 +62,8 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	}
 	f := &registeredServer{}
 	config := registry.Config{
-		Registry: r.Registry, Host: r.Host, HostName: r.HostName, HostID: r.HostID, Place: r.Place, Client: r.Client, Incarnation: r.Incarnation, Release: r.LUNs.Release, Logger: log,
+		Registry: r.Registry, Host: r.Host, HostName: r.HostName, HostID: r.HostID, Place: r.Place,
+		Client: r.Client, Incarnation: r.Incarnation, Release: r.LUNs.Release, Logger: log,
 		Listen: func(ctx context.Context, address string) (net.Listener, error) {
 			if err := r.allow(address); err != nil {
 				return nil, err
@@ -80,7 +81,8 @@ func serveRegistered(cfg *Config, exports *nbd.Server, log *slog.Logger) *regist
 	}
 	agent := registry.New(config)
 	server := iscsi.New(iscsi.Config{
-		Catalog: r.LUNs, Targets: agent, Watch: func(name string) { agent.Watch(name); f.movable.look() }, Reservations: r.Reservations, Logger: log, Registry: cfg.iscsiMetrics("registered"),
+		Catalog: r.LUNs, Targets: agent, Watch: func(name string) { agent.Watch(name); f.movable.look() },
+		Reservations: r.Reservations, Logger: log, Registry: cfg.iscsiMetrics("registered"),
 	})
 	agent.Start(server)
 	f.agent, f.protocolServer = agent, protocolServer{protocol: "iscsi", server: server}

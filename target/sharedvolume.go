@@ -251,8 +251,8 @@ func (e *sharedVolume) leave() {
 	e.idle()
 }
 
-// idle has an unused volume closed after idleTimeout, or at once if there is no reason to keep it. The
-// caller holds Volumes.mu.
+// idle has an unused volume closed after idleTimeout, or at once if there is no reason to keep it.
+// The caller holds Volumes.mu.
 func (e *sharedVolume) idle() {
 	if e.users > 0 || e.closing || e.device == nil {
 		return

@@ -9,8 +9,8 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// spaceInterval is how often the space of all watched volumes is looked up. A cluster fills no faster
-// than its disks write.
+// spaceInterval is how often the space of all watched volumes is looked up. A cluster fills no
+// faster than its disks write.
 const spaceInterval = 10 * time.Second
 
 // spaceMonitor asks the metadata servers for the space of the watched volumes: one call for all of

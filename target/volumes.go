@@ -22,12 +22,12 @@ import (
 const (
 	// idleTimeout is how long a volume stays open without users.
 	idleTimeout = 3 * time.Second
-	// openTimeout is how long opening a volume may take: longer than it takes until the lease of a holder
-	// that died expires.
+	// openTimeout is how long opening a volume may take: longer than it takes until the lease of a
+	// holder that died expires.
 	openTimeout = 12 * time.Second
-	// rpcTimeout limits a call to the metadata servers. It is longer than an election takes at worst, as
-	// when the leader hangs while another server catches up: a client that connects then has to wait,
-	// and not be refused.
+	// rpcTimeout limits a call to the metadata servers. It is longer than an election takes at worst,
+	// as when the leader hangs while another server catches up: a client that connects then has to
+	// wait, and not be refused.
 	rpcTimeout = 10 * time.Second
 )
 

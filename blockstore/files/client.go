@@ -281,7 +281,8 @@ func (c *Client) isUnlinked(ctx context.Context, id ID) bool {
 
 // Change implements Namespace.
 func (c *Client) Change(ctx context.Context, id ID, ch Changes) (Info, error) {
-	in := &metapb.ChangeInodeRequest{Id: uint64(id), Mode: ch.Mode, Uid: ch.UID, Gid: ch.GID, Accessed: nanoseconds(ch.Accessed), Modified: nanoseconds(ch.Modified)}
+	in := &metapb.ChangeInodeRequest{Id: uint64(id), Mode: ch.Mode, Uid: ch.UID, Gid: ch.GID,
+		Accessed: nanoseconds(ch.Accessed), Modified: nanoseconds(ch.Modified)}
 	if n := c.inodeOf(id); n != nil && ch.Modified != nil {
 		n.modified.Store(0) // the time that is set now counts, not that of earlier writes
 	}

@@ -46,7 +46,8 @@ func start(t *testing.T) *cluster {
 	})
 	c := &cluster{Cluster: k}
 	h := c.mount(t)
-	if _, err := h.meta.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1, ChunkSize: 1 << 20}}); err != nil {
+	if _, err := h.meta.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/",
+		Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1, ChunkSize: 1 << 20}}); err != nil {
 		t.Fatal(err)
 	}
 	return c

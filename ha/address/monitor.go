@@ -130,8 +130,8 @@ func (m *monitor) asked(own netip.Prefix, s *subnet) (all []station) {
 	return all
 }
 
-// receive takes an answer. Among several peers nobody else counts: a guest on this host's own bridge
-// would answer although the cable leads nowhere.
+// receive takes an answer. Among several peers nobody else counts: a guest on this host's own
+// bridge would answer although the cable leads nowhere.
 func (m *monitor) receive(a answer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -243,7 +243,8 @@ func (l *fakeLeader) order(action hapb.Order_Action, within time.Duration, resou
 		for _, p := range strings.Split(parts, ",") {
 			r.Parts = append(r.Parts, &hapb.Part{Part: &hapb.Part_Script{Script: p}})
 		}
-		l.orders.Orders = append(l.orders.Orders, &hapb.Order{Resource: r, Generation: 1 + l.moves, Action: action, Clients: clientsOf(action), WithinMs: uint32(within / time.Millisecond)})
+		l.orders.Orders = append(l.orders.Orders, &hapb.Order{Resource: r, Generation: 1 + l.moves,
+			Action: action, Clients: clientsOf(action), WithinMs: uint32(within / time.Millisecond)})
 	}
 	if l.stream != nil && !l.mute {
 		l.send()
@@ -287,7 +288,8 @@ func newAgent(t *testing.T) *fakeLeader { return newAgentIn(t, Folder(t.TempDir(
 func newAgentIn(t *testing.T, records Records) *fakeLeader {
 	e := &events{}
 	l := &fakeLeader{t: t, events: e, lease: &fakeLease{began: time.Now(), events: e}, fail: map[string]bool{}, hang: map[string]bool{}}
-	a := New(Config{HA: l, Records: records, Lease: l.lease, Hello: &hapb.Hello{}, Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
+	a := New(Config{HA: l, Records: records, Lease: l.lease, Hello: &hapb.Hello{},
+		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{} }, Load: func() *hapb.Load { return &hapb.Load{} },
 		Parts: func(of Context, p *hapb.Part) (Part, error) {
 			l.set(func() { l.clients = of.Clients })
 			if p.GetScript() == "unknown" {

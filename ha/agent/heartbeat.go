@@ -70,7 +70,8 @@ type stream struct {
 	load   time.Duration
 }
 
-// heartbeatStream attends the leader until the stream breaks, or does not confirm messages any more.
+// heartbeatStream attends the leader until the stream breaks, or does not confirm messages any
+// more.
 func (a *Agent) heartbeatStream() (confirmed bool, err error) {
 	ctx, end := context.WithCancelCause(a.ctx)
 	defer end(nil)

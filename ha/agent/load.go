@@ -9,8 +9,8 @@ import (
 	"pstorage/meta/hapb"
 )
 
-// loadWindow is over how long the rates of requests and bytes are averaged, about: a short burst does
-// not make a host a busy one.
+// loadWindow is over how long the rates of requests and bytes are averaged, about: a short burst
+// does not make a host a busy one.
 const loadWindow = 30 * time.Second
 
 // NewLoad returns a function that tells how busy the host was since its last call. served returns

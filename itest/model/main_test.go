@@ -11,7 +11,8 @@ func TestTheShortestWayIsPrinted(t *testing.T) {
 	if code := run([]string{"-break", "r4COMMIT"}, &out, &errors); code != 1 {
 		t.Errorf("code %d", code)
 	}
-	for _, want := range []string{"VIOLATION after 9 steps", "left out: a write is acknowledged although", "   8  A goes on without server 0\n   9  A acknowledges 1\n"} {
+	for _, want := range []string{"VIOLATION after 9 steps", "left out: a write is acknowledged although",
+		"   8  A goes on without server 0\n   9  A acknowledges 1\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, &out)
 		}

@@ -75,7 +75,10 @@ var covered = map[rules.Set]string{
 }
 
 // more are further situations, besides those of planted bugs, in which nothing may be found.
-var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll, "codes": zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false), "a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp, "the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
+var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": forgottenAll,
+	"codes": zeroed, "processes die": unharmed, "a machine is set back": setBackInUse(false),
+	"a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp,
+	"the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
 	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone,
 	"a writer of a small file is overtaken": overtakenWriter(smallLength)}
 

@@ -323,7 +323,8 @@ func describe(s sector, ops []*op) string {
 	ops = slices.SortedFunc(slices.Values(ops), func(a, b *op) int { return int(a.call - b.call) })
 	var out strings.Builder
 	for _, o := range ops {
-		what := map[kind]string{read: "read", write: "write", flush: "flush", loss: "power lost", told: "flush that fails: writes are lost", snapshotRead: "in a snapshot"}[o.kind]
+		what := map[kind]string{read: "read", write: "write", flush: "flush", loss: "power lost",
+			told: "flush that fails: writes are lost", snapshotRead: "in a snapshot"}[o.kind]
 		if o.kind <= write || o.kind == snapshotRead {
 			what += fmt.Sprint(" ", o.id(s.number))
 		}

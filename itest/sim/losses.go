@@ -65,7 +65,8 @@ func (m marks) all(k fsm.ChunkKey, servers []uint32) bool {
 }
 
 func newLosses() *losses {
-	return &losses{insync: map[fsm.ChunkKey][]uint32{}, files: map[uint64]string{}, lost: marks{}, since: map[uint32]time.Time{}, ruined: marks{}, gone: map[string]bool{},
+	return &losses{insync: map[fsm.ChunkKey][]uint32{}, files: map[uint64]string{}, lost: marks{},
+		since: map[uint32]time.Time{}, ruined: marks{}, gone: map[string]bool{},
 		tainted: map[string]bool{}, parents: map[string]string{}, counted: map[fsm.ChunkKey]uint64{}, open: map[fsm.ChunkKey]uint64{}}
 }
 

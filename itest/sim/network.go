@@ -44,7 +44,8 @@ type host struct {
 }
 
 func newNetwork(seed uint64) *network {
-	return &network{rand: rand.New(rand.NewPCG(seed, 2)), hosts: map[string]*host{}, shut: map[[2]string]bool{}, since: map[string]string{}, pipes: map[*pipe]struct{}{}}
+	return &network{rand: rand.New(rand.NewPCG(seed, 2)), hosts: map[string]*host{}, shut: map[[2]string]bool{},
+		since: map[string]string{}, pipes: map[*pipe]struct{}{}}
 }
 
 // at returns a host. mu is held.

@@ -54,7 +54,8 @@ func (n *node) start() error {
 	name, s := n.host.name, n.host.s
 	d := &daemon{node: n, process: p}
 	link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{netip.AddrFrom4([4]byte{10, 0, 0, byte(n.host.number)}).String() + "/24"}}
-	d.agent = agent.New(agent.Config{HA: hapb.NewHAClient(p.meta), Lease: p.store.NodeLease(), Parts: d.part, Records: d, Logger: s.trace.logger(name), LeftOut: s.options.LeftOut,
+	d.agent = agent.New(agent.Config{HA: hapb.NewHAClient(p.meta), Lease: p.store.NodeLease(),
+		Parts: d.part, Records: d, Logger: s.trace.logger(name), LeftOut: s.options.LeftOut,
 		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: []byte{15: byte(n.host.number)}, Incarnation: n.host.incarnation},
 		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{Links: []*hapb.Link{link}} }, Load: func() *hapb.Load { return &hapb.Load{} }})
 	n.mu.Lock()

@@ -268,7 +268,8 @@ func (s *Sim) workload() {
 }
 
 func (s *Sim) newClientHost(number int) *clientHost {
-	return &clientHost{s: s, ssd: s.newSSD(number), turn: make(chan struct{}, 1), name: fmt.Sprintf("client%d", number), number: number, rand: rand.New(rand.NewPCG(s.options.Seed, uint64(100+number)))}
+	return &clientHost{s: s, ssd: s.newSSD(number), turn: make(chan struct{}, 1), name: fmt.Sprintf("client%d", number),
+		number: number, rand: rand.New(rand.NewPCG(s.options.Seed, uint64(100+number)))}
 }
 
 func (s *Sim) stop() { close(s.stopped) }

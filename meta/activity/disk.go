@@ -25,7 +25,8 @@ const sector = 512
 // the text has no counters.
 func (m *DiskMeter) look(now time.Time, stat string) (rise diskCounters, seconds float64, ok bool) {
 	var c diskCounters
-	if _, err := fmt.Sscan(stat, &c.reads, &c.readsMerged, &c.readSectors, &c.readMs, &c.writes, &c.writesMerged, &c.writeSectors, &c.writeMs, &c.inFlight, &c.busyMs, &c.queueMs); err != nil {
+	if _, err := fmt.Sscan(stat, &c.reads, &c.readsMerged, &c.readSectors, &c.readMs, &c.writes,
+		&c.writesMerged, &c.writeSectors, &c.writeMs, &c.inFlight, &c.busyMs, &c.queueMs); err != nil {
 		return rise, 0, false
 	}
 	b, seconds := m.window.Add(now, c)

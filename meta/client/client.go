@@ -55,8 +55,8 @@ const (
 	// maxLearned bounds the servers that the client learns of from others.
 	maxLearned = 64
 
-	// dialTimeout is how long a server may take to take a connection, and connectTimeout also to accept who
-	// makes it: after a change of leader, thousands of clients may come at once.
+	// dialTimeout is how long a server may take to take a connection, and connectTimeout also to
+	// accept who makes it: after a change of leader, thousands of clients may come at once.
 	dialTimeout    = time.Second
 	connectTimeout = 10 * time.Second
 	// bufferSize is how much is read at a time; most replies are shorter.

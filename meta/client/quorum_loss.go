@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// silenceAfter is how long a call waits until the client looks for the reason; silenceInterval, the
-	// pause before it looks again.
+	// silenceAfter is how long a call waits until the client looks for the reason; silenceInterval,
+	// the pause before it looks again.
 	silenceAfter    = 700 * time.Millisecond
 	silenceInterval = time.Second
 )

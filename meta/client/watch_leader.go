@@ -18,8 +18,8 @@ import (
 
 const (
 	// askAfter is how long a server may take to answer a call before the client asks the others who
-	// leads; askInterval, the pause between two such questions; streamAskEvery, that for streams, which
-	// may be silent for long without a problem.
+	// leads; askInterval, the pause between two such questions; streamAskEvery, that for streams,
+	// which may be silent for long without a problem.
 	askAfter       = 300 * time.Millisecond
 	askInterval    = 500 * time.Millisecond
 	streamAskEvery = time.Second

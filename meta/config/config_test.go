@@ -35,7 +35,8 @@ func TestValuesAreChecked(t *testing.T) {
 }
 
 func TestTimesTakeUnits(t *testing.T) {
-	for text, want := range map[string]time.Duration{"30": 30 * time.Second, "30s": 30 * time.Second, "200ms": 200 * time.Millisecond, "2 min": 2 * time.Minute, "1h": time.Hour, "1d": 24 * time.Hour} {
+	for text, want := range map[string]time.Duration{"30": 30 * time.Second, "30s": 30 * time.Second,
+		"200ms": 200 * time.Millisecond, "2 min": 2 * time.Minute, "1h": time.Hour, "1d": 24 * time.Hour} {
 		if s := Parse(map[string]string{"mds.wd.offline_tout": text}); s.OfflineAfter != want {
 			t.Errorf("%s is %v, want %v", text, s.OfflineAfter, want)
 		}

@@ -32,7 +32,8 @@ var limits = map[string]func(s Settings) string{
 	},
 	"mds.wd.verify_chunks": func(s Settings) string {
 		limit := s.VerifyRate * 60 / usualChunk
-		return when(s.VerifyRate > 0 && uint64(s.VerifyChunks) > max(limit, 1), "mds.wd.verify_rate lets through about %d chunks of 64 MiB a minute: more has no effect", limit)
+		return when(s.VerifyRate > 0 && uint64(s.VerifyChunks) > max(limit, 1),
+			"mds.wd.verify_rate lets through about %d chunks of 64 MiB a minute: more has no effect", limit)
 	},
 }
 

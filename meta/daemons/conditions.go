@@ -116,7 +116,8 @@ type warner func(code, host, what, advice string)
 func (r *Registry) slowTrips(all []*host, warn warner) {
 	slow := slices.DeleteFunc(slices.Clone(all), func(h *host) bool { return h.trip == 0 || h.name == r.here })
 	if others := len(all) - 1; len(slow) > 1 && 2*len(slow) > others {
-		warn("network-slow", r.here, fmt.Sprintf("its network is slow: %d of %d other hosts take long to answer the leading metadata server there", len(slow), others), linkAdvice)
+		warn("network-slow", r.here,
+			fmt.Sprintf("its network is slow: %d of %d other hosts take long to answer the leading metadata server there", len(slow), others), linkAdvice)
 		return
 	}
 	for _, h := range slow {

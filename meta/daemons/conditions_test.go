@@ -44,7 +44,8 @@ func (m *machine) Recv() (*metapb.FromDaemon, error) {
 func (m *machine) Send(probe *metapb.ToDaemon) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v := &metapb.Vitals{Probe: probe.Probe, ClockUnixUs: time.Now().Add(m.trip/2 + m.ahead).UnixMicro(), CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits}
+	v := &metapb.Vitals{Probe: probe.Probe, ClockUnixUs: time.Now().Add(m.trip/2 + m.ahead).UnixMicro(),
+		CertificateExpiresUnix: m.expires.Unix(), Link: "eth0", LinkMbits: m.mbits}
 	time.AfterFunc(m.trip+time.Duration(len(probe.Padding))*m.perByte, func() { m.says <- &metapb.FromDaemon{Vitals: v} })
 	return nil
 }

@@ -152,7 +152,8 @@ func (r *Registry) pass(ctx context.Context, a *daemonSession, stream grpc.BidiS
 	}
 }
 
-func (r *Registry) receive(ctx context.Context, a *daemonSession, hello *metapb.Daemon, stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
+func (r *Registry) receive(ctx context.Context, a *daemonSession, hello *metapb.Daemon,
+	stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
 	for {
 		m, err := stream.Recv()
 		switch {

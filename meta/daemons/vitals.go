@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// probeInterval is how often a daemon is probed. Front ends are probed less often when there are so
-	// many daemons that the leader would send more than maxProbes a second.
+	// probeInterval is how often a daemon is probed. Front ends are probed less often when there are
+	// so many daemons that the leader would send more than maxProbes a second.
 	probeInterval = time.Second
 	maxProbes     = 1000
 	// answerTimeout is how long after the next probe was due a daemon's last answer still counts.

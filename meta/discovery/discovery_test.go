@@ -123,7 +123,8 @@ func TestAListHasSeveralServersALine(t *testing.T) {
 
 func TestAFileWithOneValueHasComments(t *testing.T) {
 	for text, want := range map[string]string{
-		"": "", "0.1.2": "0.1.2", "# room.row.rack\n\n0.1.2  # the one by the door\n": "0.1.2", "\ufeffweb1\r\n": "web1", "a#b": "a#b", "my host\n": "my host", "# only\n": "",
+		"": "", "0.1.2": "0.1.2", "# room.row.rack\n\n0.1.2  # the one by the door\n": "0.1.2",
+		"\ufeffweb1\r\n": "web1", "a#b": "a#b", "my host\n": "my host", "# only\n": "",
 	} {
 		if got, err := Value(text); got != want || err != nil {
 			t.Errorf("%q: %q, %v; want %q", text, got, err, want)

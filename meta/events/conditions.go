@@ -83,7 +83,8 @@ func (r *record) clusterHealth(holding health.List) health.List {
 	if c.Severity == health.Warning {
 		return nil
 	}
-	c.What = fmt.Sprintf("the cluster is %s, with %d active, %d inactive and %d offline chunk servers", words[c.Severity], r.servers.Active, r.servers.Inactive, r.servers.Offline)
+	c.What = fmt.Sprintf("the cluster is %s, with %d active, %d inactive and %d offline chunk servers",
+		words[c.Severity], r.servers.Active, r.servers.Inactive, r.servers.Offline)
 	return health.List{c}
 }
 
@@ -208,7 +209,8 @@ func (r *record) begin(facts map[key]*fact, stands map[key]*fsmpb.StandingCondit
 // stand notes that a condition holds, and which event of the entry says so; 0: an earlier one.
 func (r *record) stand(f *fact, event uint64) {
 	k := f.key()
-	r.entry.Began = append(r.entry.Began, &fsmpb.StandingCondition{Code: k.code, Kind: k.of, Object: k.object, Grade: f.grade, Since: f.since.UnixMilli(), Event: event})
+	r.entry.Began = append(r.entry.Began, &fsmpb.StandingCondition{Code: k.code, Kind: k.of,
+		Object: k.object, Grade: f.grade, Since: f.since.UnixMilli(), Event: event})
 }
 
 // end adds the conditions that hold no more. Those of one name are one event.

@@ -189,7 +189,8 @@ func weight(v *fsm.View, e *fsmpb.Event) Severity {
 func (d *Delivery) Conditions(_ *fsm.View, add func(health.Condition)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c := health.Condition{Code: "delivery-failing", Severity: health.Warning, Advice: "mend that on the host of the leading metadata server: the events of the last day are delivered then"}
+	c := health.Condition{Code: "delivery-failing", Severity: health.Warning,
+		Advice: "mend that on the host of the leading metadata server: the events of the last day are delivered then"}
 	if d.wrong != nil {
 		c.What = fmt.Sprintf("events are not delivered: %v", d.wrong)
 		add(c)

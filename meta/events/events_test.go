@@ -40,7 +40,8 @@ func run(t *testing.T, level uint64, f func(*cluster)) {
 	}
 	defer m.Close()
 	c := &cluster{t: t, machine: m}
-	if _, err := c.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "c", ClusterId: make([]byte, fsm.ClusterIDSize), Level: level}}}); err != nil {
+	if _, err := c.Propose(t.Context(),
+		&fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "c", ClusterId: make([]byte, fsm.ClusterIDSize), Level: level}}}); err != nil {
 		t.Fatal(err)
 	}
 	c.entries = 0
@@ -125,7 +126,8 @@ func TestAConditionIsAnEventWhenItBeginsAndWhenItEnds(t *testing.T) {
 		c.holding = nil
 		c.pass(2 * time.Second)
 		c.says(code, "disks 1, 2: bad", "disks 1, 2: does not report failures any more (after 63 s)")
-		c.says(ClusterHealth, "the cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers", "the cluster is healthy, with 3 active chunk servers (after 63 s)")
+		c.says(ClusterHealth, "the cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers",
+			"the cluster is healthy, with 3 active chunk servers (after 63 s)")
 		if c.entries != 2 {
 			t.Errorf("%d entries", c.entries)
 		}
@@ -241,7 +243,8 @@ func TestNothingIsLostWhileItCannotBeWritten(t *testing.T) {
 	run(t, fsm.Level-1, func(c *cluster) { // the others are not upgraded yet
 		c.log.Report(Event{Code: "setting-changed", What: "a is 1"})
 		c.pass(time.Minute)
-		if _, err := c.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: "a:1", Level: fsm.Level}}}); err != nil {
+		if _, err := c.Propose(t.Context(),
+			&fsmpb.Command{Command: &fsmpb.Command_SetMember{SetMember: &fsmpb.SetMember{Id: "1", Address: "a:1", Level: fsm.Level}}}); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := c.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: fsm.Level}}}); err != nil {

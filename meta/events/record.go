@@ -41,7 +41,8 @@ type record struct {
 }
 
 func newRecord(v *fsm.View, now time.Time, servers Servers) *record {
-	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, active: v.StandingConditions(), earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
+	r := &record{now: now, servers: servers, entry: &fsmpb.RecordEvents{}, active: v.StandingConditions(),
+		earlier: map[string]*fsmpb.Event{}, lately: map[string]int{}}
 	left := compared
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		if left--; left < 0 || now.Sub(time.UnixMilli(e.Time)).Abs() > repeats { // the clock may have been ahead

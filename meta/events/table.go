@@ -88,7 +88,8 @@ var Kinds = []Kind{
 	{Code: "chunk-server-full", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "has room again"},
 	{Code: "chunk-server-unused", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: 10 * time.Minute, Ended: "started"},
 	{Code: "chunk-server-replaying", System: Metadata, Severity: Info, Object: health.ChunkServer, Settles: restart, Ended: "has replayed its write journal"},
-	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer, Settles: noticed, Becomes: "chunk-server-offline", Ended: "heard of again"},
+	{Code: "chunk-server-down", System: Metadata, Severity: Warning, Object: health.ChunkServer,
+		Settles: noticed, Becomes: "chunk-server-offline", Ended: "heard of again"},
 	{Code: "chunk-server-offline", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "heard of again, or removed"},
 	{Code: "chunk-server-unanswering", System: Metadata, Severity: Warning, Object: health.ChunkServer, Ended: "answers clients again"},
 	{Code: "chunk-server-failing", System: Metadata, Severity: Error, Object: health.ChunkServer, Ended: "does not report failures any more"},
@@ -101,9 +102,12 @@ var Kinds = []Kind{
 	{Code: "blocks-bad", System: Metadata, Severity: Warning, Ended: "there are good copies of all blocks again"},
 
 	{Code: "chunks-offline", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Together: true, Ended: "all parts can be read again"},
-	{Code: "chunks-blocked", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Together: true, Ended: "no part waits for copies any more"},
-	{Code: "chunks-degraded", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Together: true, Ended: "all parts have their copies again"},
-	{Code: "placement", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Together: true, Ended: "new parts get all their copies again"},
+	{Code: "chunks-blocked", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering,
+		Together: true, Ended: "no part waits for copies any more"},
+	{Code: "chunks-degraded", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
+		Together: true, Ended: "all parts have their copies again"},
+	{Code: "placement", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
+		Together: true, Ended: "new parts get all their copies again"},
 	{Code: "no-room", System: Volumes, Severity: Error, Object: health.Volume, Ended: "no writes wait for room any more"},
 	{Code: "requests-wait", System: Volumes, Severity: Error, Object: health.Volume, Ended: "no requests wait any more"},
 	{Code: "quota-reached", System: Volumes, Severity: Warning, Object: health.Folder, Ended: "the quota is not in the way any more"},
@@ -163,7 +167,8 @@ var Kinds = []Kind{
 	{Code: "license-changed", System: Settings, Hourly: many},
 	{Code: "license-limit", System: Settings, Severity: Warning, Ended: "the license is not in the way any more"},
 	{Code: "delivery-failing", System: Settings, Severity: Warning, Settles: time.Minute, Ended: "events are delivered again"},
-	{Code: "delivery-unequal", System: Settings, Severity: Warning, Object: health.MetadataServer, Settles: 10 * time.Minute, Ended: "has the same receivers of events as the others"},
+	{Code: "delivery-unequal", System: Settings, Severity: Warning, Object: health.MetadataServer,
+		Settles: 10 * time.Minute, Ended: "has the same receivers of events as the others"},
 }
 
 var byCode = func() map[string]Kind {

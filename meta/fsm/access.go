@@ -7,8 +7,8 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 )
 
-// KnowsAccess reports whether all members know owners of hosts, issuers of tokens, unapproved nodes,
-// and restricted commands.
+// KnowsAccess reports whether all members know owners of hosts, issuers of tokens, unapproved
+// nodes, and restricted commands.
 func (v *View) KnowsAccess() bool { return v.level() >= accessLevel }
 
 // usesAccessFields reports whether an older command has a field of accessLevel.

@@ -97,7 +97,8 @@ func (b *bench) look(t testing.TB, file uint64) (f *File) {
 func TestACloneIsAFileOfItsOwnOverASnapshot(t *testing.T) {
 	b, f := snapped(t)
 	c := b.clone(t, 1, "/c")
-	if c.Node.Size != 1<<30 || c.Policy.ChunkSize != 16<<20 || c.Policy.Norm != 3 || !slices.Equal(c.Node.Layers, []uint32{FirstLayer}) || !c.Node.Clean || c.Node.Created != 7 {
+	if c.Node.Size != 1<<30 || c.Policy.ChunkSize != 16<<20 || c.Policy.Norm != 3 ||
+		!slices.Equal(c.Node.Layers, []uint32{FirstLayer}) || !c.Node.Clean || c.Node.Created != 7 {
 		t.Errorf("%+v, %+v", c.Node, c.Policy)
 	}
 	if o := c.Parent; o == nil || o.Path != "/v" || o.File != f.ID || o.Layer != 1 || o.Name != "one" {
@@ -203,7 +204,8 @@ func TestALUNCanBeginAsASnapshot(t *testing.T) {
 	x = must[*fsmpb.Target](t, b, add)
 	b.check(t)
 	made := b.lookup(t, "/iscsi/t/7")
-	if made.Parent == nil || !bytes.Equal(made.Parent.Id, snapID(1)) || made.Node.Size != f.Node.Size || made.Node.ChunkSize != f.Node.ChunkSize || !x.Luns[0].ReadOnly {
+	if made.Parent == nil || !bytes.Equal(made.Parent.Id, snapID(1)) || made.Node.Size != f.Node.Size ||
+		made.Node.ChunkSize != f.Node.ChunkSize || !x.Luns[0].ReadOnly {
 		t.Fatalf("%v for LUN %v", made.Node, x.Luns[0])
 	}
 	_, err := b.do(&fsmpb.DeleteSnapshot{Id: snapID(1)})

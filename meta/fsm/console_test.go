@@ -43,7 +43,8 @@ func TestConsoleAccountsAreBoundedAndNeedTheLevel(t *testing.T) {
 	b.refused(t, consoleAccount(true, "ann", "admin", "h"), ErrLevel)
 	b = newBench(t)
 	b.level(t, consoleLevel)
-	for _, c := range []*fsmpb.SetConsoleAccount{{}, consoleAccount(true, "-a", "admin", "h"), consoleAccount(true, "a b", "admin", "h"), consoleAccount(true, "a", "root", "h"),
+	for _, c := range []*fsmpb.SetConsoleAccount{{}, consoleAccount(true, "-a", "admin", "h"),
+		consoleAccount(true, "a b", "admin", "h"), consoleAccount(true, "a", "root", "h"),
 		consoleAccount(true, "a", "admin", ""), consoleAccount(true, "a", "admin", strings.Repeat("h", maxConsoleHash+1))} {
 		b.refused(t, c, ErrInvalid)
 	}

@@ -145,7 +145,8 @@ func TestEventsNeedTheLevel(t *testing.T) {
 
 // Every later version has to read the events in the log and in the state.
 func TestTheFormatOfEventsIsPinned(t *testing.T) {
-	event := &fsmpb.Event{Number: 1, Time: 2, Code: "c", Severity: 3, System: "s", Kind: "k", Objects: []string{"o"}, Message: "m", Ended: true, Count: 4, First: 5}
+	event := &fsmpb.Event{Number: 1, Time: 2, Code: "c", Severity: 3, System: "s", Kind: "k",
+		Objects: []string{"o"}, Message: "m", Ended: true, Count: 4, First: 5}
 	stands := []*fsmpb.StandingCondition{{Code: "c", Kind: "k", Object: "o", Grade: 8, Since: 6, Event: 1}}
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(&fsmpb.RecordEvents{Events: []*fsmpb.Event{event}, Began: stands, Ended: stands,
 		Delivered: []*fsmpb.Delivered{{To: "t", Upto: 7}}})

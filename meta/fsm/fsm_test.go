@@ -476,7 +476,8 @@ func TestRecordsSurviveEncoding(t *testing.T) {
 }
 
 func sameChunk(a, b *Chunk) bool {
-	return a.Version == b.Version && slices.Equal(a.Insync, b.Insync) && slices.Equal(a.Syncing, b.Syncing) && slices.Equal(a.Former, b.Former) && a.Losses == b.Losses
+	return a.Version == b.Version && slices.Equal(a.Insync, b.Insync) && slices.Equal(a.Syncing, b.Syncing) &&
+		slices.Equal(a.Former, b.Former) && a.Losses == b.Losses
 }
 
 func drawChunk(t *rapid.T) Chunk {
@@ -529,8 +530,10 @@ func FuzzApply(f *testing.F) {
 	f.Add(entry(1, &fsmpb.CreateNode{Path: "/g"}).Data, entry(2, &fsmpb.Grant{File: 16, Epoch: 1, Holder: &fsmpb.Holder{Id: alice}}).Data)
 	f.Add(entry(1, &fsmpb.CreateTarget{Target: aTarget("t", "10.0.0.1")}).Data, entry(2, &fsmpb.AddLun{Name: TargetPrefix + "t", Revision: 1, Size: 512}).Data)
 	f.Add(entry(1, &fsmpb.SetAccount{User: "u", Sealed: []byte{1}, Create: true}).Data, entry(2, &fsmpb.SaveReservations{File: 16, Client: alice, Epoch: 1}).Data)
-	f.Add(entry(1, &fsmpb.MakeInode{Folder: Root, Name: "s", Posix: &fsmpb.Posix{}}).Data, entry(2, &fsmpb.WriteContent{Id: 17, Revision: 1, Content: []byte("c")}).Data)
-	f.Add(entry(1, &fsmpb.Rename{Folder: Root, Name: "f", NewFolder: Root, NewName: "r"}).Data, entry(2, &fsmpb.SetLength{File: 16, Epoch: 1, Client: alice, Size: 5}).Data)
+	f.Add(entry(1, &fsmpb.MakeInode{Folder: Root, Name: "s", Posix: &fsmpb.Posix{}}).Data,
+		entry(2, &fsmpb.WriteContent{Id: 17, Revision: 1, Content: []byte("c")}).Data)
+	f.Add(entry(1, &fsmpb.Rename{Folder: Root, Name: "f", NewFolder: Root, NewName: "r"}).Data,
+		entry(2, &fsmpb.SetLength{File: 16, Epoch: 1, Client: alice, Size: 5}).Data)
 	f.Add(entry(1, joins("h")).Data, entry(2, goes("r", 0, "", "h")).Data)
 	f.Add(entry(1, withParts("r", address("10.0.0.3/24"))).Data, entry(2, &fsmpb.RemoveServingNode{Id: "h"}).Data)
 	b, _ := opened(f, 3, 2)

@@ -181,12 +181,14 @@ func (tx *txn) setResource(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
 
 func checkResource(r *fsmpb.Resource, derived bool) error {
 	s := r.GetSettings()
-	bad := !printable(r.GetName()) || len(s.GetParts()) > maxParts || len(s.GetNodes()) > maxServingNodes || len(s.GetRole()) > maxExportName || len(r.GetEvents()) > KeptEvents
+	bad := !printable(r.GetName()) || len(s.GetParts()) > maxParts || len(s.GetNodes()) > maxServingNodes ||
+		len(s.GetRole()) > maxExportName || len(r.GetEvents()) > KeptEvents
 	for _, node := range s.GetNodes() {
 		bad = bad || !printable(node)
 	}
 	if bad || !derived && len(s.GetParts()) == 0 {
-		return fmt.Errorf("resource %q: it needs a name of 1 to %d bytes that can be printed, and 1 to %d parts: %w", shorten(r.GetName()), maxExportName, maxParts, ErrInvalid)
+		return fmt.Errorf("resource %q: it needs a name of 1 to %d bytes that can be printed, and 1 to %d parts: %w",
+			shorten(r.GetName()), maxExportName, maxParts, ErrInvalid)
 	}
 	for _, p := range s.GetParts() {
 		if err := checkPart(p); err != nil {

@@ -128,7 +128,8 @@ func TestAnAddressBelongsToOneResource(t *testing.T) {
 	if got := b.resources(t); got["nbd:e"] != " 0" || len(got) != 3 {
 		t.Errorf("%v", got)
 	}
-	for _, bad := range []*fsmpb.Part{address("10.0.0"), address("0.0.0.0"), address("10.0.0.9:80"), {Kind: MountPart, Name: "/v"}, {Kind: lastPart + 1, Name: "x"}, {Kind: UnitPart}} {
+	for _, bad := range []*fsmpb.Part{address("10.0.0"), address("0.0.0.0"), address("10.0.0.9:80"),
+		{Kind: MountPart, Name: "/v"}, {Kind: lastPart + 1, Name: "x"}, {Kind: UnitPart}} {
 		b.refused(t, withParts("s", bad), ErrInvalid)
 	}
 }

@@ -30,7 +30,8 @@ func TestAHostKeepsItsTargetsWhateverItIsCalled(t *testing.T) {
 	b := newBench(t)
 	b.level(t, hostLevel)
 	for i, host := range []string{"n", "n", "other", ""} {
-		must[*fsmpb.Target](t, b, &fsmpb.CreateTarget{Target: &fsmpb.Target{Name: fmt.Sprint("t", i), Host: host, Portals: []*fsmpb.Portal{{Address: fmt.Sprint("10.0.0.", i+1)}}}})
+		must[*fsmpb.Target](t, b, &fsmpb.CreateTarget{Target: &fsmpb.Target{Name: fmt.Sprint("t", i),
+			Host: host, Portals: []*fsmpb.Portal{{Address: fmt.Sprint("10.0.0.", i+1)}}}})
 	}
 	want := func(hosts ...string) {
 		t.Helper()

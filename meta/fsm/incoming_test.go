@@ -66,7 +66,8 @@ func TestAnImportIsGoneOnWithByItsHolderAndNeverBack(t *testing.T) {
 	b.refused(t, imported(f, 1, incomingSize+1), ErrInvalid)
 	b.refused(t, imported(f, 2, 16384), ErrNotHolder)
 	for name, change := range map[string]func(*fsmpb.Incoming){
-		"snapshot": func(i *fsmpb.Incoming) { i.Snapshot = snapID(8) }, "base": func(i *fsmpb.Incoming) { i.Base = snapID(6) }, "size": func(i *fsmpb.Incoming) { i.Size++ },
+		"snapshot": func(i *fsmpb.Incoming) { i.Snapshot = snapID(8) },
+		"base":     func(i *fsmpb.Incoming) { i.Base = snapID(6) }, "size": func(i *fsmpb.Incoming) { i.Size++ },
 	} {
 		c := imported(f, 1, 16384)
 		change(c.Incoming)
@@ -129,7 +130,8 @@ func TestImportsOfNothingAreRefused(t *testing.T) {
 
 func TestContradictionsOfImportsAreFound(t *testing.T) {
 	for name, spoil := range map[string]func(*fsmpb.Node){
-		"another size": func(n *fsmpb.Node) { n.Size++ }, "no snapshot": func(n *fsmpb.Node) { n.Incoming.Snapshot = nil }, "too far": func(n *fsmpb.Node) { n.Incoming.Upto = n.Size + 1 },
+		"another size": func(n *fsmpb.Node) { n.Size++ }, "no snapshot": func(n *fsmpb.Node) { n.Incoming.Snapshot = nil },
+		"too far": func(n *fsmpb.Node) { n.Incoming.Upto = n.Size + 1 },
 	} {
 		b, f := incoming(t)
 		b.check(t)
@@ -149,7 +151,8 @@ func TestAnIncrementIsPutOnAVolumeThatWasSwitchedBack(t *testing.T) {
 	must[*Taken](t, b, ends(f, 1, 1, 1))
 	now := b.switchTo(t, b.look(t, f), 1)
 	must[*Granted](t, b, &fsmpb.Grant{File: now.ID, Epoch: now.Node.Epoch, Holder: &fsmpb.Holder{Id: alice}})
-	increment := &fsmpb.SetIncoming{File: now.ID, Epoch: now.Node.Epoch + 1, Client: alice, Incoming: &fsmpb.Incoming{Snapshot: snapID(9), Base: snapID(7), Size: incomingSize}}
+	increment := &fsmpb.SetIncoming{File: now.ID, Epoch: now.Node.Epoch + 1, Client: alice,
+		Incoming: &fsmpb.Incoming{Snapshot: snapID(9), Base: snapID(7), Size: incomingSize}}
 	must[*File](t, b, &fsmpb.Resize{Path: "/i", Size: 2 * incomingSize})
 	increment.Incoming.Size = 2 * incomingSize
 	b.refused(t, increment, ErrNoBase)

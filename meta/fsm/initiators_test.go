@@ -65,7 +65,8 @@ func TestInitiatorsAreAllKnownWhileEachHolderKeepsThem(t *testing.T) {
 		"of an old cluster":  {level: initiatorLevel - 1, keeps: []bool{false}},
 		"an earlier version": {level: Level, keeps: []bool{true, false, true}},
 		"recovered":          {level: Level, keeps: []bool{true}, known: []string{"host 0"}, change: &fsmpb.Recovered{Id: 1}},
-		"too many":           {level: Level, keeps: []bool{true}, change: &fsmpb.SaveReservations{File: 0, Revision: 1, Client: alice, Epoch: 1, Known: &fsmpb.KnownInitiators{More: true}}},
+		"too many": {level: Level, keeps: []bool{true}, change: &fsmpb.SaveReservations{File: 0,
+			Revision: 1, Client: alice, Epoch: 1, Known: &fsmpb.KnownInitiators{More: true}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, file := lunOfLevel(t, x.level)
@@ -112,7 +113,8 @@ func TestKnownInitiatorsNeedTheLevel(t *testing.T) {
 	}
 	b, file := lunOfLevel(t, Level)
 	b.opens(t, file, 0, true)
-	b.refused(t, &fsmpb.SaveReservations{File: file, Revision: 1, Client: alice, Epoch: 1, Known: &fsmpb.KnownInitiators{Ports: make([]string, MaxKnownInitiators+1)}}, ErrInvalid)
+	b.refused(t, &fsmpb.SaveReservations{File: file, Revision: 1, Client: alice, Epoch: 1,
+		Known: &fsmpb.KnownInitiators{Ports: make([]string, MaxKnownInitiators+1)}}, ErrInvalid)
 }
 
 // Every later version has to read the initiators in the log and in the state.

@@ -35,7 +35,8 @@ func drawFiles(t *rapid.T) any {
 		return remove
 	case 5, 6:
 		remove.Id = file
-		return &fsmpb.Rename{Folder: folder, Name: name.Draw(t, "name"), NewFolder: other, NewName: name.Draw(t, "new name"), How: uint32(epoch % 3), Replaced: remove, Now: 9}
+		return &fsmpb.Rename{Folder: folder, Name: name.Draw(t, "name"), NewFolder: other,
+			NewName: name.Draw(t, "new name"), How: uint32(epoch % 3), Replaced: remove, Now: 9}
 	case 7:
 		return &fsmpb.WriteContent{Id: file, Revision: 1 + epoch, Epoch: epoch, Content: make([]byte, size%(MaxSmall+2)), Modified: 10}
 	}
@@ -218,7 +219,8 @@ func TestTheFormatOfFilesIsPinned(t *testing.T) {
 	var have strings.Builder
 	for _, m := range []proto.Message{
 		&fsmpb.MakeInode{Folder: 1, Name: "n", Directory: true, Link: "l", Posix: posix, Token: 6},
-		&fsmpb.ChangeInode{Id: 1, Now: 2, Mode: &file32, Uid: &file32, Gid: &file32, Accessed: &posix.Accessed, Modified: &posix.Modified, Attribute: "a", Value: []byte{1}, How: attributeRemove},
+		&fsmpb.ChangeInode{Id: 1, Now: 2, Mode: &file32, Uid: &file32, Gid: &file32, Accessed: &posix.Accessed,
+			Modified: &posix.Modified, Attribute: "a", Value: []byte{1}, How: attributeRemove},
 		&fsmpb.Rename{Folder: 1, Name: "n", Id: 2, NewFolder: 3, NewName: "m", How: renameExchange, Now: 4,
 			Replaced: &fsmpb.RemoveName{Folder: 1, Name: "n", Id: 2, Directory: true, Epoch: 3, Client: []byte{4}, Now: 5}},
 		&fsmpb.WriteContent{Id: 1, Revision: 2, Epoch: 3, Content: []byte{4}, Modified: 5},

@@ -37,7 +37,8 @@ func TestADroppedServerIsNoPartOfAnything(t *testing.T) {
 		}
 	}
 	c := b.chunkOf(t, f.ID, 0)
-	r := must[*Altered](t, b, &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID, Changes: []*fsmpb.Change{{Version: c.Version, Syncing: []uint32{firstServer + 3}}}}}})
+	r := must[*Altered](t, b, &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID,
+		Changes: []*fsmpb.Change{{Version: c.Version, Syncing: []uint32{firstServer + 3}}}}}})
 	if !errors.Is(r.Outcomes[0].Err, ErrDropped) {
 		t.Errorf("it becomes a rebuild's target: %v", r.Outcomes[0].Err)
 	}
@@ -63,7 +64,8 @@ func TestADroppedServerIsNotPromoted(t *testing.T) {
 	mustDo(t, b, &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID, Changes: []*fsmpb.Change{{Version: c.Version, Syncing: []uint32{firstServer + 3}}}}}})
 	mustDo(t, b, &fsmpb.DropServer{Id: firstServer + 3, Force: true})
 	c = b.chunkOf(t, f.ID, 0)
-	r := must[*Altered](t, b, &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID, Changes: []*fsmpb.Change{{Version: c.Version, Promote: []uint32{firstServer + 3}}}}}})
+	r := must[*Altered](t, b, &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID,
+		Changes: []*fsmpb.Change{{Version: c.Version, Promote: []uint32{firstServer + 3}}}}}})
 	if !errors.Is(r.Outcomes[0].Err, ErrDropped) {
 		t.Errorf("%v, want ErrDropped", r.Outcomes[0].Err)
 	}

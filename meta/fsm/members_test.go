@@ -176,6 +176,7 @@ func TestFilesGoOnInLayersThatBeganWithLostSnapshots(t *testing.T) {
 	must[*File](t, b, &fsmpb.Merged{File: f.ID, Layer: 1}) // it is merged as a deleted snapshot's
 	check(1<<20, true, 3)
 	mustDo(t, b, &fsmpb.Reconciled{File: f.ID, Epoch: 1 << 20, Client: alice})
-	must[*Taken](t, b, &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{{File: f.ID, Epoch: 1 << 20, Client: alice, Snapshot: &fsmpb.Snapshot{Id: bytes.Repeat([]byte{9}, SnapshotIDSize), Layer: 3}}}})
+	must[*Taken](t, b, &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{{File: f.ID, Epoch: 1 << 20,
+		Client: alice, Snapshot: &fsmpb.Snapshot{Id: bytes.Repeat([]byte{9}, SnapshotIDSize), Layer: 3}}}})
 	check(1<<20, true, 3, layersSkipped+1)
 }

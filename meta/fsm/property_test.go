@@ -86,7 +86,8 @@ func drawMember(t *rapid.T) any {
 	address := fmt.Sprint("mds", n)
 	switch rapid.IntRange(0, 3).Draw(t, "member command") {
 	case 0:
-		return &fsmpb.JoinMember{Address: address, Level: Level, Nonce: []byte{byte(rapid.IntRange(0, 3).Draw(t, "nonce"))}, Replaces: rapid.Uint64Range(0, 2).Draw(t, "replaces")}
+		return &fsmpb.JoinMember{Address: address, Level: Level, Nonce: []byte{byte(rapid.IntRange(0, 3).Draw(t, "nonce"))},
+			Replaces: rapid.Uint64Range(0, 2).Draw(t, "replaces")}
 	case 1:
 		return &fsmpb.RemoveMember{Id: n}
 	case 2:

@@ -21,7 +21,8 @@ type QuotaError struct {
 }
 
 func (e *QuotaError) Error() string {
-	return fmt.Sprintf("%v: folder %s may hold volumes of %d bytes together, and holds %d bytes; %d bytes more do not fit", ErrQuota, e.Path, e.Limit, e.Used, e.More)
+	return fmt.Sprintf("%v: folder %s may hold volumes of %d bytes together, and holds %d bytes; %d bytes more do not fit",
+		ErrQuota, e.Path, e.Limit, e.Used, e.More)
 }
 
 func (e *QuotaError) Unwrap() error { return ErrQuota }

@@ -42,7 +42,8 @@ func TestNothingGrowsBeyondAQuota(t *testing.T) {
 	must[*File](t, b, &fsmpb.CreateNode{Path: "/q/d", Directory: true})
 	b.refused(t, &fsmpb.CreateNode{Path: "/q/d/w", Size: 7 * gib}, ErrQuota)
 	_, err := b.do(&fsmpb.CreateNode{Path: "/q/d/w", Size: 7 * gib})
-	if want := "/q/d/w: over quota: folder /q may hold volumes of 10737418240 bytes together, and holds 4294967296 bytes; 7516192768 bytes more do not fit"; err == nil || err.Error() != want {
+	if want := "/q/d/w: over quota: folder /q may hold volumes of 10737418240 bytes together, and holds 4294967296 bytes; " +
+		"7516192768 bytes more do not fit"; err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
 	b.snap(t, f, 1)
@@ -216,7 +217,8 @@ func (m *quotaModel) step(t testing.TB, rt *rapid.T, b *bench) {
 	path := fmt.Sprintf("%s/v%d", strings.TrimSuffix(folder, "/"), rapid.IntRange(0, 1).Draw(rt, "volume"))
 	size := rapid.Uint64Range(0, 6).Draw(rt, "size") * gib
 	was, there := m.sizes[path]
-	switch op := rapid.SampledFrom([]string{"quota", "create", "create", "resize", "snapshot", "snapshot", "clone", "switch", "switch", "remove"}).Draw(rt, "step"); {
+	switch op := rapid.SampledFrom([]string{"quota", "create", "create", "resize", "snapshot",
+		"snapshot", "clone", "switch", "switch", "remove"}).Draw(rt, "step"); {
 	case op == "quota":
 		if must[*File](t, b, &fsmpb.SetQuota{Path: folder, Limit: 2 * size}); size > 0 {
 			m.limits[folder] = 2 * size

@@ -53,7 +53,8 @@ func (tx *txn) addFoundFile(id uint64, found *fsmpb.FoundFile, last uint32) (*fs
 	for tx.names.Get(nameKeyOf(Root, name)) != nil {
 		name += "-"
 	}
-	n := &fsmpb.Node{Parent: Root, Name: name, ChunkSize: found.ChunkSize, Created: found.Created, Layers: []uint32{max(last, 1)}, Epoch: number(tx.cluster.Get(epochKey))}
+	n := &fsmpb.Node{Parent: Root, Name: name, ChunkSize: found.ChunkSize, Created: found.Created,
+		Layers: []uint32{max(last, 1)}, Epoch: number(tx.cluster.Get(epochKey))}
 	tx.putNode(id, n)
 	tx.put(tx.names, nameKeyOf(Root, name), nodeKey(id))
 	return n, nil

@@ -9,7 +9,8 @@ import (
 )
 
 func finds(f *File, index uint32, before, version uint64, servers ...uint32) *fsmpb.Alter {
-	return &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID, Changes: []*fsmpb.Change{{Index: index, Version: before, Found: servers, FoundVersion: version}}}}}
+	return &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: f.ID,
+		Changes: []*fsmpb.Change{{Index: index, Version: before, Found: servers, FoundVersion: version}}}}}
 }
 
 // Recovered metadata take over from chunk servers the chunks that they miss, also beyond the known

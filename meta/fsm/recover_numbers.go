@@ -46,7 +46,8 @@ func (tx *txn) goOnIn(layer uint32, file uint64, n *fsmpb.Node) {
 		n.Layers[at] = layer
 		return
 	}
-	tx.putSnapshot(&fsmpb.Snapshot{Id: lostSnapshotID(file, last), File: file, Layer: last, Parent: tx.newestSeenSnapshot(file, n), Size: n.Size, Losses: n.Losses, Deleting: true})
+	tx.putSnapshot(&fsmpb.Snapshot{Id: lostSnapshotID(file, last), File: file, Layer: last,
+		Parent: tx.newestSeenSnapshot(file, n), Size: n.Size, Losses: n.Losses, Deleting: true})
 	n.Layers = append(n.Layers, layer)
 }
 

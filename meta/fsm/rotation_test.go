@@ -15,7 +15,8 @@ func TestTheAuthorityChangesStepByStep(t *testing.T) {
 	is := func(want string) {
 		t.Helper()
 		p := b.protects()
-		if got := fmt.Sprintf("%d: %s next %s former %s %v", p.Generation, p.Authority.Certificate, p.Next.GetCertificate(), p.Former.GetCertificate(), p.Leaving); got != want {
+		if got := fmt.Sprintf("%d: %s next %s former %s %v", p.Generation, p.Authority.Certificate,
+			p.Next.GetCertificate(), p.Former.GetCertificate(), p.Leaving); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 func TestASampleReplacesTheOneInItsSlot(t *testing.T) {
 	b := newBench(t)
 	b.level(t, sampleLevel)
-	for _, c := range []*fsmpb.RecordSample{{Slot: SampleSlots - 1, Sample: []byte("a")}, {Slot: 3, Sample: []byte("b")}, {Slot: SampleSlots - 1, Sample: []byte("c")}} {
+	for _, c := range []*fsmpb.RecordSample{{Slot: SampleSlots - 1, Sample: []byte("a")},
+		{Slot: 3, Sample: []byte("b")}, {Slot: SampleSlots - 1, Sample: []byte("c")}} {
 		mustDo(t, b, c)
 	}
 	got := ""

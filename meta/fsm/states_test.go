@@ -95,7 +95,8 @@ func TestASwitchedVolumeStartsOverUnderItsName(t *testing.T) {
 	b, f := snapped(t)
 	now := b.switchTo(t, f, 1)
 	n := now.Node
-	if now.Path != "/v" || now.ID == f.ID || n.Size != 1<<30 || !slices.Equal(n.Layers, []uint32{FirstLayer}) || !n.Clean || n.Epoch != 0 || now.Policy != f.Policy {
+	if now.Path != "/v" || now.ID == f.ID || n.Size != 1<<30 || !slices.Equal(n.Layers, []uint32{FirstLayer}) ||
+		!n.Clean || n.Epoch != 0 || now.Policy != f.Policy {
 		t.Errorf("%+v, %+v", n, now.Policy)
 	}
 	if now.Identity() != f.ID || now.Parent == nil || now.Parent.Path != "/v" || now.Parent.Name != "one" || now.Snapshots != 2 {
@@ -275,7 +276,8 @@ func TestSwitchesGoSoDeepAndNoDeeper(t *testing.T) {
 	}
 	f = b.look(t, f.ID)
 	if err := b.View(func(v *View) error {
-		next := &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: alice, Snapshot: &fsmpb.Snapshot{Id: snapID(99), Layer: f.Node.Layers[len(f.Node.Layers)-1]}}
+		next := &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: alice,
+			Snapshot: &fsmpb.Snapshot{Id: snapID(99), Layer: f.Node.Layers[len(f.Node.Layers)-1]}}
 		if _, err := v.CheckSnapshots(&fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{next}}); !errors.Is(err, ErrTooDeep) {
 			t.Errorf("a snapshot that one cannot switch back to: %v", err)
 		}

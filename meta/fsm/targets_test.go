@@ -388,7 +388,8 @@ func TestOutsidersStayUntilOthersAreNamed(t *testing.T) {
 	for i, step := range []struct {
 		named *fsmpb.OutsiderList
 		want  []string
-	}{{&fsmpb.OutsiderList{Ports: []string{"a", "b"}}, []string{"a", "b"}}, {nil, []string{"a", "b"}}, {&fsmpb.OutsiderList{Ports: []string{"b"}}, []string{"b"}}, {&fsmpb.OutsiderList{}, nil}} {
+	}{{&fsmpb.OutsiderList{Ports: []string{"a", "b"}}, []string{"a", "b"}}, {nil, []string{"a", "b"}},
+		{&fsmpb.OutsiderList{Ports: []string{"b"}}, []string{"b"}}, {&fsmpb.OutsiderList{}, nil}} {
 		save.Revision, save.Outsiders = uint64(i), step.named
 		if got := LevelOf(&fsmpb.Command{Command: &fsmpb.Command_SaveReservations{SaveReservations: save}}); (got == outsiderLevel) != (step.named != nil) {
 			t.Errorf("step %d: level %d", i, got)

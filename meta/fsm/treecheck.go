@@ -33,7 +33,8 @@ func (v *View) checkTree() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(compareBucket("names", v.names, names), compareBucket("children", v.children, children), compareBucket("retired states", v.retired, retired))
+	return errors.Join(compareBucket("names", v.names, names), compareBucket("children", v.children, children),
+		compareBucket("retired states", v.retired, retired))
 }
 
 func (v *View) checkParent(id uint64, n *fsmpb.Node) error {
@@ -56,7 +57,8 @@ func (v *View) checkParent(id uint64, n *fsmpb.Node) error {
 // checkRetired: a retired state has no holder, and is kept for a snapshot that is needed.
 func (v *View) checkRetired(id uint64, n *fsmpb.Node) error {
 	named := v.node(n.ReplacedBy)
-	if named == nil || named.ReplacedBy != 0 || named.Directory || n.Directory || n.ReplacedBy <= id || named.Parent != n.Parent || named.Name != n.Name || named.ChunkSize != n.ChunkSize {
+	if named == nil || named.ReplacedBy != 0 || named.Directory || n.Directory || n.ReplacedBy <= id ||
+		named.Parent != n.Parent || named.Name != n.Name || named.ChunkSize != n.ChunkSize {
 		return fmt.Errorf("file %d, %v, is a retired state of %v: %w", id, n, named, ErrCorrupt)
 	}
 	if n.Holder != nil || !n.Clean || n.Target != "" || n.Flattening || n.Identity != 0 || n.Incoming != nil || v.reserved(id).Revision != 0 {

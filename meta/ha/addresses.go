@@ -7,9 +7,9 @@ import (
 	"pstorage/meta/hapb"
 )
 
-// addressState says whether an address may be another machine's. Nodes probe an address before they use
-// it for the first time, and never in a failover: that would delay it, and a switch that answers
-// ARP requests from its cache would prevent it.
+// addressState says whether an address may be another machine's. Nodes probe an address before they
+// use it for the first time, and never in a failover: that would delay it, and a switch that
+// answers ARP requests from its cache would prevent it.
 type addressState int
 
 const (

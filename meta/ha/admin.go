@@ -147,7 +147,8 @@ func (s *Service) Drain(ctx context.Context, in *hapb.DrainRequest) (*hapb.Node,
 func (s *Service) SetResource(ctx context.Context, in *hapb.SetResourceRequest) (*hapb.Resource, error) {
 	r := in.GetResource()
 	err := s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetResource{SetResource: &fsmpb.SetResource{Name: r.GetName(), Create: in.Create,
-		Settings: &fsmpb.ResourceSettings{Parts: partsIn(r.GetParts()), Nodes: r.GetNodes(), Priority: r.GetPriority(), Role: r.GetRole(), Stopped: r.GetStopped()}}}})
+		Settings: &fsmpb.ResourceSettings{Parts: partsIn(r.GetParts()), Nodes: r.GetNodes(), Priority: r.GetPriority(),
+			Role: r.GetRole(), Stopped: r.GetStopped()}}}})
 	if err != nil {
 		return nil, leader.Status(err)
 	}
@@ -159,7 +160,8 @@ func (s *Service) DeleteResource(ctx context.Context, in *hapb.DeleteResourceReq
 	err := s.read()
 	s.mu.Lock()
 	r := s.resources[in.Name]
-	if err == nil && r != nil && !strings.HasPrefix(r.Name, fsm.TargetResource) && !strings.HasPrefix(r.Name, fsm.ExportResource) && (!r.GetSettings().GetStopped() || !s.gone(r)) {
+	if err == nil && r != nil && !strings.HasPrefix(r.Name, fsm.TargetResource) &&
+		!strings.HasPrefix(r.Name, fsm.ExportResource) && (!r.GetSettings().GetStopped() || !s.gone(r)) {
 		err = refused("resource %s runs: stop it first", r.Name)
 	}
 	s.mu.Unlock()

@@ -289,7 +289,8 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 // entry makes the entry for a decision about a resource as it is now. s.mu is held.
 func (s *Service) entry(name, to, why string, kind uint32) *fsmpb.PlaceResource {
 	r := s.resources[name]
-	return &fsmpb.PlaceResource{Name: name, Generation: r.Generation, Event: &fsmpb.ResourceEvent{Time: time.Now().Unix(), From: r.Node, To: to, Why: why, Kind: kind}}
+	return &fsmpb.PlaceResource{Name: name, Generation: r.Generation,
+		Event: &fsmpb.ResourceEvent{Time: time.Now().Unix(), From: r.Node, To: to, Why: why, Kind: kind}}
 }
 
 // watchFailures notes since when resources do not work where they are. s.mu is held.
@@ -327,7 +328,8 @@ func (s *Service) state() decide.State {
 }
 
 func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
-	out := decide.Node{ID: id, Name: n.GetSettings().GetName(), Life: s.life(id), Drained: n.Drained, Priority: n.GetSettings().GetPriority(), Roles: n.GetSettings().GetRoles()}
+	out := decide.Node{ID: id, Name: n.GetSettings().GetName(), Life: s.life(id), Drained: n.Drained,
+		Priority: n.GetSettings().GetPriority(), Roles: n.GetSettings().GetRoles()}
 	out.Unapproved = n.GetSettings().GetUnapproved()
 	for _, text := range n.GetAttendance().GetAddresses() {
 		if ip, err := netip.ParseAddr(text); err == nil {
@@ -350,7 +352,8 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 // held.
 func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Resource {
 	set := r.GetSettings()
-	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(), Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
+	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(),
+		Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
 		Addresses: addressesOf(r), HasSecrets: s.secrets[r.Name]}
 	for _, e := range r.Events {
 		switch {

@@ -484,7 +484,8 @@ func TestWhatRunsIsNotDeleted(t *testing.T) {
 		}
 		remove(codes.FailedPrecondition)
 		parts := l.status("r").Parts
-		if _, err := l.now().SetResource(context.Background(), &hapb.SetResourceRequest{Resource: &hapb.Resource{Name: "r", Parts: parts, Stopped: true}}); err != nil {
+		if _, err := l.now().SetResource(context.Background(),
+			&hapb.SetResourceRequest{Resource: &hapb.Resource{Name: "r", Parts: parts, Stopped: true}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
@@ -497,7 +498,8 @@ func TestWhatRunsIsNotDeleted(t *testing.T) {
 }
 
 func TestWhatRunsProgramsHasTimeToEnd(t *testing.T) {
-	for kind, want := range map[uint32]time.Duration{fsm.TargetPart: handOverTimeout, fsm.VolumePart: handOverTimeout, fsm.MountPart: programTimeout, fsm.UnitPart: programTimeout, fsm.ScriptPart: programTimeout} {
+	for kind, want := range map[uint32]time.Duration{fsm.TargetPart: handOverTimeout, fsm.VolumePart: handOverTimeout,
+		fsm.MountPart: programTimeout, fsm.UnitPart: programTimeout, fsm.ScriptPart: programTimeout} {
 		r := &fsmpb.Resource{Settings: &fsmpb.ResourceSettings{Parts: []*fsmpb.Part{{Kind: kind}, {Kind: fsm.AddressPart}}}}
 		if got := timeOf(r); got != want {
 			t.Errorf("part of kind %d: %v, want %v", kind, got, want)

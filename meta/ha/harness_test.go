@@ -123,7 +123,8 @@ func (l *lab) now() *Service {
 func (l *lab) resource(name string, last int) {
 	l.t.Helper()
 	address := &hapb.Part{Part: &hapb.Part_Address{Address: fmt.Sprint("10.0.0.", last)}}
-	if _, err := l.now().SetResource(context.Background(), &hapb.SetResourceRequest{Create: true, Resource: &hapb.Resource{Name: name, Parts: []*hapb.Part{address}}}); err != nil {
+	if _, err := l.now().SetResource(context.Background(), &hapb.SetResourceRequest{Create: true,
+		Resource: &hapb.Resource{Name: name, Parts: []*hapb.Part{address}}}); err != nil {
 		l.t.Fatal(err)
 	}
 }

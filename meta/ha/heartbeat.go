@@ -116,7 +116,8 @@ func (s *Service) mayConnect(h *hapb.Hello) error {
 	case old.hello.Place == h.Place && old.hello.Incarnation > h.Incarnation:
 		return status.Errorf(codes.FailedPrecondition, "node %s: a later process of it attends", h.Name)
 	case old.hello.Place != h.Place && s.leader.NodeLeft(h.HostId) > 0:
-		return status.Errorf(codes.Unavailable, "node %s: one with the same identity, at %s, was heard a moment ago; if this is a copy of that, give it an identity of its own (pstorage host-id --new)",
+		return status.Errorf(codes.Unavailable,
+			"node %s: one with the same identity, at %s, was heard a moment ago; if this is a copy of that, give it an identity of its own (pstorage host-id --new)",
 			h.Name, old.address)
 	}
 	return nil

@@ -16,7 +16,8 @@ var (
 )
 
 // reasons names the kinds of events.
-var reasons = map[uint32]string{fsm.Lost: "node-silent", fsm.Planned: "planned", fsm.Placed: "placed", fsm.Broke: "broken", fsm.Mended: "cleanup", fsm.Unfit: "failed"}
+var reasons = map[uint32]string{fsm.Lost: "node-silent", fsm.Planned: "planned", fsm.Placed: "placed",
+	fsm.Broke: "broken", fsm.Mended: "cleanup", fsm.Unfit: "failed"}
 
 // tally counts decisions by kind. Service.mu guards it.
 type tally map[uint32]uint64

@@ -4,8 +4,8 @@
 // # DESIGN
 //
 // The log has the nodes that take part, the resources, and the node of each (fsm/ha_nodes.go,
-// fsm/ha_resources.go). Package decide says what should change. This package carries it out, step by
-// step. Rules R16 and R17 (docs/rules.md) are kept so:
+// fsm/ha_resources.go). Package decide says what should change. This package carries it out, step
+// by step. Rules R16 and R17 (docs/rules.md) are kept so:
 //
 //   - A node has a lease. This leader confirms a message that prolongs it only after a proof that
 //     it still leads, and together with the orders that hold by then.
@@ -110,7 +110,8 @@ type Service struct {
 // other nodes.
 func New(l Leader, moved func(), log *slog.Logger) *Service {
 	s := &Service{leader: l, log: log, moved: moved, wake: make(chan struct{}, 1), done: make(chan struct{}), tally: newTally(),
-		sessions: map[string]*session{}, moves: map[string]*move{}, began: time.Now(), proposed: map[string]bool{}, failing: map[string]time.Time{}, clients: map[string]*clients{},
+		sessions: map[string]*session{}, moves: map[string]*move{}, began: time.Now(), proposed: map[string]bool{},
+		failing: map[string]time.Time{}, clients: map[string]*clients{},
 		restarts: map[string][]time.Time{}}
 	go s.run()
 	return s

@@ -177,7 +177,8 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	for id, n := range s.nodes {
 		if s.life(id) == decide.Dead {
 			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
-				What: "is silent: others serve what it had, as far as they can", Advice: "start pstorage-targetd there; if the host does not come back: shaman leave -N " + id + " --force"})
+				What:   "is silent: others serve what it had, as far as they can",
+				Advice: "start pstorage-targetd there; if the host does not come back: shaman leave -N " + id + " --force"})
 		}
 	}
 	s.isolatedNodes(add)

@@ -48,7 +48,8 @@ func TestTheGravestComesFirstAndWhatSaysTheSameIsPutTogether(t *testing.T) {
 	b := NewBoard(func(_ *fsm.View, add func(Condition)) {
 		add(Condition{Code: "low", Severity: Warning, What: "w", Since: at})
 		for i := range 2 * maxObjects {
-			add(Condition{Code: "down", Severity: Degraded, Kind: ChunkServer, Object: fmt.Sprint(1000 + i), What: "gone", Since: at.Add(-time.Duration(i) * time.Second)})
+			add(Condition{Code: "down", Severity: Degraded, Kind: ChunkServer, Object: fmt.Sprint(1000 + i),
+				What: "gone", Since: at.Add(-time.Duration(i) * time.Second)})
 		}
 	})
 	b.Watch(func(_ *fsm.View, add func(Condition)) {

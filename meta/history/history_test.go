@@ -42,9 +42,11 @@ func run(t *testing.T, level uint64, f func(*cluster)) {
 	}
 	defer m.Close()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{Machine: m, t: t, depose: func() {}, status: &metapb.StatusReply{Health: metapb.Condition_HEALTHY, Allocatable: &metapb.FileSpace{Available: 1000 * gib, Capacity: 2000 * gib},
-			Servers: []*metapb.Server{{Id: 1025, State: metapb.Server_ACTIVE}, {Id: 1026, State: metapb.Server_ACTIVE}, {Id: 1027, State: metapb.Server_DROPPED}}}}
-		if _, err := c.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "c", ClusterId: make([]byte, fsm.ClusterIDSize), Level: level}}}); err != nil {
+		c := &cluster{Machine: m, t: t, depose: func() {}, status: &metapb.StatusReply{Health: metapb.Condition_HEALTHY,
+			Allocatable: &metapb.FileSpace{Available: 1000 * gib, Capacity: 2000 * gib},
+			Servers:     []*metapb.Server{{Id: 1025, State: metapb.Server_ACTIVE}, {Id: 1026, State: metapb.Server_ACTIVE}, {Id: 1027, State: metapb.Server_DROPPED}}}}
+		if _, err := c.Propose(t.Context(),
+			&fsmpb.Command{Command: &fsmpb.Command_Init{Init: &fsmpb.Init{Cluster: "c", ClusterId: make([]byte, fsm.ClusterIDSize), Level: level}}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second) // so that no reading falls on the moment of a change
@@ -212,7 +214,8 @@ func TestOddStepsAreRefused(t *testing.T) {
 // Every later version has to read the samples in the log and in the state.
 func TestTheFormatOfSamplesIsPinned(t *testing.T) {
 	const pinned = "a20b430809123f08011002180322016328053006380740084d0000803f5217080110021d0000404025000080402d0000a04030063807580b600c680d700e780f800110880111"
-	sample, _ := proto.Marshal(&metapb.Sample{StartUnix: 1, Readings: 2, Health: 3, Conditions: []string{"c"}, DegradedChunks: 5, ServersUp: 6, SlowestServer: 7, SlowestUs: 8,
+	sample, _ := proto.Marshal(&metapb.Sample{StartUnix: 1, Readings: 2, Health: 3, Conditions: []string{"c"},
+		DegradedChunks: 5, ServersUp: 6, SlowestServer: 7, SlowestUs: 8,
 		BusiestDisk: 1, Io: &metapb.IO{ReadBytes: 1, WriteBytes: 2, Reads: 3, Writes: 4, Flushes: 5, LatencyUs: 6, LatencyMaxUs: 7}, RecoveryBytes: 11,
 		Servers: 12, Clients: 13, SpaceTotal: 14, SpaceFree: 15, Allocatable: 16, AllocatableTotal: 17})
 	entry, _ := proto.Marshal(&fsmpb.Command{Command: &fsmpb.Command_RecordSample{RecordSample: &fsmpb.RecordSample{Slot: 9, Sample: sample}}})

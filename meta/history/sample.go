@@ -58,7 +58,8 @@ func merge(a, b *metapb.Sample) *metapb.Sample {
 func mergeIO(a, b *metapb.IO, share float64) *metapb.IO {
 	io := &metapb.IO{
 		ReadBytes: between(a.GetReadBytes(), b.GetReadBytes(), share), WriteBytes: between(a.GetWriteBytes(), b.GetWriteBytes(), share),
-		Reads: between(a.GetReads(), b.GetReads(), share), Writes: between(a.GetWrites(), b.GetWrites(), share), Flushes: between(a.GetFlushes(), b.GetFlushes(), share),
+		Reads: between(a.GetReads(), b.GetReads(), share), Writes: between(a.GetWrites(), b.GetWrites(), share),
+		Flushes:      between(a.GetFlushes(), b.GetFlushes(), share),
 		LatencyMaxUs: max(a.GetLatencyMaxUs(), b.GetLatencyMaxUs()),
 	}
 	if all := requests(io); all > 0 {

@@ -20,7 +20,8 @@ func TestClientsAreShownWithWhatTheyDo(t *testing.T) {
 		busy := &metapb.IO{Reads: 10, ReadBytes: 40960, LatencyUs: 700, LatencyMaxUs: 9000}
 		renew := func(v *metatest.Volume, all, one *metapb.IO) {
 			t.Helper()
-			if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: v.ID, Io: all, Held: []*metapb.Held{{File: v.File, Epoch: v.Epoch, Io: one}}}); err != nil {
+			if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: v.ID, Io: all,
+				Held: []*metapb.Held{{File: v.File, Epoch: v.Epoch, Io: one}}}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -126,8 +126,9 @@ func (a *allocation) shortage(index uint32, have int) error {
 		why = errFull
 	}
 	if !a.leader.awaitsServers() {
-		a.leader.reportOf(a.file.ID, "allocation-failed", fmt.Sprintf("failed to allocate %d replicas, each on another %s, for a client on %s: %v; there were places for %d",
-			a.file.Policy.Min, a.domain, a.file.Node.Holder.GetHost(), why, have))
+		a.leader.reportOf(a.file.ID, "allocation-failed",
+			fmt.Sprintf("failed to allocate %d replicas, each on another %s, for a client on %s: %v; there were places for %d",
+				a.file.Policy.Min, a.domain, a.file.Node.Holder.GetHost(), why, have))
 	}
 	return fmt.Errorf("chunk %d of %s: %w: %d of at least %d, each on another %s", index, a.file.Path, why, have, a.file.Policy.Min, a.domain)
 }

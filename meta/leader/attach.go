@@ -55,7 +55,8 @@ func (l *Leader) Registered(ctx context.Context, r *metapb.Register) error {
 		return err
 	}
 	if have.Host != now.Host || now.Location != nil && have.Location != *now.Location {
-		l.log.Info("chunk server stands elsewhere", "server", r.Id, "host", now.Host, "location", now.GetLocation(), "before", have.Host, "location before", have.Location)
+		l.log.Info("chunk server stands elsewhere", "server", r.Id, "host", now.Host, "location",
+			now.GetLocation(), "before", have.Host, "location before", have.Location)
 		l.recovery.Rescan()
 	}
 	return nil

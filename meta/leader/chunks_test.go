@@ -194,7 +194,8 @@ func TestHostsAreFailureDomains(t *testing.T) {
 				t.Errorf("two hosts: %+v", ch)
 			}
 		}
-		if _, err := c.Leader().Create(context.Background(), &metapb.CreateRequest{Path: "/d", Size: 1 << 30, Attributes: &metapb.Attributes{FailureDomain: "disk"}}); err != nil {
+		if _, err := c.Leader().Create(context.Background(),
+			&metapb.CreateRequest{Path: "/d", Size: 1 << 30, Attributes: &metapb.Attributes{FailureDomain: "disk"}}); err != nil {
 			t.Fatal(err)
 		}
 		for _, ch := range c.Client('a', 1).Open("/d").Allocate(10) {

@@ -50,7 +50,8 @@ type judge struct {
 }
 
 func (l *Leader) newJudge(v *fsm.View) *judge {
-	return &judge{Leader: l, view: v, set: config.Parse(v.Config()), files: map[uint64]*fsm.File{}, waits: map[uint64]bool{}, servers: map[uint32]metapb.Server_State{}}
+	return &judge{Leader: l, view: v, set: config.Parse(v.Config()), files: map[uint64]*fsm.File{},
+		waits: map[uint64]bool{}, servers: map[uint32]metapb.Server_State{}}
 }
 
 // file returns a file, or nil if there is none any more.

@@ -23,7 +23,8 @@ func TestEachChunkIsInOneState(t *testing.T) {
 		after := func(d time.Duration, want *metapb.ChunkStates) {
 			t.Helper()
 			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
-				if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: v.ID, Held: []*metapb.Held{{File: v.File, Epoch: v.Epoch, StalledMs: stalled}}}); err != nil {
+				if _, err := c.Leader().Renew(t.Context(), &metapb.RenewRequest{Client: v.ID,
+					Held: []*metapb.Held{{File: v.File, Epoch: v.Epoch, StalledMs: stalled}}}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -69,7 +70,8 @@ func TestSuperfluousCopiesAreShown(t *testing.T) {
 			}
 		}
 		for range 2 { // the second search is due while recovery is busy with the first
-			if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}}); err != nil {
+			if _, err := c.Leader().SetAttributes(context.Background(),
+				&metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}}); err != nil {
 				t.Error(err)
 			}
 			time.Sleep(1500 * time.Millisecond)

@@ -42,11 +42,13 @@ func TestACloneIsMadeWithoutItsParentsHolder(t *testing.T) {
 		} {
 			f, err := c.Leader().Clone(ctx, in)
 			wantCode(t, err, codes.OK)
-			if o := f.GetParent(); o.GetPath() != "/f" || o.Name != "s1" || o.File != a.File || o.Layer != 1 || o.Size != 1<<30 || !slices.Equal(o.Snapshot, s.Id) || f.Size != 1<<30 {
+			if o := f.GetParent(); o.GetPath() != "/f" || o.Name != "s1" || o.File != a.File || o.Layer != 1 ||
+				o.Size != 1<<30 || !slices.Equal(o.Snapshot, s.Id) || f.Size != 1<<30 {
 				t.Errorf("clone %d: %v", i, f)
 			}
 		}
-		for _, in := range []*metapb.CloneRequest{{Path: "/f", Snapshot: "s2", NewPath: "/x"}, {Path: "/g", Snapshot: "s1", NewPath: "/x"}, {Snapshot: "s1", NewPath: "/x"}} {
+		for _, in := range []*metapb.CloneRequest{{Path: "/f", Snapshot: "s2", NewPath: "/x"},
+			{Path: "/g", Snapshot: "s1", NewPath: "/x"}, {Snapshot: "s1", NewPath: "/x"}} {
 			if _, err := c.Leader().Clone(ctx, in); err == nil {
 				t.Errorf("%v: made", in)
 			}

@@ -110,8 +110,8 @@ func (l *Leader) CreateServer(ctx context.Context, in *metapb.CreateServerReques
 	return l.serverCreated(s)
 }
 
-// degradation counts chunks that are worse off than the number of their in-sync replicas says, because
-// some of these replicas are unverified or on servers that are down.
+// degradation counts chunks that are worse off than the number of their in-sync replicas says,
+// because some of these replicas are unverified or on servers that are down.
 type degradation struct {
 	degraded, unwritable uint64   // not among those that the metadata count
 	lost                 uint64   // no server can serve them now
@@ -149,7 +149,8 @@ func (a degradation) on(n fsm.Counts) fsm.Counts {
 // degradation counts, by file, the chunks that lack replicas now.
 func (l *Leader) degradation(v *fsm.View) map[uint64]degradation { return l.chunkSurvey(v).degraded }
 
-// faring corrects the counts of all chunks, which the metadata give as n, by those that are degraded.
+// faring corrects the counts of all chunks, which the metadata give as n, by those that are
+// degraded.
 func (l *Leader) faring(v *fsm.View, n fsm.Counts) (now fsm.Counts, lost uint64) {
 	all := l.chunkSurvey(v).total
 	return all.on(n), all.lost

@@ -21,7 +21,8 @@ func (l *Leader) SetConsoleAccount(ctx context.Context, in *metapb.SetConsoleAcc
 
 // DeleteConsoleAccount deletes an account of the web console.
 func (l *Leader) DeleteConsoleAccount(ctx context.Context, in *metapb.DeleteConsoleAccountRequest) (*metapb.DeleteConsoleAccountReply, error) {
-	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteConsoleAccount{DeleteConsoleAccount: &fsmpb.DeleteConsoleAccount{Name: in.Name}}})
+	_, err := l.consensus.Propose(ctx,
+		&fsmpb.Command{Command: &fsmpb.Command_DeleteConsoleAccount{DeleteConsoleAccount: &fsmpb.DeleteConsoleAccount{Name: in.Name}}})
 	return &metapb.DeleteConsoleAccountReply{}, Status(err)
 }
 

@@ -13,11 +13,13 @@ import (
 )
 
 func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
-	return &fsmpb.Attributes{Norm: a.GetReplicasNorm(), Min: a.GetReplicasMin(), FailureDomain: a.GetFailureDomain(), ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}
+	return &fsmpb.Attributes{Norm: a.GetReplicasNorm(), Min: a.GetReplicasMin(), FailureDomain: a.GetFailureDomain(),
+		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}
 }
 
 func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
-	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(), ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}
+	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(),
+		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}
 }
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
@@ -87,13 +89,15 @@ func clientName(id []byte) string {
 }
 
 func chunkOut(index uint32, c *fsm.Chunk) *metapb.Chunk {
-	return &metapb.Chunk{Index: index, Version: c.Version, Insync: append([]uint32(nil), c.Insync...), Syncing: append([]uint32(nil), c.Syncing...), Losses: c.Losses}
+	return &metapb.Chunk{Index: index, Version: c.Version, Insync: append([]uint32(nil), c.Insync...),
+		Syncing: append([]uint32(nil), c.Syncing...), Losses: c.Losses}
 }
 
 // server describes a chunk server.
 func (l *Leader) server(v *fsm.View, s *fsmpb.Server, set config.Settings) *metapb.Server {
 	out := &metapb.Server{Id: s.Id, Address: s.Address, Host: s.Host, State: l.sessions.StateOf(s.Id, set.OfflineAfter),
-		Releasing: s.Releasing, Location: s.Location, Tier: s.Tier, Folder: s.Generation.GetFolder(), Machine: s.Generation.GetHost(), Duplicates: l.duplicatesOf(s.Id)}
+		Releasing: s.Releasing, Location: s.Location, Tier: s.Tier, Folder: s.Generation.GetFolder(),
+		Machine: s.Generation.GetHost(), Duplicates: l.duplicatesOf(s.Id)}
 	if s.Releasing || s.Dropped {
 		out.Members = v.Members(s.Id)
 	}

@@ -118,7 +118,8 @@ func TestADeadHostIsOneEvent(t *testing.T) {
 			if leaderDies {
 				w.Lead()
 			}
-			all := w.says("host-down: host host1: is down, or cut off in one direction or both (chunk servers 1027, 1028)", "cluster-health: the cluster is degraded, with 6 active, 2 inactive")
+			all := w.says("host-down: host host1: is down, or cut off in one direction or both (chunk servers 1027, 1028)",
+				"cluster-health: the cluster is degraded, with 6 active, 2 inactive")
 			if strings.Contains(strings.Join(all, "\n"), "chunk-server-down") {
 				t.Errorf("its servers are events, too: %q", all)
 			}
@@ -161,11 +162,13 @@ func TestAnHourOfMaintenanceRaisesNoAlarm(t *testing.T) {
 		}
 		w.Add("host4") // a disk is replaced
 		time.Sleep(time.Minute)
-		if _, err := w.Leader().RemoveServers(t.Context(), &metapb.RemoveServersRequest{Ids: []uint32{w.servers[0].ID}, Action: metapb.RemoveServersRequest_RELEASE}); err != nil {
+		if _, err := w.Leader().RemoveServers(t.Context(), &metapb.RemoveServersRequest{Ids: []uint32{w.servers[0].ID},
+			Action: metapb.RemoveServersRequest_RELEASE}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Minute)
-		if _, err := w.Leader().SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 2}}); err != nil {
+		if _, err := w.Leader().SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/f",
+			Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 2}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Hour - time.Since(began))
@@ -250,6 +253,7 @@ func TestHardErrorsAndFailedAllocationsAreEvents(t *testing.T) {
 			t.Fatal("five replicas fit on four hosts")
 		}
 		w.servers[0].Report(&metapb.BadReplicas{File: f.Id, Indices: []uint32{0}, What: "input/output error"})
-		w.says("allocation-failed: volume g: failed to allocate 5 replicas, each on another host", "chunk-server-error: chunk server 1025: reports a hard error on /g: input/output error")
+		w.says("allocation-failed: volume g: failed to allocate 5 replicas, each on another host",
+			"chunk-server-error: chunk server 1025: reports a hard error on /g: input/output error")
 	})
 }

@@ -24,7 +24,8 @@ func TestExportsAreKept(t *testing.T) {
 		}
 		set(&metapb.Export{Name: "e", Path: "/none"}, codes.NotFound)
 		set(nil, codes.InvalidArgument)
-		made := set(&metapb.Export{Name: "e", Path: "/f", Hosts: []string{"h"}, Clients: []string{"cert:guest", "10.0.0.7", "10.0.0.0/24", "fe80::/64", "unix"}}, codes.OK)
+		made := set(&metapb.Export{Name: "e", Path: "/f", Hosts: []string{"h"},
+			Clients: []string{"cert:guest", "10.0.0.7", "10.0.0.0/24", "fe80::/64", "unix"}}, codes.OK)
 		if made.CreatedUnix == 0 || len(made.Clients) != 5 || made.Hosts[0] != "h" {
 			t.Errorf("made %v", made)
 		}

@@ -12,9 +12,9 @@ import (
 	"pstorage/meta/sessions"
 )
 
-// noteInterval is how often the leader commits when each chunk server's folder last changed, and how
-// many heartbeats its process had sent by then. This leader hears both with every heartbeat; the
-// next leader starts from the committed record.
+// noteInterval is how often the leader commits when each chunk server's folder last changed, and
+// how many heartbeats its process had sent by then. This leader hears both with every heartbeat;
+// the next leader starts from the committed record.
 const noteInterval = 2 * time.Second
 
 // noteChanges keeps that record, so that every later leader notices a folder or a process that was
@@ -95,7 +95,8 @@ func (l *Leader) copies(v *fsm.View, add func(health.Condition)) {
 			What:   fmt.Sprintf("up, from %s; a copy of that folder, %s, is in use too, and refused", original, there),
 			Advice: fmt.Sprintf("stop the process that uses %s, and remove that folder", there)}
 		if !d.Live {
-			c.What = fmt.Sprintf("away; an old copy of their folder, %s, is in use, and refused: it lacks what was written since %s", there, d.AsOf.UTC().Format(time.DateTime))
+			c.What = fmt.Sprintf("away; an old copy of their folder, %s, is in use, and refused: it lacks what was written since %s",
+				there, d.AsOf.UTC().Format(time.DateTime))
 			c.Advice = fmt.Sprintf("start the server from %s; if that is lost for good, stop the other process, and run cs-recover -r %s there", original, d.Folder)
 		}
 		add(c)

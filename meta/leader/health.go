@@ -15,13 +15,14 @@ import (
 	"pstorage/meta/sessions"
 )
 
-// healthInterval is how often the leader checks the cluster's health without being asked: so it knows
-// since when a condition holds, and events say so.
+// healthInterval is how often the leader checks the cluster's health without being asked: so it
+// knows since when a condition holds, and events say so.
 const healthInterval = time.Second
 
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
-	return []health.Source{l.unreachableServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies, l.metadataServers, l.volumes, l.licenseConditions, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
+	return []health.Source{l.unreachableServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies,
+		l.metadataServers, l.volumes, l.licenseConditions, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
 // volumeHealth caches the conditions of each volume: every lookup of a file asks for them.
@@ -148,12 +149,15 @@ func (l *Leader) chunkServers(v *fsm.View, add func(health.Condition)) {
 			c.Planned = true
 		case s.Replay != nil:
 			c.Planned = true
-			c.Code, c.What, c.Since = "chunk-server-replaying", "started, and not serving before the write journal is replayed (stat shows how far that is)", l.sessions.DownSince(s.Id)
+			c.Code, c.What, c.Since = "chunk-server-replaying",
+				"started, and not serving before the write journal is replayed (stat shows how far that is)", l.sessions.DownSince(s.Id)
 		case s.State == metapb.Server_INACTIVE:
-			c.Code, c.What, c.Since = "chunk-server-down", "not heard of; what they have is copied to others when they have been away for mds.wd.offline_tout", l.sessions.DownSince(s.Id)
+			c.Code, c.What, c.Since = "chunk-server-down",
+				"not heard of; what they have is copied to others when they have been away for mds.wd.offline_tout", l.sessions.DownSince(s.Id)
 			c.Advice = "start them, or look at their hosts' network, in both directions"
 		case s.State == metapb.Server_OFFLINE:
-			c.Code, c.What, c.Since = "chunk-server-offline", "not heard of for longer than mds.wd.offline_tout; what they had is copied to others", l.sessions.DownSince(s.Id)
+			c.Code, c.What, c.Since = "chunk-server-offline",
+				"not heard of for longer than mds.wd.offline_tout; what they had is copied to others", l.sessions.DownSince(s.Id)
 			c.Advice = "start them, or drop those that are lost for good with rm-cs -f"
 		case l.unanswering(s.Id, &c):
 		case s.Failing:
@@ -185,7 +189,8 @@ func (l *Leader) unanswering(server uint32, c *health.Condition) bool {
 		return false
 	}
 	c.Code, c.Since = "chunk-server-unanswering", h.Since
-	c.Advice = "look at their hosts' network: the largest packets that pass (MTU), lost packets; and at their disks. A chunk server that is started again is tried at once"
+	c.Advice = "look at their hosts' network: the largest packets that pass (MTU), lost packets; " +
+		"and at their disks. A chunk server that is started again is tried at once"
 	if l.sessions.Held(server) {
 		c.What = fmt.Sprintf("heard of, but %s got no answer: no data are put there before %s", h.Client, h.Until.Format(time.TimeOnly))
 		return true
@@ -221,7 +226,8 @@ func (l *Leader) scarceRoom(v *fsm.View, add func(health.Condition)) {
 
 func (l *Leader) awaitedBlocks(_ *fsm.View, add func(health.Condition)) {
 	if n := l.scrub.Awaiting(); n > 0 {
-		add(health.Condition{Code: "blocks-bad", Severity: health.Degraded, What: fmt.Sprintf("%d chunks have bad blocks of which good copies may be on chunk servers that are away", n),
+		add(health.Condition{Code: "blocks-bad", Severity: health.Degraded,
+			What:   fmt.Sprintf("%d chunks have bad blocks of which good copies may be on chunk servers that are away", n),
 			Advice: "start these; drop those that are lost for good with rm-cs -f"})
 	}
 }

@@ -74,7 +74,8 @@ func TestAClusterWithoutPlacesForCopiesIsNotHealthy(t *testing.T) {
 		wantCondition(t, c, health.Blocked, "placement", "f", "2 copies", "another host", "on 1")
 		set := func(domain string) {
 			t.Helper()
-			if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{FailureDomain: domain}}); err != nil {
+			if _, err := c.Leader().SetAttributes(context.Background(),
+				&metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{FailureDomain: domain}}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -45,7 +45,8 @@ func TestWhoWritesToALayerThatIsNotKnownHasTheLeaseNoMore(t *testing.T) {
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		v := c.Client('a', 1).Open("/f")
 		for layer, lost := range []int{0, 0, 1} {
-			r, err := c.Leader().Renew(context.Background(), &metapb.RenewRequest{Client: v.ID, Held: []*metapb.Held{{File: v.File, Epoch: v.Epoch, Layer: uint32(layer)}}})
+			r, err := c.Leader().Renew(context.Background(),
+				&metapb.RenewRequest{Client: v.ID, Held: []*metapb.Held{{File: v.File, Epoch: v.Epoch, Layer: uint32(layer)}}})
 			if wantCode(t, err, codes.OK); len(r.Lost) != lost {
 				t.Errorf("layer %d: lost %v", layer, r.Lost)
 			}

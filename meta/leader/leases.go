@@ -70,7 +70,8 @@ func (l *leases) renew(files []uint64) (refused bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, f := range files {
-		if l.seized[f] || l.granting[f] > 0 && time.Until(l.deadline(f)) <= 0 { // a live lease is being taken by force: its holder may go on until the grant is committed
+		// a live lease is being taken by force: its holder may go on until the grant is committed
+		if l.seized[f] || l.granting[f] > 0 && time.Until(l.deadline(f)) <= 0 {
 			refused = true
 			continue
 		}

@@ -54,7 +54,8 @@ func (r *quotaRefusals) lately(path string, left uint64) bool {
 // quota reports a folder whose quota is used up, or too small for what was asked lately.
 func (l *Leader) quota(v *fsm.View, id uint64, q *fsmpb.Quota, add func(health.Condition)) {
 	path := v.Path(id)
-	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder, Object: path, Advice: "raise it (pstorage quota), or remove volumes there"}
+	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder,
+		Object: path, Advice: "raise it (pstorage quota), or remove volumes there"}
 	if path != "/" {
 		c.Object = strings.TrimPrefix(path, "/")
 	}
@@ -74,7 +75,8 @@ func (l *Leader) fullServers(v *fsm.View, add func(health.Condition)) {
 	for id, s := range l.sessions.Fleet(v, config.Parse(v.Config())) {
 		if s.Active && !s.Leaving && s.Free == 0 {
 			add(health.Condition{Code: "chunk-server-full", Severity: health.Warning, Kind: health.ChunkServer, Object: number(id),
-				What: "the disk is full: new data go to others", Advice: "see whether something else fills it (df, du); else add chunk servers, or remove volumes or snapshots"})
+				What:   "the disk is full: new data go to others",
+				Advice: "see whether something else fills it (df, du); else add chunk servers, or remove volumes or snapshots"})
 		}
 	}
 }

@@ -17,9 +17,11 @@ var (
 	chunkDesc     = prometheus.NewDesc("pstorage_mds_chunks", "Chunks by health; degraded includes unwritable and lost.", []string{"health"}, nil)
 	stateDesc     = prometheus.NewDesc("pstorage_mds_chunk_servers", "Chunk servers by state.", []string{"state"}, nil)
 	healthDesc    = prometheus.NewDesc("pstorage_mds_health", "1 for the cluster's health as it is now, 0 for others.", []string{"health"}, nil)
-	conditionDesc = prometheus.NewDesc("pstorage_mds_conditions", "Objects that something is the case of which is not as it should be.", []string{"condition", "severity"}, nil)
-	sinceDesc     = prometheus.NewDesc("pstorage_mds_condition_since_seconds", "Since when it is the case, in seconds of Unix time.", []string{"condition", "severity"}, nil)
-	spaceDesc     = prometheus.NewDesc("pstorage_mds_space_bytes", "Space of the chunk servers that are up.", []string{"kind"}, nil)
+	conditionDesc = prometheus.NewDesc("pstorage_mds_conditions",
+		"Objects that something is the case of which is not as it should be.", []string{"condition", "severity"}, nil)
+	sinceDesc = prometheus.NewDesc("pstorage_mds_condition_since_seconds",
+		"Since when it is the case, in seconds of Unix time.", []string{"condition", "severity"}, nil)
+	spaceDesc = prometheus.NewDesc("pstorage_mds_space_bytes", "Space of the chunk servers that are up.", []string{"kind"}, nil)
 )
 
 // Describe describes the metrics.

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// recallTimeout is how long a client that needs a file for itself waits for the holder to close it. A
-	// front end keeps a volume open for some seconds after its last user has left.
+	// recallTimeout is how long a client that needs a file for itself waits for the holder to close
+	// it. A front end keeps a volume open for some seconds after its last user has left.
 	recallTimeout = 3 * time.Second
 	recallLook    = 10 * time.Millisecond
 )
@@ -44,7 +44,8 @@ func (l *Leader) recall(ctx context.Context, f *fsm.File) bool {
 		case <-look.C:
 		}
 		var now *fsm.File
-		if err := l.View(func(v *fsm.View) (err error) { now, err = v.File(f.ID); return err }); err != nil || now.Node.Holder == nil || now.Node.Epoch != f.Node.Epoch {
+		if err := l.View(func(v *fsm.View) (err error) { now, err = v.File(f.ID); return err }); err != nil ||
+			now.Node.Holder == nil || now.Node.Epoch != f.Node.Epoch {
 			return true
 		}
 	}

@@ -17,7 +17,8 @@ import (
 
 func schedule(t *testing.T, c *metatest.Cluster, path string, hourly, daily uint32) {
 	t.Helper()
-	if _, err := c.Leader().SetSchedule(context.Background(), &metapb.SetScheduleRequest{Path: path, Schedule: &metapb.Schedule{Hourly: hourly, Daily: daily}}); err != nil {
+	if _, err := c.Leader().SetSchedule(context.Background(),
+		&metapb.SetScheduleRequest{Path: path, Schedule: &metapb.Schedule{Hourly: hourly, Daily: daily}}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -180,8 +181,9 @@ func TestASnapshotWithoutAHolderNeedsACleanFileOfThatEpoch(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			_, err = c.Leader().Propose(context.Background(), &fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{
-				{File: f.Id, Epoch: epoch, Idle: true, Snapshot: &fsmpb.Snapshot{Id: wish(1, "/f").Ids[0], Layer: 1}}}}}})
+			_, err = c.Leader().Propose(context.Background(),
+				&fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: &fsmpb.TakeSnapshots{Files: []*fsmpb.TakeSnapshot{
+					{File: f.Id, Epoch: epoch, Idle: true, Snapshot: &fsmpb.Snapshot{Id: wish(1, "/f").Ids[0], Layer: 1}}}}}})
 			return err
 		}
 		v := c.Client('a', 1).Open("/f")

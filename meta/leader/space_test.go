@@ -112,7 +112,8 @@ func TestSpaceIsToldByTierAndFailureDomain(t *testing.T) {
 				s.SetFree(tb << 40 / 2)
 			}
 		}
-		if _, err := c.Leader().SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/", Attributes: &metapb.Attributes{FailureDomain: "rack", ReplicasNorm: 3, ReplicasMin: 2}}); err != nil {
+		if _, err := c.Leader().SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/",
+			Attributes: &metapb.Attributes{FailureDomain: "rack", ReplicasNorm: 3, ReplicasMin: 2}}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * time.Second)

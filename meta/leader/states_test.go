@@ -104,7 +104,8 @@ func TestALUNIsSwitchedWhenItsTargetIsStopped(t *testing.T) {
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		target := c.Do(&fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{
 			Target: &fsmpb.Target{Name: "t", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}, Host: "here"}}}}).(*fsmpb.Target)
-		target = c.Do(&fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: target.Name, Revision: target.Revision, Number: 1, Size: 1 << 30}}}).(*fsmpb.Target)
+		target = c.Do(&fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: target.Name,
+			Revision: target.Revision, Number: 1, Size: 1 << 30}}}).(*fsmpb.Target)
 		path := "/iscsi/t/1"
 		a := newHolderOf(t, c, 'a', path)
 		s := taken(t, c, 1, path)
@@ -161,7 +162,8 @@ func TestAHiddenSnapshotIsOpenedByWhatIsOverIt(t *testing.T) {
 		now := switchTo(t, c, s, a.File, codes.OK)
 		_, err := c.Leader().DeleteSnapshot(ctx, &metapb.DeleteSnapshotRequest{Id: s.Id})
 		wantCode(t, err, codes.OK)
-		for _, in := range []*metapb.OpenSnapshotRequest{{Id: s.Id, ReadsParent: true}, {Path: "/f", Name: "s1", ReadsParent: true}, {Id: s.Id, Child: a.File, ReadsParent: true}} {
+		for _, in := range []*metapb.OpenSnapshotRequest{{Id: s.Id, ReadsParent: true},
+			{Path: "/f", Name: "s1", ReadsParent: true}, {Id: s.Id, Child: a.File, ReadsParent: true}} {
 			_, err := c.Leader().OpenSnapshot(ctx, in)
 			wantCode(t, err, codes.NotFound)
 		}

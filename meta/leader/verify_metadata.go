@@ -55,7 +55,8 @@ func (l *Leader) checkVerified() error {
 	case len(silent) == 0:
 		return fmt.Errorf("the chunk servers are being asked what the recovered metadata lack: %w", ErrNotYet)
 	}
-	return fmt.Errorf("the metadata were recovered, and chunk servers that are down know what they lack: start them, or drop those that are lost for good with rm-cs -f: %s: %w", strings.Trim(fmt.Sprint(silent), "[]"), ErrNotYet)
+	return fmt.Errorf("the metadata were recovered, and chunk servers that are down know what they lack: "+
+		"start them, or drop those that are lost for good with rm-cs -f: %s: %w", strings.Trim(fmt.Sprint(silent), "[]"), ErrNotYet)
 }
 
 // silent lists the chunk servers that an administrator has to start or to drop. Servers that are

@@ -145,15 +145,21 @@ func (j *volumeJudge) copies(n fsm.Counts, a degradation) bool {
 			"and must first be compared with those on chunk servers that are down"+missing,
 			"start these chunk servers; if they are lost for good, drop them with rm-cs -f, which may lose writes that were not flushed")
 	case a.lost > 0:
-		return j.tell("chunks-offline", health.Failure, "parts cannot be read or written: all their good copies are on chunk servers that are away"+missing, "start these chunk servers; if they are lost for good, see the runbook (docs/recovery.md)")
+		return j.tell("chunks-offline", health.Failure,
+			"parts cannot be read or written: all their good copies are on chunk servers that are away"+missing,
+			"start these chunk servers; if they are lost for good, see the runbook (docs/recovery.md)")
 	case n.Unwritable > 0 && down:
-		return j.tell("chunks-blocked", health.Blocked, fmt.Sprintf("writes to parts wait: fewer than %d copies are up; others are on chunk servers that are away%s", j.policy.Min, missing), "start these chunk servers")
+		return j.tell("chunks-blocked", health.Blocked,
+			fmt.Sprintf("writes to parts wait: fewer than %d copies are up; others are on chunk servers that are away%s",
+				j.policy.Min, missing), "start these chunk servers")
 	case n.Unwritable > 0 && short != "":
 		return j.tell("chunks-blocked", health.Blocked, "writes to parts wait for copies: "+short, remedy)
 	case n.Unwritable > 0:
-		return j.tell("chunks-blocked", health.Blocked, fmt.Sprintf("writes to parts wait: there are fewer than %d copies, and they are being made", j.policy.Min), "")
+		return j.tell("chunks-blocked", health.Blocked,
+			fmt.Sprintf("writes to parts wait: there are fewer than %d copies, and they are being made", j.policy.Min), "")
 	case n.Degraded > 0 && down:
-		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted: others are on chunk servers that are away"+missing, "start these chunk servers, or wait: copies are made elsewhere when they have been away for mds.wd.offline_tout")
+		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted: others are on chunk servers that are away"+missing,
+			"start these chunk servers, or wait: copies are made elsewhere when they have been away for mds.wd.offline_tout")
 	case n.Degraded > 0 && short != "":
 		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted: "+short, remedy)
 	case n.Degraded > 0:
@@ -242,7 +248,8 @@ func (p places) short(policy fsm.Policy, copies int) (what, advice string) {
 		return "", ""
 	}
 	if domain == topology.Disk {
-		return fmt.Sprintf("they need %d copies, each on another chunk server, and %d can take data", copies, n), "start or add chunk servers, or have fewer copies (set-attr replicas=NORM:MIN)"
+		return fmt.Sprintf("they need %d copies, each on another chunk server, and %d can take data",
+			copies, n), "start or add chunk servers, or have fewer copies (set-attr replicas=NORM:MIN)"
 	}
 	what = fmt.Sprintf("they need %d copies, each on another %s, and chunk servers that can take data are on %d", copies, domain, n)
 	advice = fmt.Sprintf("start or add chunk servers on another %s, or let copies be nearer to each other (set-attr failure-domain=%s)", domain, nearer(domain))

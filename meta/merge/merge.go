@@ -47,8 +47,8 @@ const (
 	// maxJobs is how many files are under way at once, besides those that only wait for servers which
 	// are down.
 	maxJobs = 64
-	// pollInterval is how often a job that waits for servers reads again which servers have replicas of
-	// its file. With many files it does so less often.
+	// pollInterval is how often a job that waits for servers reads again which servers have replicas
+	// of its file. With many files it does so less often.
 	pollInterval = 10 * time.Second
 	// stall is how long a server may report no progress on an order.
 	stall = time.Minute

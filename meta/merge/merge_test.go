@@ -343,7 +343,8 @@ func TestWhatASwitchLeavesIsDiscarded(t *testing.T) {
 		c.delete(t, c.v, 1)
 		c.Within(5*time.Second, "the layer below is gone", c.has(c.v, 2, 4))
 		c.Never(time.Minute, "what a state is over goes", func() bool { return !c.has(c.v, 2, 4)() })
-		if want := []string{"16: 4 into 0, discard true", "16: 3 into 4, discard false", "16: 4 into 0, discard true", "16: 1 into 2, discard false"}; !slices.Equal(told, want) {
+		if want := []string{"16: 4 into 0, discard true", "16: 3 into 4, discard false", "16: 4 into 0, discard true",
+			"16: 1 into 2, discard false"}; !slices.Equal(told, want) {
 			t.Errorf("told %q, want %q", told, want)
 		}
 	})

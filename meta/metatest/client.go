@@ -103,7 +103,8 @@ func (v *Volume) Drop(server uint32) (*metapb.DropReply, error) {
 
 // Complain drops a server from all chunks because it does not answer.
 func (v *Volume) Complain(server uint32) (*metapb.DropReply, error) {
-	return v.c.Leader().Drop(context.Background(), &metapb.DropRequest{Client: v.ID, File: v.File, Epoch: v.Epoch, Server: server, All: true, Reason: metapb.ReasonUnanswered})
+	return v.c.Leader().Drop(context.Background(), &metapb.DropRequest{Client: v.ID, File: v.File,
+		Epoch: v.Epoch, Server: server, All: true, Reason: metapb.ReasonUnanswered})
 }
 
 // Create makes a file of 1 GiB with attributes replicas=norm:min.

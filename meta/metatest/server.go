@@ -236,7 +236,8 @@ func (s *Server) inventory() (pages []*metapb.InventoryPage) {
 			r.State = sessions.StateStale // a rebuild does not survive a restart
 			s.replicas[k] = r
 		}
-		all = append(all, &metapb.Replica{File: k.File, Index: k.Index, Version: r.Version, State: r.State, UnverifiedCause: r.Cause, Damaged: r.Damaged, Unused: r.Unused, Blocks: 64 << 20 / 4096, Epoch: r.Epoch, Layer: r.Layer})
+		all = append(all, &metapb.Replica{File: k.File, Index: k.Index, Version: r.Version, State: r.State,
+			UnverifiedCause: r.Cause, Damaged: r.Damaged, Unused: r.Unused, Blocks: 64 << 20 / 4096, Epoch: r.Epoch, Layer: r.Layer})
 	}
 	for page := range slices.Chunk(all, pageSize) {
 		pages = append(pages, &metapb.InventoryPage{Replicas: page})

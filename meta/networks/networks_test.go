@@ -22,10 +22,12 @@ func TestSettingsAreChecked(t *testing.T) {
 		}
 	}
 	s, err := Parse("10.30.100.0/24, fd00::/64", "lan=10.40.0.0/16,10.50.0.0/16,lan=fd00:1::/64")
-	if err != nil || len(s.Back.Prefixes) != 2 || len(s.Front) != 2 || s.Front[0].Name != "lan" || len(s.Front[0].Prefixes) != 2 || s.Front[1].Name != "10.50.0.0/16" {
+	if err != nil || len(s.Back.Prefixes) != 2 || len(s.Front) != 2 || s.Front[0].Name != "lan" ||
+		len(s.Front[0].Prefixes) != 2 || s.Front[1].Name != "10.50.0.0/16" {
 		t.Fatalf("%+v, %v", s, err)
 	}
-	for address, want := range map[string]string{"10.30.100.7": "back", "10.40.1.1": "lan", "fd00:1::7": "lan", "10.50.1.1": "10.50.0.0/16", "192.0.2.1": "", "::ffff:10.40.1.1": "lan"} {
+	for address, want := range map[string]string{"10.30.100.7": "back", "10.40.1.1": "lan",
+		"fd00:1::7": "lan", "10.50.1.1": "10.50.0.0/16", "192.0.2.1": "", "::ffff:10.40.1.1": "lan"} {
 		if got := s.Of(netip.MustParseAddr(address)); got != want {
 			t.Errorf("%s is in %q, want %q", address, got, want)
 		}
@@ -78,7 +80,8 @@ func TestTheHostsOwnAddressIsChosen(t *testing.T) {
 		if c.want != "" && (err != nil || got.IP.String() != c.want) {
 			t.Errorf("%s: %v, %v, want %s", name, got, err, c.want)
 		}
-		if c.want == "" && (!errors.Is(err, ErrNone) && !errors.Is(err, ErrSeveral) || !strings.Contains(err.Error(), c.has) || !strings.Contains(err.Error(), "back network")) {
+		if c.want == "" && (!errors.Is(err, ErrNone) && !errors.Is(err, ErrSeveral) ||
+			!strings.Contains(err.Error(), c.has) || !strings.Contains(err.Error(), "back network")) {
 			t.Errorf("%s: %v, want %q", name, err, c.has)
 		}
 	}
@@ -115,7 +118,8 @@ func TestTheChoiceNeverLeavesTheNetwork(t *testing.T) {
 
 func TestAMovingAddressBelongsWhereItsNeighboursAre(t *testing.T) {
 	h := host("10.1.0.5/24@eth0", "10.1.0.99/32@eth0", "10.2.0.5/24@eth1", "10.2.0.6/24@eth1", "10.3.0.5/24@eth2", "10.3.0.6/24@eth3", "fd00::5/64@eth1")
-	for address, want := range map[string]string{"10.1.0.100": "eth0", "10.1.0.99": "eth0", "10.2.0.100": "eth1", "fd00::99": "eth1", "10.3.0.100": "", "10.4.0.1": ""} {
+	for address, want := range map[string]string{"10.1.0.100": "eth0", "10.1.0.99": "eth0",
+		"10.2.0.100": "eth1", "fd00::99": "eth1", "10.3.0.100": "", "10.4.0.1": ""} {
 		if got, err := h.Link(netip.MustParseAddr(address)); got.Interface != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %v, %v, want %q", address, got, err, want)
 		}
@@ -124,7 +128,8 @@ func TestAMovingAddressBelongsWhereItsNeighboursAre(t *testing.T) {
 
 func TestAddressesOutsideAreRefused(t *testing.T) {
 	n, _ := ParseBack("10.1.0.0/24,fd00::/64")
-	for address, want := range map[string]error{"10.1.0.5": nil, "fd00::5": nil, "127.0.0.1": nil, "::1": nil, "10.2.0.5": ErrOutside, "0.0.0.0": ErrOutside, "::": ErrOutside} {
+	for address, want := range map[string]error{"10.1.0.5": nil, "fd00::5": nil, "127.0.0.1": nil,
+		"::1": nil, "10.2.0.5": ErrOutside, "0.0.0.0": ErrOutside, "::": ErrOutside} {
 		if err := n.Check(netip.MustParseAddr(address)); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", address, err, want)
 		}

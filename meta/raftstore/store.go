@@ -4,7 +4,8 @@
 //
 //	bucket "log"     key: index, u64 big endian; value: an entry
 //	bucket "stable"  key: Raft's; value: Raft's (numbers: u64 big endian)
-//	bucket "terms"   key: index of a term's first entry, u64 big endian; value: the term, and when that entry was written (unix ns; 0: not known), u64 big endian each.
+//	bucket "terms"   key: index of a term's first entry, u64 big endian; value: the term, and when that entry was written
+//	                 (unix ns; 0: not known), u64 big endian each.
 //	                 Those of before entries that were compacted stay. Not there in folders of older versions
 //	bucket "format"  key "version": u64 big endian
 //
@@ -182,7 +183,8 @@ func (s *Store) DeleteRange(min, max uint64) error {
 	step := s.deleteUp
 	if first != 0 && min > first { // the end of the log is cut off
 		step = s.deleteDown
-		if err := s.db.Update(func(tx *bolt.Tx) error { return forgetTerms(tx, min) }); err != nil { // if the entries stay after all, the terms are found again when the log is opened
+		// if the entries stay after all, the terms are found again when the log is opened
+		if err := s.db.Update(func(tx *bolt.Tx) error { return forgetTerms(tx, min) }); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,8 @@ func TestTermsAreKnownAfterTheirEntriesWereCompacted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "raft.db")
 	s := openStore(t, path)
 	wantTerm(t, s, 1, Term{}, Beyond)
-	err := errors.Join(s.StoreLogs([]*raft.Log{inTerm(1, 2), inTerm(2, 2), inTerm(3, 5)}), s.StoreLogs([]*raft.Log{inTerm(4, 5), inTerm(5, 6), inTerm(6, 6)}), s.DeleteRange(1, 4))
+	err := errors.Join(s.StoreLogs([]*raft.Log{inTerm(1, 2), inTerm(2, 2), inTerm(3, 5)}),
+		s.StoreLogs([]*raft.Log{inTerm(4, 5), inTerm(5, 6), inTerm(6, 6)}), s.DeleteRange(1, 4))
 	if err != nil {
 		t.Fatal(err)
 	}

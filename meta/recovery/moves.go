@@ -21,8 +21,8 @@ const (
 	// which heartbeats report its effect.
 	maxRound  = 128
 	roundRest = 3 * time.Second
-	// pollInterval is how often all chunks are searched without an event; lookShare bounds the share of
-	// the time that this takes.
+	// pollInterval is how often all chunks are searched without an event; lookShare bounds the share
+	// of the time that this takes.
 	pollInterval = time.Minute
 	lookShare    = 50
 	// evenPause is how long balancing pauses after a search that found nothing to move, unless servers

@@ -31,7 +31,8 @@ func TestAsManyHostsMayFailAsTheParameterSays(t *testing.T) {
 		c.s[2].Stop()
 		c.Never(10*time.Minute, "copies are made", func() bool { return !c.whole(0, 1, 2) })
 		c.Config("mds.wd.max_offline_cs_hosts", "2")
-		c.Within(time.Minute, "two hosts may be offline: what they had is replaced", func() bool { return !c.whole(0, 1, 2) && len(c.Chunk(c.v.File, 0).Insync) == 3 })
+		c.Within(time.Minute, "two hosts may be offline: what they had is replaced",
+			func() bool { return !c.whole(0, 1, 2) && len(c.Chunk(c.v.File, 0).Insync) == 3 })
 	})
 }
 

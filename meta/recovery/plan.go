@@ -272,7 +272,8 @@ func (p *planner) begin(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File, targets []tar
 	p.active[k] = a
 	for i, t := range targets {
 		p.targets[t.server]++
-		if s := p.sessions.Get(t.server); s != nil && s.HasLeftover(k) { // its replica without a record may be the last one of a better state, and must not be removed
+		// its replica without a record may be the last one of a better state, and must not be removed
+		if s := p.sessions.Get(t.server); s != nil && s.HasLeftover(k) {
 			targets[i].base = true
 		}
 	}

@@ -111,8 +111,8 @@ const (
 	tick = time.Second
 	// sweepInterval is how often the sweeper looks.
 	sweepInterval = 5 * time.Second
-	// offlineInterval is how often the engine searches the chunks of offline servers again, once none of
-	// them could be dropped.
+	// offlineInterval is how often the engine searches the chunks of offline servers again, once none
+	// of them could be dropped.
 	offlineInterval = 10 * time.Second
 	// scanLimit is the most chunks that one pass looks at.
 	scanLimit = 20000
@@ -179,7 +179,8 @@ type Engine struct {
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 	return &Engine{leader: l, sessions: s, log: log, metrics: newMetrics(), kicked: make(chan struct{}, 1), done: make(chan struct{}),
-		active: map[fsm.ChunkKey]*attempt{}, targets: map[uint32]int{}, clearing: map[fsm.ChunkKey]bool{}, waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{}, removing: map[replica]bool{},
+		active: map[fsm.ChunkKey]*attempt{}, targets: map[uint32]int{}, clearing: map[fsm.ChunkKey]bool{},
+		waits: map[fsm.ChunkKey]uint64{}, pauses: pauses{}, removing: map[replica]bool{},
 		moves: newMoves(), unmissed: map[uint32]bool{}, meter: meter{began: time.Now()}}
 }
 
@@ -224,7 +225,9 @@ type step struct {
 }
 
 func (e *Engine) pass(ctx context.Context) {
-	steps := []step{{"follow replicas", e.follow}, {"resolve unverified replicas", e.resolve}, {"count offline servers", e.countOffline}, {"drop offline servers", e.dropOffline}, {"plan rebuilds", e.plan}, {"replace what is lost", e.replaceLost}, {"plan moves", e.move}}
+	steps := []step{{"follow replicas", e.follow}, {"resolve unverified replicas", e.resolve},
+		{"count offline servers", e.countOffline}, {"drop offline servers", e.dropOffline}, {"plan rebuilds", e.plan},
+		{"replace what is lost", e.replaceLost}, {"plan moves", e.move}}
 	if e.leader.Verifying() {
 		steps = []step{{"verify the metadata", e.verifyMetadata}}
 	}

@@ -577,7 +577,8 @@ func TestAFailingDiskGetsNothingNew(t *testing.T) {
 func TestMoreReplicasAreMadeWhenMoreAreAskedFor(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.add(1)
-		_, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 2}})
+		_, err := c.Leader().SetAttributes(context.Background(),
+			&metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 2}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -252,7 +252,8 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 	var refused *sessions.CommandError
 	switch {
 	case r.GetSourceFailed():
-		e.log.Warn("an unverified replica waits for what others may have", "server", a.source, "others", a.helpers, "file", a.key.File, "chunk", a.key.Index, "error", err)
+		e.log.Warn("an unverified replica waits for what others may have", "server", a.source,
+			"others", a.helpers, "file", a.key.File, "chunk", a.key.Index, "error", err)
 		e.mu.Lock()
 		e.waits[a.key] = a.version
 		e.mu.Unlock()

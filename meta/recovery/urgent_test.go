@@ -103,7 +103,8 @@ func TestWhatCannotBeWrittenDoesNotWaitForRebuildsElsewhere(t *testing.T) {
 		c.add(5)
 		busy := c.detain(c.s[3:]...)
 		for i := range all {
-			if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: otherFile(i), Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 1}}); err != nil {
+			if _, err := c.Leader().SetAttributes(context.Background(), &metapb.SetAttributesRequest{Path: otherFile(i),
+				Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 1}}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -32,7 +32,8 @@ func (e *Engine) verifyMetadata(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.log.Warn("chunk servers know chunks, or later versions of chunks, that the recovered metadata lack", "files", len(marks.order), "changes", succeeded(outcomes))
+	e.log.Warn("chunk servers know chunks, or later versions of chunks, that the recovered metadata lack",
+		"files", len(marks.order), "changes", succeeded(outcomes))
 	e.nameFound(marks.order)
 	e.sessions.Publish(outcomes)
 	e.noted(outcomes)
@@ -42,9 +43,9 @@ func (e *Engine) verifyMetadata(ctx context.Context) error {
 	return nil
 }
 
-// unreported returns the chunk servers that have not reported their replicas: all but those in up and
-// those that were dropped. A server without replicas counts too, since it may have got some in the
-// lost changes.
+// unreported returns the chunk servers that have not reported their replicas: all but those in up
+// and those that were dropped. A server without replicas counts too, since it may have got some in
+// the lost changes.
 func unreported(v *fsm.View, up []*sessions.Session) (silent []uint32) {
 	for _, s := range v.Servers() {
 		if !s.Dropped && !slices.ContainsFunc(up, func(u *sessions.Session) bool { return u.ID == s.Id }) {

@@ -215,7 +215,8 @@ func (e *Engine) run(ctx context.Context, j *job) {
 	delete(e.busy, j.file.ID)
 	if err != nil && ctx.Err() == nil {
 		e.log.Warn("the schedule of a file was not kept; it is tried again", "path", j.file.Path, "error", err)
-		e.leader.Report(events.Event{Code: "snapshot-failed", Objects: []string{strings.TrimPrefix(j.file.Path, "/")}, What: "its schedule was not kept, and is tried again: " + err.Error()})
+		e.leader.Report(events.Event{Code: "snapshot-failed", Objects: []string{strings.TrimPrefix(j.file.Path, "/")},
+			What: "its schedule was not kept, and is tried again: " + err.Error()})
 	}
 	if err != nil {
 		e.again[j.file.ID] = time.Now().Add(retry)

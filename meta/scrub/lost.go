@@ -140,7 +140,8 @@ func (e *Engine) hasFailed(m *repairJob, left uint64) {
 		left = m.left
 	}
 	if len(m.away) > 0 && m.last {
-		e.log.Error("bad blocks of the only good replica may have good copies on servers that are away: they are waited for until they are back, or dropped with rm-cs -f",
+		e.log.Error("bad blocks of the only good replica may have good copies on servers that are away: "+
+			"they are waited for until they are back, or dropped with rm-cs -f",
 			"file", m.key.File, "chunk", m.key.Index, "blocks", left, "servers", m.away)
 	}
 	e.mu.Lock()

@@ -107,7 +107,8 @@ func TestServersThatDoNotComeBackAreNotWaitedFor(t *testing.T) {
 		c.bad(0, true)
 		time.Sleep(time.Minute)
 		for _, i := range []int{1, 2} {
-			if _, err := c.Leader().RemoveServers(context.Background(), &metapb.RemoveServersRequest{Ids: []uint32{c.s[i].ID}, Action: metapb.RemoveServersRequest_FORCE}); err != nil {
+			if _, err := c.Leader().RemoveServers(context.Background(),
+				&metapb.RemoveServersRequest{Ids: []uint32{c.s[i].ID}, Action: metapb.RemoveServersRequest_FORCE}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -16,8 +16,8 @@ import (
 const (
 	// maxLooked is the most bad replicas of a server, and bad chunks, that one pass examines.
 	maxLooked = 256
-	// repairPause is the pause before the next attempt on a chunk of which some blocks are bad in every
-	// replica.
+	// repairPause is the pause before the next attempt on a chunk of which some blocks are bad in
+	// every replica.
 	repairPause = 10 * time.Minute
 	// maxFound bounds the bad chunks that are remembered.
 	maxFound = 100_000
@@ -76,8 +76,8 @@ func (e *Engine) choose(s *sessions.Session, bad []fsm.ChunkKey) (m *repairJob) 
 	return m
 }
 
-// judge tells whether a member's replica is to be repaired. If another one is sound, or may become so
-// when its server is back or it is cleared, recovery drops this one instead.
+// judge tells whether a member's replica is to be repaired. If another one is sound, or may become
+// so when its server is back or it is cleared, recovery drops this one instead.
 func (e *Engine) judge(v *fsm.View, server uint32, k fsm.ChunkKey) *repairJob {
 	var c fsm.Chunk
 	if !v.Chunk(k, &c) || !slices.Contains(c.Insync, server) {

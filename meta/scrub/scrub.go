@@ -19,8 +19,8 @@
 // member has are taken from former members' replicas, if they match the checksum.
 //
 // Giving up (lost.go, R10lost): a block that no server has becomes lost in the only replica in
-// sync, and reading it fails from then on. That happens only after a repair has failed, and while no
-// server is away that may have a good copy: all that are up have answered, for each block, that
+// sync, and reading it fails from then on. That happens only after a repair has failed, and while
+// no server is away that may have a good copy: all that are up have answered, for each block, that
 // they have none. If several replicas are in sync, and the same block is bad in all, the others
 // leave first. The leader counts the blocks in the file's record before they are given up (twice,
 // if the leader changes in between). The replica is sound then, and rebuilds go on.

@@ -36,7 +36,8 @@ func table(t testing.TB) *fsm.Machine {
 		{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{Path: "/f", Size: 1 << 30}}},
 		{Command: &fsmpb.Command_Grant{Grant: &fsmpb.Grant{File: 16, Holder: &fsmpb.Holder{Id: client}}}},
 		{Command: &fsmpb.Command_Allocate{Allocate: alloc}},
-		{Command: &fsmpb.Command_Alter{Alter: &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: 16, Changes: []*fsmpb.Change{{Index: 4, Version: 1, Drop: []uint32{1025}}}}}}}},
+		{Command: &fsmpb.Command_Alter{Alter: &fsmpb.Alter{Files: []*fsmpb.FileChanges{{File: 16,
+			Changes: []*fsmpb.Change{{Index: 4, Version: 1, Drop: []uint32{1025}}}}}}}},
 	} {
 		data, err := proto.Marshal(c)
 		if err != nil {

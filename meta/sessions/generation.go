@@ -178,7 +178,8 @@ func (r *Registry) refuseCopy(s *Session, last *fsmpb.Generation) error {
 	if d.Live {
 		return &duplicateError{fmt.Sprintf("chunk server %d runs on %s in %s. Stop this process, and remove its folder", s.ID, last.Host, last.Folder)}
 	}
-	return &duplicateError{fmt.Sprintf("it is as of %s, and chunk server %d was on %s in %s until %s. Start it there. If that folder is lost for good, stop this process and run cs-recover -r %s",
+	return &duplicateError{fmt.Sprintf("it is as of %s, and chunk server %d was on %s in %s until %s. "+
+		"Start it there. If that folder is lost for good, stop this process and run cs-recover -r %s",
 		moment(d.AsOf), s.ID, last.Host, last.Folder, moment(time.UnixMicro(last.Changed)), filepath.Clean(d.Folder))}
 }
 

@@ -46,7 +46,8 @@ type folders struct {
 // asks makes a process ask for the place; place stands for the folder that it uses. It returns the
 // process's session, or the reason why it has none.
 func (f *folders) asks(place, token uint64, known ...uint64) (*Session, error) {
-	s := newSession(f.r, &metapb.Register{Id: 1, Incarnation: token, Generation: &metapb.Generation{Token: token, Started: int64(token), Known: known, Place: place, Changed: 1, Folder: string(rune('a' + place))}})
+	s := newSession(f.r, &metapb.Register{Id: 1, Incarnation: token, Generation: &metapb.Generation{Token: token,
+		Started: int64(token), Known: known, Place: place, Changed: 1, Folder: string(rune('a' + place))}})
 	if err := f.r.enter(s, f.recorded); err != nil {
 		return nil, err
 	}
@@ -162,7 +163,8 @@ func TestAProcessThatIsRefusedChangesNothing(t *testing.T) {
 	}
 	there.admitted.Store(true)
 	h.registered = func() { t.Error("it is put on record") }
-	for name, g := range map[string]*metapb.Generation{"an old copy": {Token: 20, Place: 2, Known: []uint64{9}}, "a new copy": {Token: 20, Place: 2, Known: []uint64{10}, Changed: 10}, "an older version": nil} {
+	for name, g := range map[string]*metapb.Generation{"an old copy": {Token: 20, Place: 2, Known: []uint64{9}},
+		"a new copy": {Token: 20, Place: 2, Known: []uint64{10}, Changed: 10}, "an older version": nil} {
 		j := &joining{ctx: t.Context(), reg: &metapb.Register{Id: 1025, Incarnation: 99, Generation: g}}
 		if err := r.Serve(j, h); !errors.Is(err, ErrRefused) || len(j.sent) != 1 || j.sent[0].GetAdmission().GetRefused() == "" {
 			t.Errorf("%s: %v, told %v", name, err, j.sent)

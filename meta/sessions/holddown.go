@@ -19,8 +19,8 @@ const (
 	// complaintAge is how long a complaint counts in the decision whether the client or a server is at
 	// fault.
 	complaintAge = time.Minute
-	// recentContact: a complaint counts only if the leader has heard of the server within this time. If
-	// it has not, the server is away, and no network is at fault.
+	// recentContact: a complaint counts only if the leader has heard of the server within this time.
+	// If it has not, the server is away, and no network is at fault.
 	recentContact = 2500 * time.Millisecond
 )
 

@@ -117,7 +117,8 @@ type Engine struct {
 
 // New returns an engine that works until alive ends.
 func New(alive context.Context, state State, log *slog.Logger) *Engine {
-	return &Engine{state: state, alive: alive, log: log, metrics: newMetrics(), requests: map[string]*request{}, busy: map[uint64]bool{}, rests: map[uint64]time.Time{}, streams: map[string][]*stream{}, wants: map[*want]bool{},
+	return &Engine{state: state, alive: alive, log: log, metrics: newMetrics(), requests: map[string]*request{},
+		busy: map[uint64]bool{}, rests: map[uint64]time.Time{}, streams: map[string][]*stream{}, wants: map[*want]bool{},
 		flushed: make(chan struct{})}
 }
 

@@ -82,7 +82,8 @@ func TestBothDirectionsHaveTheirOwnSecrets(t *testing.T) {
 		}
 		r.account("w", "another one of these")
 		create := func(mutual string) error {
-			_, err := r.CreateTarget(background, &targetpb.CreateTargetRequest{Name: "t", Portals: []*targetpb.Portal{{Address: "10.0.0.1"}}, Account: "u", Mutual: mutual})
+			_, err := r.CreateTarget(background, &targetpb.CreateTargetRequest{Name: "t",
+				Portals: []*targetpb.Portal{{Address: "10.0.0.1"}}, Account: "u", Mutual: mutual})
 			return err
 		}
 		r.want(codes.InvalidArgument, create("v"))
@@ -90,7 +91,8 @@ func TestBothDirectionsHaveTheirOwnSecrets(t *testing.T) {
 		_, err := r.SetTarget(background, &targetpb.SetTargetRequest{Name: "t", Mutual: new("v")})
 		r.want(codes.InvalidArgument, err)
 		for _, user := range []string{"u", "w"} {
-			_, err = r.SetAccount(background, &targetpb.AccountRequest{User: user, Secret: []byte(map[string]string{"u": "another one of these", "w": "one and the same"}[user])})
+			_, err = r.SetAccount(background, &targetpb.AccountRequest{User: user,
+				Secret: []byte(map[string]string{"u": "another one of these", "w": "one and the same"}[user])})
 			r.want(codes.InvalidArgument, err)
 		}
 	})

@@ -15,7 +15,8 @@ func TestWhatARunningTargetIsServedWithStays(t *testing.T) {
 		r.account("u", "the secret of the user")
 		n := r.node('a')
 		r.create("t", "10.0.0.1", n.host)
-		ok[*targetpb.Target](r)(r.SetTarget(background, &targetpb.SetTargetRequest{Name: "t", Portals: []*targetpb.Portal{{Address: "10.0.0.1"}, {Address: "10.0.0.2", Group: 2}}}))
+		ok[*targetpb.Target](r)(r.SetTarget(background, &targetpb.SetTargetRequest{Name: "t",
+			Portals: []*targetpb.Portal{{Address: "10.0.0.1"}, {Address: "10.0.0.2", Group: 2}}}))
 		r.start("t")
 		n.follow()
 		served := map[string]*targetpb.SetTargetRequest{
@@ -37,8 +38,10 @@ func TestWhatARunningTargetIsServedWithStays(t *testing.T) {
 		refuse(codes.FailedPrecondition)
 		_, err := r.RegisterTarget(background, &targetpb.RegisterTargetRequest{Name: "t", Host: "node-b"})
 		r.want(codes.FailedPrecondition, err)
-		set := &targetpb.SetTargetRequest{Name: "t", Comment: new("hello"), Groups: &targetpb.GroupList{Groups: []*targetpb.Group{{Id: 2, State: 2, Preferred: true}}}}
-		if x := ok[*targetpb.Target](r)(r.SetTarget(background, set)); x.Comment != "hello" || len(x.Groups) != 1 || x.Groups[0].State != 2 || x.Status != targetpb.Target_RUNNING {
+		set := &targetpb.SetTargetRequest{Name: "t", Comment: new("hello"),
+			Groups: &targetpb.GroupList{Groups: []*targetpb.Group{{Id: 2, State: 2, Preferred: true}}}}
+		if x := ok[*targetpb.Target](r)(r.SetTarget(background, set)); x.Comment != "hello" || len(x.Groups) != 1 ||
+			x.Groups[0].State != 2 || x.Status != targetpb.Target_RUNNING {
 			t.Errorf("%v", x)
 		}
 		r.stop("t", false)
@@ -181,7 +184,8 @@ func TestReservationsAreTheHolders(t *testing.T) {
 		a := r.cluster.Client('a', 1)
 		v := a.Open(x.Luns[0].Path)
 		save := func(client []byte, epoch, revision uint64, state string) error {
-			_, err := r.SaveReservations(background, &targetpb.SaveReservationsRequest{File: v.File, Client: client, Epoch: epoch, Revision: revision, State: []byte(state)})
+			_, err := r.SaveReservations(background, &targetpb.SaveReservationsRequest{File: v.File,
+				Client: client, Epoch: epoch, Revision: revision, State: []byte(state)})
 			return err
 		}
 		load := func(revision uint64, state string) {

@@ -54,7 +54,8 @@ func (c Claim) checkRecord(v *fsm.View, peer trust.Identity, h *fsmpb.Host) erro
 	case c.Place != "" && c.Place == h.Place: // the same installation, and not rebooted since
 		return nil
 	case len(h.Node) > 0 && peer.Machine != h.Name:
-		return status.Errorf(codes.PermissionDenied, "%v may not act as host %q, whose machine was revoked: to replace that, join under its name (auth-node --new)", peer, h.Name)
+		return status.Errorf(codes.PermissionDenied,
+			"%v may not act as host %q, whose machine was revoked: to replace that, join under its name (auth-node --new)", peer, h.Name)
 	}
 	return CheckName(v, peer, h.Name)
 }

@@ -78,7 +78,8 @@ func (r *registry) node(letter byte) *nodeProcess {
 
 // trySync sends the node's report, and takes over its assignment.
 func (n *nodeProcess) trySync(wait time.Duration) (*targetpb.SyncReply, error) {
-	in := &targetpb.SyncRequest{Host: n.host, HostName: n.host + ".example", Incarnation: 1, Revision: n.has, WaitMs: uint32(wait.Milliseconds()), Client: n.client.ID.Id}
+	in := &targetpb.SyncRequest{Host: n.host, HostName: n.host + ".example", Incarnation: 1,
+		Revision: n.has, WaitMs: uint32(wait.Milliseconds()), Client: n.client.ID.Id}
 	for _, s := range n.serves {
 		in.Served = append(in.Served, s)
 	}

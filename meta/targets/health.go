@@ -21,7 +21,8 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 			c.Code, c.What = "target-down", "its initiators wait: host "+name+", which is to serve it, is not heard of"
 			c.Advice, c.Since = "start targetd there; or have another host serve it (iscsi move, or unregister --force and register)", s.lastSeen(t.Host)
 		case now == targetpb.Target_FAILED:
-			c.Code, c.What, c.Advice = "target-down", "its initiators wait: host "+name+" cannot serve it: "+failure, "mend that, or have another host serve it (iscsi move)"
+			c.Code, c.What, c.Advice = "target-down", "its initiators wait: host "+name+" cannot serve it: "+failure,
+				"mend that, or have another host serve it (iscsi move)"
 		case failure != "":
 			c.Code, c.Severity, c.What = "target-portal-down", health.Degraded, "some of its portals are down on host "+name+": "+failure
 		default:

@@ -71,7 +71,8 @@ func (s *Service) registers(ctx context.Context, by caller) (host string, err er
 		case id == "": // an earlier version calls
 			host = named.Id
 		default:
-			return refused("another host, at %s, is called %s: give one of them another name; or, if this one has taken its place, start pstorage-targetd here first", named.Address, name)
+			return refused("another host, at %s, is called %s: give one of them another name; "+
+				"or, if this one has taken its place, start pstorage-targetd here first", named.Address, name)
 		}
 		return nil
 	})
@@ -91,7 +92,8 @@ func (s *Service) notCopied(from string, by caller) error {
 	if !copied {
 		return nil
 	}
-	return refused("this host has the identity of %s at %s: if it is a copy of that, give it one of its own (pstorage host-id --new)", original.name, original.host.Address)
+	return refused("this host has the identity of %s at %s: if it is a copy of that, give it one of its own (pstorage host-id --new)",
+		original.name, original.host.Address)
 }
 
 // refusedHosts returns the nodes that the leader has refused.

@@ -96,7 +96,8 @@ func (s *Service) report(host, target string) (served *targetpb.Served, how hear
 
 // note records a node's report, unless a newer process on the node has reported. s.mu is held.
 func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncRequest) error {
-	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client, lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}}
+	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client,
+		lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}}
 	for _, t := range in.Served {
 		t.Failure = shorten(t.Failure)
 		n.served[t.Name] = t

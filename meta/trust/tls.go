@@ -71,7 +71,8 @@ func (n *Node) ServerTLS(access Access) *tls.Config {
 	}
 	config.ClientAuth = tls.RequestClientCert // who joins has none; VerifyConnection demands it of all others
 	config.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
-		return n.certificate(slices.Contains(hello.SupportedProtos, Join), func(signer *x509.Certificate) bool { return NameOf(Fingerprint(signer.Raw)) == hello.ServerName })
+		return n.certificate(slices.Contains(hello.SupportedProtos, Join),
+			func(signer *x509.Certificate) bool { return NameOf(Fingerprint(signer.Raw)) == hello.ServerName })
 	}
 	config.VerifyConnection = func(s tls.ConnectionState) error { return n.admit(s, access) }
 	return config

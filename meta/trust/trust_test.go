@@ -135,8 +135,9 @@ func TestWhatIsNoNodeIsNotBelieved(t *testing.T) {
 		t.Fatal(err)
 	}
 	id := ours.identity("forged", Everything)
-	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{Subject: id.subject(), URIs: []*url.URL{id.uri()}, NotBefore: noon, NotAfter: noon.Add(time.Hour),
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, self.Certificate, key.Public(), self.Key)
+	der, err := x509.CreateCertificate(rand.Reader,
+		&x509.Certificate{Subject: id.subject(), URIs: []*url.URL{id.uri()}, NotBefore: noon, NotAfter: noon.Add(time.Hour),
+			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, self.Certificate, key.Public(), self.Key)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,8 @@ func shelfID(volume string) (id [16]byte) {
 // served runs a restarted server, whose public target has a volume as LUN 0.
 func served(t *testing.T, store scsi.Reservations, volume string, f func(t *testing.T, p *portal)) {
 	t.Helper()
-	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: volume}}}, TargetInfo{Name: DefaultPrefix + volume, LUNs: []LUN{{Number: volumeLUN, Volume: volume}}})
+	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: volume}}},
+		TargetInfo{Name: DefaultPrefix + volume, LUNs: []LUN{{Number: volumeLUN, Volume: volume}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,7 +145,8 @@ func TestNoInitiatorUsesADiskBeforeItIsKeptThatItKnowsIt(t *testing.T) {
 // The initiator chooses the names of its ports, and may have several sessions with one name.
 func TestAnInitiatorThatHasAnotherSessionIsKnownOn(t *testing.T) {
 	store := keeping("disk")
-	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}}}, TargetInfo{Name: DefaultPrefix + "disk", LUNs: []LUN{{Number: volumeLUN, Volume: "disk"}}})
+	targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}}},
+		TargetInfo{Name: DefaultPrefix + "disk", LUNs: []LUN{{Number: volumeLUN, Volume: "disk"}}})
 	if err != nil {
 		t.Fatal(err)
 	}

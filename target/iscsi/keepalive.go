@@ -2,8 +2,8 @@ package iscsi
 
 import "time"
 
-// An initiator that is silent for pingAfter gets a ping. If it stays silent until giveUpTimeout, its
-// session ends.
+// An initiator that is silent for pingAfter gets a ping. If it stays silent until giveUpTimeout,
+// its session ends.
 const (
 	pingAfter     = 30 * time.Second
 	giveUpTimeout = 60 * time.Second

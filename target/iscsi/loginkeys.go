@@ -258,7 +258,8 @@ func (l *login) join(ctx context.Context) error {
 	return l.sess.openPaths(ctx)
 }
 
-// reinstatementTimeout is how long a login waits for devices to complete commands of older sessions.
+// reinstatementTimeout is how long a login waits for devices to complete commands of older
+// sessions.
 const reinstatementTimeout = time.Second
 
 // reinstate ends older sessions of the same initiator port (RFC 7143, 6.3.5). When it returns, they

@@ -322,7 +322,8 @@ func TestInitiatorsAreToldOfPortalsThatTheyCanUse(t *testing.T) {
 		return c.ask("SendTargets=All")
 	}
 	within(t, Config{Targets: targets}, func(t *testing.T, p *portal) {
-		if got := list(p, "192.0.2.1:3260"); !slices.Equal(got, []string{"TargetName=" + public, "TargetAddress=192.0.2.1:3260,1", "TargetAddress=192.0.2.3:3260,3"}) {
+		if got := list(p, "192.0.2.1:3260"); !slices.Equal(got,
+			[]string{"TargetName=" + public, "TargetAddress=192.0.2.1:3260,1", "TargetAddress=192.0.2.3:3260,3"}) {
 			t.Errorf("answered %q", got)
 		}
 	})
@@ -413,7 +414,8 @@ func TestVolumeIsOneKindOfDiskAtATime(t *testing.T) {
 		"physical":  {Number: 1, Volume: "disk", PhysicalBlock: 4096},
 		"removable": {Number: 1, Volume: "disk", Removable: true},
 	} {
-		targets, err := NewMemoryTargets(TargetInfo{Name: public, LUNs: []LUN{{Number: 0, Volume: "disk"}, l, {Number: 2, Volume: "disk", BlockSize: 512, ReadOnly: true}}})
+		targets, err := NewMemoryTargets(TargetInfo{Name: public,
+			LUNs: []LUN{{Number: 0, Volume: "disk"}, l, {Number: 2, Volume: "disk", BlockSize: 512, ReadOnly: true}}})
 		if err != nil {
 			t.Fatal(err)
 		}

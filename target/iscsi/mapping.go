@@ -253,7 +253,8 @@ func (s *session) admits(p *path, at *openLUN, cdb []byte) bool {
 			if m.resume && m.recognition != scsi.Mistaken {
 				p.note(at.unit, scsi.Mistaken)
 			}
-			s.log.Warn("LUN has another volume than the initiator knows: it gets errors there until it has logged out and in again", "lun", p.lun.Number, "volume", p.lun.Volume)
+			s.log.Warn("LUN has another volume than the initiator knows: it gets errors there until it has logged out and in again",
+				"lun", p.lun.Number, "volume", p.lun.Volume)
 		case m.recognition == scsi.Mistaken || m.recognition == scsi.Unidentified:
 			p.note(at.unit, scsi.Identified)
 		}

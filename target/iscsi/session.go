@@ -138,7 +138,8 @@ const tableSize = 256 // a power of two
 
 func newSession(l *login, tgt *target) *session {
 	s := &session{
-		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid, tag: l.tag, user: l.chap.user, cid: l.cid, target: tgt, resumed: l.resumed,
+		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid,
+		tag: l.tag, user: l.chap.user, cid: l.cid, target: tgt, resumed: l.resumed,
 		quiesced: make(chan struct{}), done: make(chan struct{}), now: time.Now, since: time.Now(), abandon: func() {}, paths: map[int]*path{},
 	}
 	s.params.settle()

@@ -261,7 +261,8 @@ func (p *path) attach(u *unit) {
 // port describes the path to the logical unit.
 func (p *path) port() scsi.Port {
 	s := p.sess
-	return scsi.Port{Initiator: s.port, Target: s.target.spelling, Tag: s.tag, LUN: lunID(p.lun.Number), LUNs: s.lunIDs, ReadOnly: p.lun.ReadOnly, Groups: s.target}
+	return scsi.Port{Initiator: s.port, Target: s.target.spelling, Tag: s.tag, LUN: lunID(p.lun.Number),
+		LUNs: s.lunIDs, ReadOnly: p.lun.ReadOnly, Groups: s.target}
 }
 
 // unitShare returns the share of the path's unit. The unit is open when a task needs memory.

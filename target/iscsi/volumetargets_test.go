@@ -35,7 +35,8 @@ func (named) Open(context.Context, string) (block.Device, block.VolumeInfo, erro
 func TestAVolumesTargetIsFoundByAnySpelling(t *testing.T) {
 	v := New(Config{Catalog: named{"DB_1", "WEB", "a", "my vol", "gr\u00f6n", "web", "Two", "TWO", strings.Repeat("x", 223)}}).cfg.Targets
 	for spelling, want := range map[string]string{
-		"a": "a", "A": "a", "DB_1": "DB_1", "db_1": "DB_1", "db-1": "DB_1", "my vol": "my vol", "My-Vol": "my vol", "my_vol": "my vol", "grf6n": "gr\u00f6n", "gr\u00f6n": "gr\u00f6n",
+		"a": "a", "A": "a", "DB_1": "DB_1", "db_1": "DB_1", "db-1": "DB_1", "my vol": "my vol",
+		"My-Vol": "my vol", "my_vol": "my vol", "grf6n": "gr\u00f6n", "gr\u00f6n": "gr\u00f6n",
 		"web": "web", "WEB": "WEB", "Web": "web", // a host that has logged in to WEB by that name can continue
 		"TWO": "TWO", "Two": "Two", "two": "",
 		"a@now": "a@now", "a:now": "a@now", "db-1:now": "DB_1@now", "DB_1@now": "DB_1@now", "a:then": "", "b": "", "b:now": "", ":now": "",

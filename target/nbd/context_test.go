@@ -23,7 +23,8 @@ type archive struct {
 	recreated atomic.Bool // "one" was deleted, and a new snapshot without later writes has its name
 }
 
-var stateOne, stateTwo, nextOne = block.State{Name: "one", ID: [16]byte{1}}, block.State{Name: "two", ID: [16]byte{2}}, block.State{Name: "one", ID: [16]byte{3}}
+var stateOne, stateTwo, nextOne = block.State{Name: "one", ID: [16]byte{1}}, block.State{Name: "two",
+	ID: [16]byte{2}}, block.State{Name: "one", ID: [16]byte{3}}
 
 func (a *archive) Older(_ context.Context, name string) ([]block.State, error) {
 	if a.asked.Add(1); name != "demo" {
@@ -214,7 +215,8 @@ func TestStatusTellsOfEveryContextSelected(t *testing.T) {
 		if extended {
 			request(header{flags: cmdFlagPayload, length: filterSize + 8}, filter(32768, 4, 1))
 			p.wantStatus(true, map[uint32][]uint64{1: want[1], 4: want[4]})
-			for _, bad := range [][]byte{filter(32768), filter(32768, 1, 1), filter(32768, 5), filter(32768, 0), filter(32768, 1, 2, 3, 4, 1), append(filter(32768, 1), 0), filter(1<<40, 1)} {
+			for _, bad := range [][]byte{filter(32768), filter(32768, 1, 1), filter(32768, 5), filter(32768, 0),
+				filter(32768, 1, 2, 3, 4, 1), append(filter(32768, 1), 0), filter(1<<40, 1)} {
 				request(header{flags: cmdFlagPayload, length: uint64(len(bad))}, bad)
 				if b := p.read(extendedSize); binary.BigEndian.Uint16(b[6:]) != replyTypeError {
 					t.Errorf("%x: %x", bad, b)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// greetTimeout is how long the client waits for a connection, and then for the server's greeting. If
-	// a server was stopped, or its host is gone, the client should soon try the next one.
+	// greetTimeout is how long the client waits for a connection, and then for the server's greeting.
+	// If a server was stopped, or its host is gone, the client should soon try the next one.
 	greetTimeout = 5 * time.Second
 	// dialTimeout is how long the rest of the handshake may take: the server may first have to recover
 	// the volume.

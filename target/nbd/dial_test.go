@@ -249,7 +249,8 @@ func TestAnIdentityIsOneConnections(t *testing.T) {
 	for _, x := range []struct {
 		data []byte
 		want uint32
-	}{{nil, repErrInvalid}, {id[:15], repErrInvalid}, {make([]byte, (2+maxReplaced)*identitySize), repErrInvalid}, {append(id[:], id[:]...), repAck}, {id[:], repErrInvalid}} {
+	}{{nil, repErrInvalid}, {id[:15], repErrInvalid}, {make([]byte, (2+maxReplaced)*identitySize), repErrInvalid},
+		{append(id[:], id[:]...), repAck}, {id[:], repErrInvalid}} {
 		p.option(optReplace, x.data)
 		p.wantReply(optReplace, x.want)
 	}
@@ -270,7 +271,8 @@ func FuzzDial(f *testing.F) {
 	f.Add(greeting, false)
 	f.Add(bytes.Join([][]byte{greeting, reply(optReplace, repErrUnsup, nil), reply(optGo, repInfo, info), reply(optGo, repAck, nil)}, nil), false)
 	f.Add(bytes.Join([][]byte{greeting, reply(optReplace, repAck, nil), reply(optGo, repErrUnknown, []byte("no"))}, nil), false)
-	f.Add(bytes.Join([][]byte{greeting, reply(optList, repServer, []byte("\x00\x00\x00\x01v")), reply(optList, repAck, nil), reply(optInfo, repInfo, info), reply(optInfo, repAck, nil)}, nil), true)
+	f.Add(bytes.Join([][]byte{greeting, reply(optList, repServer, []byte("\x00\x00\x00\x01v")),
+		reply(optList, repAck, nil), reply(optInfo, repInfo, info), reply(optInfo, repAck, nil)}, nil), true)
 	f.Fuzz(func(t *testing.T, in []byte, list bool) {
 		near, far := net.Pipe()
 		go io.Copy(io.Discard, far)

@@ -99,7 +99,8 @@ func (l lines) Write(line []byte) (int, error) {
 // The client only sees that its connection ends.
 func TestItIsLoggedOnceThatThereAreTooManyConnections(t *testing.T) {
 	log := make(lines, 9)
-	_, path := startWith(t, Config{Catalog: demo(t), Limits: Limits{Connections: 1}, Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	_, path := startWith(t, Config{Catalog: demo(t), Limits: Limits{Connections: 1},
+		Logger: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	p := connect(t, path, "demo", false)
 	for range 3 {
 		dial(t, path).wantEnd()

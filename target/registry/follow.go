@@ -138,7 +138,8 @@ func (a *Agent) apply(reply *targetpb.SyncReply) {
 // request reports the served targets.
 func (a *Agent) request() *targetpb.SyncRequest {
 	return &targetpb.SyncRequest{
-		Host: a.cfg.Host, HostName: a.cfg.HostName, HostId: a.cfg.HostID, Place: a.cfg.Place, Beside: a.beside, Client: a.cfg.Client[:], Incarnation: a.cfg.Incarnation,
+		Host: a.cfg.Host, HostName: a.cfg.HostName, HostId: a.cfg.HostID, Place: a.cfg.Place, Beside: a.beside,
+		Client: a.cfg.Client[:], Incarnation: a.cfg.Incarnation,
 		Revision: a.revision, Served: a.report(), WaitMs: uint32(pollTimeout / time.Millisecond),
 	}
 }

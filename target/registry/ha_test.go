@@ -34,7 +34,8 @@ func TestANodeThatJoinedServesWhatItIsToldTo(t *testing.T) {
 		if err := s.Serve(t.Context(), two); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.desk.addresses(); !slices.Equal(got, []string{"192.0.2.1:3260", "192.0.2.2:3260"}) || !slices.Equal(s.desk.opened, []string{"iscsi/" + two + "/1"}) {
+		if got := s.desk.addresses(); !slices.Equal(got, []string{"192.0.2.1:3260", "192.0.2.2:3260"}) ||
+			!slices.Equal(s.desk.opened, []string{"iscsi/" + two + "/1"}) {
 			t.Errorf("listening on %q, opened %q", got, s.desk.opened)
 		}
 		s.SetJoined(false)

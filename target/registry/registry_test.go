@@ -275,11 +275,13 @@ func TestSessionsAreReportedSoonButNotEachOfThem(t *testing.T) {
 		settle(time.Second)
 		since := time.Now()
 		s.desk.do(func() {
-			s.desk.sessions[one] = []iscsi.SessionInfo{{Initiator: "iqn.x:host", ISID: [6]byte{1}, Address: "192.0.2.7:1234", Portal: "192.0.2.1:3260", Account: "host", Since: since}}
+			s.desk.sessions[one] = []iscsi.SessionInfo{{Initiator: "iqn.x:host", ISID: [6]byte{1},
+				Address: "192.0.2.7:1234", Portal: "192.0.2.1:3260", Account: "host", Since: since}}
 		})
 		s.Watch(one)
 		settle(reportInterval + time.Millisecond)
-		want := &targetpb.Session{Initiator: "iqn.x:host", Isid: []byte{1, 0, 0, 0, 0, 0}, Address: "192.0.2.7:1234", Portal: "192.0.2.1:3260", Account: "host", SinceUnix: since.Unix()}
+		want := &targetpb.Session{Initiator: "iqn.x:host", Isid: []byte{1, 0, 0, 0, 0, 0}, Address: "192.0.2.7:1234",
+			Portal: "192.0.2.1:3260", Account: "host", SinceUnix: since.Unix()}
 		if x := s.served(one); len(x.GetSessions()) != 1 || !proto.Equal(x.Sessions[0], want) {
 			t.Errorf("report %v", x)
 		}

@@ -74,7 +74,8 @@ func drawState(t *rapid.T) (s scsi.ReservationState) {
 	s.Generation, s.Type, s.Persist = rapid.Uint32().Draw(t, "generation"), rapid.Byte().Draw(t, "type"), rapid.Bool().Draw(t, "persist")
 	s.Holder, s.HolderPort = port("holder"), rapid.Uint16().Draw(t, "holder's port")
 	for range rapid.IntRange(0, 5).Draw(t, "registrations") {
-		s.Registrations = append(s.Registrations, scsi.Registration{Initiator: port("initiator"), Port: rapid.Uint16().Draw(t, "port"), Key: rapid.Uint64().Draw(t, "key")})
+		s.Registrations = append(s.Registrations, scsi.Registration{Initiator: port("initiator"),
+			Port: rapid.Uint16().Draw(t, "port"), Key: rapid.Uint64().Draw(t, "key")})
 	}
 	if rapid.Bool().Draw(t, "sanitizing") {
 		s.Sanitize = scsi.Sanitization{

@@ -43,7 +43,8 @@ func TestPhysicalBlocksAreTold(t *testing.T) {
 	for _, x := range []struct {
 		o    Options
 		want byte
-	}{{Options{}, 0}, {Options{PhysicalBlock: 512}, 0}, {Options{PhysicalBlock: 4096}, 3}, {Options{BlockSize: 4096, PhysicalBlock: 4096}, 0}, {Options{BlockSize: 4096, PhysicalBlock: 512}, 0}} {
+	}{{Options{}, 0}, {Options{PhysicalBlock: 512}, 0}, {Options{PhysicalBlock: 4096}, 3},
+		{Options{BlockSize: 4096, PhysicalBlock: 4096}, 0}, {Options{BlockSize: 4096, PhysicalBlock: 512}, 0}} {
 		if c := newRig(t, x.o).in(cdb16(opServiceIn16, saReadCapacity16, 0, 32), 32); c[13] != x.want {
 			t.Errorf("%+v: %d logical blocks per physical block, as a power of two", x.o, c[13])
 		}

@@ -5,9 +5,11 @@ import "encoding/binary"
 func reservationCommands() []command {
 	list := []command{
 		{op: opReserve6, action: -1, name: "RESERVE(6)", usage: []byte{opReserve6, 0, 0, 0, 0, 0x07}, prepare: prepareNothing, start: startReserve},
-		{op: opRelease6, action: -1, name: "RELEASE(6)", traits: reserveFree, usage: []byte{opRelease6, 0, 0, 0, 0, 0x07}, prepare: prepareNothing, start: startRelease},
+		{op: opRelease6, action: -1, name: "RELEASE(6)", traits: reserveFree, usage: []byte{opRelease6, 0, 0, 0, 0, 0x07},
+			prepare: prepareNothing, start: startRelease},
 		{op: opReserve10, action: -1, name: "RESERVE(10)", usage: []byte{opReserve10, 0, 0, 0, 0, 0, 0, 0, 0, 0x07}, prepare: prepareNothing, start: startReserve},
-		{op: opRelease10, action: -1, name: "RELEASE(10)", traits: reserveFree, usage: []byte{opRelease10, 0, 0, 0, 0, 0, 0, 0, 0, 0x07}, prepare: prepareNothing, start: startRelease},
+		{op: opRelease10, action: -1, name: "RELEASE(10)", traits: reserveFree,
+			usage: []byte{opRelease10, 0, 0, 0, 0, 0, 0, 0, 0, 0x07}, prepare: prepareNothing, start: startRelease},
 	}
 	names := [...]string{"READ KEYS", "READ RESERVATION", "REPORT CAPABILITIES", "READ FULL STATUS"}
 	for action, name := range names {

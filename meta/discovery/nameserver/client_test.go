@@ -107,7 +107,8 @@ func TestMetadataServersAreFoundBySRVRecords(t *testing.T) {
 	c := serve(t, &zone{})
 	c.domains = []string{"other.test.", "pcs.test."}
 	got, err := c.Servers(t.Context(), "pcs1")
-	want := []netip.AddrPort{netip.MustParseAddrPort("10.30.100.101:2510"), netip.MustParseAddrPort("10.30.100.102:2510"), netip.MustParseAddrPort("[fd00::102]:2510")}
+	want := []netip.AddrPort{netip.MustParseAddrPort("10.30.100.101:2510"),
+		netip.MustParseAddrPort("10.30.100.102:2510"), netip.MustParseAddrPort("[fd00::102]:2510")}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, %v; want %v", got, err, want)
 	}
@@ -213,7 +214,8 @@ func TestServersAndDomainsComeFromAFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, err := Read(path)
-	if err != nil || fmt.Sprint(c.servers) != "[10.0.0.1:53 [fd00::1]:53 10.0.0.3:53]" || fmt.Sprint(c.domains) != "[pcs.test. corp.test.]" || c.where() != "in pcs.test, corp.test" {
+	if err != nil || fmt.Sprint(c.servers) != "[10.0.0.1:53 [fd00::1]:53 10.0.0.3:53]" ||
+		fmt.Sprint(c.domains) != "[pcs.test. corp.test.]" || c.where() != "in pcs.test, corp.test" {
 		t.Errorf("%+v, %v", c, err)
 	}
 }

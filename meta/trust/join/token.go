@@ -41,7 +41,8 @@ var tokenCode = base64.RawURLEncoding.Strict()
 
 // String is the token as an administrator hands it on.
 func (t Token) String() string {
-	return strings.Join([]string{tokenPrefix, tokenCode.EncodeToString(t.ID[:]), tokenCode.EncodeToString(t.Secret[:]), tokenCode.EncodeToString(t.Authority[:])}, ".")
+	return strings.Join([]string{tokenPrefix, tokenCode.EncodeToString(t.ID[:]), tokenCode.EncodeToString(t.Secret[:]),
+		tokenCode.EncodeToString(t.Authority[:])}, ".")
 }
 
 // TokenID formats the public part of a token for commands and events. Unlike its form in the token,

@@ -179,7 +179,8 @@ func TestWhoJoinsGetsNowhereElse(t *testing.T) {
 		_, _ = io.WriteString(c, "who are you?")
 	}
 	// An Access that lets anybody in for the protocol does not count.
-	address, peers := serve(t, endpoint(ours.Join("server", trust.Metadata), Closed), trust.Access{trust.Control: trust.Everything, trust.Join: trust.Everything}, join)
+	address, peers := serve(t, endpoint(ours.Join("server", trust.Metadata), Closed),
+		trust.Access{trust.Control: trust.Everything, trust.Join: trust.Everything}, join)
 	raw, err := net.Dial("tcp", address)
 	if err != nil {
 		t.Fatal(err)

@@ -224,7 +224,8 @@ func (e *Endpoint) plain(raw net.Conn) (*Conn, error) {
 // Stranger connects a machine that has no credentials yet, to join. It may know an authority by its
 // name (trust.NameOf). Of the server it knows what believe finds out.
 func Stranger(ctx context.Context, raw net.Conn, authority string, believe func(tls.ConnectionState) error) (*tls.Conn, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{trust.Join}, ServerName: authority, InsecureSkipVerify: true, VerifyConnection: believe}
+	config := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: []string{trust.Join}, ServerName: authority,
+		InsecureSkipVerify: true, VerifyConnection: believe}
 	ctx, end := context.WithTimeout(ctx, handshakeTimeout)
 	defer end()
 	var secure *tls.Conn

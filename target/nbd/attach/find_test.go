@@ -47,7 +47,8 @@ func TestANewKeeperFindsTheDeviceOfAnOldKernel(t *testing.T) {
 func TestADeviceThatAnotherHasByNowIsLeftAlone(t *testing.T) {
 	b := newOldBench(t)
 	b.orphan()
-	if err := os.Rename(filepath.Join(b.Sysfs, "nbd0", "pid"), filepath.Join(t.TempDir(), "pid")); err != nil { // or its inode might be used again, which sysfs does not do
+	// or its inode might be used again, which sysfs does not do
+	if err := os.Rename(filepath.Join(b.Sysfs, "nbd0", "pid"), filepath.Join(t.TempDir(), "pid")); err != nil {
 		t.Fatal(err)
 	}
 	b.kernel.drop(0)

@@ -58,7 +58,8 @@ func TestAVolumeInAFolderHasALinkThere(t *testing.T) {
 func TestNoLinkLeavesItsFolder(t *testing.T) {
 	h := &Host{Links: "/links"}
 	for volume, want := range map[string][]string{
-		"v": {"/links/v"}, "v@monday": {"/links/v@monday"}, "../v": {"/links/..%2Fv"}, "/v": {"/links/%2Fv"}, "a//v": {"/links/a%2F%2Fv"}, "a/../../v": {"/links/a%2F..%2F..%2Fv"},
+		"v": {"/links/v"}, "v@monday": {"/links/v@monday"}, "../v": {"/links/..%2Fv"}, "/v": {"/links/%2Fv"},
+		"a//v": {"/links/a%2F%2Fv"}, "a/../../v": {"/links/a%2F..%2F..%2Fv"},
 	} {
 		if got := h.linkPaths(volume); !slices.Equal(got, want) {
 			t.Errorf("%q: %q", volume, got)
