@@ -34,7 +34,7 @@ func startMount(ctx context.Context, env *cmdutil.Env, h daemon.Runtime, f *moun
 	}
 	volumes := target.NewVolumes(s.Store, s.Meta, 0) // for snapshots, which nobody writes
 	c.Add(volumes.Close)
-	names := files.NewClient(files.Config{Meta: s.Meta, Store: s.Store, Identity: s.Identity, Logger: h.Logger, RoomWait: roomWait})
+	names := files.NewClient(files.Config{Meta: s.Meta, Store: s.Store, Identity: s.Identity, Logger: h.Logger, RoomWait: roomWait, Mount: true})
 	c.Add(names.Close)
 	server, err := fuse.Mount(dir, names, fuse.Options{Source: f.source, Flags: f.flags, Logger: h.Logger,
 		Snapshots: target.MountSnapshots(volumes, s.Meta), Texts: mountTexts(env, s.Cached), Registry: h.Registry})
