@@ -91,6 +91,7 @@ One whose machine has another address now is started with that (-a), which it ke
 				if announced {
 					r.Close = announceMDS(dir, h.Logger, r.Close)
 				}
+				r.Busy = whileSyncing(server.Failed())
 				return r, nil
 			})
 			return removed.mark(err)

@@ -12,7 +12,7 @@ const (
 	Ready    = "READY=1"
 	Stopping = "STOPPING=1"
 	// Flushing extends TimeoutStopSec to 10 s from now.
-	Flushing = "EXTEND_TIMEOUT_USEC=10000000\nSTATUS=waiting for chunk servers to write data to disk"
+	Flushing = "EXTEND_TIMEOUT_USEC=10000000\nSTATUS=waiting for data to be written to disk"
 )
 
 // startTimeout is how long the service manager waits for the next message of a long start.

@@ -139,7 +139,7 @@ func (h Runtime) extending(busy func() bool) func() bool {
 	if busy == nil {
 		return nil
 	}
-	logOnce := sync.OnceFunc(func() { h.Logger.Info("waiting for chunk servers to write data to disk") })
+	logOnce := sync.OnceFunc(func() { h.Logger.Info("waiting for data to be written to disk") })
 	return func() bool {
 		if !busy() {
 			return false
