@@ -154,14 +154,14 @@ func (b Block) Below() (lines int) {
 // Lines returns the table's title, and count rows from one on. The widths are those of all rows, so
 // that nothing moves when the table is scrolled.
 func (b Block) Lines(from, count int) []Line {
-	widths := b.widths()
-	out := []Line{{b.line(widths, b.titles()), Title}}
 	from = min(max(from, 0), len(b.Rows))
-	for _, r := range b.Rows[from:min(from+count, len(b.Rows))] {
-		out = append(out, Line{b.line(widths, r.Cells), r.Mood})
-	}
+	rows := slices.Concat([]Row{{b.titles(), Title}}, b.Rows[from:min(from+count, len(b.Rows))])
 	if b.Sum != nil {
-		out = append(out, Line{b.line(widths, b.Sum.Cells), Plain})
+		rows = append(rows, Row{b.Sum.Cells, Plain})
+	}
+	out := make([]Line, len(rows))
+	for i, text := range b.render(rows) {
+		out[i] = Line{strings.TrimRight(text, " "), rows[i].Mood}
 	}
 	if b.Note != "" {
 		out = append(out, Line{b.Note, Plain})
@@ -192,22 +192,6 @@ func (b Block) widths() []int {
 		widen(b.Sum.Cells)
 	}
 	return widths
-}
-
-func (b Block) line(widths []int, cells []Cell) string {
-	var out strings.Builder
-	for i, c := range cells {
-		if i > 0 {
-			out.WriteByte(' ')
-		}
-		fill := strings.Repeat(" ", widths[i]-displaywidth.String(c.Text))
-		if strings.HasPrefix(b.Columns[i].Title, ">") {
-			out.WriteString(fill + c.Text)
-		} else {
-			out.WriteString(c.Text + fill)
-		}
-	}
-	return strings.TrimRight(out.String(), " ")
 }
 
 // write writes at most so many rows, and says how many are left out; 0: all.
