@@ -1,12 +1,18 @@
-// Package manual makes manual pages of the commands' own help, so that the two cannot differ.
+// Package manual generates manual pages from the commands' help with cobra/doc.
 //
 // In a description, empty lines separate paragraphs, and indented lines are shown as they are.
 package manual
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
+
+	"github.com/spf13/cobra/doc"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -22,7 +28,7 @@ type Page struct {
 // Edition is what the foot of every page shows.
 type Edition struct {
 	Version string
-	Date    string // YYYY-MM-DD
+	Date    time.Time
 }
 
 // Pages returns the page of a command, and those of all that is below it and not hidden.
@@ -50,129 +56,103 @@ func shown(command *cobra.Command) []*cobra.Command {
 	})
 }
 
-// page is a page that is being written.
-type page struct{ strings.Builder }
-
-func (p *page) line(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
-
 func text(command *cobra.Command, e Edition) string {
-	var p page
-	root := command.Root()
-	p.line(`.TH "%s" %d "%s" "%s %s" "%[4]s manual"`, escape(strings.ToUpper(Name(command))), section(command), e.Date, root.Name(), escape(e.Version))
-	p.line(".nh\n.ad l")
-	p.line(".SH NAME\n%s \\- %s", escape(Name(command)), escape(command.Short))
-	if section(command) == 1 {
-		p.line(".SH SYNOPSIS\n\\fB%s\\fR%s", escape(command.CommandPath()), escape(usage(command)))
-	}
-	p.line(".SH DESCRIPTION")
-	if p.paragraphs(command.Long); command.Long == "" {
-		p.line("%s.", escape(command.Short))
-	}
-	p.commands(command)
-	if section(command) == 1 {
-		p.flags("OPTIONS", command.NonInheritedFlags())
-		p.flags("COMMON OPTIONS", command.InheritedFlags())
-	}
-	if command.Example != "" {
-		p.line(".SH EXAMPLES")
-		p.verbatim(strings.Split(command.Example, "\n"))
-	}
-	if command.HasParent() {
-		p.line(".SH SEE ALSO\n%s", reference(command.Parent()))
-	}
-	return p.String()
+	root := command.Root().Name()
+	header := doc.GenManHeader{Section: strconv.Itoa(section(command)), Date: &e.Date, Source: root + " " + e.Version, Manual: root + " manual"}
+	var page strings.Builder
+	_ = doc.GenMan(inMarkdown(command), &header, &page) // with a date, only the writer can fail
+	roff := strings.NewReplacer(
+		root+"("+header.Section+")", root+"(1)", // cobra/doc puts the parent in the page's own section
+		".SH NAME", ".nh\n.ad l\n.SH NAME", // its own .nh comes before .TH, which resets it
+		"[=false]\n", "\n",
+	).Replace(page.String())
+	return literal.Replace(option.ReplaceAllString(roff, "\n.TP\n$1\n"))
 }
 
-// usage returns what follows the command's name on a command line.
-func usage(command *cobra.Command) string {
-	rest := strings.TrimPrefix(command.UseLine(), command.CommandPath())
+// option matches the head of an option, which cobra/doc runs together with its description.
+var option = regexp.MustCompile(`(?:\n\n\.PP)?\n(\\fB-.*)\n\t`)
+
+// literal keeps roff from printing typographic characters, which a shell would not accept.
+var literal = strings.NewReplacer(`\\`, `\e`, `\-`, `\-`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "~", `\(ti`, "^", `\(ha`)
+
+// inMarkdown returns a copy of a command for cobra/doc, which reads all help as Markdown and
+// modifies the command. The copy has no subcommands: the description lists them, with the topics.
+func inMarkdown(command *cobra.Command) *cobra.Command {
+	use := command.Use
 	if command.HasAvailableSubCommands() {
-		rest += " COMMAND"
+		use += " COMMAND"
 	}
-	return rest
+	out := &cobra.Command{
+		Use:               command.Name() + escape(strings.TrimPrefix(use, command.Name())),
+		Short:             escape(command.Short),
+		Long:              paragraphs(cmp.Or(command.Long, command.Short+".")) + index(command, "COMMANDS", 1) + index(command, "TOPICS", 7),
+		Example:           command.Example,
+		DisableAutoGenTag: true,
+	}
+	copyFlags(out.Flags(), command.NonInheritedFlags())
+	out.InitDefaultHelpFlag()
+	out.Flag("help").Hidden = true
+	if command.HasParent() {
+		parent := &cobra.Command{Annotations: map[string]string{cobra.CommandDisplayNameAnnotation: command.Parent().CommandPath()}}
+		parent.AddCommand(out)
+		if section(command) == 1 {
+			copyFlags(parent.PersistentFlags(), command.InheritedFlags())
+		}
+	}
+	return out
 }
 
-func (p *page) paragraphs(text string) {
-	for i, paragraph := range strings.Split(strings.TrimSpace(text), "\n\n") {
-		if i > 0 {
-			p.line(".PP")
-		}
-		var indented []string
-		for line := range strings.SplitSeq(paragraph, "\n") {
-			if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "\t") {
-				indented = append(indented, line)
-				continue
-			}
-			if p.verbatim(indented); line != "" {
-				p.line("%s", escape(line))
-			}
-			indented = nil
-		}
-		p.verbatim(indented)
-	}
-}
-
-// verbatim keeps the lines and their spaces.
-func (p *page) verbatim(lines []string) {
-	if len(lines) == 0 {
-		return
-	}
-	p.line(".nf")
-	for _, line := range lines {
-		p.line("%s", escape(line))
-	}
-	p.line(".fi")
-}
-
-func (p *page) commands(command *cobra.Command) {
-	for _, part := range []struct {
-		title   string
-		section int
-	}{{"COMMANDS", 1}, {"TOPICS", 7}} {
-		subs := slices.DeleteFunc(shown(command), func(c *cobra.Command) bool { return section(c) != part.section })
-		if len(subs) > 0 {
-			p.line(".SH %s", part.title)
-		}
-		for _, sub := range subs {
-			p.line(".TP\n%s\n%s", reference(sub), escape(sub.Short))
-		}
-	}
-}
-
-func (p *page) flags(title string, flags *pflag.FlagSet) {
-	if flags.HasAvailableFlags() {
-		p.line(".SH %s", title)
-	}
-	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
-		}
-		names := "--" + f.Name
-		if f.Shorthand != "" {
-			names = "-" + f.Shorthand + ", " + names
-		}
+// copyFlags copies flags so that cobra/doc shows the name of the value in place of the default.
+func copyFlags(to, from *pflag.FlagSet) {
+	from.VisitAll(func(f *pflag.Flag) {
+		flag := *f
+		flag.Value = unquoted{f.Value}
 		value, help := pflag.UnquoteUsage(f)
-		if value != "" {
-			value = ` \fI` + escape(value) + `\fR`
-		}
 		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
 			help += " (default " + f.DefValue + ")"
 		}
-		p.line(".TP\n\\fB%s\\fR%s\n%s", escape(names), value, escape(help))
+		flag.DefValue, flag.Usage = escape(cmp.Or(value, f.DefValue)), escape(help)
+		to.AddFlag(&flag)
 	})
 }
 
-func reference(command *cobra.Command) string {
-	return fmt.Sprintf(`\fB%s\fR(%d)`, escape(Name(command)), section(command))
+// unquoted hides that a value is a string, which cobra/doc would quote with its escapes.
+type unquoted struct{ pflag.Value }
+
+func (unquoted) Type() string { return "" }
+
+func paragraphs(text string) string {
+	var out strings.Builder
+	verbatim := false
+	for line := range strings.Lines(strings.TrimSpace(text) + "\n\n") {
+		if indented := line[0] == ' ' || line[0] == '\t'; indented != verbatim {
+			out.WriteString("```\n")
+			verbatim = indented
+		}
+		if !verbatim {
+			line = escape(line)
+		}
+		out.WriteString(line)
+	}
+	return out.String()
 }
 
-// special has the characters that roff would interpret, or print so that a shell does not take
-// them.
-var special = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, `"`, `\(dq`, "~", `\(ti`, "^", `\(ha`, "\n.", "\n\\&.")
+// index lists the pages of a section that are below a command.
+func index(command *cobra.Command, title string, number int) (list string) {
+	for _, sub := range shown(command) {
+		if section(sub) == number {
+			list += fmt.Sprintf("**%s**(%d)\n: %s\n\n", Name(sub), number, escape(sub.Short))
+		}
+	}
+	if list == "" {
+		return ""
+	}
+	return "# " + title + "\n" + list
+}
+
+// markup matches what Markdown interprets anywhere, or as the start of a list or heading.
+var markup = regexp.MustCompile("(?m)[][\\\\`*_<>&|]|^[-+#:]|^\\d+\\.")
 
 func escape(text string) string {
-	if strings.HasPrefix(text, ".") {
-		return `\&` + special.Replace(text)
-	}
-	return special.Replace(text)
+	return markup.ReplaceAllStringFunc(text, func(s string) string { return s[:len(s)-1] + `\` + s[len(s)-1:] })
 }

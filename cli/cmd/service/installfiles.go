@@ -68,5 +68,5 @@ func program(env *cmdutil.Env, root *cobra.Command, prefix, helpers string) pack
 		date = time.Unix(seconds, 0)
 	}
 	return packaging.Program{Commands: root, Names: names, Prefix: prefix, Helpers: helpers,
-		Edition: manual.Edition{Version: cmdutil.Version, Date: date.UTC().Format(time.DateOnly)}}
+		Edition: manual.Edition{Version: cmdutil.Version, Date: date.UTC()}}
 }
