@@ -41,7 +41,7 @@ func Main(linked string) int {
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv,
 		Interactive:  term.IsTerminal(int(os.Stdin.Fd())),
 		ReadPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
-		Connect:      cmdutil.ConnectMeta, ConnectTargets: cmdutil.ConnectTargets, ConnectHA: cmdutil.ConnectHA, Answers: cmdutil.Answers, AskNetworks: host.AskNetworks, Hold: cmdutil.HoldVolumes, StartCleaner: transfer.StartCleaner,
+		Answers:      cmdutil.Answers, AskNetworks: host.AskNetworks, Hold: cmdutil.HoldVolumes, StartCleaner: transfer.StartCleaner,
 	}
 	return Run(context.Background(), env, Arguments(os.Args))
 }

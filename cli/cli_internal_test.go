@@ -12,7 +12,7 @@ import (
 )
 
 func TestExamplesParse(t *testing.T) {
-	root := Root((&cmdutil.Env{}))
+	root := Root(&cmdutil.Env{})
 	visit(root, func(command *cobra.Command) {
 		for _, line := range strings.Split(command.Example, "\n") {
 			line, _, _ = strings.Cut(line, "#")

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/cli"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
@@ -171,7 +172,7 @@ func TestVolumeInUseIsRemovedOnlyByForce(t *testing.T) {
 }
 
 func TestEveryCommandHasHelpWithAnExample(t *testing.T) {
-	for _, command := range cli.Root((&cmdutil.Env{})).Commands() {
+	for _, command := range cli.Root(&cmdutil.Env{}).Commands() {
 		if command.Name() == "help" || command.Name() == "completion" || command.IsAdditionalHelpTopicCommand() {
 			continue
 		}
@@ -339,7 +340,7 @@ func TestMessagesSayOnceWhatTheyAreAbout(t *testing.T) {
 	for message, want := range map[string]string{
 		"/my vol has 1GB and cannot shrink: invalid": "it has 1GB and cannot shrink", "/my vol: in use": "in use", "/my volume: in use": "/my volume: in use", "no leader": "no leader",
 	} {
-		if got := cmdutil.StripSubject("my vol", message); got != want {
+		if got := admin.StripSubject("my vol", message); got != want {
 			t.Errorf("%q became %q, want %q", message, got, want)
 		}
 	}

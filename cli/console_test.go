@@ -25,7 +25,7 @@ func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 			if act.Script != nil {
 				continue
 			}
-			cmd, rest, err := Root((&cmdutil.Env{})).Find(act.Args(values))
+			cmd, rest, err := Root(&cmdutil.Env{}).Find(act.Args(values))
 			if err == nil {
 				err = cmd.ParseFlags(rest)
 			}

@@ -37,7 +37,7 @@ func prepend(command, args []string) []string {
 // isSubcommand reports whether there is such a sub-command. So a binary that was only renamed
 // (pstorage-1.2, pstorage-linux) still works as pstorage.
 func isSubcommand(name string) bool {
-	for _, command := range Root((&cmdutil.Env{})).Commands() {
+	for _, command := range Root(&cmdutil.Env{}).Commands() {
 		if command.Name() == name {
 			return true
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/size"
 	"pstorage/cli/cmd/cluster"
 	"pstorage/cli/cmd/cs"
@@ -32,7 +33,7 @@ import (
 // Run executes a command line and returns the exit code.
 func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 	env.Out, env.Err = print.Escaped(env.Out), print.Escaped(env.Err) // names and messages come from other users and hosts
-	env.Execute, env.Hint, env.Args = func(ctx context.Context, env *cmdutil.Env, args []string) int { return Run(ctx, env, args) }, host.UnreachableHint, args
+	env.Execute, env.Hint, env.Args = Run, host.UnreachableHint, args
 	root := Root(env)
 	root.SetArgs(args)
 	root.SetIn(env.In)
@@ -40,6 +41,7 @@ func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 	root.SetErr(env.Err)
 	command, err := root.ExecuteContextC(ctx)
 	transfer.UntrackTemp(env)
+	env.Close()
 	if err == nil {
 		return cmdutil.ExitOK
 	}
@@ -73,7 +75,7 @@ Then:        pstorage ls; pstorage stat
 	flags.StringVarP(&env.Cluster, "cluster", "c", "", "name of the `CLUSTER`")
 	flags.StringSliceVarP(&env.Servers, "mds", "b", nil, "metadata servers, `HOST[:PORT]`; several apart by commas (default: what the cluster's name leads to: see discover)")
 	flags.BoolVar(&env.JSON, "json", false, "print JSON")
-	flags.DurationVar(&env.Timeout, "timeout", cmdutil.DefaultCallTime, "how long to wait for the metadata servers")
+	flags.DurationVar(&env.Timeout, "timeout", admin.DefaultTimeout, "how long to wait for the metadata servers")
 	_ = root.RegisterFlagCompletionFunc("cluster", env.CompleteClusters)
 	root.SetFlagErrorFunc(env.WrongFlag)
 	root.AddCommand(commands(env)...)
@@ -92,7 +94,7 @@ func commands(env *cmdutil.Env) []*cobra.Command {
 		security.RequireAuthCommand(env), security.EncryptDataCommand(env), security.RotateCACommand(env),
 		cluster.MakeReportCommand(env), cs.CheckCommand(env), cs.RecoverCommand(env), cs.DumpCommand(env), mds.DumpCommand(env), mds.RecoverCommand(env),
 		drive.FlushCheckCommand(env), drive.PrepareDriveCommand(env), drive.HotplugdCommand(env), drive.AdviseCommand(env),
-		service.UpgradeCheckCommand(env), service.RestartServicesCommand(env), service.InstallFilesCommand(env, func() *cobra.Command { return Root((&cmdutil.Env{})) }), service.GeneratorCommand(env),
+		service.UpgradeCheckCommand(env), service.RestartServicesCommand(env), service.InstallFilesCommand(env, func() *cobra.Command { return Root(&cmdutil.Env{}) }), service.GeneratorCommand(env),
 		license.LoadCommand(env), license.UpdateCommand(env), license.ViewCommand(env), license.RemoveCommand(env), license.SignCommand(env),
 		cluster.VersionCommand(env), nbd.BenchTargetCommand(env), transfer.CleanUpCommand(env),
 	}

@@ -18,12 +18,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/cli"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/hapb"
+	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
-	"pstorage/meta/targetpb"
 )
 
 func (s *Session) Must(args ...string) Result {
@@ -239,7 +239,7 @@ type Session struct {
 	t       *testing.T
 	Meta    *FakeMeta
 	Targets *fakeTargets
-	Ha      *FakeHA
+	HA      *FakeHA
 	Root    string
 	Tty     bool
 	There   string // address of a metadata server that answers
@@ -261,7 +261,7 @@ func (r Result) Record(transcript *strings.Builder, line string) {
 }
 
 func NewSession(t *testing.T) *Session {
-	return &Session{t: t, Meta: NewFakeMeta(), Targets: newFakeTargets(), Ha: newFakeHA(), Root: t.TempDir()}
+	return &Session{t: t, Meta: NewFakeMeta(), Targets: newFakeTargets(), HA: newFakeHA(), Root: t.TempDir()}
 }
 
 func (s *Session) Run(input string, args ...string) Result {
@@ -281,12 +281,12 @@ func (s *Session) Run(input string, args ...string) Result {
 			passwords = passwords[1:]
 			return []byte(next), nil
 		},
-		Answers:        func(_ context.Context, address string) bool { return address == s.There },
-		Connect:        func(*cmdutil.Env) (metapb.MetaClient, io.Closer, error) { return s.Meta, s.Meta, nil },
-		AskNetworks:    func(context.Context, *cmdutil.Env) (networks.Texts, error) { return s.networks, nil },
-		ConnectTargets: func(*cmdutil.Env) (targetpb.TargetsClient, io.Closer, error) { return s.Targets, s.Meta, nil },
-		ConnectHA:      func(*cmdutil.Env) (hapb.HAClient, io.Closer, error) { return s.Ha, s.Meta, nil },
-		Hold:           s.Meta.hold,
+		Answers: func(_ context.Context, address string) bool { return address == s.There },
+		Dial: func(...client.Option) (*admin.Conn, error) {
+			return &admin.Conn{Meta: s.Meta, Targets: s.Targets, HA: s.HA}, nil
+		},
+		AskNetworks: func(context.Context, *cmdutil.Env) (networks.Texts, error) { return s.networks, nil },
+		Hold:        s.Meta.hold,
 	}
 	code := cli.Run(context.Background(), env, args)
 	return Result{code, out.String(), errs.String()}

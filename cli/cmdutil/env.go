@@ -7,22 +7,17 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync/atomic"
+	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"pstorage/admin"
 	"pstorage/cli/print"
 	"pstorage/meta/client"
-	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
-	"pstorage/meta/targetpb"
 )
-
-// DefaultCallTime limits a command's calls to the metadata servers.
-const DefaultCallTime = 15 * time.Second
 
 // Env is one run of the program: its streams, and the flags that all commands share.
 type Env struct {
@@ -34,14 +29,10 @@ type Env struct {
 	// Ask and askPassword take the place of the terminal when the web console runs a command.
 	Ask         func(question string) (yes bool)
 	AskPassword func() []byte
-	// Connect returns a client of the metadata servers, and the closer of its connections.
-	Connect func(env *Env) (metapb.MetaClient, io.Closer, error)
-	// ConnectTargets is connect for the registry of iSCSI targets.
-	ConnectTargets func(env *Env) (targetpb.TargetsClient, io.Closer, error)
+	// Dial replaces the connection to the metadata servers that the flags describe.
+	Dial func(...client.Option) (*admin.Conn, error)
 	// AskNetworks asks the cluster which networks it has.
 	AskNetworks func(ctx context.Context, env *Env) (networks.Texts, error)
-	// ConnectHA is connect for high availability.
-	ConnectHA func(env *Env) (hapb.HAClient, io.Closer, error)
 	// Answers reports whether a metadata server runs at an address for clients.
 	Answers func(ctx context.Context, address string) bool
 	// Hold opens volumes that no client has open, while a snapshot of them is taken.
@@ -56,7 +47,6 @@ type Env struct {
 	Args []string       // the command line, without the program's name
 	Left io.WriteCloser // standard input of that process, if it was started
 
-	Silence  atomic.Value // text: why the metadata servers have not answered a call, if the reason is known
 	Cluster  string
 	Servers  []string
 	JSON     bool
@@ -64,10 +54,19 @@ type Env struct {
 	Insecure bool
 	Closed   func() (bool, error) // whether the cluster protects the connections that the command makes others reach; nil: it does not
 	LogLevel string
+	Quiet    bool // notices are not printed
+
+	mu      sync.Mutex
+	clients map[string]*admin.Client
 }
 
 // Root returns the folder below which all absolute paths of configuration and state lie.
-func (env *Env) Root() string { return env.Getenv("PSTORAGE_ROOT") }
+func (env *Env) Root() string {
+	if env.Getenv == nil {
+		return ""
+	}
+	return env.Getenv("PSTORAGE_ROOT")
+}
 
 // Show writes a view as JSON if --json was given, and otherwise as text.
 func (env *Env) Show(view any, text func(io.Writer) error) error {
@@ -83,18 +82,6 @@ func (env *Env) Say(format string, args ...any) {
 	if !env.JSON {
 		fmt.Fprintf(env.Out, format+"\n", print.OneLine(args)...)
 	}
-}
-
-// WithMeta calls f with a client of the metadata servers.
-func (env *Env) WithMeta(cmd *cobra.Command, f func(context.Context, metapb.MetaClient) error) error {
-	client, closer, err := env.Connect(env)
-	if err != nil {
-		return err
-	}
-	defer closer.Close()
-	ctx, cancel := context.WithTimeout(cmd.Context(), env.Timeout)
-	defer cancel()
-	return f(ctx, client)
 }
 
 // Lookup describes a volume or folder. It has a time limit, for commands without one.

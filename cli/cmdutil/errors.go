@@ -1,14 +1,10 @@
 package cmdutil
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
+	"pstorage/admin"
 	"pstorage/cs"
 	"pstorage/meta"
 	"pstorage/meta/lockfile"
@@ -54,6 +50,11 @@ func Usagef(format string, args ...any) error {
 	return Coded(ExitUsage, fmt.Errorf(format, args...))
 }
 
+var exitCodes = map[admin.Code]int{
+	admin.Invalid: ExitUsage, admin.NotFound: ExitNotFound, admin.Unavailable: ExitUnreachable,
+	admin.Exists: ExitRefused, admin.Refused: ExitRefused, admin.Damaged: ExitDamaged,
+}
+
 // ExitCode returns the exit code for an error.
 func ExitCode(err error) int {
 	var c *codedError
@@ -62,71 +63,12 @@ func ExitCode(err error) int {
 		return ExitOK
 	case errors.As(err, &c):
 		return c.code
+	case exitCodes[admin.CodeOf(err)] != 0:
+		return exitCodes[admin.CodeOf(err)]
 	case errors.Is(err, lockfile.ErrHeld), errors.Is(err, cs.ErrExists), errors.Is(err, cs.ErrInTheWay), errors.Is(err, meta.ErrNotEmpty):
 		return ExitRefused
 	case errors.Is(err, ErrNotLoopback):
 		return ExitUsage
 	}
 	return ExitFailure
-}
-
-// UnavailableReason explains why a call got no result in time. It prefers what is known about the
-// metadata servers to their own message, said.
-func (env *Env) UnavailableReason(said string) string {
-	look := "(is mdsd running, and is -b right?)"
-	if env.Cluster == "" && len(env.Servers) == 0 {
-		look = `(is mdsd running, or "pstorage up"? -c names another cluster)`
-	}
-	said, _, _ = strings.Cut(said, "; gave up:") // the time was up then
-	if silence, known := env.Silence.Load().(string); known {
-		return silence + " " + look
-	}
-	if said == "" || strings.Contains(said, "connection error") || strings.Contains(said, "transport") { // messages of the gRPC library, not of a server
-		return fmt.Sprintf("no metadata server answered within %v %s", env.Timeout, look)
-	}
-	return fmt.Sprintf("the cluster cannot do it now: %s %s", said, look)
-}
-
-// StripSubject removes from a server's message its subject, and the remark that a value is invalid.
-func StripSubject(what, message string) string {
-	message = strings.TrimSuffix(message, ": invalid")
-	if rest, found := strings.CutPrefix(message, what+": "); found {
-		return rest
-	}
-	rest, found := strings.CutPrefix(message, "/"+strings.Trim(what, "/"))
-	switch {
-	case found && strings.HasPrefix(rest, ": "):
-		return rest[2:]
-	case found && strings.HasPrefix(rest, " "):
-		return "it" + rest
-	}
-	return message
-}
-
-// Explain converts an error of the metadata servers to one that says what to do.
-func (env *Env) Explain(what string, err error) error {
-	if err == nil {
-		return nil
-	}
-	message := StripSubject(what, status.Convert(err).Message())
-	switch status.Code(err) {
-	case codes.NotFound:
-		return Coded(ExitNotFound, fmt.Errorf("%s: no such volume or folder (%q lists them)", what, "pstorage ls -R"))
-	case codes.AlreadyExists:
-		return Coded(ExitRefused, fmt.Errorf("%s: it is there already", what))
-	case codes.FailedPrecondition:
-		return Coded(ExitRefused, fmt.Errorf("%s: %s", what, message))
-	case codes.PermissionDenied, codes.Unauthenticated:
-		return Coded(ExitRefused, fmt.Errorf("%s: %s", what, message))
-	case codes.InvalidArgument:
-		return Coded(ExitUsage, fmt.Errorf("%s: %s", what, message))
-	case codes.Unavailable:
-		return Coded(ExitUnreachable, fmt.Errorf("%s: %s", what, env.UnavailableReason(message)))
-	case codes.DeadlineExceeded:
-		return Coded(ExitUnreachable, fmt.Errorf("%s: %s", what, env.UnavailableReason("")))
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return Coded(ExitUnreachable, fmt.Errorf("%s: %s", what, env.UnavailableReason("")))
-	}
-	return fmt.Errorf("%s: %w", what, err)
 }

@@ -98,7 +98,7 @@ func alike(name string, names []string) (near []string) {
 	}
 	least := max(1, len(name)/3) + 1
 	for _, n := range names {
-		switch d := Slips(name, n); {
+		switch d := slips(name, n); {
 		case d < least:
 			least, near = d, []string{n}
 		case d == least && len(near) > 0:
@@ -108,9 +108,9 @@ func alike(name string, names []string) (near []string) {
 	return near
 }
 
-// Slips counts the typing errors between two words: letters that are missing, added, changed, or
+// slips counts the typing errors between two words: letters that are missing, added, changed, or
 // swapped with a neighbour.
-func Slips(a, b string) int {
+func slips(a, b string) int {
 	before, last, row := []int(nil), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j

@@ -33,7 +33,7 @@ The address given with -a is remembered. Where this machine has other addresses 
 				return err
 			}
 			env.Closed = func() (bool, error) { return cs.IsClosed(dir), nil }
-			mds, err := env.Addresses()
+			mds, err := env.Admin().Addresses()
 			if err != nil {
 				return err
 			}
@@ -45,7 +45,7 @@ The address given with -a is remembered. Where this machine has other addresses 
 				return err
 			}
 			cluster, _ := host.ClusterOf(dir, "cs")
-			d := Process{App: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
+			d := Process{Env: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
 			err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 				where, err := host.ApplyPlace(env, dir, given)
 				if err != nil {
@@ -79,8 +79,8 @@ The address given with -a is remembered. Where this machine has other addresses 
 }
 
 func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config) (*Service, error) {
-	config.Networks = (&host.FollowNetworks{App: env, Log: h.Logger}).Learn
-	config.Learned, config.Resolve = env.SaveAddresses(h.Logger), env.Follow()
+	config.Networks = (&host.FollowNetworks{Env: env, Log: h.Logger}).Learn
+	config.Learned, config.Resolve = env.SaveAddresses(h.Logger), env.Admin().Follow()
 	config.Logger, config.Registry, config.InsecureNetwork, config.Version = h.Logger, h.Registry, env.Insecure, cmdutil.Version
 	config.Connected = h.attend
 	if id, err := cs.LoadIdentity(config.Dir); err == nil { // else Start says what is wrong

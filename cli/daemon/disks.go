@@ -17,9 +17,9 @@ import (
 // ends.
 func (d Process) diskMonitor(kind string, log *slog.Logger) *smart.Monitor {
 	host, _ := os.Hostname()
-	config := smart.Config{Host: host, Daemon: kind + " " + d.Name, Program: d.App.Getenv("PSTORAGE_SMARTCTL"), Logger: log}
+	config := smart.Config{Host: host, Daemon: kind + " " + d.Name, Program: d.Env.Getenv("PSTORAGE_SMARTCTL"), Logger: log}
 	if kind == "csd" || kind == "mdsd" {
-		path := filepath.Join(discovery.Paths(d.App.Root(), d.Cluster).Run, "disks.lock")
+		path := filepath.Join(discovery.Paths(d.Env.Root(), d.Cluster).Run, "disks.lock")
 		var lock *lockfile.Lock
 		config.WholeHost = func() bool {
 			if lock == nil {

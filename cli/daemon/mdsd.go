@@ -64,12 +64,12 @@ One whose machine has another address now is started with that (-a), which it ke
 			if err = cmp.Or(err, console.Check()); err != nil {
 				return err
 			}
-			d := Process{App: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
+			d := Process{Env: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
 			err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 				if err := host.SettleMDS(ctx, env, dir, address, h.Logger); err != nil {
 					return nil, err
 				}
-				server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure, Machine: env.MachineIn(host.ClusterName(dir)), Report: h.self.Write,
+				server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
 					Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
 					TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger})})
 				if err != nil {

@@ -47,7 +47,7 @@ type Service struct {
 
 // Process is the common part of the commands that run until a signal ends them.
 type Process struct {
-	App      *cmdutil.Env
+	Env      *cmdutil.Env
 	Cluster  string // whose certificate of this machine it renews; empty: none
 	Name     string // tells it from other daemons of its kind on this machine
 	Lock     string // path of the file to lock; empty: none
@@ -60,12 +60,12 @@ type Process struct {
 // Run starts the service, reports that, and closes the service when a signal arrives.
 func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*Service, error)) error {
 	recent := &report.Recent{}
-	logger, err := d.App.LoggerTo(io.MultiWriter(recent, d.App.Err))
+	logger, err := d.Env.LoggerTo(io.MultiWriter(recent, d.Env.Err))
 	if err != nil {
 		return err
 	}
 	WarnOfKernel(logger)
-	LimitMemory(d.Services, d.App.Getenv)
+	LimitMemory(d.Services, d.Env.Getenv)
 	if d.Lock != "" {
 		lock, err := lockfile.Take(d.Lock)
 		if err != nil {
@@ -80,12 +80,12 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	defer stop()
 	registry := NewRegistry()
 	h := Runtime{logger, registry, func(state string) {
-		if err := Notify(d.App.Getenv("NOTIFY_SOCKET"), state); err != nil {
+		if err := Notify(d.Env.Getenv("NOTIFY_SOCKET"), state); err != nil {
 			logger.Warn("service manager", "error", err)
 		}
 	}, report.NewProcess(cmd.Name(), d.Name, cmdutil.Version, recent, registry), d.diskMonitor(cmd.Name(), logger)}
 	if d.Metrics != "" {
-		metrics, err := ServeMetrics(d.Metrics, d.App.Insecure, h.Registry, logger)
+		metrics, err := ServeMetrics(d.Metrics, d.Env.Insecure, h.Registry, logger)
 		if err != nil {
 			return fmt.Errorf("metrics: %w", err)
 		}
@@ -94,10 +94,10 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		h.self.Daemon.Metrics = metrics.Addr()
 	}
 	if d.Cluster != "" {
-		if err := h.self.Listen(ctx, host.ReportSockets(d.App, d.Cluster), logger); err != nil {
+		if err := h.self.Listen(ctx, host.ReportSockets(d.Env, d.Cluster), logger); err != nil {
 			logger.Info("make-report cannot ask this process without the metadata servers", "error", err)
 		}
-		certificate := d.App.Certificate(ctx, d.Cluster, logger)
+		certificate := d.Env.Admin().Certificate(ctx, d.Cluster, logger)
 		certificate.Renew(ctx)
 		go certificate.Keep(ctx)
 		h.self.Expires = certificate.Expires
@@ -119,7 +119,7 @@ func interrupted(ctx context.Context, err error) error {
 }
 
 func (d Process) untilSignal(ctx context.Context, h Runtime, service *Service) error {
-	printReady(d.App, service.Urls, service.console)
+	printReady(d.Env, service.Urls, service.console)
 	h.notify(Ready)
 	var reason error
 	select {

@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/console"
 	"pstorage/cli/console/action"
@@ -20,10 +20,8 @@ import (
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
-	"pstorage/meta/targetpb"
 )
 
 const (
@@ -70,7 +68,7 @@ func (f ConsoleFlag) Addresses(texts networks.Texts, mds string) (addresses []st
 		case texts.Front != "":
 			entries = []string{networks.All}
 		case texts.Back != "":
-			entries = []string{cmdutil.LocalServer}
+			entries = []string{admin.LocalServer}
 		default:
 			entries = []string{own}
 		}
@@ -131,9 +129,6 @@ type consoleCommands struct {
 
 // run implements action.Runner. The command has a terminal, behind which is the browser.
 func (c *consoleCommands) run(ctx context.Context, command action.Command) int {
-	connect := func(env *cmdutil.Env) (*client.Client, error) {
-		return c.part.Connect(command.User, client.WithSilence(env.ReportUnreachable))
-	}
 	env := &cmdutil.Env{In: strings.NewReader(""), Out: command.Out, Err: command.Err, Getenv: c.env.Getenv, Interactive: true, Ask: command.Ask, Answers: cmdutil.Answers, Hold: cmdutil.HoldVolumes}
 	env.AskPassword = func() []byte {
 		if len(command.Secrets) == 0 {
@@ -143,17 +138,8 @@ func (c *consoleCommands) run(ctx context.Context, command action.Command) int {
 		command.Secrets = command.Secrets[1:]
 		return []byte(next)
 	}
-	env.Connect = func(env *cmdutil.Env) (metapb.MetaClient, io.Closer, error) {
-		meta, err := connect(env)
-		return meta, meta, err
-	}
-	env.ConnectTargets = func(env *cmdutil.Env) (targetpb.TargetsClient, io.Closer, error) {
-		meta, err := connect(env)
-		return meta, meta, err
-	}
-	env.ConnectHA = func(env *cmdutil.Env) (hapb.HAClient, io.Closer, error) {
-		meta, err := connect(env)
-		return hapb.NewHAClient(meta), meta, err
+	env.Dial = func(options ...client.Option) (*admin.Conn, error) {
+		return admin.NewConn(c.part.Connect(command.User, options...))
 	}
 	env.AskNetworks = func(context.Context, *cmdutil.Env) (networks.Texts, error) { return c.part.Networks(), nil }
 	return c.env.Execute(ctx, env, append(c.flags[:len(c.flags):len(c.flags)], command.Args...))
@@ -173,7 +159,7 @@ func (c *consoleCommands) diagnose(ctx context.Context) string {
 	_, err = meta.Lookup(ctx, &metapb.LookupRequest{Path: "/"})
 	select {
 	case s := <-silence:
-		return cmdutil.UnreachableText(s)
+		return admin.UnreachableText(s)
 	default:
 	}
 	if err != nil {

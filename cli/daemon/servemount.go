@@ -21,7 +21,7 @@ type ClusterStore struct {
 // ConnectStore makes a client of the cluster whose identity is kept in a folder. It adds to c what
 // has to be closed, also if it fails.
 func ConnectStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.Closers, state string, mds []string, o CacheOptions) (*ClusterStore, error) {
-	meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Follow()))
+	meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Admin().Follow()))
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func ConnectStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.C
 		return nil, fmt.Errorf("identity in %s: %w", state, err)
 	}
 	c.Add(identity.Release)
-	here, err := env.ThisHost()
+	here, err := env.Admin().ThisHost()
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 			if err != nil {
 				return err
 			}
-			mds, err := env.Addresses()
+			mds, err := env.Admin().Addresses()
 			if err != nil {
 				return err
 			}
@@ -67,17 +67,17 @@ In a cluster with front networks (net.front), an address may be the name of one,
 			if err := cmdutil.MakeFolder(state); err != nil {
 				return err
 			}
-			me, err := env.ThisHost()
+			me, err := env.Admin().ThisHost()
 			if err != nil {
 				return err
 			}
 			registered := &target.Registered{Host: me.Name, HostName: me.Shown, HostID: me.ID}
-			d := Process{App: env, Cluster: env.Cluster, Name: state, Lock: filepath.Join(state, host.LockName), Services: 1, Metrics: metrics}
+			d := Process{Env: env, Cluster: env.Cluster, Name: state, Lock: filepath.Join(state, host.LockName), Services: 1, Metrics: metrics}
 			return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
-				follow := &host.FollowNetworks{App: env, Log: h.Logger}
+				follow := &host.FollowNetworks{Env: env, Log: h.Logger}
 				follow.Now.Store(&here)
 				registered.Allowed = follow.Allowed
-				meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithNetworks(follow.Learn), client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Follow()))
+				meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithNetworks(follow.Learn), client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Admin().Follow()))
 				if err != nil {
 					return nil, err
 				}

@@ -71,7 +71,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 	if err := cmdutil.MakeFolder(config.Dir); err != nil {
 		return err
 	}
-	d := Process{App: env, Lock: filepath.Join(config.Dir, "lock"), Services: config.Servers + 2, Metrics: flags.metrics}
+	d := Process{Env: env, Lock: filepath.Join(config.Dir, "lock"), Services: config.Servers + 2, Metrics: flags.metrics}
 	return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
 		config.Logger, config.Registry, config.Report, config.Disks = h.Logger, h.Registry, h.self.Write, h.disks
 		config.Version = cmdutil.Version
@@ -131,7 +131,7 @@ func upConfig(env *cmdutil.Env, flags upFlags) (config embedded.Config, err erro
 	if config.Volumes, err = parseVolumes(flags.volumes); err != nil {
 		return config, err
 	}
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return config, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
 	"pstorage/meta/discovery"
@@ -79,7 +80,7 @@ func loadPlace(env *cmdutil.Env, dir string) (p CSPlace, err error) {
 // with the same name are expected to fail together. A host without a name of its own is identified
 // by its identity.
 func MachineName(env *cmdutil.Env) (string, error) {
-	name, err := cmdutil.PlaceFrom("", env.Layout().HostID())
+	name, err := admin.ValueOrFile("", env.Layout().HostID())
 	if err != nil || name != "" {
 		return name, err
 	}
@@ -126,7 +127,7 @@ func where(env *cmdutil.Env, p CSPlace) func() (cs.FailureDomain, error) {
 		}
 		location := p.Location
 		if location == "" || location == AsMachine {
-			if location, err = cmdutil.PlaceFrom("", env.Layout().Location()); err != nil {
+			if location, err = admin.ValueOrFile("", env.Layout().Location()); err != nil {
 				return w, err
 			}
 			if location != "" {

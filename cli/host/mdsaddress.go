@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
 	"pstorage/meta"
@@ -34,7 +35,7 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 	if err := cmdutil.CheckAddress(address, env.Insecure || meta.IsClosed(dir)); err != nil {
 		return cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(env.Timeout, cmdutil.DefaultCallTime))
+	ctx, cancel := context.WithTimeout(ctx, max(env.Timeout, admin.DefaultTimeout))
 	defer cancel()
 	if err := meta.Move(ctx, dir, address); err != nil {
 		if errors.Is(err, unix.EADDRNOTAVAIL) {

@@ -80,7 +80,7 @@ func LoadNetworksWithin(ctx context.Context, env *cmdutil.Env, wait time.Duratio
 
 // AskNetworks implements app.askNetworks.
 func AskNetworks(ctx context.Context, env *cmdutil.Env) (t networks.Texts, err error) {
-	mds, err := env.Addresses()
+	mds, err := env.Admin().Addresses()
 	if err != nil {
 		return t, err
 	}
@@ -109,7 +109,7 @@ func KeepNetworks(env *cmdutil.Env, t networks.Texts) error {
 
 // FollowNetworks keeps the cluster's networks for a daemon that runs.
 type FollowNetworks struct {
-	App *cmdutil.Env
+	Env *cmdutil.Env
 	Log *slog.Logger
 	Now atomic.Pointer[Networks]
 }
@@ -117,7 +117,7 @@ type FollowNetworks struct {
 // Learn is for client.WithNetworks.
 func (f *FollowNetworks) Learn(back, front string) {
 	t := networks.Texts{Back: back, Front: front}
-	if err := KeepNetworks(f.App, t); err != nil {
+	if err := KeepNetworks(f.Env, t); err != nil {
 		f.Log.Warn("the cluster's networks cannot be kept for the next start", "error", err)
 	}
 	if settings, err := t.Parse(); err == nil {

@@ -17,6 +17,7 @@ import (
 	"pstorage/cli/print"
 	"pstorage/meta/events"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // followEvery is how often get-event --follow asks for new events.
@@ -54,7 +55,6 @@ With --follow and --json, each event is a JSON object on a line of its own.`,
 			if err != nil {
 				return err
 			}
-			defer meta.Close()
 			if follow {
 				return untilEnded(cmd, func(ctx context.Context) error { return followEvents(ctx, env, meta, request) })
 			}
@@ -160,7 +160,7 @@ func followEvents(ctx context.Context, env *cmdutil.Env, meta metapb.EventsClien
 			}
 			request.After, request.Limit = reply.Last, 0
 		}
-		_ = cmdutil.Pause(ctx, followEvery) // the loop looks at the context
+		_ = retry.Sleep(ctx, followEvery) // the loop looks at the context
 	}
 	return nil
 }

@@ -40,7 +40,6 @@ Each line has the worst state of its step with the problems of that time, the av
 			if err != nil {
 				return err
 			}
-			defer meta.Close()
 			view, err := getHistory(cmd.Context(), env, meta, request)
 			if err != nil {
 				return err

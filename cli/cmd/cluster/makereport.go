@@ -135,8 +135,7 @@ func addCluster(ctx context.Context, env *cmdutil.Env, g *report.Gathering) erro
 	if err != nil {
 		return err
 	}
-	defer meta.Close()
-	servers, err := env.Addresses()
+	servers, err := env.Admin().Addresses()
 	if err != nil {
 		return err
 	}
@@ -171,7 +170,7 @@ func capture(ctx context.Context, env *cmdutil.Env, args []string) ([]byte, int)
 	var out bytes.Buffer
 	inner := &cmdutil.Env{
 		In: strings.NewReader(""), Out: &out, Err: &out, Getenv: env.Getenv,
-		Connect: env.Connect, ConnectTargets: env.ConnectTargets, AskNetworks: env.AskNetworks, ConnectHA: env.ConnectHA, Answers: env.Answers, Hold: env.Hold,
+		Dial: env.Dial, AskNetworks: env.AskNetworks, Answers: env.Answers, Hold: env.Hold,
 	}
 	general := []string{"--timeout", env.Timeout.String()}
 	if env.Cluster != "" {

@@ -18,12 +18,12 @@ func statVolumes(env *cmdutil.Env, cmd *cobra.Command, names []string) error {
 		return err
 	}
 	return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
-		meta, closer, err := env.Connect(env)
+		meta, closer, err := env.Connect()
 		if err != nil {
 			return err
 		}
 		defer closer.Close()
-		client, err := env.NewBlockClient(meta)
+		client, err := env.Admin().BlockClient()
 		if err != nil {
 			return err
 		}

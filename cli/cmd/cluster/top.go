@@ -31,8 +31,7 @@ When no metadata server answers, the last picture stays, with its age.`,
 			if err != nil {
 				return err
 			}
-			defer meta.Close()
-			env.Silence.Store("no metadata server answers") // so that nothing is written across the screen, which says so itself
+			env.Quiet = true // so that nothing is written across the screen, which says so itself
 			return untilEnded(cmd, func(ctx context.Context) error {
 				return top.Run(ctx, env.Cluster, withHistory(env, meta, func(ctx context.Context) (views.Status, error) {
 					status, err := getStatus(ctx, env, meta, topEvents)

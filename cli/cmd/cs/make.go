@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmd/drive"
 	"pstorage/cli/cmdutil"
@@ -46,7 +47,7 @@ something else. The tier cannot be changed later: remove the server and make a n
 			if noChecksums {
 				fmt.Fprintln(env.Err, "warning: -S has no effect: checksums are always on, and need no space on an SSD")
 			}
-			place := host.CSPlace{cmp.Or(o.Host, host.AsMachine), cmp.Or(o.Location, host.AsMachine)}
+			place := host.CSPlace{Host: cmp.Or(o.Host, host.AsMachine), Location: cmp.Or(o.Location, host.AsMachine)}
 			if err := placeCS(env, &o, tier); err != nil {
 				return err
 			}
@@ -72,7 +73,7 @@ func placeCS(env *cmdutil.Env, o *cs.CreateOptions, tier string) (err error) {
 		return err
 	}
 	o.Tier = sent - 1
-	if o.Location, err = cmdutil.PlaceFrom(o.Location, env.Layout().Location()); err != nil {
+	if o.Location, err = admin.ValueOrFile(o.Location, env.Layout().Location()); err != nil {
 		return err
 	}
 	if o.Location != "" {
@@ -105,7 +106,7 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 		return err
 	}
 	o.Cluster = env.Cluster
-	if o.MDS, err = env.Addresses(); err != nil {
+	if o.MDS, err = env.Admin().Addresses(); err != nil {
 		return err
 	}
 	if err := host.CheckUnregistered(env, cmd, o.Dir); err != nil {

@@ -75,7 +75,7 @@ func serverIDs(args []string) (ids []uint32, err error) {
 }
 
 func removeCS(env *cmdutil.Env, cmd *cobra.Command, r removeOptions) error {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cs/flushcheck"
@@ -156,7 +157,7 @@ func serveFlushCheck(ctx context.Context, env *cmdutil.Env, o flushCheckOptions)
 // asks for one.
 func dialFlushCheck(ctx context.Context, env *cmdutil.Env, o flushCheckOptions) (*flushcheck.Client, error) {
 	host, _ := os.Hostname() // the server also goes by the address
-	boot, err := os.ReadFile(cmdutil.BootFile)
+	boot, err := os.ReadFile(admin.BootFile)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 // drainTime is how long drain waits by default.
@@ -74,7 +75,7 @@ func AwaitDrained(ctx context.Context, ha hapb.HAClient, node *hapb.Node, wait t
 		case late:
 			return nil, cmdutil.Coded(cmdutil.ExitUnreachable, fmt.Errorf("host %s has %d resources left after %v: shaman stat shows why; the drain continues", node.GetName(), node.GetResources(), wait))
 		}
-		if err := cmdutil.Pause(ctx, cmdutil.TargetPoll); err != nil {
+		if err := retry.Sleep(ctx, cmdutil.TargetPoll); err != nil {
 			return nil, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/cli/clitest"
+	"pstorage/cli/cmd/ha"
 	"pstorage/meta/hapb"
 )
 

@@ -23,7 +23,7 @@ and priority. With -r, the targets that this host has now stay its own: they do 
 		Example: "  shaman -c pcs1 join\n  shaman -c pcs1 join --spare    # it gets something only when no other host can have it",
 		Args:    cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			host, err := env.ThisHost()
+			host, err := env.Admin().ThisHost()
 			if err != nil {
 				return err
 			}

@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/print"
 	"pstorage/ha/address"
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 // partFlag adds a part of one kind to a list that all kinds share, so that the order of the flags
@@ -197,7 +198,7 @@ func deleteResource(ctx context.Context, ha hapb.HAClient, name string) error {
 	}
 	for {
 		_, err := ha.DeleteResource(ctx, &hapb.DeleteResourceRequest{Name: name})
-		if status.Code(err) != codes.FailedPrecondition || cmdutil.Pause(ctx, cmdutil.TargetPoll) != nil {
+		if status.Code(err) != codes.FailedPrecondition || retry.Sleep(ctx, cmdutil.TargetPoll) != nil {
 			return err
 		}
 	}

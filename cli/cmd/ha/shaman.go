@@ -45,7 +45,7 @@ Other resources are made of volumes, mounts, addresses, systemd units and progra
 // withHA calls f with a client of the service, and explains its error. Errors of the service name
 // their subject.
 func withHA(env *cmdutil.Env, cmd *cobra.Command, limit time.Duration, f func(context.Context, hapb.HAClient) error) error {
-	client, closer, err := env.ConnectHA(env)
+	client, closer, err := env.ConnectHA()
 	if err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func namedNode(ctx context.Context, env *cmdutil.Env, ha hapb.HAClient, f nodeFl
 	case f.id != "":
 		return f.id, nil
 	case f.ip == "":
-		host, err := env.ThisHost()
+		host, err := env.Admin().ThisHost()
 		return cmp.Or(host.ID, host.Name), err
 	}
 	reply, err := ha.Status(ctx, &hapb.StatusRequest{})

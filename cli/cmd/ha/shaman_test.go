@@ -35,7 +35,7 @@ func TestAHostJoinsByOneCommand(t *testing.T) {
 	if r := s.Run("", "shaman", "join", "--spare", "--roles", "iscsi"); r.Code != cmdutil.ExitOK || r.Out != "host here takes part in high availability\n" {
 		t.Errorf("exit %d, %s%s", r.Code, r.Out, r.Err)
 	}
-	if n := s.Ha.Nodes[2]; n.Id == "" || n.Priority != -1 || len(n.Roles) != 1 {
+	if n := s.HA.Nodes[2]; n.Id == "" || n.Priority != -1 || len(n.Roles) != 1 {
 		t.Errorf("joined as %v", n)
 	}
 	if r := s.Run("", "shaman", "drain"); r.Code != cmdutil.ExitOK || r.Out != "host here is drained\n" {
@@ -52,7 +52,7 @@ func TestWhatAHostHadStaysUntilItIsSynced(t *testing.T) {
 	if r := s.Run("", "shaman", "sync"); r.Code != cmdutil.ExitNotFound {
 		t.Errorf("sync before join: exit %d, %s", r.Code, r.Err)
 	}
-	s.Ha.Joined = func(id string) { s.Ha.Resources[0].Node = id }
+	s.HA.Joined = func(id string) { s.HA.Resources[0].Node = id }
 	if r := s.Run("", "shaman", "join", "-r"); r.Code != cmdutil.ExitOK {
 		t.Fatalf("exit %d, %s", r.Code, r.Err)
 	}
@@ -67,11 +67,11 @@ func TestWhatAHostHadStaysUntilItIsSynced(t *testing.T) {
 		{"sync", "", cmdutil.ExitOK, 0},
 	} {
 		r := s.Run("", append([]string{"shaman"}, strings.Fields(step.line)...)...)
-		if kept := len(s.Ha.Resources[0].Nodes); r.Code != step.code || r.Out != step.out || kept != step.kept {
+		if kept := len(s.HA.Resources[0].Nodes); r.Code != step.code || r.Out != step.out || kept != step.kept {
 			t.Errorf("%s: exit %d, %q, kept on %d hosts; %s", step.line, r.Code, r.Out, kept, r.Err)
 		}
 	}
-	if len(s.Ha.Resources[1].Nodes) > 0 {
+	if len(s.HA.Resources[1].Nodes) > 0 {
 		t.Error("another host's target is kept too")
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 // statFlags say what stat and top show.
@@ -50,7 +51,7 @@ func shamanStatCommand(env *cmdutil.Env) *cobra.Command {
 }
 
 func haState(ctx context.Context, env *cmdutil.Env, ha hapb.HAClient, f statFlags) (view views.HA, err error) {
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return view, err
 	}
@@ -105,7 +106,7 @@ func shamanTopCommand(env *cmdutil.Env) *cobra.Command {
 				if _, err := fmt.Fprint(print.Unescaped(env.Out), clearScreen, page.String()); err != nil {
 					return err
 				}
-				if cmdutil.Pause(ctx, topEvery) != nil {
+				if retry.Sleep(ctx, topEvery) != nil {
 					return nil
 				}
 			}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
@@ -44,7 +45,7 @@ another host.`,
 
 // withTargets calls f with a client of the registry of targets, and explains its error.
 func withTargets(env *cmdutil.Env, cmd *cobra.Command, what string, f func(context.Context, targetpb.TargetsClient) error) error {
-	client, closer, err := env.ConnectTargets(env)
+	client, closer, err := env.ConnectTargets()
 	if err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func explainTarget(env *cmdutil.Env, what string, err error) error {
 	case codes.AlreadyExists, codes.FailedPrecondition, codes.PermissionDenied:
 		return cmdutil.Coded(cmdutil.ExitRefused, errors.New(s.Message()))
 	case codes.InvalidArgument:
-		return cmdutil.Coded(cmdutil.ExitUsage, errors.New(cmdutil.StripSubject("", s.Message())))
+		return cmdutil.Coded(cmdutil.ExitUsage, errors.New(admin.StripSubject("", s.Message())))
 	case codes.Aborted:
 		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: it was changed meanwhile: look at it, and try again", what))
 	case codes.Unimplemented:
@@ -151,7 +152,7 @@ func done(env *cmdutil.Env, t *targetpb.Target) error {
 	if !env.JSON {
 		return nil
 	}
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return err
 	}
@@ -178,7 +179,7 @@ the daemon of its host does not serve it (FAILURE says why), or is not heard fro
 }
 
 func listTargets(env *cmdutil.Env, cmd *cobra.Command) error {
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return err
 	}
@@ -187,14 +188,14 @@ func listTargets(env *cmdutil.Env, cmd *cobra.Command) error {
 		if err != nil {
 			return err
 		}
-		defer env.WarnOfRefused(reply.GetRefused())
+		defer env.Admin().WarnOfRefused(reply.GetRefused())
 		shown := views.NewTargets(reply.GetTargets(), host.As)
 		return env.Show(shown, func(w io.Writer) error { return print.TargetTable(w, shown) })
 	})
 }
 
 func showTarget(env *cmdutil.Env, cmd *cobra.Command, name string) error {
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return err
 	}
@@ -203,7 +204,7 @@ func showTarget(env *cmdutil.Env, cmd *cobra.Command, name string) error {
 		if err != nil {
 			return err
 		}
-		defer env.WarnOfRefused(reply.GetRefused())
+		defer env.Admin().WarnOfRefused(reply.GetRefused())
 		t, err := only(reply, name)
 		if err != nil {
 			return err

@@ -133,7 +133,7 @@ func newLUNWith(env *cmdutil.Env, cmd *cobra.Command, request *targetpb.AddLunRe
 	if !namespace.IsDisk(path) {
 		return cmdutil.Usagef("%s is no ploop disk: name its DiskDescriptor.xml, which is in a folder of its own", disk)
 	}
-	clusters := &ploop.ClusterDisks{App: env}
+	clusters := &ploop.ClusterDisks{Env: env}
 	defer func() { err = errors.Join(err, clusters.Closer.Close()) }()
 	if err := clusters.Open(); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/targetpb"
 )
@@ -21,7 +22,7 @@ they are there.`,
 		Example: "  pstorage-iscsi -c pcs1 move -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host cmdutil.Identity) error {
+			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host admin.Host) error {
 				return moveTarget(ctx, env, targets, name, host, wait)
 			})
 		},
@@ -32,7 +33,7 @@ they are there.`,
 }
 
 // moveTarget moves a target to this host. If it was interrupted, it can be called again.
-func moveTarget(ctx context.Context, env *cmdutil.Env, targets targetpb.TargetsClient, name string, host cmdutil.Identity, wait time.Duration) error {
+func moveTarget(ctx context.Context, env *cmdutil.Env, targets targetpb.TargetsClient, name string, host admin.Host, wait time.Duration) error {
 	t, err := pollTarget(ctx, env, targets, name)
 	if err != nil {
 		return err

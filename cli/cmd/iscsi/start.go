@@ -7,10 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
+	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
 )
 
@@ -23,7 +25,7 @@ func targetStartCommand(env *cmdutil.Env) *cobra.Command {
 		Example: "  pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host cmdutil.Identity) error {
+			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host admin.Host) error {
 				call, cancel := context.WithTimeout(ctx, env.Timeout)
 				defer cancel()
 				t, err := targets.StartTarget(call, &targetpb.StartTargetRequest{Name: name, Host: host.Name, HostId: host.ID, Boot: host.Boot})
@@ -70,7 +72,7 @@ func targetStopCommand(env *cmdutil.Env) *cobra.Command {
 		Example: "  pstorage-iscsi -c pcs1 stop -t iqn.2014-04.com.pstorage:test1\n  pstorage-iscsi -c pcs1 stop -t iqn.2014-04.com.pstorage:test1 -f",
 		Args:    cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host cmdutil.Identity) error {
+			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host admin.Host) error {
 				reply, err := stopTarget(ctx, env, targets, &targetpb.StopTargetRequest{Name: name, Host: host.Name, HostId: host.ID, Boot: host.Boot, Force: force})
 				switch {
 				case err != nil:
@@ -98,7 +100,7 @@ func stopTarget(ctx context.Context, env *cmdutil.Env, targets targetpb.TargetsC
 		if err != nil || !reply.GetConnected() || time.Since(began) >= cmdutil.LogoutTime {
 			return reply, err
 		}
-		if err := cmdutil.Pause(ctx, cmdutil.TargetPoll); err != nil {
+		if err := retry.Sleep(ctx, cmdutil.TargetPoll); err != nil {
 			return nil, err
 		}
 	}
@@ -118,16 +120,16 @@ func connected(env *cmdutil.Env, t views.Target) error {
 
 // onTarget calls f with the name of a target and the identity of this host. f limits its waits
 // itself.
-func onTarget(env *cmdutil.Env, cmd *cobra.Command, target *targetFlag, f func(ctx context.Context, targets targetpb.TargetsClient, name string, host cmdutil.Identity) error) error {
+func onTarget(env *cmdutil.Env, cmd *cobra.Command, target *targetFlag, f func(ctx context.Context, targets targetpb.TargetsClient, name string, host admin.Host) error) error {
 	name, err := target.name()
 	if err != nil {
 		return err
 	}
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return err
 	}
-	client, closer, err := env.ConnectTargets(env)
+	client, closer, err := env.ConnectTargets()
 	if err != nil {
 		return err
 	}
@@ -155,7 +157,7 @@ func reachTarget(ctx context.Context, env *cmdutil.Env, targets targetpb.Targets
 		if t.GetStatus() == targetpb.Target_FAILED && time.Since(began) >= min(cmdutil.FailureTime, wait) {
 			break
 		}
-		if err := cmdutil.Pause(ctx, cmdutil.TargetPoll); err != nil {
+		if err := retry.Sleep(ctx, cmdutil.TargetPoll); err != nil {
 			return nil, err
 		}
 		next, err := pollTarget(ctx, env, targets, t.GetName())
@@ -192,8 +194,8 @@ func statusError(t *targetpb.Target, want targetpb.Target_Status, after time.Dur
 
 // placeTarget registers a target on the host that on returns for this one. If the target is
 // registered on another host it fails, with the advice if there is any.
-func placeTarget(env *cmdutil.Env, cmd *cobra.Command, target *targetFlag, advice string, on func(cmdutil.Identity) cmdutil.Identity) error {
-	return onTarget(env, cmd, target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host cmdutil.Identity) error {
+func placeTarget(env *cmdutil.Env, cmd *cobra.Command, target *targetFlag, advice string, on func(admin.Host) admin.Host) error {
+	return onTarget(env, cmd, target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host admin.Host) error {
 		ctx, cancel := context.WithTimeout(ctx, env.Timeout)
 		defer cancel()
 		t, err := findTarget(ctx, targets, name, false)
@@ -219,7 +221,7 @@ func targetRegisterCommand(env *cmdutil.Env) *cobra.Command {
 		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1    # there\n  pstorage-iscsi -c pcs1 register -t iqn.2014-04.com.pstorage:test1      # here",
 		Args:    cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return placeTarget(env, cmd, &target, "unregister it there first, or take it from there with move, whether that host lives or not", func(host cmdutil.Identity) cmdutil.Identity { return host })
+			return placeTarget(env, cmd, &target, "unregister it there first, or take it from there with move, whether that host lives or not", func(host admin.Host) admin.Host { return host })
 		},
 	}
 	addTargetFlag(env, cmd, &target)
@@ -239,7 +241,7 @@ func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
 			if force {
 				advice = ""
 			}
-			return placeTarget(env, cmd, &target, advice, func(cmdutil.Identity) cmdutil.Identity { return cmdutil.Identity{} })
+			return placeTarget(env, cmd, &target, advice, func(admin.Host) admin.Host { return admin.Host{} })
 		},
 	}
 	addTargetFlag(env, cmd, &target)

@@ -52,7 +52,7 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 			if o.initiators, err = parseInitiators(o.initiators); err != nil {
 				return err
 			}
-			host, err := env.ThisHost()
+			host, err := env.Admin().ThisHost()
 			if err != nil {
 				return err
 			}
@@ -163,7 +163,7 @@ func targetDeleteCommand(env *cmdutil.Env) *cobra.Command {
 }
 
 func deleteTarget(env *cmdutil.Env, cmd *cobra.Command, name string, confirmed, force bool) error {
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return err
 	}

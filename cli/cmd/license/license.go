@@ -212,7 +212,6 @@ func askLicenses(ctx context.Context, env *cmdutil.Env, ask func(context.Context
 	if err != nil {
 		return nil, err
 	}
-	defer meta.Close()
 	ctx, cancel := context.WithTimeout(ctx, env.Timeout)
 	defer cancel()
 	reply, err := ask(ctx, metapb.NewLicensesClient(meta))

@@ -118,7 +118,7 @@ func makeMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions) (err error) {
 func createCluster(env *cmdutil.Env, m makeOptions, password string, closed bool) error {
 	options := meta.CreateOptions{Cluster: env.Cluster, Password: password, Address: m.address, Closed: closed, Networks: m.networks}
 	if closed {
-		me, err := env.ThisHost()
+		me, err := env.Admin().ThisHost()
 		if err != nil {
 			return err
 		}
@@ -174,7 +174,7 @@ func checkNoCluster(ctx context.Context, env *cmdutil.Env, address string) error
 	if err != nil {
 		return cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
-	known, err := env.Addresses()
+	known, err := env.Admin().Addresses()
 	if err != nil && !errors.Is(err, discovery.ErrUnknown) {
 		return err
 	}
@@ -197,7 +197,7 @@ func checkNoCluster(ctx context.Context, env *cmdutil.Env, address string) error
 
 // joinMDS makes a further metadata server and returns its id.
 func joinMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions, password cmdutil.Passwords) (id uint64, err error) {
-	mds, err := env.Addresses()
+	mds, err := env.Admin().Addresses()
 	if err != nil {
 		return 0, fmt.Errorf("%w (-I creates a new cluster)", err)
 	}

@@ -108,7 +108,7 @@ func mount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, args []st
 	if err != nil {
 		return err
 	}
-	mds, err := env.Addresses()
+	mds, err := env.Admin().Addresses()
 	if err != nil || f.fake {
 		return err
 	}
@@ -219,7 +219,7 @@ func serveMount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, dir 
 	// Each request under way has a buffer for the longest one. With a limit below that, the collector
 	// would run all the time while hundreds of requests wait.
 	const likeServices = 4
-	d := daemon.Process{App: env, Cluster: env.Cluster, Name: dir, Services: likeServices, Metrics: f.metrics, Until: context.WithCancel}
+	d := daemon.Process{Env: env, Cluster: env.Cluster, Name: dir, Services: likeServices, Metrics: f.metrics, Until: context.WithCancel}
 	return d.Run(cmd, func(ctx context.Context, h daemon.Runtime) (*daemon.Service, error) {
 		return startMount(ctx, env, h, f, dir, state, mds)
 	})

@@ -41,7 +41,7 @@ func BenchTargetCommand(env *cmdutil.Env) *cobra.Command {
 			}
 			// The volume counts as memory of the process, so the limit has to leave room for it. Otherwise
 			// the garbage collector would run all the time.
-			d := daemon.Process{App: env, Services: 2 + int(bytes>>26), Metrics: metrics}
+			d := daemon.Process{Env: env, Services: 2 + int(bytes>>26), Metrics: metrics}
 			return d.Run(cmd, func(ctx context.Context, h daemon.Runtime) (*daemon.Service, error) {
 				server, err := target.Start(ctx, target.Config{
 					Catalog: newMemoryCatalog(int64(bytes), latency), NBD: nbd.Addresses, NBDTLS: tls, ISCSI: iscsi, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure,

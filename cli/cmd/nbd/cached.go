@@ -23,7 +23,7 @@ import (
 // serveMapped maps a volume with a read cache. The kernel's requests have to pass the process that
 // has the cache, so the disk's supervisor is its NBD server too, and a client of the cluster.
 func serveMapped(env *cmdutil.Env, cmd *cobra.Command, kernel *attach.Host, m attach.Mapping, o daemon.CacheOptions) error {
-	mds, err := env.Addresses()
+	mds, err := env.Admin().Addresses()
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func serveMapped(env *cmdutil.Env, cmd *cobra.Command, kernel *attach.Host, m at
 		return err
 	}
 	env.JSON = false // the first line is the device, as without a cache
-	d := daemon.Process{App: env, Cluster: env.Cluster, Name: m.Volume, Lock: filepath.Join(state, host.LockName), Services: 1}
+	d := daemon.Process{Env: env, Cluster: env.Cluster, Name: m.Volume, Lock: filepath.Join(state, host.LockName), Services: 1}
 	return d.Run(cmd, func(ctx context.Context, h daemon.Runtime) (_ *daemon.Service, err error) {
 		var c cmdutil.Closers
 		defer func() {

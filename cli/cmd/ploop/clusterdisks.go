@@ -25,7 +25,7 @@ import (
 // ClusterDisks has the ploop disks that lie in the mount of a cluster. It implements
 // ploopcmd.Clusters.
 type ClusterDisks struct {
-	App    *cmdutil.Env
+	Env    *cmdutil.Env
 	source string // of the mount; empty: none was named yet
 	Opened *namespace.Disks
 	Closer cmdutil.Closers
@@ -46,7 +46,7 @@ func (c *ClusterDisks) Disks(path string) (*namespace.Disks, string, error) {
 		return nil, "", nil
 	}
 	if c.source == "" {
-		if host.UseMount(c.App, all, m) {
+		if host.UseMount(c.Env, all, m) {
 			err = c.Open()
 		}
 		c.source = m.Source
@@ -58,7 +58,7 @@ func (c *ClusterDisks) Disks(path string) (*namespace.Disks, string, error) {
 }
 
 func (c *ClusterDisks) Open() error {
-	meta, closer, err := c.App.Connect(c.App)
+	meta, closer, err := c.Env.Connect()
 	if err != nil {
 		return err
 	}
@@ -68,13 +68,13 @@ func (c *ClusterDisks) Open() error {
 		return errors.New("these metadata servers know no files")
 	}
 	identity := blockstore.Identity{ID: uuid.New(), Incarnation: 1}
-	store, err := c.App.NewBlockClientAs(meta, identity)
+	store, err := c.Env.Admin().BlockClientAs(identity)
 	if err != nil {
 		return err
 	}
 	c.Closer.Add(store.Close)
 	names := files.NewClient(files.Config{Meta: all, Store: store, Identity: identity, RoomWait: cmdutil.Forever,
-		Logger: slog.New(slog.NewTextHandler(c.App.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+		Logger: slog.New(slog.NewTextHandler(c.Env.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))})
 	c.Closer.Add(names.Close)
 	c.Opened = namespace.New(names)
 	return nil

@@ -19,7 +19,7 @@ Options and exit codes are those of OpenVZ's ploop command: pstorage ploop --hel
 		Example:            "  pstorage ploop init -s 10g -t ext4 /srv/disk/root.hds\n  pstorage ploop snapshot /srv/disk/DiskDescriptor.xml",
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			clusters := &ClusterDisks{App: env}
+			clusters := &ClusterDisks{Env: env}
 			code := ploopcmd.Run(cmd.Context(), withoutOptions(cmd, args), clusters, env.Getenv, env.Out, env.Err)
 			err := clusters.Closer.Close()
 			if code != 0 {

@@ -64,7 +64,7 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	if err != nil {
 		return cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
-	servers, err := env.Addresses()
+	servers, err := env.Admin().Addresses()
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	if err != nil {
 		return err
 	}
-	me, err := env.ThisHost()
+	me, err := env.Admin().ThisHost()
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func member(ctx context.Context, env *cmdutil.Env) *trust.Identity {
 	if err != nil {
 		return nil
 	}
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return nil
 	}

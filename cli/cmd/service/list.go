@@ -88,7 +88,7 @@ func ListServicesCommand(env *cmdutil.Env) *cobra.Command {
 
 // addStates adds the states of chunk servers, if their cluster answers.
 func addStates(env *cmdutil.Env, cmd *cobra.Command, services []host.Service) {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return
 	}

@@ -68,7 +68,7 @@ Exit codes:
 
 // withCluster calls f with the way to the cluster.
 func withCluster(env *cmdutil.Env, f func(upgrade.Cluster) error) error {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}

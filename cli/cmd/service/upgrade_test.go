@@ -2,7 +2,6 @@ package service_test
 
 import (
 	"context"
-	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,9 +11,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/cli"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
+	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -52,7 +53,7 @@ func TestUpgradeCheckSaysWhetherAndInWhichOrder(t *testing.T) {
 		check := func(flags string) {
 			var out, errs strings.Builder
 			env := &cmdutil.Env{Out: &out, Err: &errs, Answers: func(context.Context, string) bool { return true },
-				Connect: func(*cmdutil.Env) (metapb.MetaClient, io.Closer, error) { return meta, meta, nil }}
+				Dial: func(...client.Option) (*admin.Conn, error) { return &admin.Conn{Meta: meta}, nil }}
 			code := cli.Run(t.Context(), env, strings.Fields("upgrade-check "+flags))
 			clitest.Result{Code: code, Out: out.String(), Err: errs.String()}.Record(&transcript, strings.TrimSpace("pstorage upgrade-check "+flags))
 		}

@@ -60,7 +60,7 @@ func state(name string, f *metapb.FileInfo) string {
 
 // flatten flattens a volume. If no other client has the volume open, this process copies the data.
 func flatten(ctx context.Context, env *cmdutil.Env, path string) error {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package snapshot_test
 
 import (
 	"bytes"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -12,10 +11,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmd/snapshot"
 	"pstorage/cli/cmdutil"
+	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -126,7 +127,7 @@ func TestADeletionThatEndsHalfWaySaysSo(t *testing.T) {
 	s.Run("", "snapshot", "create", "demo", "--name", "two", "-u", clitest.GuideSecond)
 	found := views.NewSnapshots(s.Meta.Snaps.All)
 	s.Meta.Snaps.All[1].Protected = true
-	env, cmd := &cmdutil.Env{Timeout: time.Minute, Connect: func(*cmdutil.Env) (metapb.MetaClient, io.Closer, error) { return s.Meta, s.Meta, nil }}, &cobra.Command{}
+	env, cmd := &cmdutil.Env{Timeout: time.Minute, Dial: func(...client.Option) (*admin.Conn, error) { return &admin.Conn{Meta: s.Meta}, nil }}, &cobra.Command{}
 	cmd.SetContext(t.Context())
 	err := snapshot.DeleteSnapshots(env, cmd, found, true, "")
 	if cmdutil.ExitCode(err) != cmdutil.ExitRefused || !strings.Contains(err.Error(), "1 of the 2 were deleted before it") || len(s.Meta.Snaps.All) != 1 {

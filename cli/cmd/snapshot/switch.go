@@ -70,7 +70,7 @@ func SwitchSnapshot(env *cmdutil.Env, cmd *cobra.Command, s views.Snapshot, conf
 	if err != nil {
 		return nil, err
 	}
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return nil, err
 	}

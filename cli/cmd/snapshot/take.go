@@ -34,7 +34,7 @@ func SnapshotID(text string) ([]byte, error) {
 // open hold back their writes meanwhile. This process opens the volumes that no client has open,
 // which makes sure that no earlier client can still write to them.
 func TakeSnapshots(env *cmdutil.Env, cmd *cobra.Command, request *metapb.SnapshotRequest) (taken []*metapb.Snapshot, err error) {
-	client, closer, err := env.Connect(env)
+	client, closer, err := env.Connect()
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ the volume has since its newest snapshot is not among it: pstorage stat VOLUME.`
 
 // usage computes how much each snapshot of a volume holds.
 func usage(ctx context.Context, env *cmdutil.Env, path string) (shown []views.Usage, err error) {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func usage(ctx context.Context, env *cmdutil.Env, path string) (shown []views.Us
 	if err != nil {
 		return nil, err
 	}
-	client, err := env.NewBlockClient(meta)
+	client, err := env.Admin().BlockClient()
 	if err != nil {
 		return nil, err
 	}

@@ -72,7 +72,7 @@ func newImage(env *cmdutil.Env, file string, write func(unfinished string) error
 
 // withSnapshot calls f with a snapshot. If none is named, it takes one.
 func withSnapshot(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, name string, f func(block.Device) error) (err error) {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func withSnapshot(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, nam
 	if drop != nil {
 		defer func() { err = errors.Join(err, drop()) }()
 	}
-	client, err := env.NewBlockClient(meta)
+	client, err := env.Admin().BlockClient()
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func inspect(ctx context.Context, env *cmdutil.Env, file string, format image.Fo
 // client can open the volume before the import has ended. If the import fails, the volume is
 // removed.
 func newVolume(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, path string, attributes *metapb.Attributes, has int64, fill func(block.Device) error) error {
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func newVolume(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, path s
 	copy(id[:], ConversionPrefix)
 	has = (has + block.SectorSize - 1) / block.SectorSize * block.SectorSize
 	i := &ImportRun{Env: env, cmd: cmd, Path: path, attributes: attributes, Meta: meta, image: true, H: stream.Header{Snapshot: id, Size: has}}
-	if i.Client, err = env.NewBlockClient(meta); err != nil {
+	if i.Client, err = env.Admin().BlockClient(); err != nil {
 		return err
 	}
 	if err := trackTemp(env, TempResource{Volume: path, Import: id[:]}); err != nil {

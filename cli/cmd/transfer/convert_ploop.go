@@ -42,7 +42,7 @@ func readPloop(ctx context.Context, env *cmdutil.Env, file string, f func(block.
 		return err
 	}
 	dir, name := filepath.Split(file)
-	clusters := &ploopcmd.ClusterDisks{App: env}
+	clusters := &ploopcmd.ClusterDisks{Env: env}
 	defer func() { err = errors.Join(err, clusters.Closer.Close()) }()
 	folder, err := clusters.Folder(ctx, dir)
 	if err != nil {
@@ -110,7 +110,7 @@ func convertDisk(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, sour
 func newPloop(ctx context.Context, env *cmdutil.Env, path string, size int64, fill func(block.Device) error) (err error) {
 	dir, name := filepath.Split(path)
 	g := ploopimage.Geometry{Version: 2, Size: size, Cluster: ploopimage.DefaultCluster, Exact: true}
-	clusters := &ploopcmd.ClusterDisks{App: env}
+	clusters := &ploopcmd.ClusterDisks{Env: env}
 	defer func() { err = errors.Join(err, clusters.Closer.Close()) }()
 	folder, err := clusters.Folder(ctx, dir)
 	if err != nil {

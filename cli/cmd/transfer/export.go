@@ -38,7 +38,7 @@ func export(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, name stri
 			return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s is there already", o.output))
 		}
 	}
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func contentsID(s *metapb.Snapshot) (id stream.ID) {
 }
 
 func exportSnapshot(ctx context.Context, env *cmdutil.Env, meta metapb.MetaClient, found *metapb.Snapshot, o exportOptions) error {
-	client, err := env.NewBlockClient(meta)
+	client, err := env.Admin().BlockClient()
 	if err != nil {
 		return err
 	}

@@ -181,7 +181,7 @@ func TestACommandSaysWhatItsVolumesWarnOf(t *testing.T) {
 	}
 	var said bytes.Buffer
 	env := &cmdutil.Env{Err: &said, Getenv: func(string) string { return t.TempDir() }}
-	client, err := env.NewBlockClient(meta)
+	client, err := env.Admin().BlockClient()
 	if err != nil {
 		t.Fatal(err)
 	}

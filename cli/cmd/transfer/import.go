@@ -85,13 +85,13 @@ func (i *ImportRun) run(ctx context.Context, in io.Reader) error {
 		return explainExport(i.Path[1:], err)
 	}
 	i.H = r.Header()
-	meta, closer, err := i.Connect(i.Env)
+	meta, closer, err := i.Connect()
 	if err != nil {
 		return err
 	}
 	defer closer.Close()
 	i.Meta = meta
-	if i.Client, err = i.NewBlockClient(meta); err != nil {
+	if i.Client, err = i.Admin().BlockClient(); err != nil {
 		return err
 	}
 	there, err := i.Prepare(ctx)

@@ -126,7 +126,7 @@ const (
 func cleanUp(ctx context.Context, env *cmdutil.Env, all []TempResource) error {
 	ctx, cancel := context.WithTimeout(ctx, cleanUpTime)
 	defer cancel()
-	meta, closer, err := env.Connect(env)
+	meta, closer, err := env.Connect()
 	if err != nil {
 		return err
 	}
@@ -184,7 +184,7 @@ func (l TempResource) remove(ctx context.Context, meta metapb.MetaClient) error 
 var takenBy = regexp.MustCompile(`^taken by \w+, process (\d+) of (.+)$`)
 
 func TakenNow(env *cmdutil.Env, command string) string {
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return "taken by " + command // only a process that outlives this one deletes it
 	}
@@ -195,7 +195,7 @@ func TakenNow(env *cmdutil.Env, command string) string {
 // were killed, together with the processes that could have deleted them: for example by a power
 // failure.
 func DropAbandoned(ctx context.Context, env *cmdutil.Env, meta metapb.MetaClient, path string) {
-	host, err := env.ThisHost()
+	host, err := env.Admin().ThisHost()
 	if err != nil {
 		return
 	}

@@ -22,7 +22,7 @@ func TestSnapshotsOfCommandsThatWereKilledGoWithTheNextRun(t *testing.T) {
 	s := clitest.NewSession(t)
 	s.Run("", "create", "demo", "-s", "1M")
 	env := &cmdutil.Env{Getenv: func(string) string { return s.Root }}
-	here, err := env.ThisHost()
+	here, err := env.Admin().ThisHost()
 	if err != nil {
 		t.Fatal(err)
 	}

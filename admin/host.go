@@ -1,8 +1,7 @@
-package cmdutil
+package admin
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"strings"
@@ -14,8 +13,8 @@ import (
 	"pstorage/meta/targetpb"
 )
 
-// PlaceFrom returns the given value, or else the content of a file, or else "".
-func PlaceFrom(given, path string) (string, error) {
+// ValueOrFile returns the given value, or else the content of a file, or else "".
+func ValueOrFile(given, path string) (string, error) {
 	if given != "" {
 		return given, nil
 	}
@@ -28,13 +27,13 @@ func PlaceFrom(given, path string) (string, error) {
 	}
 	value, err := discovery.Value(text)
 	if err != nil {
-		return "", Usagef("%s: %w", path, err)
+		return "", Errorf(Invalid, "%s: %w", path, err)
 	}
 	return value, nil
 }
 
-// Identity is the identity of this machine in its clusters.
-type Identity struct {
+// Host is the identity of this machine in its clusters.
+type Host struct {
 	Name  string // content of /etc/pstorage/host_id, or else the host's name
 	Shown string // the host's name
 	ID    string // created once, and independent of the name; empty: this user can neither read nor create it
@@ -44,8 +43,8 @@ type Identity struct {
 const BootFile = "/proc/sys/kernel/random/boot_id"
 
 // ThisHost returns the identity of this machine.
-func (env *Env) ThisHost() (m Identity, err error) {
-	if m.Name, err = PlaceFrom("", env.Layout().HostID()); err != nil {
+func (c *Client) ThisHost() (m Host, err error) {
+	if m.Name, err = ValueOrFile("", c.layout().HostID()); err != nil {
 		return m, err
 	}
 	if m.Shown, err = os.Hostname(); m.Name == "" { // even if it is localhost, since targets were registered under that
@@ -57,7 +56,7 @@ func (env *Env) ThisHost() (m Identity, err error) {
 	if boot, err := os.ReadFile(BootFile); err == nil {
 		m.Boot = strings.TrimSpace(string(boot))
 	}
-	m.ID, err = discovery.MachineID(env.Layout())
+	m.ID, err = discovery.MachineID(c.layout())
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS) {
 		return m, nil
 	}
@@ -65,12 +64,12 @@ func (env *Env) ThisHost() (m Identity, err error) {
 }
 
 // Has reports whether a target is registered for this machine.
-func (m Identity) Has(t *targetpb.Target) bool {
+func (m Host) Has(t *targetpb.Target) bool {
 	return t.GetHost() != "" && m.As(t) == t.GetHost()
 }
 
 // As returns the name of a target's host if that is this machine, and another name otherwise.
-func (m Identity) As(t *targetpb.Target) string {
+func (m Host) As(t *targetpb.Target) string {
 	switch t.GetHostId() {
 	case "":
 		return m.Name
@@ -81,8 +80,8 @@ func (m Identity) As(t *targetpb.Target) string {
 }
 
 // WarnOfRefused lists the hosts that the cluster lets serve no targets, with the reasons.
-func (env *Env) WarnOfRefused(hosts []*targetpb.RefusedHost) {
+func (c *Client) WarnOfRefused(hosts []*targetpb.RefusedHost) {
 	for _, r := range hosts {
-		fmt.Fprintf(env.Err, "warning: host %s (%s) %s (%s)\n", r.GetHost().GetName(), r.GetHost().GetAddress(), r.GetWhat(), r.GetAdvice())
+		c.notify(Warning, "host %s (%s) %s (%s)", r.GetHost().GetName(), r.GetHost().GetAddress(), r.GetWhat(), r.GetAdvice())
 	}
 }

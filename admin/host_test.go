@@ -1,4 +1,4 @@
-package cmdutil
+package admin
 
 import (
 	"os"
@@ -9,12 +9,12 @@ import (
 // that reports its identity with this name gets them.
 func TestTargetsWereRegisteredByTheHostsName(t *testing.T) {
 	root := t.TempDir()
-	env := &Env{Getenv: func(string) string { return root }}
+	c := New(Config{Root: root})
 	want, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
-	here, err := env.ThisHost()
+	here, err := c.ThisHost()
 	if err != nil || here.Name != want || here.Shown != want || here.ID == "" || here.Boot == "" {
 		t.Errorf("%+v, %v", here, err)
 	}

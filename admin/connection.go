@@ -1,0 +1,147 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"pstorage/blockstore"
+	"pstorage/meta/client"
+	"pstorage/meta/discovery"
+	"pstorage/meta/hapb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
+)
+
+// LocalServer is used if neither a cluster nor a server is named: it is the default address of
+// `pstorage up`.
+const LocalServer = "127.0.0.1"
+
+// Conn has the services of the metadata servers.
+type Conn struct {
+	Meta    metapb.MetaClient
+	Targets targetpb.TargetsClient
+	HA      hapb.HAClient
+	// Client carries these, and reaches the other services.
+	Client *client.Client
+}
+
+// NewConn returns the services that a client reaches. It passes an error on, so that it can wrap
+// client.New.
+func NewConn(c *client.Client, err error) (*Conn, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &Conn{Meta: c, Targets: c, HA: hapb.NewHAClient(c), Client: c}, nil
+}
+
+// Conn returns the connection, which Close closes.
+func (c *Client) Conn() (conn *Conn, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn == nil {
+		dial := c.config.Dial
+		if dial == nil {
+			dial = c.dial
+		}
+		c.conn, err = dial(client.WithSilence(c.reportUnreachable))
+	}
+	return c.conn, err
+}
+
+func (c *Client) dial(options ...client.Option) (*Conn, error) {
+	addresses, err := c.Addresses()
+	if err != nil {
+		return nil, err
+	}
+	if c.config.Cluster != "" {
+		c.Certificate(context.Background(), c.config.Cluster, slog.New(slog.DiscardHandler)).Renew(context.Background())
+	}
+	options = append(options, client.WithNode(c.layout()), client.WithCluster(c.config.Cluster), client.WithResolver(c.Follow()))
+	return NewConn(client.New(addresses, options...))
+}
+
+func (c *Client) layout() discovery.Layout { return discovery.Paths(c.config.Root, c.config.Cluster) }
+
+// Addresses returns the addresses of the cluster's metadata servers for clients.
+func (c *Client) Addresses() ([]string, error) {
+	servers := c.config.Servers
+	if c.config.Cluster != "" {
+		if err := discovery.CheckName(c.config.Cluster); err != nil {
+			return nil, &Error{Invalid, err}
+		}
+	} else if len(servers) == 0 {
+		servers = []string{LocalServer}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), c.config.Timeout)
+	defer cancel()
+	addresses, err := discovery.Resolve(ctx, servers, c.layout())
+	switch {
+	case errors.Is(err, discovery.ErrUnknown):
+		return nil, Errorf(Invalid, "%w; name one with -b HOST, or in that list", err)
+	case errors.Is(err, discovery.ErrNotNow):
+		return nil, &Error{Unavailable, err}
+	case err != nil:
+		return nil, &Error{Invalid, err}
+	}
+	return addresses, nil
+}
+
+// Follow returns a function that looks the addresses up again while no metadata server answers.
+func (c *Client) Follow() func() ([]string, error) {
+	if c.config.Cluster == "" {
+		return c.Addresses
+	}
+	return discovery.Follow(c.config.Servers, c.layout())
+}
+
+// reportUnreachable tells the user what the operation is waiting for, and records it for the final
+// error message.
+func (c *Client) reportUnreachable(s client.Silence) {
+	text := UnreachableText(s)
+	if c.config.Hint != nil {
+		text += c.config.Hint(s)
+	}
+	if c.silence.Swap(text) == nil {
+		c.notify(Waiting, "%s", text)
+	}
+}
+
+// UnreachableText lists the metadata servers that do not answer, by the addresses that make-mds was
+// given.
+func UnreachableText(s client.Silence) string {
+	names := make([]string, len(s.Silent))
+	for i, address := range s.Silent {
+		names[i] = discovery.ServerAddress(address)
+	}
+	silent := strings.Join(names, ", ")
+	switch {
+	case s.Known == 1:
+		return fmt.Sprintf("the metadata server at %s does not answer", silent)
+	case len(s.Silent) == s.Known:
+		return fmt.Sprintf("none of the %d metadata servers answers (%s)", s.Known, silent)
+	}
+	return fmt.Sprintf("%d of %d metadata servers do not answer (%s): the cluster goes on when more than half of them do", len(s.Silent), s.Known, silent)
+}
+
+// BlockClient returns a new client of the data path, which the caller closes.
+func (c *Client) BlockClient() (*blockstore.Client, error) {
+	return c.BlockClientAs(blockstore.Identity{ID: uuid.New(), Incarnation: 1})
+}
+
+// BlockClientAs is BlockClient with an identity that the caller knows.
+func (c *Client) BlockClientAs(identity blockstore.Identity) (*blockstore.Client, error) {
+	conn, err := c.Conn()
+	if err != nil {
+		return nil, err
+	}
+	host, err := c.ThisHost()
+	if err != nil {
+		return nil, err
+	}
+	return blockstore.New(blockstore.Config{Meta: conn.Meta, Identity: identity, Host: host.Name, Logger: c.config.Logger})
+}
