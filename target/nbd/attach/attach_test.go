@@ -145,8 +145,8 @@ func TestAConnectionThatCannotBeRecordedIsClosed(t *testing.T) {
 	b := newBench(t)
 	k := begun(t, b)
 	b.kernel.lose(0, 1)
-	inTheWay := b.recordPath("v") + ".new"
-	if err := os.Mkdir(inTheWay, 0o755); err != nil {
+	inTheWay := b.recordPath("v")
+	if err := errors.Join(os.Remove(inTheWay), os.Mkdir(inTheWay, 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
