@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"pstorage/meta/client"
+	"pstorage/meta/networks"
 )
 
 // DefaultTimeout is the default of Config.Timeout.
@@ -52,6 +53,8 @@ type Config struct {
 	Hint func(client.Silence) string
 	// Dial replaces the connection to the metadata servers that the fields above describe.
 	Dial func(...client.Option) (*Conn, error)
+	// Networks replaces the request for the cluster's networks, for callers that know them.
+	Networks func() networks.Texts
 }
 
 // Notice is a message for the user that does not end an operation.

@@ -23,7 +23,6 @@ import (
 
 	"pstorage/cli/cmd/transfer"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 )
 
 // defaultPath is where other programs are looked for if the caller names no folders, as mount(8)
@@ -41,7 +40,7 @@ func Main(linked string) int {
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv,
 		Interactive:  term.IsTerminal(int(os.Stdin.Fd())),
 		ReadPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
-		Answers:      cmdutil.Answers, AskNetworks: host.AskNetworks, Hold: cmdutil.HoldVolumes, StartCleaner: transfer.StartCleaner,
+		Answers:      cmdutil.Answers, Hold: cmdutil.HoldVolumes, StartCleaner: transfer.StartCleaner,
 	}
 	return Run(context.Background(), env, Arguments(os.Args))
 }

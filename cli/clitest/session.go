@@ -285,8 +285,8 @@ func (s *Session) Run(input string, args ...string) Result {
 		Dial: func(...client.Option) (*admin.Conn, error) {
 			return &admin.Conn{Meta: s.Meta, Targets: s.Targets, HA: s.HA}, nil
 		},
-		AskNetworks: func(context.Context, *cmdutil.Env) (networks.Texts, error) { return s.networks, nil },
-		Hold:        s.Meta.hold,
+		Networks: func() networks.Texts { return s.networks },
+		Hold:     s.Meta.hold,
 	}
 	code := cli.Run(context.Background(), env, args)
 	return Result{code, out.String(), errs.String()}

@@ -118,7 +118,7 @@ func (env *Env) Admin() *admin.Client {
 		return env.clients[key]
 	}
 	config := admin.Config{
-		Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Timeout: env.Timeout, Dial: env.Dial,
+		Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Timeout: env.Timeout, Dial: env.Dial, Networks: env.Networks,
 		Notify: func(n admin.Notice) {
 			if !env.Quiet {
 				fmt.Fprintln(env.Err, n)

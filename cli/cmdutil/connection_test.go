@@ -10,7 +10,6 @@ import (
 
 	"pstorage/cli"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 	"pstorage/meta"
 )
 
@@ -35,7 +34,7 @@ func TestACommandForOneClusterDoesNothingToAnother(t *testing.T) {
 	}
 	run := func(line string) (int, string) {
 		var said strings.Builder
-		env := &cmdutil.Env{In: strings.NewReader(""), Out: io.Discard, Err: &said, Getenv: func(string) string { return t.TempDir() }, AskNetworks: host.AskNetworks}
+		env := &cmdutil.Env{In: strings.NewReader(""), Out: io.Discard, Err: &said, Getenv: func(string) string { return t.TempDir() }}
 		return cli.Run(t.Context(), env, strings.Fields("-b "+net.JoinHostPort(address, strconv.Itoa(n-1))+" "+line)), said.String()
 	}
 	if code, said := run("-c pcs2 create demo -s 1G"); code != cmdutil.ExitOK {

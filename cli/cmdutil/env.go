@@ -31,8 +31,8 @@ type Env struct {
 	AskPassword func() []byte
 	// Dial replaces the connection to the metadata servers that the flags describe.
 	Dial func(...client.Option) (*admin.Conn, error)
-	// AskNetworks asks the cluster which networks it has.
-	AskNetworks func(ctx context.Context, env *Env) (networks.Texts, error)
+	// Networks replaces the request for the cluster's networks.
+	Networks func() networks.Texts
 	// Answers reports whether a metadata server runs at an address for clients.
 	Answers func(ctx context.Context, address string) bool
 	// Hold opens volumes that no client has open, while a snapshot of them is taken.

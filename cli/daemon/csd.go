@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -79,7 +80,7 @@ The address given with -a is remembered. Where this machine has other addresses 
 }
 
 func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config) (*Service, error) {
-	config.Networks = (&host.FollowNetworks{Env: env, Log: h.Logger}).Learn
+	config.Networks = (&admin.FollowNetworks{Client: env.Admin(), Log: h.Logger}).Learn
 	config.Learned, config.Resolve = env.SaveAddresses(h.Logger), env.Admin().Follow()
 	config.Logger, config.Registry, config.InsecureNetwork, config.Version = h.Logger, h.Registry, env.Insecure, cmdutil.Version
 	config.Connected = h.attend

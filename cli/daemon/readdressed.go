@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin"
 	"pstorage/cli/host"
 	"pstorage/meta"
 	"pstorage/meta/networks"
@@ -55,7 +56,7 @@ func nextOfMDS(dir string) func() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		here, err := host.ParseNetworks(t)
+		here, err := admin.ParseNetworks(t)
 		if err != nil || !here.Back.IsSet() {
 			return "", err
 		}
@@ -79,7 +80,7 @@ func readdressedFront(ctx context.Context, t networks.Texts, asked, got []string
 		return nil // addresses that were given do not change
 	}
 	return readdressed(ctx, got[i], func() (string, error) {
-		here, err := host.ParseNetworks(t)
+		here, err := admin.ParseNetworks(t)
 		if err != nil {
 			return "", err
 		}

@@ -16,7 +16,6 @@ import (
 	"pstorage/cli/console"
 	"pstorage/cli/console/action"
 	"pstorage/cli/console/view"
-	"pstorage/cli/host"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
@@ -57,7 +56,7 @@ func (f ConsoleFlag) Check() error {
 
 // Addresses returns where the console of a metadata server listens.
 func (f ConsoleFlag) Addresses(texts networks.Texts, mds string) (addresses []string, err error) {
-	here, err := host.ParseNetworks(texts)
+	here, err := admin.ParseNetworks(texts)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +140,7 @@ func (c *consoleCommands) run(ctx context.Context, command action.Command) int {
 	env.Dial = func(options ...client.Option) (*admin.Conn, error) {
 		return admin.NewConn(c.part.Connect(command.User, options...))
 	}
-	env.AskNetworks = func(context.Context, *cmdutil.Env) (networks.Texts, error) { return c.part.Networks(), nil }
+	env.Networks = c.part.Networks
 	return c.env.Execute(ctx, env, append(c.flags[:len(c.flags):len(c.flags)], command.Args...))
 }
 

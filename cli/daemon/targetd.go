@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
 	"pstorage/cli/cmdutil"
@@ -42,7 +43,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 			if err := cache.Check(); err != nil {
 				return err
 			}
-			here, err := host.LoadNetworks(cmd.Context(), env)
+			here, err := env.Admin().Networks(cmd.Context(), 0)
 			if err != nil {
 				return err
 			}
@@ -74,7 +75,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 			registered := &target.Registered{Host: me.Name, HostName: me.Shown, HostID: me.ID}
 			d := Process{Env: env, Cluster: env.Cluster, Name: state, Lock: filepath.Join(state, host.LockName), Services: 1, Metrics: metrics}
 			return d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
-				follow := &host.FollowNetworks{Env: env, Log: h.Logger}
+				follow := &admin.FollowNetworks{Client: env.Admin(), Log: h.Logger}
 				follow.Now.Store(&here)
 				registered.Allowed = follow.Allowed
 				meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithNetworks(follow.Learn), client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Admin().Follow()))

@@ -88,7 +88,7 @@ func (r SavedAddress) current(towards string, mine []string) (string, error) {
 // NewCSAddress returns the address of a new chunk server: the given one, or this host's own in the
 // back network, or the one from which it reaches the metadata servers.
 func NewCSAddress(ctx context.Context, env *cmdutil.Env, given string, mds []string) (SavedAddress, error) {
-	here, err := LoadNetworksWithin(ctx, env, env.Timeout)
+	here, err := env.Admin().Networks(ctx, env.Timeout)
 	if err != nil || given != "" {
 		return SavedAddress{Address: given}, errors.Join(err, here.CheckBack(given))
 	}
@@ -106,12 +106,12 @@ func NewCSAddress(ctx context.Context, env *cmdutil.Env, given string, mds []str
 // AddressNow returns the address of a chunk server that is started: the given one, or the one that
 // it had. If that is not in the back network any more, it is this host's own address there.
 func AddressNow(ctx context.Context, env *cmdutil.Env, dir, given string, mds []string) (string, error) {
-	here, err := LoadNetworks(ctx, env)
+	here, err := env.Admin().Networks(ctx, 0)
 	if err != nil || given != "" {
 		return given, errors.Join(err, here.CheckBack(given))
 	}
 	r, err := loadAddress(dir)
-	if err == nil && !here.keeps(r.Address) {
+	if err == nil && !keeps(here, r.Address) {
 		_, port, _ := net.SplitHostPort(r.Address)
 		return here.OnBack(port)
 	}

@@ -79,7 +79,7 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 	if err != nil {
 		return err
 	}
-	here, err := ParseNetworks(t)
+	here, err := admin.ParseNetworks(t)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 		return moveMDS(ctx, env, dir, given)
 	}
 	before, err := meta.AddressOf(dir)
-	if err != nil || here.keeps(before) {
+	if err != nil || keeps(here, before) {
 		return err
 	}
 	_, port, err := net.SplitHostPort(before)

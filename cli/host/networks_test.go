@@ -7,7 +7,6 @@ import (
 
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 	"pstorage/meta/networks"
 )
 
@@ -16,7 +15,7 @@ func TestNetworksAreKeptForTheNextStart(t *testing.T) {
 	env := &cmdutil.Env{Cluster: "pcs1", Getenv: func(string) string { return s.Root }}
 	want := networks.Texts{Back: "10.1.0.0/24", Front: "lan=10.2.0.0/24"}
 	for range 2 {
-		if err := host.KeepNetworks(env, want); err != nil {
+		if err := env.Admin().SaveNetworks(want); err != nil {
 			t.Fatal(err)
 		}
 	}

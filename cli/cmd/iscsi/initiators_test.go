@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 )
 
 func TestInitiatorsAreNamedAsPeopleCopyThem(t *testing.T) {
@@ -42,12 +42,12 @@ func TestPortalsAreWrittenInAnyForm(t *testing.T) {
 	for text, want := range map[string]string{
 		"10.0.0.1": "10.0.0.1", "10.0.0.1:3261": "10.0.0.1:3261", "[2001:db8::1]": "2001:db8::1", "2001:DB8::1": "2001:db8::1", "[2001:db8::1]:3261,2": "[2001:db8::1]:3261",
 	} {
-		if p, err := host.ParsePortal(text); err != nil || p.Address != want {
+		if p, err := admin.ParsePortal(text); err != nil || p.Address != want {
 			t.Errorf("%s: %v, %v; want %s", text, p, err, want)
 		}
 	}
 	for _, text := range []string{"host", "10.0.0.1:0", "10.0.0.1:", "[10.0.0.1", "", "10.0.0.1/24"} {
-		if p, err := host.ParsePortal(text); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
+		if p, err := admin.ParsePortal(text); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
 			t.Errorf("%s: %v, %v", text, p, err)
 		}
 	}

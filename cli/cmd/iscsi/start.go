@@ -10,7 +10,6 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 	"pstorage/cli/print"
 	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
@@ -51,7 +50,7 @@ func warnOfOpenTarget(env *cmdutil.Env, t *targetpb.Target) {
 		return
 	}
 	for _, p := range t.GetPortals() {
-		if address, err := cmdutil.WithPort(p.GetAddress(), host.ISCSIPort); err == nil && cmdutil.CheckAddress(address, false) != nil {
+		if address, err := cmdutil.WithPort(p.GetAddress(), admin.ISCSIPort); err == nil && cmdutil.CheckAddress(address, false) != nil {
 			fmt.Fprintf(env.Err, "warning: everybody who reaches %s can use its disks; set -u ACCOUNT or set -i IQN limits that\n", p.GetAddress())
 			return
 		}

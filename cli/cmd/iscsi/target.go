@@ -11,7 +11,6 @@ import (
 	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 	"pstorage/meta/targetpb"
 )
 
@@ -45,7 +44,7 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 			if name == "" {
 				return cmdutil.Usagef("a target needs a name: -n NAME")
 			}
-			portals, err := host.NewPortals(cmd.Context(), env, o.addresses)
+			portals, err := env.Admin().NewPortals(cmd.Context(), o.addresses)
 			if err != nil {
 				return err
 			}
@@ -87,7 +86,7 @@ given stays as it is. The comment and the states of portal groups can be changed
 			"  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 --state 2=standby",
 		Args: cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			portals, err := host.Portals(cmd.Context(), env, o.addresses)
+			portals, err := env.Admin().Portals(cmd.Context(), o.addresses)
 			if err != nil {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/meta"
@@ -96,7 +97,7 @@ func configureMDS(env *cmdutil.Env, dir string, to map[uint64]string, change fun
 		return fmt.Errorf("metadata server in %s: %w", dir, err)
 	}
 	if changed {
-		if err := errors.Join(meta.GiveNetworks(dir, t), host.KeepNetworks(env, t)); err != nil {
+		if err := errors.Join(meta.GiveNetworks(dir, t), env.Admin().SaveNetworks(t)); err != nil {
 			return err
 		}
 	}
@@ -122,7 +123,7 @@ func configureMDS(env *cmdutil.Env, dir string, to map[uint64]string, change fun
 
 // checkMoved refuses new addresses outside the back network.
 func checkMoved(t networks.Texts, to map[uint64]string) error {
-	here, err := host.ParseNetworks(t)
+	here, err := admin.ParseNetworks(t)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/admin/size"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -127,7 +128,7 @@ func createCluster(env *cmdutil.Env, m makeOptions, password string, closed bool
 	if err := meta.Create(m.dir, options); err != nil {
 		return err
 	}
-	return errors.Join(discovery.Forget(env.Layout()), host.KeepNetworks(env, m.networks))
+	return errors.Join(discovery.Forget(env.Layout()), env.Admin().SaveNetworks(m.networks))
 }
 
 // metadataRoom is the free space that the guide asks for on a metadata server's disk.
@@ -223,9 +224,9 @@ func placeMDS(ctx context.Context, env *cmdutil.Env, m *makeOptions) error {
 	if !m.first && m.networks != (networks.Texts{}) {
 		return cmdutil.Usagef("a cluster that exists has its networks: change them with set-config %s=CIDR", config.Back)
 	}
-	here, err := host.ParseNetworks(m.networks)
+	here, err := admin.ParseNetworks(m.networks)
 	if !m.first {
-		here, err = host.LoadNetworksWithin(ctx, env, env.Timeout)
+		here, err = env.Admin().Networks(ctx, env.Timeout)
 	}
 	if err != nil {
 		return err

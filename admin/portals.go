@@ -1,4 +1,4 @@
-package host
+package admin
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/cli/cmdutil"
 	"pstorage/meta/networks"
 	"pstorage/meta/targetpb"
 )
@@ -19,7 +18,7 @@ func ParsePortal(text string) (*targetpb.Portal, error) {
 	if grouped {
 		n, err := strconv.ParseUint(group, 10, 16)
 		if err != nil || n == 0 {
-			return nil, cmdutil.Usagef("-a %s: a group of portals is a number from 1 to 65535", text)
+			return nil, Errorf(Invalid, "-a %s: a group of portals is a number from 1 to 65535", text)
 		}
 		p.Group = uint32(n)
 	}
@@ -30,11 +29,11 @@ func ParsePortal(text string) (*targetpb.Portal, error) {
 			host = strings.TrimSuffix(in, "]")
 		}
 	} else if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return nil, cmdutil.Usagef("-a %s: a port is a number from 1 to 65535", text)
+		return nil, Errorf(Invalid, "-a %s: a port is a number from 1 to 65535", text)
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return nil, cmdutil.Usagef("-a %s: must be an IP address, with :PORT if it is not 3260 (IPv6: [ADDRESS]:PORT)", text)
+		return nil, Errorf(Invalid, "-a %s: must be an IP address, with :PORT if it is not 3260 (IPv6: [ADDRESS]:PORT)", text)
 	}
 	if p.Address = ip.String(); port != "" {
 		p.Address = net.JoinHostPort(p.Address, port)
@@ -44,26 +43,26 @@ func ParsePortal(text string) (*targetpb.Portal, error) {
 
 // NewPortals returns the portals of a new target. Without addresses, it gets this host's own one in
 // each front network.
-func NewPortals(ctx context.Context, env *cmdutil.Env, given []string) ([]*targetpb.Portal, error) {
+func (c *Client) NewPortals(ctx context.Context, given []string) ([]*targetpb.Portal, error) {
 	if len(given) > 0 {
-		return Portals(ctx, env, given)
+		return c.Portals(ctx, given)
 	}
-	here, err := LoadNetworks(ctx, env)
+	here, err := c.Networks(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
 	if len(here.Front) == 0 {
-		return nil, cmdutil.Usagef("a target needs an address: -a IP (or set the cluster's front network: set-config net.front=CIDR)")
+		return nil, Errorf(Invalid, "a target needs an address: -a IP (or set the cluster's front network: set-config net.front=CIDR)")
 	}
 	return here.portals([]string{networks.All})
 }
 
 // Portals returns a target's portals.
-func Portals(ctx context.Context, env *cmdutil.Env, given []string) ([]*targetpb.Portal, error) {
+func (c *Client) Portals(ctx context.Context, given []string) ([]*targetpb.Portal, error) {
 	if len(given) == 0 {
 		return nil, nil
 	}
-	here, err := LoadNetworks(ctx, env)
+	here, err := c.Networks(ctx, 0)
 	if err != nil {
 		return nil, err
 	}

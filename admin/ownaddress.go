@@ -1,15 +1,13 @@
-package host
+package admin
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"strconv"
 	"strings"
 
-	"pstorage/cli/cmdutil"
 	"pstorage/meta/config"
 	"pstorage/meta/networks"
 )
@@ -27,7 +25,7 @@ func (n Networks) OnBack(port string) (string, error) {
 		if errors.Is(err, networks.ErrSeveral) {
 			err = fmt.Errorf("%w: say which one with -a", err)
 		}
-		return "", cmdutil.Coded(cmdutil.ExitUsage, err)
+		return "", &Error{Invalid, err}
 	}
 	return net.JoinHostPort(chosen.IP.String(), port), nil
 }
@@ -47,18 +45,10 @@ func checkIn(n networks.Network, address string) error {
 	if err == nil {
 		err = n.Check(ip)
 	}
-	return cmdutil.CodedUsage(err)
-}
-
-// keeps reports whether a daemon stays at the address that it had: that reaches no network, or is
-// in the back network and still this host's.
-func (n Networks) keeps(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil || !n.Back.IsSet() || host == "localhost" || host == "unix" {
-		return true
+	if err != nil {
+		return &Error{Invalid, err}
 	}
-	ip, err := netip.ParseAddr(host)
-	return err == nil && (ip.IsLoopback() || n.Back.Contains(ip) && !NotLocal(address))
+	return nil
 }
 
 // needBack refuses to run a front end on a host without an address in the back network, where the
@@ -68,7 +58,7 @@ func (n Networks) needBack() error {
 		return nil
 	}
 	if _, err := n.host.Choose(n.Back); errors.Is(err, networks.ErrNone) {
-		return cmdutil.Usagef("%w: a host that serves volumes reaches metadata and chunk servers there", err)
+		return Errorf(Invalid, "%w: a host that serves volumes reaches metadata and chunk servers there", err)
 	}
 	return nil
 }
@@ -110,17 +100,17 @@ func (n Networks) named(entry string) (ips []string, port string, err error) {
 		name, port = word, at
 	}
 	if name == networks.All && len(n.Front) == 0 {
-		return nil, "", cmdutil.Usagef("the cluster has no front network: set-config %s=CIDR makes one", config.Front)
+		return nil, "", Errorf(Invalid, "the cluster has no front network: set-config %s=CIDR makes one", config.Front)
 	}
 	for _, network := range n.Named(name) {
 		chosen, err := n.host.Choose(network)
 		switch {
 		case errors.Is(err, networks.ErrSeveral):
-			return nil, "", cmdutil.Usagef("%w: give one of them in the place of %s", err, name)
+			return nil, "", Errorf(Invalid, "%w: give one of them in the place of %s", err, name)
 		case errors.Is(err, networks.ErrNone) && name == networks.All && len(n.Front) > 1:
-			return nil, "", cmdutil.Usagef("%w: name those that this host is to serve: %s", err, strings.Join(n.frontNames(), ", "))
+			return nil, "", Errorf(Invalid, "%w: name those that this host is to serve: %s", err, strings.Join(n.frontNames(), ", "))
 		case err != nil:
-			return nil, "", cmdutil.Coded(cmdutil.ExitUsage, err)
+			return nil, "", &Error{Invalid, err}
 		}
 		ips = append(ips, chosen.IP.String())
 	}
