@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin"
+	"pstorage/admin/admintest"
 	"pstorage/cli"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/client"
@@ -244,6 +245,9 @@ type Session struct {
 	Tty     bool
 	There   string // address of a metadata server that answers
 
+	// Cluster replaces the fakes if it is set.
+	Cluster *admintest.Cluster
+
 	networks networks.Texts // of the cluster
 }
 
@@ -264,6 +268,11 @@ func NewSession(t *testing.T) *Session {
 	return &Session{t: t, Meta: NewFakeMeta(), Targets: newFakeTargets(), HA: newFakeHA(), Root: t.TempDir()}
 }
 
+// OnCluster returns a session with a real cluster of that many chunk servers.
+func OnCluster(t *testing.T, chunkServers int) *Session {
+	return &Session{t: t, Cluster: admintest.Start(t, chunkServers), Root: t.TempDir()}
+}
+
 func (s *Session) Run(input string, args ...string) Result {
 	s.t.Helper()
 	var out, errs bytes.Buffer
@@ -282,7 +291,10 @@ func (s *Session) Run(input string, args ...string) Result {
 			return []byte(next), nil
 		},
 		Answers: func(_ context.Context, address string) bool { return address == s.There },
-		Dial: func(...client.Option) (*admin.Conn, error) {
+		Dial: func(options ...client.Option) (*admin.Conn, error) {
+			if s.Cluster != nil {
+				return s.Cluster.Dial(options...)
+			}
 			return &admin.Conn{Meta: s.Meta, Targets: s.Targets, HA: s.HA}, nil
 		},
 		Networks: func() networks.Texts { return s.networks },
