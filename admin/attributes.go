@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"context"
+
+	"pstorage/admin/attr"
+	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+	"pstorage/meta/topology"
+)
+
+// protoAttributes validates attributes, and converts them for the metadata servers.
+func protoAttributes(values attr.Values) (*metapb.Attributes, error) {
+	attributes, err := values.Proto()
+	if err != nil {
+		return nil, &Error{Invalid, err}
+	}
+	return attributes, nil
+}
+
+// AttributeOptions are the options of SetAttributes.
+type AttributeOptions struct {
+	Values    attr.Values
+	Recursive bool // also for everything below that has other attributes of its own
+}
+
+// SetAttributes sets attributes of a volume or directory. It warns if writes have to wait then.
+func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOptions) (views.Volume, error) {
+	attributes, err := protoAttributes(o.Values)
+	if err != nil {
+		return views.Volume{}, err
+	}
+	path := NamespacePath(name)
+	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: path, Attributes: attributes})
+	if err = c.Explain(name, err); err == nil && o.Recursive {
+		ofVolumes, _ := o.Values.Changeable().Proto() // validated above
+		err = c.eachFile(ctx, path, ListOptions{Recursive: true}, func(f *metapb.FileInfo) error {
+			set := ofVolumes
+			if f.Directory {
+				set = attributes
+			}
+			if f.Path == path || !attr.Conflict(f.Own, set) {
+				return nil
+			}
+			_, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: f.Path, Attributes: set})
+			return c.Explain(f.Path, err)
+		})
+	}
+	if err == nil {
+		c.warnOfWaits(ctx, file)
+	}
+	return views.NewVolume(file), err
+}
+
+// SetQuota limits the total size of the volumes below a directory, in bytes. 0 removes the quota.
+func (c *Client) SetQuota(ctx context.Context, directory string, limit uint64) (views.Volume, error) {
+	path := NamespacePath(directory)
+	file, err := callMeta(ctx, c, metapb.MetaClient.SetQuota, &metapb.SetQuotaRequest{Path: path, Limit: limit})
+	return views.NewVolume(file), c.Explain(path, err)
+}
+
+// warnOfWaits warns if writes to a volume, or to the volumes in a directory, have to wait with the
+// current attributes: for more chunk servers, or for further replicas. Otherwise only the log of
+// the client that serves the volume would say so. It does not warn about a cluster without chunk
+// servers, which is still being set up.
+func (c *Client) warnOfWaits(ctx context.Context, file *metapb.FileInfo) {
+	reply, err := callMeta(ctx, c, metapb.MetaClient.Status, &metapb.StatusRequest{})
+	if err != nil || len(reply.GetServers()) == 0 {
+		return // the operation itself has succeeded
+	}
+	minimum, domain := file.GetEffective().GetReplicasMin(), file.GetEffective().GetFailureDomain()
+	if reply.GetConfig()["mds.alloc.strict_failure_domain"] == "0" {
+		domain = topology.Disk
+	}
+	var up []topology.Place
+	for _, s := range reply.GetServers() {
+		if s.GetState() == metapb.Server_ACTIVE && !s.GetReleasing() {
+			up = append(up, topology.Place{Server: s.GetId(), Host: s.GetHost(), Location: s.GetLocation()})
+		}
+	}
+	switch places := topology.Spread(domain, up); {
+	case places < int(minimum):
+		c.notify(Warning, "writes wait: they need %d copies, each on another %s, and chunk servers are up on %d "+
+			"(add some, or change replicas or failure-domain with set-attr)", minimum, domain, places)
+	case file.GetUnwritableChunks() > 0:
+		c.notify(Warning, "writes to %d chunks wait until these have %d copies: a lower MIN (set-attr replicas=NORM:MIN) lets them go on at once",
+			file.GetUnwritableChunks(), minimum)
+	}
+}

@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/size"
+	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+)
+
+// RollbackPlan is the rollback of a volume to a snapshot, which discards what was written since the
+// newest snapshot.
+type RollbackPlan struct {
+	Snapshot views.Snapshot
+	Volume   views.Volume // as it is now; each rollback changes its ID
+}
+
+// Warning says that the rollback undoes an enlargement of the volume; empty: it does not.
+func (p *RollbackPlan) Warning() string {
+	if p.Snapshot.Size >= p.Volume.Size {
+		return ""
+	}
+	return fmt.Sprintf("The rollback shrinks %s from %s to %s, its size when the snapshot was taken.",
+		p.Snapshot.Volume, size.Format(p.Volume.Size), size.Format(p.Snapshot.Size))
+}
+
+// Question returns what to ask before the rollback, with the warning. It names the LUN of a
+// snapshot that has one.
+func (p *RollbackPlan) Question() string {
+	s := p.Snapshot
+	what := s.Volume + " to " + s.At()
+	if s.LUN != nil {
+		what = fmt.Sprintf("LUN %d of %s to snapshot %s", *s.LUN, s.Target, s.UUID)
+	}
+	return strings.TrimSpace("Switch " + what + "? What was written since its newest snapshot is lost. " + p.Warning())
+}
+
+// PlanRollback plans the rollback of a snapshot's volume.
+func (c *Client) PlanRollback(ctx context.Context, snapshot string) (*RollbackPlan, error) {
+	s, err := c.Snapshot(ctx, snapshot)
+	if err != nil {
+		return nil, err
+	}
+	file, err := c.lookup(ctx, "/"+s.Volume)
+	if err != nil {
+		return nil, c.Explain("switch "+s.Volume, err)
+	}
+	return &RollbackPlan{s, views.NewVolume(file)}, nil
+}
+
+// Rollback rolls a volume back, unless it is in use or was rolled back since the plan. If its last
+// client did not close it, Rollback opens and closes it first.
+func (c *Client) Rollback(ctx context.Context, p *RollbackPlan) (views.Volume, error) {
+	id, err := snapshotID(p.Snapshot.UUID)
+	if err != nil {
+		return views.Volume{}, err
+	}
+	var file *metapb.FileInfo
+	h, what := holder{c: c}, "switch "+p.Snapshot.Volume
+	defer h.release()
+	err = h.do(ctx, func() (err error) {
+		if err = h.release(); err == nil {
+			file, err = callMeta(ctx, c, metapb.MetaClient.SwitchSnapshot, &metapb.SwitchSnapshotRequest{Id: id, File: p.Volume.ID})
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, errContended):
+		return views.Volume{}, Errorf(Unavailable, "%s: it is %w", what, err)
+	case status.Code(err) == codes.Aborted:
+		return views.Volume{}, Errorf(Refused, "%s: it was switched by somebody else meanwhile", what)
+	}
+	return views.NewVolume(file), c.explainSnapshot(what, err)
+}

@@ -1,0 +1,208 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/views"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// A snapshot is requested up to flushTries times within flushTimeout, while the clients are not
+// ready or are still flushing earlier writes. Each try takes up to five seconds.
+const (
+	flushTries   = 12
+	flushTimeout = time.Minute
+)
+
+// SnapshotOptions describe new snapshots.
+type SnapshotOptions struct {
+	Name, Description string
+	UUID              string // of a single snapshot; empty: a random one
+	Protected         bool
+}
+
+// snapshotID parses a snapshot's UUID, or creates one.
+func snapshotID(text string) ([]byte, error) {
+	if text == "" {
+		id := uuid.New()
+		return id[:], nil
+	}
+	id, ok := fsm.ParseSnapshotID(text)
+	if !ok {
+		return nil, Errorf(Invalid, "%q is no UUID (uuidgen makes one)", text)
+	}
+	return id, nil
+}
+
+// TakeSnapshots takes snapshots of volumes, in use or idle, at the same moment. A name that ends
+// with a slash stands for all volumes below that directory.
+func (c *Client) TakeSnapshots(ctx context.Context, volumes []string, o SnapshotOptions) ([]views.Snapshot, error) {
+	paths, err := c.groupPaths(ctx, volumes)
+	if err != nil {
+		return nil, err
+	}
+	if o.UUID != "" && len(paths) > 1 {
+		return nil, Errorf(Invalid, "--uuid names one snapshot, and %d would be taken", len(paths))
+	}
+	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected}
+	for range paths {
+		id, err := snapshotID(o.UUID)
+		if err != nil {
+			return nil, err
+		}
+		request.Ids = append(request.Ids, id)
+	}
+	taken, err := c.takeSnapshots(ctx, request)
+	return views.NewSnapshots(taken), err
+}
+
+// groupPaths returns the paths of volumes, each once.
+func (c *Client) groupPaths(ctx context.Context, names []string) (paths []string, err error) {
+	add := func(path string) {
+		if !slices.Contains(paths, path) {
+			paths = append(paths, path)
+		}
+	}
+	for _, name := range names {
+		path, err := volumePath(name)
+		if err != nil {
+			return nil, err
+		}
+		if !strings.HasSuffix(name, "/") {
+			add(path)
+			continue
+		}
+		reply, err := callMeta(ctx, c, metapb.MetaClient.List, &metapb.ListRequest{Path: path, Recursive: true})
+		if err != nil {
+			return nil, c.Explain("list "+path[1:], err)
+		}
+		volumes := slices.DeleteFunc(reply.GetFiles(), (*metapb.FileInfo).GetDirectory)
+		if len(volumes) == 0 {
+			return nil, Errorf(NotFound, "%s/ has no volumes", path[1:])
+		}
+		for _, f := range volumes {
+			add(f.GetPath())
+		}
+	}
+	return paths, nil
+}
+
+// takeSnapshots opens the idle volumes of a request. The clients of the others hold back their
+// writes meanwhile.
+func (c *Client) takeSnapshots(ctx context.Context, request *metapb.SnapshotRequest) (taken []*metapb.Snapshot, err error) {
+	h := holder{c: c}
+	err = h.do(ctx, func() (err error) {
+		taken, err = c.requestSnapshots(ctx, request)
+		return err
+	})
+	if closeErr := h.release(); closeErr != nil && err == nil {
+		c.notify(Warning, "%v", closeErr) // the snapshot was taken nevertheless
+	}
+	if errors.Is(err, errContended) {
+		return nil, Errorf(Unavailable, "take a snapshot: the volumes are %w", err)
+	}
+	return taken, c.explainSnapshot("take a snapshot", err)
+}
+
+// requestSnapshots repeats a request until the volumes' clients are ready.
+func (c *Client) requestSnapshots(ctx context.Context, request *metapb.SnapshotRequest) ([]*metapb.Snapshot, error) {
+	for try, began := 1, time.Now(); ; try++ {
+		reply, err := callMeta(ctx, c, metapb.MetaClient.Snapshot, request)
+		if status.Code(err) != codes.Aborted || try == flushTries || time.Since(began) >= flushTimeout {
+			return reply.GetSnapshots(), err
+		}
+	}
+}
+
+// ListSnapshots lists the snapshots of a volume, the oldest first.
+func (c *Client) ListSnapshots(ctx context.Context, volume string) ([]views.Snapshot, error) {
+	path, err := volumePath(volume)
+	if err != nil {
+		return nil, err
+	}
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path})
+	return views.NewSnapshots(reply.GetSnapshots()), c.explainSnapshot("list snapshots", err)
+}
+
+// AllSnapshots lists the snapshots of all volumes.
+func (c *Client) AllSnapshots(ctx context.Context) ([]views.Snapshot, error) {
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{All: true})
+	return views.NewSnapshots(reply.GetSnapshots()), c.explainSnapshot("list snapshots", err)
+}
+
+// Snapshot describes a snapshot. Here and elsewhere, its name is VOLUME@NAME, VOLUME@UUID or UUID.
+func (c *Client) Snapshot(ctx context.Context, name string) (views.Snapshot, error) {
+	found, err := c.findSnapshot(ctx, name)
+	return views.NewSnapshot(found), err
+}
+
+func (c *Client) findSnapshot(ctx context.Context, name string) (_ *metapb.Snapshot, err error) {
+	request := &metapb.OpenSnapshotRequest{ReadsParent: true}
+	at := strings.LastIndexByte(name, '@')
+	if id, ok := fsm.ParseSnapshotID(name); ok {
+		request.Id = id
+	} else if at <= 0 || at == len(name)-1 {
+		return nil, Errorf(Invalid, "%q names no snapshot: give VOLUME@NAME, VOLUME@UUID or UUID", name)
+	} else {
+		request.Name = name[at+1:]
+		if request.Path, err = volumePath(name[:at]); err != nil {
+			return nil, err
+		}
+	}
+	reply, err := callMeta(ctx, c, metapb.MetaClient.OpenSnapshot, request)
+	return reply.GetSnapshot(), c.explainSnapshot("snapshot "+name, err)
+}
+
+// ProtectSnapshot sets whether a snapshot is protected against deletion.
+func (c *Client) ProtectSnapshot(ctx context.Context, name string, protected bool) (views.Snapshot, error) {
+	found, err := c.findSnapshot(ctx, name)
+	if err != nil {
+		return views.Snapshot{}, err
+	}
+	what := "protect " + name
+	if !protected {
+		what = "un" + what
+	}
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ProtectSnapshot, &metapb.ProtectSnapshotRequest{Id: found.GetId(), Protected: protected})
+	return views.NewSnapshot(reply.GetSnapshot()), c.explainSnapshot(what, err)
+}
+
+// ScheduleSnapshots sets how many automatic snapshots of a volume are kept, and returns the volume
+// with its schedule. All zeros end the schedule; nil leaves it as it is.
+func (c *Client) ScheduleSnapshots(ctx context.Context, volume string, s *views.Schedule) (views.Volume, error) {
+	path, err := volumePath(volume)
+	if err != nil {
+		return views.Volume{}, err
+	}
+	var file *metapb.FileInfo
+	if s == nil {
+		file, err = c.lookup(ctx, path)
+	} else {
+		schedule := &metapb.Schedule{Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly}
+		file, err = callMeta(ctx, c, metapb.MetaClient.SetSchedule, &metapb.SetScheduleRequest{Path: path, Schedule: schedule})
+	}
+	return views.NewVolume(file), c.Explain("schedule snapshots of "+path[1:], err)
+}
+
+// explainSnapshot is Explain for requests about snapshots, whose errors name their own subject.
+func (c *Client) explainSnapshot(what string, err error) error {
+	message := strings.TrimPrefix(status.Convert(err).Message(), "/")
+	switch status.Code(err) {
+	case codes.NotFound:
+		return Errorf(NotFound, "%s", strings.Replace(message, fsm.ErrNotFound.Error(), "no such volume or folder", 1))
+	case codes.AlreadyExists:
+		return Errorf(Exists, "%s", message)
+	case codes.Aborted:
+		return Errorf(Unavailable, "%s: %s; try again", what, message)
+	}
+	return c.Explain(what, err)
+}

@@ -1,0 +1,270 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/attr"
+	"pstorage/admin/size"
+	"pstorage/admin/views"
+	"pstorage/blockstore/block"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// listPage is how many entries one call lists.
+const listPage = 2000
+
+// callMeta sends one request within Config.Timeout. It leaves the error to the caller to explain.
+func callMeta[R, T any](ctx context.Context, c *Client, method func(metapb.MetaClient, context.Context, R, ...grpc.CallOption) (T, error),
+	request R) (reply T, err error) {
+	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
+		reply, err = method(conn.Meta, ctx, request)
+		return err
+	})
+	return reply, err
+}
+
+// NamespacePath returns the path of a volume or directory. The root is allowed.
+func NamespacePath(name string) string { return "/" + strings.Trim(name, "/") }
+
+// volumePath returns the path of a volume.
+func volumePath(name string) (string, error) {
+	if path := NamespacePath(name); path != "/" {
+		return path, nil
+	}
+	return "", Errorf(Invalid, "a volume needs a name")
+}
+
+// newPath is volumePath for a new volume or directory. It refuses spaces around a name: they are a
+// mistake that is invisible in a list. Existing names with such spaces can still be used.
+func newPath(name string) (string, error) {
+	for part := range strings.SplitSeq(name, "/") {
+		if part != strings.TrimSpace(part) {
+			return "", Errorf(Invalid, "%q: a name neither begins nor ends with a space", name)
+		}
+	}
+	return volumePath(name)
+}
+
+func volumePaths(names []string) (paths []string, err error) {
+	paths = make([]string, len(names))
+	for i, name := range names {
+		if paths[i], err = volumePath(name); err != nil {
+			return nil, err
+		}
+	}
+	return paths, nil
+}
+
+func checkVolumeSize(bytes uint64) error {
+	if bytes == 0 || bytes%block.SectorSize != 0 {
+		return Errorf(Invalid, "size %d: must be a multiple of %d bytes, and not 0", bytes, block.SectorSize)
+	}
+	return nil
+}
+
+func (c *Client) lookup(ctx context.Context, path string) (*metapb.FileInfo, error) {
+	return callMeta(ctx, c, metapb.MetaClient.Lookup, &metapb.LookupRequest{Path: path})
+}
+
+// Volume describes a volume or directory.
+func (c *Client) Volume(ctx context.Context, name string) (views.Volume, error) {
+	file, err := c.lookup(ctx, NamespacePath(name))
+	return views.NewVolume(file), c.Explain(name, err)
+}
+
+// VolumeOptions describe a new volume.
+type VolumeOptions struct {
+	Size       uint64      // in bytes, a multiple of 512
+	Attributes attr.Values // the others are inherited from its directory
+}
+
+// CreateVolume creates a thin volume. It warns if writes to it would have to wait.
+func (c *Client) CreateVolume(ctx context.Context, name string, o VolumeOptions) (views.Volume, error) {
+	if err := checkVolumeSize(o.Size); err != nil {
+		return views.Volume{}, err
+	}
+	return c.createFile(ctx, name, o.Attributes, &metapb.CreateRequest{Size: o.Size})
+}
+
+// CreateDirectory creates a directory, whose attributes its contents inherit.
+func (c *Client) CreateDirectory(ctx context.Context, name string, attributes attr.Values) (views.Volume, error) {
+	return c.createFile(ctx, name, attributes, &metapb.CreateRequest{Directory: true})
+}
+
+func (c *Client) createFile(ctx context.Context, name string, attributes attr.Values, r *metapb.CreateRequest) (_ views.Volume, err error) {
+	if r.Path, err = newPath(name); err != nil {
+		return views.Volume{}, err
+	}
+	if r.Attributes, err = protoAttributes(attributes); err != nil {
+		return views.Volume{}, err
+	}
+	file, err := callMeta(ctx, c, metapb.MetaClient.Create, r)
+	if err != nil {
+		return views.Volume{}, c.explainCreate(r.Path, err)
+	}
+	c.warnOfWaits(ctx, file)
+	return views.NewVolume(file), nil
+}
+
+// explainCreate is Explain for a request that creates a volume or a directory. If something is not
+// found, it is the parent directory.
+func (c *Client) explainCreate(name string, err error) error {
+	if status.Code(err) == codes.NotFound {
+		return Errorf(NotFound, "%s: there is no folder %s (mkdir makes one)", name[1:], path.Dir(name)[1:])
+	}
+	return c.Explain(name[1:], err)
+}
+
+// ListOptions select what ListVolumes returns.
+type ListOptions struct {
+	Recursive   bool // also the contents of subdirectories
+	VolumesOnly bool // in a cluster with many small files, only volumes and ploop disks
+}
+
+// ListVolumes lists a directory of any size. With an error, it returns the entries before it.
+func (c *Client) ListVolumes(ctx context.Context, directory string, o ListOptions) ([]views.Volume, error) {
+	volumes := []views.Volume{}
+	err := c.eachFile(ctx, NamespacePath(directory), o, func(f *metapb.FileInfo) error {
+		volumes = append(volumes, views.NewVolume(f))
+		return nil
+	})
+	return volumes, err
+}
+
+// eachFile lists a directory page by page.
+func (c *Client) eachFile(ctx context.Context, path string, o ListOptions, use func(*metapb.FileInfo) error) error {
+	for after := ""; ; {
+		request := &metapb.ListRequest{Path: path, Recursive: o.Recursive, Volumes: o.VolumesOnly, Limit: listPage, After: after}
+		reply, err := callMeta(ctx, c, metapb.MetaClient.List, request)
+		if err != nil {
+			return c.Explain(path, err)
+		}
+		for _, f := range reply.Files {
+			if err := use(f); err != nil {
+				return err
+			}
+			after = f.Path
+		}
+		if !reply.More || len(reply.Files) == 0 {
+			return nil
+		}
+	}
+}
+
+// ResizeVolume enlarges a volume, in use or not, to a size in bytes.
+func (c *Client) ResizeVolume(ctx context.Context, name string, bytes uint64) (views.Volume, error) {
+	path, err := volumePath(name)
+	if err == nil {
+		err = checkVolumeSize(bytes)
+	}
+	if err != nil {
+		return views.Volume{}, err
+	}
+	file, err := callMeta(ctx, c, metapb.MetaClient.Resize, &metapb.ResizeRequest{Path: path, Size: bytes})
+	return views.NewVolume(file), c.Explain(path[1:], err)
+}
+
+// RemoveVolumePlan is the removal of a volume with all its data, or of an empty directory.
+type RemoveVolumePlan struct {
+	Volume   views.Volume
+	Identity uint64 // distinguishes the volume from a later one of the same name
+	Force    bool   // the caller sets it to remove even a volume that is in use
+}
+
+// Question returns what to ask before the removal; empty: nothing would be lost.
+func (p *RemoveVolumePlan) Question() string {
+	v, snapshots := p.Volume, ""
+	if v.Directory {
+		return ""
+	}
+	if v.Snapshots > 0 {
+		snapshots = fmt.Sprintf(", with %d snapshots", v.Snapshots)
+	}
+	return fmt.Sprintf("Remove volume %s (%s, %d chunks written%s) and all its data?", v.Name, size.Format(v.Size), v.Chunks, snapshots)
+}
+
+// PlanRemoveVolume returns what removing a volume or directory would destroy.
+func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolumePlan, error) {
+	path, err := volumePath(name)
+	if err != nil {
+		return nil, err
+	}
+	file, err := c.lookup(ctx, path)
+	if err != nil {
+		return nil, c.Explain(path[1:], err)
+	}
+	return &RemoveVolumePlan{Volume: views.NewVolume(file), Identity: file.GetIdentity()}, nil
+}
+
+// RemoveVolume removes the planned volume, and no other of the same name.
+func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
+	_, err := callMeta(ctx, c, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: "/" + p.Volume.Name, Identity: p.Identity, Force: p.Force})
+	if status.Code(err) == codes.NotFound {
+		return Errorf(NotFound, "%s: somebody else has removed it meanwhile", p.Volume.Name)
+	}
+	return c.Explain(p.Volume.Name, err)
+}
+
+// RenameVolume renames a volume that is not in use, or moves it to another directory.
+func (c *Client) RenameVolume(ctx context.Context, name, newName string) error {
+	from, err := volumePath(name)
+	if err != nil {
+		return err
+	}
+	to, err := newPath(newName)
+	if err != nil {
+		return err
+	}
+	file, err := c.lookup(ctx, from)
+	if file.GetHolder() != "" { // a front end keeps a volume for some seconds after its last client
+		err = c.Call(ctx, func(ctx context.Context, conn *Conn) error {
+			_, err := conn.Client.Recall(ctx, &metapb.RecallRequest{Id: file.GetId()})
+			return err
+		})
+		if err == nil || status.Code(err) == codes.Unimplemented {
+			file, err = c.lookup(ctx, from)
+		}
+	}
+	switch {
+	case err != nil:
+		return c.Explain(from[1:], err)
+	case file.GetDirectory():
+		return Errorf(Invalid, "%s is a folder: rename is for volumes", from[1:])
+	case file.GetHolder() != "":
+		return Errorf(Refused, "%s is in use on %s: disconnect its clients first", from[1:], file.GetHolderHost())
+	}
+	return c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
+		request := &metapb.RenameRequest{Id: file.GetId(), Name: path.Base(from), NewName: path.Base(to), How: metapb.RenameRequest_KEEP}
+		if request.Folder, err = directoryInode(ctx, conn.Client, path.Dir(from)); err != nil {
+			return c.Explain(from[1:], err)
+		}
+		if request.NewFolder, err = directoryInode(ctx, conn.Client, path.Dir(to)); err != nil {
+			return c.explainCreate(to, err)
+		}
+		if _, err = conn.Client.Rename(ctx, request); status.Code(err) == codes.AlreadyExists {
+			return c.Explain(to[1:], err)
+		}
+		return c.Explain(from[1:], err)
+	})
+}
+
+// directoryInode returns the number by which mounts know a directory.
+func directoryInode(ctx context.Context, meta metapb.FilesClient, dir string) (uint64, error) {
+	if dir == "/" {
+		return fsm.Root, nil
+	}
+	parent, err := directoryInode(ctx, meta, path.Dir(dir))
+	if err != nil {
+		return 0, err
+	}
+	inode, err := meta.FindInode(ctx, &metapb.FindInodeRequest{Folder: parent, Name: path.Base(dir)})
+	return inode.GetId(), err
+}
