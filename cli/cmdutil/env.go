@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
 	"pstorage/admin"
@@ -74,6 +75,19 @@ func (env *Env) Show(view any, text func(io.Writer) error) error {
 		return print.JSON(env.Out, view)
 	}
 	return text(env.Out)
+}
+
+// Print writes a view as JSON if --json was given, and otherwise a line of text.
+func (env *Env) Print(view any, format string, args ...any) error {
+	return env.Show(view, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, format+"\n", args...)
+		return err
+	})
+}
+
+// RunE adapts a command's run function to cobra.
+func (env *Env) RunE(run func(context.Context, *Env, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error { return run(cmd.Context(), env, args) }
 }
 
 // Say writes a sentence for people. With --json it writes nothing, since the exit code says as

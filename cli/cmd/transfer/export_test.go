@@ -16,11 +16,13 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/admin"
 	"pstorage/backup/stream"
 	"pstorage/blockstore"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmd/transfer"
 	"pstorage/cli/cmdutil"
+	metaclient "pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -180,7 +182,8 @@ func TestACommandSaysWhatItsVolumesWarnOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	var said bytes.Buffer
-	env := &cmdutil.Env{Err: &said, Getenv: func(string) string { return t.TempDir() }}
+	env := &cmdutil.Env{Err: &said, Getenv: func(string) string { return t.TempDir() },
+		Dial: func(...metaclient.Option) (*admin.Conn, error) { return &admin.Conn{Meta: meta}, nil }}
 	client, err := env.Admin().BlockClient()
 	if err != nil {
 		t.Fatal(err)
