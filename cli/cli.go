@@ -4,7 +4,7 @@
 // # DESIGN
 //
 // Commands stay thin: they parse their arguments, call one function of another package and print
-// the result. cli/print formats what they show, cli/daemon has what daemons share, cli/report makes
+// the result. cli/print formats what they show, cli/daemon has what daemons share, admin/report makes
 // reports for those who look for a fault, and cli/embedded runs the cluster in one process.
 //
 // The binary has several names: called as pstorage-X it is `pstorage X`, so that links can replace

@@ -59,19 +59,19 @@ func TestPasswordIsTakenTwiceOrFromAFile(t *testing.T) {
 		return func() ([]byte, error) { w := words[0]; words = words[1:]; return []byte(w), nil }
 	}
 	for name, c := range map[string]struct {
-		a    cmdutil.Env
+		a    *cmdutil.Env
 		ask  bool
 		file string
 		want string
 		code int
 	}{
-		"file":      {cmdutil.Env{}, false, file, "secret word", 0},
-		"none":      {cmdutil.Env{}, false, "", "", 0},
-		"prompt":    {cmdutil.Env{Interactive: true, ReadPassword: reader("x", "x"), Err: &strings.Builder{}}, true, "", "x", 0},
-		"differing": {cmdutil.Env{Interactive: true, ReadPassword: reader("x", "y"), Err: &strings.Builder{}}, true, "", "", cmdutil.ExitUsage},
-		"empty":     {cmdutil.Env{Interactive: true, ReadPassword: reader("", ""), Err: &strings.Builder{}}, true, "", "", cmdutil.ExitUsage},
-		"no tty":    {cmdutil.Env{}, true, "", "", cmdutil.ExitUsage},
-		"missing":   {cmdutil.Env{}, false, file + "x", "", cmdutil.ExitFailure},
+		"file":      {&cmdutil.Env{}, false, file, "secret word", 0},
+		"none":      {&cmdutil.Env{}, false, "", "", 0},
+		"prompt":    {&cmdutil.Env{Interactive: true, ReadPassword: reader("x", "x"), Err: &strings.Builder{}}, true, "", "x", 0},
+		"differing": {&cmdutil.Env{Interactive: true, ReadPassword: reader("x", "y"), Err: &strings.Builder{}}, true, "", "", cmdutil.ExitUsage},
+		"empty":     {&cmdutil.Env{Interactive: true, ReadPassword: reader("", ""), Err: &strings.Builder{}}, true, "", "", cmdutil.ExitUsage},
+		"no tty":    {&cmdutil.Env{}, true, "", "", cmdutil.ExitUsage},
+		"missing":   {&cmdutil.Env{}, false, file + "x", "", cmdutil.ExitFailure},
 	} {
 		got, err := c.a.Password(c.ask, c.file, true)
 		if strings.Join(got, "|") != c.want || cmdutil.ExitCode(err) != c.code {

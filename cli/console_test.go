@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/admin/console/action"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/console/action"
 	"pstorage/cli/daemon"
 	"pstorage/meta/networks"
 )

@@ -13,10 +13,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
-	"pstorage/cli/report"
 	"pstorage/cs/smart"
 	"pstorage/meta/lockfile"
 	"pstorage/target"

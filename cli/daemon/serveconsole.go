@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
+	"pstorage/admin/console"
+	"pstorage/admin/console/action"
+	"pstorage/admin/console/view"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/console"
-	"pstorage/cli/console/action"
-	"pstorage/cli/console/view"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"

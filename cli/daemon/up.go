@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/console/view"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/console/view"
 	"pstorage/cli/embedded"
 	"pstorage/meta/discovery"
 	"pstorage/target/iscsi"

@@ -71,7 +71,7 @@ var allowed = map[string][]string{
 	"admin/size":            nil,
 	"admin/views":           {"admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
 	"cli/print":             {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
-	"cli/report":            {"meta/metapb"},
+	"admin/report":          {"meta/metapb"},
 	"cli":                   {"admin", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
 	module:                  {"cli"},
 	"itest/model":           nil,

@@ -9,11 +9,12 @@
 package metapb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -83,7 +84,7 @@ func (x *ConsoleAccount) GetChangedUnix() int64 {
 	return 0
 }
 
-// hash: of the password (package cli/console/signin). Of an account that exists, an empty role or hash stays as it is.
+// hash: of the password (package admin/console/signin). Of an account that exists, an empty role or hash stays as it is.
 type SetConsoleAccountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

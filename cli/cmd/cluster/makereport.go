@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
-	"pstorage/cli/report"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/smallfile"

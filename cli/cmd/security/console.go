@@ -14,8 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/console/signin"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/console/signin"
 	"pstorage/cli/print"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"

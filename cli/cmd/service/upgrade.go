@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/upgrade"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
 	"pstorage/cli/systemd"
-	"pstorage/cli/upgrade"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )

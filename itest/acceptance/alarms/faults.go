@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"pstorage/cli/report"
+	"pstorage/admin/report"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/hosts"
 	"pstorage/itest/harness/nbd"

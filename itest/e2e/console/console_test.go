@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"pstorage/cli/console/action"
+	"pstorage/admin/console/action"
 	"pstorage/itest/harness/browser"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/cli/console/view"
 	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )

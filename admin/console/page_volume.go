@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/cli/console/view"
 	"pstorage/meta/metapb"
 )
 

@@ -10,8 +10,8 @@ import (
 	"regexp"
 	"strconv"
 
-	"pstorage/cli/console/signin"
-	"pstorage/cli/console/view"
+	"pstorage/admin/console/signin"
+	"pstorage/admin/console/view"
 	"pstorage/meta/trust"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/cli/console/view"
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"

@@ -36,9 +36,9 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"pstorage/cli/console/action"
-	"pstorage/cli/console/signin"
-	"pstorage/cli/console/view"
+	"pstorage/admin/console/action"
+	"pstorage/admin/console/signin"
+	"pstorage/admin/console/view"
 	"pstorage/meta/client"
 	"pstorage/meta/networks"
 )

@@ -17,9 +17,9 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/cli/console/action"
-	"pstorage/cli/console/signin"
-	"pstorage/cli/console/view"
+	"pstorage/admin/console/action"
+	"pstorage/admin/console/signin"
+	"pstorage/admin/console/view"
 )
 
 //go:embed templates assets

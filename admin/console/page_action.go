@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/admin/console/action"
+	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/cli/console/action"
-	"pstorage/cli/console/view"
 )
 
 // quickTime is how long a request waits for its job. Longer work gets a page with its progress.

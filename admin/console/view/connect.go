@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"pstorage/cli/console/action"
+	"pstorage/admin/console/action"
 )
 
 // Client is a kind of system that attaches volumes.
