@@ -132,6 +132,11 @@ func call[T any](ctx context.Context, c *Client, what string, f func(context.Con
 	return reply, err
 }
 
+// do is call for a request without a result.
+func (c *Client) do(ctx context.Context, what string, f func(context.Context, *Conn) error) error {
+	return c.Call(ctx, func(ctx context.Context, conn *Conn) error { return c.Explain(what, f(ctx, conn)) })
+}
+
 func (c *Client) notify(kind NoticeKind, format string, args ...any) {
 	if c.config.Notify != nil {
 		c.config.Notify(Notice{kind, fmt.Sprintf(format, args...)})

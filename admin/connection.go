@@ -26,6 +26,7 @@ type Conn struct {
 	Meta    metapb.MetaClient
 	Targets targetpb.TargetsClient
 	HA      hapb.HAClient
+	Events  metapb.EventsClient
 	// Client carries these, and reaches the other services.
 	Client *client.Client
 }
@@ -36,7 +37,7 @@ func NewConn(c *client.Client, err error) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Conn{Meta: c, Targets: c, HA: hapb.NewHAClient(c), Client: c}, nil
+	return &Conn{Meta: c, Targets: c, HA: hapb.NewHAClient(c), Events: c, Client: c}, nil
 }
 
 // Conn returns the connection, which Close closes.

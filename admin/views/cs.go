@@ -176,6 +176,9 @@ type Removal struct {
 	Lost     uint64 `json:"lost"`
 }
 
+// Active reports whether the server is up.
+func (r Removal) Active() bool { return r.Status == "active" }
+
 // NewRemovals converts the servers that are being removed to their views.
 func NewRemovals(r *metapb.RemoveServersReply) []Removal {
 	out := []Removal{}

@@ -29,9 +29,6 @@ const (
 	FailureTime = 5 * time.Second
 )
 
-// PresentTime is how long a metadata server may take to answer that it runs.
-const PresentTime = 3 * time.Second
-
 // PollEvery is how often a command that waits asks for the progress.
 const PollEvery = time.Second
 

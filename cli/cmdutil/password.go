@@ -8,8 +8,8 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode"
 
+	"pstorage/admin"
 	"pstorage/meta/smallfile"
 )
 
@@ -45,21 +45,12 @@ func (env *Env) Password(ask bool, file string, isNew bool) (p Passwords, err er
 		return Passwords{""}, nil
 	}
 	if err == nil && isNew { // an existing cluster may have a blank password
-		err = RefuseBlank(p[0])
+		err = admin.RefuseBlank(p[0])
 	}
 	if err != nil {
 		return nil, err
 	}
 	return p, nil
-}
-
-// RefuseBlank fails if a new secret has no visible character.
-func RefuseBlank(secret string) error {
-	visible := func(r rune) bool { return !unicode.In(r, unicode.White_Space, unicode.Cc, unicode.Cf) }
-	if !strings.ContainsFunc(smallfile.Decode([]byte(secret)), visible) {
-		return Usagef("the password is blank: choose one with visible characters")
-	}
-	return nil
 }
 
 func (env *Env) typedPassword(isNew bool) (Passwords, error) {

@@ -111,7 +111,7 @@ In a cluster with front networks (net.front), an address may be the name of one,
 // start, serve nothing, and nobody would notice. Metadata servers that do not answer yet do not
 // prevent the start.
 func checkCluster(ctx context.Context, meta *client.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, cmdutil.PresentTime)
+	ctx, cancel := context.WithTimeout(ctx, admin.ProbeTimeout)
 	defer cancel()
 	if _, err := meta.Members(ctx, &metapb.MembersRequest{}); status.Code(err) == codes.InvalidArgument {
 		return cmdutil.Usagef("%s", status.Convert(err).Message())

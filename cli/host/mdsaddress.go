@@ -41,7 +41,7 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 		if errors.Is(err, unix.EADDRNOTAVAIL) {
 			return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("this machine has no address %s: %w", address, err))
 		}
-		return env.Explain("move the metadata server", fmt.Errorf("%w (if others have moved, too: configure-mds)", err))
+		return env.Admin().Explain("move the metadata server", fmt.Errorf("%w (if others have moved, too: configure-mds)", err))
 	}
 	env.Cluster = cmp.Or(env.Cluster, ClusterName(dir))
 	return ReaddressBootstrap(env, []meta.Relocation{{From: before, To: address}})

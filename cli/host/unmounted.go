@@ -7,12 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/spf13/cobra"
-
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
 	"pstorage/meta/discovery"
-	"pstorage/meta/metapb"
 )
 
 // recordedService finds the server that was made in a folder, for any cluster, in the records that
@@ -56,7 +54,7 @@ func explainMissing(env *cmdutil.Env, dir, kind string, why error) error {
 
 // CheckUnregistered refuses a folder in which another chunk server was made that is still part of
 // its cluster. Perhaps only its disk is not mounted.
-func CheckUnregistered(env *cmdutil.Env, cmd *cobra.Command, dir string) error {
+func CheckUnregistered(ctx context.Context, env *cmdutil.Env, dir string) error {
 	s, cluster := recordedService(env, dir)
 	if s == nil || s.Kind != "cs" {
 		return nil
@@ -68,16 +66,10 @@ func CheckUnregistered(env *cmdutil.Env, cmd *cobra.Command, dir string) error {
 	if cluster != env.Cluster {
 		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("chunk server %d of cluster %s was made in %s, and its data are not there: is its disk mounted? If it is not needed any more, take its line out of %s, and repeat this", s.ID, cluster, dir, list))
 	}
-	return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		reply, err := meta.Status(ctx, &metapb.StatusRequest{})
-		if err != nil {
-			return env.Explain("ask for the chunk server that was made in "+dir, err)
-		}
-		i := slices.IndexFunc(reply.GetServers(), func(c *metapb.Server) bool { return uint64(c.GetId()) == s.ID })
-		if i < 0 || reply.GetServers()[i].GetState() == metapb.Server_DROPPED {
-			return nil
-		}
-		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("chunk server %d was made in %s, and its data are not there: is its disk mounted? Mount it, and start the server with csd. If its data are lost for good, say so with rm-cs -f %d, and repeat this. (If it is another host's now, take its line out of %s.)",
-			s.ID, dir, s.ID, list))
-	})
+	all, err := env.Admin().ChunkServers(ctx)
+	if err != nil || !slices.ContainsFunc(all, func(c views.CS) bool { return uint64(c.ID) == s.ID && c.Status != "dropped" }) {
+		return err
+	}
+	return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("chunk server %d was made in %s, and its data are not there: is its disk mounted? Mount it, and start the server with csd. If its data are lost for good, say so with rm-cs -f %d, and repeat this. (If it is another host's now, take its line out of %s.)",
+		s.ID, dir, s.ID, list))
 }

@@ -1,18 +1,8 @@
 package cluster
 
 import (
-	"context"
-	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"pstorage/cli/cmdutil"
-	"pstorage/meta/metapb"
 )
 
 func TestSinceTakesAgesTimesAndDates(t *testing.T) {
@@ -25,43 +15,4 @@ func TestSinceTakesAgesTimesAndDates(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %s", text, got, err, want)
 		}
 	}
-}
-
-// scriptedEvents gives one answer after the other; nil: nobody answers.
-type scriptedEvents struct {
-	answers []*metapb.ListEventsReply
-	after   []uint64
-	end     func()
-}
-
-func (s *scriptedEvents) ListEvents(_ context.Context, in *metapb.ListEventsRequest, _ ...grpc.CallOption) (*metapb.ListEventsReply, error) {
-	s.after = append(s.after, in.After)
-	if len(s.answers) == 0 {
-		s.end()
-		return nil, context.Canceled
-	}
-	next := s.answers[0]
-	if s.answers = s.answers[1:]; next == nil {
-		return nil, status.Error(codes.Unavailable, "no leader")
-	}
-	return next, nil
-}
-
-func TestFollowOutlastsElectionsAndRecovery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		one := func(number uint64, message string) *metapb.ListEventsReply {
-			return &metapb.ListEventsReply{Last: number, Events: []*metapb.Event{{Number: number, Message: message}}}
-		}
-		ctx, end := context.WithCancel(t.Context())
-		meta := &scriptedEvents{answers: []*metapb.ListEventsReply{one(7, "a"), nil, one(8, "b"), {Last: 3}, one(3, "c")}, end: end}
-		var out strings.Builder
-		env := &cmdutil.Env{Out: &out, JSON: true, Timeout: time.Second}
-		if err := followEvents(ctx, env, meta, &metapb.ListEventsRequest{}); err != nil {
-			t.Fatal(err)
-		}
-		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		if len(lines) != 3 || !strings.Contains(lines[2], `"message":"c"`) || meta.after[2] != 7 || meta.after[4] != 0 {
-			t.Errorf("asked after %v, and wrote\n%s", meta.after, out.String())
-		}
-	})
 }

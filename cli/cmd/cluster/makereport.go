@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -131,7 +132,7 @@ func endOf(name string) ([]byte, error) {
 
 // addCluster adds what the metadata servers know, and the daemons on other machines.
 func addCluster(ctx context.Context, env *cmdutil.Env, g *report.Gathering) error {
-	meta, err := env.NewClient()
+	conn, err := env.Admin().Conn()
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func addCluster(ctx context.Context, env *cmdutil.Env, g *report.Gathering) erro
 		return err
 	}
 	fmt.Fprintln(env.Err, "metadata servers")
-	g.Servers(ctx, members(ctx, env, meta, servers), meta.At)
+	g.Servers(ctx, members(ctx, conn.Client, servers), conn.Client.At)
 	for _, line := range reported {
 		text, code := capture(ctx, env, strings.Fields(line))
 		g.Add("cluster/"+strings.ReplaceAll(strings.ReplaceAll(line, " /", ""), " ", "-")+".txt", text)
@@ -149,13 +150,13 @@ func addCluster(ctx context.Context, env *cmdutil.Env, g *report.Gathering) erro
 		}
 	}
 	fmt.Fprintln(env.Err, "other daemons")
-	g.Daemons(ctx, metapb.NewDaemonsClient(meta))
+	g.Daemons(ctx, metapb.NewDaemonsClient(conn.Client))
 	return nil
 }
 
 // members returns the addresses of all metadata servers, as far as any of the known ones answers.
-func members(ctx context.Context, env *cmdutil.Env, meta *client.Client, known []string) []string {
-	ctx, cancel := context.WithTimeout(ctx, cmdutil.PresentTime)
+func members(ctx context.Context, meta *client.Client, known []string) []string {
+	ctx, cancel := context.WithTimeout(ctx, admin.ProbeTimeout)
 	defer cancel()
 	for _, address := range known {
 		if reply, err := metapb.NewMetaClient(meta.At(address)).Members(ctx, &metapb.MembersRequest{}); err == nil && len(reply.ClientAddresses) > 0 {

@@ -8,10 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/cli/cmd/license"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/metapb"
 )
 
 const (
@@ -46,26 +44,36 @@ Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
 		ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if hwid {
-				return license.ShowHWID(cmd.Context(), env)
+				return showHWID(cmd.Context(), env)
 			}
 			if len(names) > 0 {
 				return statVolumes(env, cmd, names)
 			}
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				view, err := getStatus(ctx, env, meta, statEvents)
-				if err != nil {
-					return err
-				}
-				most := 0
-				if env.OutIsTerminal() {
-					most = mostRows
-				}
-				return env.Show(view, func(w io.Writer) error { return print.StatusText(w, view, most) })
-			})
+			return showStatus(cmd.Context(), env)
 		},
 	}
 	cmd.Flags().BoolVar(&hwid, "license-hwid", false, "show only the id by which licenses name the cluster")
 	return cmd
+}
+
+func showStatus(ctx context.Context, env *cmdutil.Env) error {
+	status, err := env.Admin().Status(ctx, statEvents)
+	if err != nil {
+		return err
+	}
+	rows := 0
+	if env.OutIsTerminal() {
+		rows = mostRows
+	}
+	return env.Show(status, func(w io.Writer) error { return print.StatusText(w, status, rows) })
+}
+
+func showHWID(ctx context.Context, env *cmdutil.Env) error {
+	l, err := env.Admin().License(ctx)
+	if err != nil {
+		return err
+	}
+	return env.Print(map[string]string{"hwid": l.HWID}, "%s", l.HWID)
 }
 
 func VersionCommand(env *cmdutil.Env) *cobra.Command {

@@ -2,19 +2,24 @@ package cluster
 
 import (
 	"context"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
 	"pstorage/cli/top"
-	"pstorage/meta/metapb"
 )
 
-// topEvents is how many of the last events top can scroll through.
-const topEvents = 200
+const (
+	// topEvents is how many of the last events top can scroll through.
+	topEvents = 200
+	// historyAge is how old the history that top shows may be.
+	historyAge = 10 * time.Second
+)
 
 func TopCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
@@ -23,40 +28,29 @@ func TopCommand(env *cmdutil.Env) *cobra.Command {
 
 When no metadata server answers, the last picture stays, with its age.`,
 		Example: "  pstorage -c pcs1 top", Args: cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if env.JSON || !env.Interactive || !env.OutIsTerminal() {
-				return cmdutil.Usagef("top needs a terminal; stat shows the same once, and has --json")
-			}
-			meta, err := env.NewClient()
-			if err != nil {
-				return err
-			}
-			env.Quiet = true // so that nothing is written across the screen, which says so itself
-			return untilEnded(cmd, func(ctx context.Context) error {
-				return top.Run(ctx, env.Cluster, withHistory(env, meta, func(ctx context.Context) (views.Status, error) {
-					status, err := getStatus(ctx, env, meta, topEvents)
-					return print.OneLine(status), err // top draws on the terminal itself
-				}))
-			})
-		},
+		RunE: env.RunE(runTop),
 	}
 }
 
-// untilEnded calls f with a context that SIGINT and SIGTERM end. It is for commands that have
-// nothing to clean up, and so may end with their terminal or their reader.
-func untilEnded(cmd *cobra.Command, f func(context.Context) error) error {
-	ctx, stop := daemon.UntilSignal(cmd.Context())
+func runTop(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	if env.JSON || !env.Interactive || !env.OutIsTerminal() {
+		return cmdutil.Usagef("top needs a terminal; stat shows the same once, and has --json")
+	}
+	if _, err := env.Admin().Conn(); err != nil {
+		return err
+	}
+	env.Quiet = true // the screen shows the problem itself
+	ctx, stop := daemon.UntilSignal(ctx)
 	defer stop()
-	return f(ctx)
-}
-
-// getStatus asks for what stat and top show, with so many of the last events.
-func getStatus(ctx context.Context, env *cmdutil.Env, meta metapb.MetaClient, events uint32) (views.Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, env.Timeout)
-	defer cancel()
-	reply, err := meta.Status(ctx, &metapb.StatusRequest{Clients: true, Events: events})
-	if err != nil {
-		return views.Status{}, env.Explain("stat", err)
-	}
-	return views.NewStatus(reply), nil
+	var history *views.History
+	var asked time.Time
+	return top.Run(ctx, env.Cluster, func(ctx context.Context) (views.Status, error) {
+		status, err := env.Admin().Status(ctx, topEvents)
+		if status = print.OneLine(status); err == nil && time.Since(asked) >= historyAge {
+			asked = time.Now()
+			history, _ = env.Admin().History(ctx, admin.HistoryOptions{MaxSamples: print.GraphSteps}) // the rest is shown without it
+		}
+		status.History = history
+		return status, err
+	})
 }

@@ -2,7 +2,6 @@ package cs
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,13 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/views"
 	"pstorage/cli/cmd/drive"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cs"
 	"pstorage/cs/disk"
-	"pstorage/meta/metapb"
 	"pstorage/meta/topology"
 )
 
@@ -87,21 +84,8 @@ func placeCS(env *cmdutil.Env, o *cs.CreateOptions, tier string) (err error) {
 	return err
 }
 
-// isClosed asks whether the cluster answers only machines that have joined.
-func isClosed(env *cmdutil.Env, cmd *cobra.Command) (closed bool, err error) {
-	err = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		s, err := meta.Status(ctx, &metapb.StatusRequest{})
-		closed = s.GetProtection().GetMode() == views.ModeClosed
-		return err
-	})
-	if err != nil {
-		return false, env.Explain("cluster "+env.Cluster, err)
-	}
-	return closed, nil
-}
-
 func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host.CSPlace) (err error) {
-	env.Closed = func() (bool, error) { return isClosed(env, cmd) }
+	env.Closed = func() (bool, error) { return env.Admin().AuthRequired(cmd.Context()) }
 	if err := env.CheckAddresses(o.Address); err != nil {
 		return err
 	}
@@ -109,7 +93,7 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 	if o.MDS, err = env.Admin().Addresses(); err != nil {
 		return err
 	}
-	if err := host.CheckUnregistered(env, cmd, o.Dir); err != nil {
+	if err := host.CheckUnregistered(cmd.Context(), env, o.Dir); err != nil {
 		return err
 	}
 	address, err := host.NewCSAddress(cmd.Context(), env, o.Address, o.MDS)
@@ -123,7 +107,7 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 	}
 	id, err := cs.Create(cmd.Context(), o)
 	if err != nil {
-		return env.Explain("create chunk server in "+o.Dir, err)
+		return env.Admin().Explain("create chunk server in "+o.Dir, err)
 	}
 	if err := (disk.OS{}).CheckHoles(o.Dir); err != nil {
 		fmt.Fprintf(env.Err, "warning: the first writes after a snapshot, and to clones, will be slow: %v\nbetter remove the chunk server and make it on XFS or ext4 with blocks of 4 KiB\n", err)

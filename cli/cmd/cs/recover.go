@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
-	"pstorage/meta/metapb"
 )
 
 // recoveredCS is the result of cs-recover.
@@ -46,7 +46,7 @@ beside each other. Check the file systems in these volumes. It can also be given
 				return err
 			}
 			return whileStopped(dir, func(identity cs.Identity, at string) error {
-				if err := confirmCopy(env, cmd, identity, dir, believe, yes); err != nil {
+				if err := confirmCopy(cmd.Context(), env, identity, dir, believe, yes); err != nil {
 					return err
 				}
 				done, err := store.Renounce(disk.OS{}, at, believe)
@@ -75,30 +75,26 @@ func (r recoveredCS) text(cluster string) func(io.Writer) error {
 // confirmCopy explains what it means to continue with a copy of a chunk server's folder, and asks
 // for confirmation. The cluster must have lost the original: while that is up, the cluster refuses
 // the copy.
-func confirmCopy(env *cmdutil.Env, cmd *cobra.Command, identity cs.Identity, dir string, believe, yes bool) error {
+func confirmCopy(ctx context.Context, env *cmdutil.Env, identity cs.Identity, dir string, believe, yes bool) error {
 	question := fmt.Sprintf("Chunk server %d: what was written since %s was copied is missing there.\n", identity.Server, dir)
-	err := env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		would, err := meta.RemoveServers(ctx, &metapb.RemoveServersRequest{Ids: []uint32{identity.Server}, Action: metapb.RemoveServersRequest_CHECK})
-		if err != nil {
-			return explainCS(env, "ask what depends on the chunk server", err)
-		}
-		s := would.GetServers()[0]
-		if s.GetState() == metapb.Server_ACTIVE {
-			return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("chunk server %d is up, from another folder (stat says where): this copy is not needed, and can be removed", identity.Server))
-		}
-		question += fmt.Sprintf("%d chunks count on the server; %d of them have no other copy", s.GetReplicas(), s.GetLost())
-		switch {
-		case s.GetLost() == 0:
-			question += ".\n"
-		case believe:
-			question += ", and will be served as they are here.\n"
-		default:
-			question += ", and stay offline (--believe-files serves them as they are here).\n"
-		}
-		return nil
-	})
-	if err != nil || yes {
+	plan, err := env.Admin().PlanRelease(ctx, []uint32{identity.Server}, true)
+	if err != nil {
 		return err
+	}
+	s := plan.Servers[0]
+	if s.Active() {
+		return admin.Errorf(admin.Refused, "chunk server %d is up, from another folder (stat says where): this copy is not needed, and can be removed", identity.Server)
+	}
+	question += fmt.Sprintf("%d chunks count on the server; %d of them have no other copy", s.Chunks, s.Lost)
+	switch {
+	case yes:
+		return nil
+	case s.Lost == 0:
+		question += ".\n"
+	case believe:
+		question += ", and will be served as they are here.\n"
+	default:
+		question += ", and stay offline (--believe-files serves them as they are here).\n"
 	}
 	return env.Confirm(question+"Is the folder that was in use last lost for good?", "-y")
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
@@ -32,11 +33,11 @@ type hotplugCluster struct {
 }
 
 // ID implements hotplug.Cluster.
-func (h *hotplugCluster) ID(context.Context) (id []byte, err error) {
-	err = h.env.WithMeta(h.cmd, func(ctx context.Context, meta metapb.MetaClient) error {
+func (h *hotplugCluster) ID(ctx context.Context) (id []byte, err error) {
+	err = h.env.Admin().Call(ctx, func(ctx context.Context, conn *admin.Conn) error {
 		ctx, cancel := context.WithTimeout(ctx, host.StateTime)
 		defer cancel()
-		reply, err := meta.Status(ctx, &metapb.StatusRequest{})
+		reply, err := conn.Meta.Status(ctx, &metapb.StatusRequest{})
 		id = reply.GetClusterId()
 		return err
 	})

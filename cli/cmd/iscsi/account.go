@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
@@ -63,7 +64,7 @@ func checkSecret(secret []byte) ([]byte, error) {
 	if len(secret) < minSecret || len(secret) > MaxSecret {
 		return nil, cmdutil.Usagef("a CHAP password has %d to %d bytes (Windows takes 16 at most)", minSecret, MaxSecret)
 	}
-	return secret, cmdutil.RefuseBlank(string(secret))
+	return secret, admin.RefuseBlank(string(secret))
 }
 
 func accountCreateCommand(env *cmdutil.Env) *cobra.Command {

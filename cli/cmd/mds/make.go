@@ -182,7 +182,7 @@ func checkNoCluster(ctx context.Context, env *cmdutil.Env, address string) error
 	if !slices.Contains(known, own) {
 		known = append(known, own)
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmdutil.PresentTime)
+	ctx, cancel := context.WithTimeout(ctx, admin.ProbeTimeout)
 	defer cancel()
 	there := make([]bool, len(known))
 	var asking sync.WaitGroup
@@ -213,7 +213,7 @@ func joinMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions, password cmdut
 		return 0, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: rm-mds takes it out, if it is lost", status.Convert(err).Message()))
 	}
 	if _, answered := status.FromError(err); answered {
-		return id, env.Explain("join the cluster "+env.Cluster, err)
+		return id, env.Admin().Explain("join the cluster "+env.Cluster, err)
 	}
 	return id, err
 }

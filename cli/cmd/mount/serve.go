@@ -39,7 +39,7 @@ func startMount(ctx context.Context, env *cmdutil.Env, h daemon.Runtime, f *moun
 	server, err := fuse.Mount(dir, names, fuse.Options{Source: f.source, Flags: f.flags, Logger: h.Logger,
 		Snapshots: target.MountSnapshots(volumes, s.Meta), Texts: mountTexts(env, s.Cached), Registry: h.Registry})
 	if cmdutil.Busy(err) {
-		return nil, env.Explain(dir, err)
+		return nil, env.Admin().Explain(dir, err)
 	}
 	if err != nil {
 		return nil, err

@@ -1,21 +1,23 @@
 package security
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
-	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
@@ -113,9 +115,7 @@ func askToJoin(ctx context.Context, servers []string, attempt func(context.Conte
 		if !errors.Is(err, join.ErrNotNow) || time.Now().After(end) {
 			return got, err
 		}
-		select {
-		case <-time.After(electionTime / 10):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, electionTime/10) != nil {
 			return nil, err
 		}
 	}
@@ -128,21 +128,11 @@ func member(ctx context.Context, env *cmdutil.Env) *trust.Identity {
 	if err != nil {
 		return nil
 	}
-	meta, closer, err := env.Connect()
-	if err != nil {
-		return nil
-	}
-	defer closer.Close()
-	ctx, cancel := context.WithTimeout(ctx, cmdutil.PresentTime)
+	ctx, cancel := context.WithTimeout(ctx, admin.ProbeTimeout)
 	defer cancel()
-	reply, err := meta.ListNodes(ctx, &metapb.ListNodesRequest{})
-	if err != nil {
-		return nil
-	}
-	for _, n := range reply.GetNodes() {
-		if bytes.Equal(n.GetId(), have.Identity.Node[:]) && n.GetRevokedUnix() == 0 {
-			return &have.Identity
-		}
+	all, _ := env.Admin().Nodes(ctx)
+	if slices.ContainsFunc(all.Nodes, func(n views.Node) bool { return n.ID == views.UUIDText(have.Identity.Node[:]) && n.Revoked == nil }) {
+		return &have.Identity
 	}
 	return nil
 }

@@ -2,17 +2,13 @@ package security
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
-	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/metapb"
 )
 
 func ListNodesCommand(env *cmdutil.Env) *cobra.Command {
@@ -21,21 +17,24 @@ func ListNodesCommand(env *cmdutil.Env) *cobra.Command {
 		Long:    "List the machines that have joined the cluster with auth-node, what each may do, and whether it was revoked.",
 		Example: "  pstorage -c pcs1 list-nodes",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				reply, err := meta.ListNodes(ctx, &metapb.ListNodesRequest{})
-				if err != nil {
-					return env.Explain("nodes", err)
-				}
-				view := views.NewNodes(reply)
-				return env.Show(view, func(w io.Writer) error { return print.NodeTable(w, view) })
-			})
-		},
+		RunE:    env.RunE(runListNodes),
 	}
 }
 
+func runListNodes(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	nodes, err := env.Admin().Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	return env.Show(nodes, func(w io.Writer) error { return print.NodeTable(w, nodes) })
+}
+
+type revokeNodeOptions struct {
+	force bool
+}
+
 func RevokeNodeCommand(env *cmdutil.Env) *cobra.Command {
-	var force bool
+	var o revokeNodeOptions
 	cmd := &cobra.Command{
 		Use: "revoke-node NODE", Short: "Shut a machine out of the cluster",
 		Long: `Shut a machine out of the cluster: its connections to the metadata servers end within seconds, and its certificate is worth nothing any more. NODE is its id, or its name
@@ -46,69 +45,23 @@ This is refused while a metadata server runs there, which would go on (rm-mds ta
 A machine that was a metadata server knows the cluster's keys: if it was stolen, make a new cluster.`,
 		Example: "  pstorage -c pcs1 revoke-node host7",
 		Args:    cmdutil.Exactly("NODE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				return revokeNode(ctx, env, meta, args[0], force)
-			})
-		},
+		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().BoolVarP(&force, "force", "f", false, "although a metadata server, or the only copies of chunks, are there")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although a metadata server, or the only copies of chunks, are there")
 	return cmd
 }
 
-func revokeNode(ctx context.Context, env *cmdutil.Env, meta metapb.MetaClient, which string, force bool) error {
-	reply, err := meta.ListNodes(ctx, &metapb.ListNodesRequest{})
-	if err != nil {
-		return env.Explain("node "+which, err)
-	}
-	node, err := nodeNamed(views.NewNodes(reply).Nodes, which)
+func (o *revokeNodeOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {
+	r, err := env.Admin().RevokeNode(ctx, args[0], o.force)
 	if err != nil {
 		return err
 	}
-	id, err := uuid.Parse(node.ID)
-	if err != nil {
-		return err
+	text := fmt.Sprintf("machine %s (%s) is shut out", r.Node.Machine, r.Node.ID)
+	if r.Tokens > 0 {
+		text += fmt.Sprintf("\nunused tokens revoked with it: %d", r.Tokens)
 	}
-	left, err := meta.RevokeNode(ctx, &metapb.RevokeNodeRequest{Id: id[:], Force: force})
-	if err != nil {
-		return env.Explain("node "+which, err)
+	for _, s := range r.Servers {
+		text += fmt.Sprintf("\nits chunk server %d is offline from now on: the cluster copies its %d chunks from others", s.ID, s.Chunks)
 	}
-	if left.GetRemainingTokens() > 0 {
-		fmt.Fprintln(env.Err, "warning: unused tokens stay valid, and this machine may have issued them: upgrade all metadata servers, then run list-tokens and revoke-token")
-	}
-	return env.Show(node, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "machine %s (%s) is shut out\n", node.Machine, node.ID)
-		if n := left.GetRevokedTokens(); err == nil && n > 0 {
-			_, err = fmt.Fprintf(w, "unused tokens revoked with it: %d\n", n)
-		}
-		for _, s := range left.GetServers() {
-			_, lineErr := fmt.Fprintf(w, "its chunk server %d is offline from now on: the cluster copies its %d chunks from others\n", s.GetId(), s.GetReplicas())
-			err = errors.Join(err, lineErr)
-		}
-		return err
-	})
-}
-
-// nodeNamed returns the node with an id, or the only node with a name that is not revoked.
-func nodeNamed(all []views.Node, which string) (found views.Node, err error) {
-	count, revoked := 0, false
-	for _, n := range all {
-		if n.ID == which {
-			return n, nil
-		}
-		if n.Machine == which && n.Revoked == nil {
-			found, count = n, count+1
-		}
-		revoked = revoked || n.Machine == which && n.Revoked != nil
-	}
-	switch count {
-	case 0:
-		if revoked {
-			return found, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf("node %q was revoked before", which))
-		}
-		return found, cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf("no node %q: list-nodes shows them", which))
-	case 1:
-		return found, nil
-	}
-	return found, cmdutil.Usagef("%d nodes are called %s, as after auth-node was run twice there: give the id (list-nodes), and revoke all of them if the machine is lost", count, which)
+	return env.Print(r.Node, "%s", text)
 }

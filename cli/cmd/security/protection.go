@@ -2,18 +2,19 @@ package security
 
 import (
 	"context"
-	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/metapb"
 )
 
+type requireAuthOptions struct {
+	force bool
+}
+
 func RequireAuthCommand(env *cmdutil.Env) *cobra.Command {
-	var force bool
+	var o requireAuthOptions
 	cmd := &cobra.Command{
 		Use: "require-auth on|off", Short: "Answer only machines that have joined the cluster, or everybody",
 		Long: `Have metadata servers and chunk servers answer only machines that have joined the cluster (auth-node), which prove who they are; off: anybody who reaches them.
@@ -21,26 +22,29 @@ func RequireAuthCommand(env *cmdutil.Env) *cobra.Command {
 A cluster goes on while this changes. First let all of its machines join: this is refused while others use the cluster, as they would be cut off.`,
 		Example: "  pstorage -c pcs1 require-auth on",
 		Args:    cmdutil.Exactly("on or off"), ValidArgs: []string{"on", "off"},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			modes := map[string]uint32{"off": views.ModeBoth, "on": views.ModeClosed}
-			mode, ok := modes[args[0]]
-			if !ok {
-				return cmdutil.Usagef("%q is neither on nor off", args[0])
-			}
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				if _, err := meta.SetProtection(ctx, &metapb.SetProtectionRequest{Mode: mode, Force: force}); err != nil {
-					return env.Explain("cluster "+env.Cluster, err)
-				}
-				return env.Show(map[string]bool{"auth_required": mode == views.ModeClosed}, func(w io.Writer) error {
-					answered := map[uint32]string{views.ModeBoth: "everybody", views.ModeClosed: "only machines that have joined"}
-					_, err := fmt.Fprintf(w, "the cluster answers %s\n", answered[mode])
-					return err
-				})
-			})
-		},
+		RunE: env.RunE(o.run),
 	}
-	cmd.Flags().BoolVarP(&force, "force", "f", false, "although machines that have not joined are cut off")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although machines that have not joined are cut off")
 	return cmd
+}
+
+func (o *requireAuthOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {
+	on, err := parseSwitch(args[0])
+	if err == nil {
+		err = env.Admin().RequireAuth(ctx, on, o.force)
+	}
+	if err != nil {
+		return err
+	}
+	answered := map[bool]string{false: "everybody", true: "only machines that have joined"}
+	return env.Print(map[string]bool{"auth_required": on}, "the cluster answers %s", answered[on])
+}
+
+func parseSwitch(text string) (on bool, err error) {
+	if text != "on" && text != "off" {
+		return false, cmdutil.Usagef("%q is neither on nor off", text)
+	}
+	return text == "on", nil
 }
 
 func EncryptDataCommand(env *cmdutil.Env) *cobra.Command {
@@ -51,22 +55,19 @@ func EncryptDataCommand(env *cmdutil.Env) *cobra.Command {
 That is faster, and for a network that nobody else can reach: whoever is on it can read the data, and change them. Connections to metadata servers are encrypted in any case.`,
 		Example: "  pstorage -c pcs1 encrypt-data off",
 		Args:    cmdutil.Exactly("on or off"), ValidArgs: []string{"on", "off"},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[0] != "on" && args[0] != "off" {
-				return cmdutil.Usagef("%q is neither on nor off", args[0])
-			}
-			crc := args[0] == "off"
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				if _, err := meta.SetProtection(ctx, &metapb.SetProtectionRequest{Crc: &crc}); err != nil {
-					return env.Explain("cluster "+env.Cluster, err)
-				}
-				return env.Show(map[string]bool{"data_encrypted": !crc}, func(w io.Writer) error {
-					_, err := fmt.Fprintln(w, views.DataProtection(crc))
-					return err
-				})
-			})
-		},
+		RunE: env.RunE(runEncryptData),
 	}
+}
+
+func runEncryptData(ctx context.Context, env *cmdutil.Env, args []string) error {
+	on, err := parseSwitch(args[0])
+	if err == nil {
+		err = env.Admin().EncryptData(ctx, on)
+	}
+	if err != nil {
+		return err
+	}
+	return env.Print(map[string]bool{"data_encrypted": on}, "%s", views.DataProtection(!on))
 }
 
 func RotateCACommand(env *cmdutil.Env) *cobra.Command {
@@ -78,16 +79,13 @@ First all machines learn to accept the new one, then they get certificates of it
 metadata servers; that takes some minutes, and stat shows it. Machines that are off follow when they come back, unless the authority has changed twice meanwhile: those join again.`,
 		Example: "  pstorage -c pcs1 rotate-ca",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				if _, err := meta.RotateAuthority(ctx, &metapb.RotateAuthorityRequest{}); err != nil {
-					return env.Explain("certificate authority", err)
-				}
-				return env.Show(map[string]bool{"begun": true}, func(w io.Writer) error {
-					_, err := fmt.Fprintln(w, "the cluster changes to a new certificate authority: stat shows how far it is")
-					return err
-				})
-			})
-		},
+		RunE:    env.RunE(runRotateCA),
 	}
+}
+
+func runRotateCA(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	if err := env.Admin().RotateAuthority(ctx); err != nil {
+		return err
+	}
+	return env.Print(map[string]bool{"begun": true}, "the cluster changes to a new certificate authority: stat shows how far it is")
 }

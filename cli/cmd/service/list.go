@@ -11,14 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/admin/views"
-	"pstorage/cli/cmd/mds"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
 	"pstorage/meta/discovery"
 	"pstorage/meta/lockfile"
-	"pstorage/meta/metapb"
 )
 
 func HostIDCommand(env *cmdutil.Env) *cobra.Command {
@@ -59,7 +56,7 @@ func ListServicesCommand(env *cmdutil.Env) *cobra.Command {
 		Args:    cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if onlyMDS {
-				return mds.ListMDS(env, cmd)
+				return listMetadataServers(cmd.Context(), env)
 			}
 			if err := env.NeedCluster(); err != nil {
 				return err
@@ -76,7 +73,7 @@ func ListServicesCommand(env *cmdutil.Env) *cobra.Command {
 				}
 			}
 			if onlyCS {
-				addStates(env, cmd, shown)
+				addStates(cmd.Context(), env, shown)
 			}
 			return env.Show(shown, func(w io.Writer) error { return serviceTable(w, shown, onlyCS) })
 		},
@@ -86,23 +83,23 @@ func ListServicesCommand(env *cmdutil.Env) *cobra.Command {
 	return cmd
 }
 
+func listMetadataServers(ctx context.Context, env *cmdutil.Env) error {
+	all, err := env.Admin().MetadataServers(ctx)
+	if err != nil {
+		return err
+	}
+	return env.Show(all, func(w io.Writer) error { return print.MDSTable(w, all) })
+}
+
 // addStates adds the states of chunk servers, if their cluster answers.
-func addStates(env *cmdutil.Env, cmd *cobra.Command, services []host.Service) {
-	meta, closer, err := env.Connect()
-	if err != nil {
-		return
-	}
-	defer closer.Close()
-	ctx, cancel := context.WithTimeout(cmd.Context(), min(host.StateTime, env.Timeout))
+func addStates(ctx context.Context, env *cmdutil.Env, services []host.Service) {
+	ctx, cancel := context.WithTimeout(ctx, host.StateTime)
 	defer cancel()
-	reply, err := meta.Status(ctx, &metapb.StatusRequest{})
-	if err != nil {
-		return
-	}
+	all, _ := env.Admin().ChunkServers(ctx)
 	for i := range services {
-		for _, s := range reply.GetServers() {
-			if uint64(s.GetId()) == services[i].ID {
-				services[i].State = views.NewCS(s).Status
+		for _, s := range all {
+			if uint64(s.ID) == services[i].ID {
+				services[i].State = s.Status
 			}
 		}
 	}

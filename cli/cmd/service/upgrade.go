@@ -55,7 +55,7 @@ Exit codes:
 			return withCluster(env, func(c upgrade.Cluster) error {
 				v, err := awaitVerdict(cmd.Context(), env, c, allowPause, wait)
 				if err != nil {
-					return env.Explain("state of the cluster", err)
+					return env.Admin().Explain("state of the cluster", err)
 				}
 				return errors.Join(v.err(), env.Show(v, v.write))
 			})
@@ -68,14 +68,13 @@ Exit codes:
 
 // withCluster calls f with the way to the cluster.
 func withCluster(env *cmdutil.Env, f func(upgrade.Cluster) error) error {
-	meta, closer, err := env.Connect()
+	conn, err := env.Admin().Conn()
 	if err != nil {
 		return err
 	}
-	defer closer.Close()
-	c := upgrade.Cluster{Meta: meta, Answers: env.Answers, CallTime: env.Timeout}
-	if connection, ok := meta.(*client.Client); ok {
-		c.Daemons = metapb.NewDaemonsClient(connection)
+	c := upgrade.Cluster{Meta: conn.Meta, Answers: env.Answers, CallTime: env.Timeout}
+	if conn.Client != nil {
+		c.Daemons = metapb.NewDaemonsClient(conn.Client)
 		// Without this machine's certificate, a closed cluster would report an intruder.
 		c.Answers = func(ctx context.Context, address string) bool {
 			_, err := client.Ask(ctx, address, client.WithNode(env.Layout()))
@@ -299,6 +298,6 @@ func restartUnit(ctx context.Context, env *cmdutil.Env, r restartOptions, kind u
 		case errors.Is(err, upgrade.ErrWouldPause):
 			return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: %w (--allow-pause accepts that)", unit, err))
 		}
-		return env.Explain(unit, err)
+		return env.Admin().Explain(unit, err)
 	})
 }

@@ -1,0 +1,172 @@
+package admin
+
+import (
+	"context"
+	"encoding/hex"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+	"pstorage/meta/trust/join"
+)
+
+// Nodes returns the machines that have joined the cluster.
+func (c *Client) Nodes(ctx context.Context) (views.Nodes, error) {
+	reply, err := c.listNodes(ctx, "nodes")
+	return views.NewNodes(reply), err
+}
+
+func (c *Client) listNodes(ctx context.Context, what string) (*metapb.ListNodesReply, error) {
+	return call(ctx, c, what, func(ctx context.Context, conn *Conn) (*metapb.ListNodesReply, error) {
+		return conn.Meta.ListNodes(ctx, &metapb.ListNodesRequest{})
+	})
+}
+
+// Revocation is the result of RevokeNode.
+type Revocation struct {
+	Node    views.Node
+	Tokens  uint64          // unused tokens that were revoked with it
+	Servers []views.Removal // its chunk servers, which are offline from now on
+}
+
+// RevokeNode shuts a machine out of the cluster. which is its ID, or its name if that is unique.
+// force revokes it even if it has a metadata server, or the only replicas of chunks.
+func (c *Client) RevokeNode(ctx context.Context, which string, force bool) (*Revocation, error) {
+	nodes, err := c.listNodes(ctx, "node "+which)
+	if err != nil {
+		return nil, err
+	}
+	node, err := machineNamed(views.NewNodes(nodes).Nodes, which)
+	if err != nil {
+		return nil, err
+	}
+	id := uuid.MustParse(node.ID)
+	reply, err := call(ctx, c, "node "+which, func(ctx context.Context, conn *Conn) (*metapb.RevokeNodeReply, error) {
+		return conn.Meta.RevokeNode(ctx, &metapb.RevokeNodeRequest{Id: id[:], Force: force})
+	})
+	if err != nil {
+		return nil, err
+	}
+	if reply.GetRemainingTokens() > 0 {
+		c.notify(Warning, "unused tokens stay valid, and this machine may have issued them: upgrade all metadata servers, then run list-tokens and revoke-token")
+	}
+	return &Revocation{node, uint64(reply.GetRevokedTokens()), views.NewRemovals(&metapb.RemoveServersReply{Servers: reply.GetServers()})}, nil
+}
+
+// machineNamed returns the node with an ID, or the only node with a name that is not revoked.
+func machineNamed(all []views.Node, which string) (found views.Node, err error) {
+	count, revoked := 0, false
+	for _, n := range all {
+		if n.ID == which {
+			return n, nil
+		}
+		if n.Machine == which && n.Revoked == nil {
+			found, count = n, count+1
+		}
+		revoked = revoked || n.Machine == which && n.Revoked != nil
+	}
+	switch {
+	case count == 1:
+		return found, nil
+	case count == 0 && revoked:
+		return found, Errorf(NotFound, "node %q was revoked before", which)
+	case count == 0:
+		return found, Errorf(NotFound, "no node %q: list-nodes shows them", which)
+	}
+	return found, Errorf(Invalid,
+		"%d nodes are called %s, as after auth-node was run twice there: give the id (list-nodes), and revoke all of them if the machine is lost", count, which)
+}
+
+// CreateToken returns a token with which one machine can join the cluster, and the token's ID.
+// roles is a comma-separated list.
+func (c *Client) CreateToken(ctx context.Context, roles string, valid time.Duration) (secret, id string, err error) {
+	nodes, err := c.listNodes(ctx, "token")
+	if err != nil {
+		return "", "", err
+	}
+	token, err := join.NewToken(nodes.Authority)
+	if err != nil {
+		return "", "", err
+	}
+	hash := join.Hash(token.Secret[:])
+	return token.String(), join.TokenID(token.ID[:]), c.do(ctx, "token", func(ctx context.Context, conn *Conn) error {
+		_, err := conn.Meta.CreateToken(ctx, &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second)})
+		return err
+	})
+}
+
+// Tokens returns the tokens that are unused and have not expired.
+func (c *Client) Tokens(ctx context.Context) ([]views.Token, error) {
+	return call(ctx, c, "tokens", func(ctx context.Context, conn *Conn) ([]views.Token, error) {
+		reply, err := conn.Meta.ListTokens(ctx, &metapb.ListTokensRequest{})
+		return views.NewTokens(reply), err
+	})
+}
+
+// RevokeToken revokes an unused token, given its ID or the token itself. It returns the ID.
+func (c *Client) RevokeToken(ctx context.Context, which string) (string, error) {
+	token, err := join.ParseToken(which)
+	id := token.ID[:]
+	if err != nil {
+		if id, err = hex.DecodeString(which); err != nil || len(id) != len(token.ID) {
+			// It does not quote the argument, which may be most of a secret.
+			return "", Errorf(Invalid, "the argument is neither a token nor a token's ID: list-tokens shows the IDs")
+		}
+	}
+	return join.TokenID(id), c.do(ctx, "token "+join.TokenID(id), func(ctx context.Context, conn *Conn) error {
+		_, err := conn.Meta.RevokeToken(ctx, &metapb.RevokeTokenRequest{Id: id})
+		if status.Code(err) == codes.NotFound {
+			return Errorf(NotFound, "token %s is unknown, used or already revoked: list-tokens shows the unused ones", join.TokenID(id))
+		}
+		return err
+	})
+}
+
+// AuthRequired reports whether the cluster answers only machines that have joined.
+func (c *Client) AuthRequired(ctx context.Context) (bool, error) {
+	reply, err := c.status(ctx, "cluster "+c.config.Cluster, &metapb.StatusRequest{})
+	return reply.GetProtection().GetMode() == views.ModeClosed, err
+}
+
+// RequireAuth sets whether the cluster answers only machines that have joined. force does so even
+// if other machines are using it.
+func (c *Client) RequireAuth(ctx context.Context, on, force bool) error {
+	request := &metapb.SetProtectionRequest{Mode: views.ModeBoth, Force: force}
+	if on {
+		request.Mode = views.ModeClosed
+	}
+	return c.setProtection(ctx, request)
+}
+
+// EncryptData sets whether data between machines is encrypted, or only authenticated.
+func (c *Client) EncryptData(ctx context.Context, on bool) error {
+	return c.setProtection(ctx, &metapb.SetProtectionRequest{Crc: new(!on)})
+}
+
+func (c *Client) setProtection(ctx context.Context, request *metapb.SetProtectionRequest) error {
+	return c.do(ctx, "cluster "+c.config.Cluster, func(ctx context.Context, conn *Conn) error {
+		_, err := conn.Meta.SetProtection(ctx, request)
+		return err
+	})
+}
+
+// Authority returns the certificate of the cluster's authority, in DER.
+func (c *Client) Authority(ctx context.Context) ([]byte, error) {
+	reply, err := c.listNodes(ctx, "authority")
+	if err == nil && len(reply.GetAuthority()) == 0 {
+		err = Errorf(Unavailable, "the cluster has no certificate authority yet: it gets one when all metadata servers are upgraded")
+	}
+	return reply.GetAuthority(), err
+}
+
+// RotateAuthority starts the change to a new certificate authority. Status shows its progress.
+func (c *Client) RotateAuthority(ctx context.Context) error {
+	return c.do(ctx, "certificate authority", func(ctx context.Context, conn *Conn) error {
+		_, err := conn.Meta.RotateAuthority(ctx, &metapb.RotateAuthorityRequest{})
+		return err
+	})
+}
