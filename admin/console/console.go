@@ -45,14 +45,14 @@ import (
 
 // Limits of a listener.
 const (
-	mostConnections = 128
-	mostHeader      = 32 << 10
-	mostForm        = 32 << 10
-	readTime        = 10 * time.Second
-	writeTime       = time.Minute // for a page, or for each piece of a download
-	idleTime        = time.Minute
-	// closeTime is how long jobs may take to end with the console.
-	closeTime = time.Second
+	maxConnections = 128
+	maxHeader      = 32 << 10
+	maxForm        = 32 << 10
+	readTimeout    = 10 * time.Second
+	writeTimeout   = time.Minute // for a page, or for each piece of a download
+	idleTimeout    = time.Minute
+	// closeTimeout is how long jobs may take to end with the console.
+	closeTimeout = time.Second
 )
 
 // Server is what the console needs of its metadata server (meta.Console).
@@ -105,7 +105,7 @@ func Start(config Config) (_ *Console, err error) {
 	c.watcher = newWatcher(c.cluster, config)
 	c.jobs = action.NewJobs(alive, c.run)
 	hosts := c.hosts()
-	c.http = &http.Server{Handler: c.handler(), MaxHeaderBytes: mostHeader, ReadTimeout: readTime, WriteTimeout: writeTime, IdleTimeout: idleTime,
+	c.http = &http.Server{Handler: c.handler(), MaxHeaderBytes: maxHeader, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		BaseContext: func(net.Listener) context.Context { return alive },
 		ErrorLog:    slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug), // mostly browsers that do not trust the authority
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12,
@@ -113,7 +113,7 @@ func Start(config Config) (_ *Console, err error) {
 	c.running.Go(func() { c.watcher.run(alive, c.gate.Occupied) })
 	for _, l := range c.listeners {
 		c.running.Go(func() {
-			if err := c.http.ServeTLS(netutil.LimitListener(l, mostConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
+			if err := c.http.ServeTLS(netutil.LimitListener(l, maxConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
 				config.Logger.Warn("the console is not served any more", "address", l.Addr(), "error", err)
 			}
 		})
@@ -199,7 +199,7 @@ func (c *Console) Close() error {
 	go func() { c.jobs.Wait(); close(ended) }()
 	select {
 	case <-ended:
-	case <-time.After(closeTime):
+	case <-time.After(closeTimeout):
 	}
 	return errors.Join(err, c.cluster.Close())
 }

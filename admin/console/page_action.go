@@ -16,8 +16,9 @@ import (
 	"pstorage/admin/views"
 )
 
-// quickTime is how long a request waits for its job. Longer work gets a page with its progress.
-const quickTime = 1500 * time.Millisecond
+// quickJobTimeout is how long a request waits for its job. Longer work gets a page with its
+// progress.
+const quickJobTimeout = 1500 * time.Millisecond
 
 type formData struct {
 	*action.Action
@@ -77,7 +78,7 @@ func showForm(p *page, code int, a *action.Action, values url.Values, problem st
 			data.Fields = append(data.Fields, e)
 		}
 	}
-	for _, node := range first(p.Picture.HA.Nodes, mostWays*mostWays) {
+	for _, node := range first(p.Picture.HA.Nodes, maxWays*maxWays) {
 		data.Hosts = append(data.Hosts, node.Name)
 	}
 	p.Section = sectionOf(a.Next)
@@ -143,7 +144,7 @@ func (c *Console) begin(p *page, a *action.Action, order action.Order) {
 	if job == nil {
 		return
 	}
-	if state := job.Await(quickTime); state.Running() || state.Succeeded() {
+	if state := job.Await(quickJobTimeout); state.Running() || state.Succeeded() {
 		p.follow(state)
 	} else {
 		showForm(p, http.StatusUnprocessableEntity, a, p.request.PostForm, complaint(state))
@@ -203,7 +204,7 @@ func (a *attachment) Write(p []byte) (int, error) {
 		a.to.Header().Set("Content-Type", "application/octet-stream")
 		a.to.Header().Set("Content-Disposition", `attachment; filename="`+a.name+`"`)
 	}
-	if err := control.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+	if err := control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return 0, err
 	}
 	n, err := a.to.Write(p)
@@ -265,5 +266,5 @@ func (c *Console) answer(p *page) {
 	} else {
 		job.Answer(asked, answer == "yes")
 	}
-	p.follow(job.Await(quickTime))
+	p.follow(job.Await(quickJobTimeout))
 }

@@ -16,7 +16,7 @@ import (
 const (
 	pageRows       = 50
 	overviewEvents = 6
-	mostConditions = 20
+	maxConditions  = 20
 	// pageHosts and pageDisks bound the picture of hosts: so many hosts, and tiles of each.
 	pageHosts, pageDisks = 24, 16
 	// searchedEvents is how many of the newest events the page of events looks at.
@@ -43,7 +43,7 @@ func (c *Console) overview(p *page) {
 		return
 	}
 	s, history := p.Picture.Status, p.Picture.History
-	data := overviewData{Headline: view.NewHeadline(s, p.Clock), Conditions: first(s.Conditions, mostConditions), Forecast: view.Forecast(history, p.Clock),
+	data := overviewData{Headline: view.NewHeadline(s, p.Clock), Conditions: first(s.Conditions, maxConditions), Forecast: view.Forecast(history, p.Clock),
 		Charts: view.Charts(history, p.Clock), Events: first(newestFirst(s.Events), overviewEvents)}
 	data.ChunkServers.Up, data.ChunkServers.All = s.ChunkServers()
 	data.MetadataServers.Up, data.MetadataServers.All = s.MetadataServers()
@@ -88,7 +88,7 @@ func (p *page) ask(call func(context.Context) error) (problem string) {
 	if p.Picture.Trouble != "" {
 		return "The metadata servers do not answer."
 	}
-	ctx, cancel := context.WithTimeout(p.request.Context(), pageTime)
+	ctx, cancel := context.WithTimeout(p.request.Context(), pageTimeout)
 	defer cancel()
 	switch err := call(ctx); {
 	case err == nil:
@@ -101,10 +101,10 @@ func (p *page) ask(call func(context.Context) error) (problem string) {
 }
 
 func (c *Console) events(p *page) {
-	least := metapb.Event_Severity(metapb.Event_Severity_value[strings.ToUpper(p.Query.Get("severity"))])
+	minimum := metapb.Event_Severity(metapb.Event_Severity_value[strings.ToUpper(p.Query.Get("severity"))])
 	var reply *metapb.ListEventsReply
 	problem := p.ask(func(ctx context.Context) (err error) {
-		reply, err = c.cluster.ListEvents(ctx, &metapb.ListEventsRequest{Least: least, Limit: searchedEvents})
+		reply, err = c.cluster.ListEvents(ctx, &metapb.ListEventsRequest{Least: minimum, Limit: searchedEvents})
 		return err
 	})
 	all := views.NewEvents(reply.GetEvents())

@@ -113,7 +113,8 @@ func (c *Console) useLink(p *page) {
 	case c.signedIn(p):
 		p.redirect("/")
 	default:
-		c.showSignIn(p, http.StatusUnauthorized, signInData{Next: "/", Problem: "This link was used already, was revoked, or is older than an hour. The command below makes a new one."})
+		c.showSignIn(p, http.StatusUnauthorized, signInData{Next: "/",
+			Problem: "This link was used already, was revoked, or is older than an hour. The command below makes a new one."})
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 const (
 	// countedChunks is how many chunks of a volume tell where its copies are.
 	countedChunks = 8192
-	mostWays      = 32
+	maxWays       = 32
 )
 
 // column is a heading by which the list of volumes can be sorted.
@@ -34,7 +34,8 @@ func (c *Console) volumes(p *page) {
 	order := cmp.Or(p.Query.Get("sort"), "name")
 	data := volumesData{paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), []column{
 		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Written", Class: "wide"},
-		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "user", Title: "Used by", Class: "wide"}, {ID: "speed", Title: "Speed", Class: "figure wide"}}}
+		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "user", Title: "Used by", Class: "wide"},
+		{ID: "speed", Title: "Speed", Class: "figure wide"}}}
 	for i := range data.Columns {
 		col := &data.Columns[i]
 		col.Link = p.With("sort", col.ID)
@@ -148,7 +149,7 @@ func newConnectData(p *page, v *view.Volume) connectData {
 	if data.Client.ISCSI && len(data.Ways) == 0 {
 		data.Ways = iscsi
 	}
-	if data.Ways = first(data.Ways, mostWays); len(data.Ways) > 0 {
+	if data.Ways = first(data.Ways, maxWays); len(data.Ways) > 0 {
 		asked, _ := strconv.Atoi(p.Query.Get("way"))
 		data.Chosen = min(max(asked, 0), len(data.Ways)-1)
 		data.Steps = data.Client.Steps(data.Ways[data.Chosen])

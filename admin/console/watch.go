@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// The picture is renewed every lookedEvery while pages are asked for, and every idleEvery while
-	// somebody is only signed in. One that is older than staleAfter is worth waiting for.
-	lookedEvery = 2 * time.Second
-	idleEvery   = 20 * time.Second
-	staleAfter  = 2 * idleEvery
+	// The picture is renewed every activeInterval while pages are asked for, and every idleInterval
+	// while somebody is only signed in. One that is older than staleAfter is worth waiting for.
+	activeInterval = 2 * time.Second
+	idleInterval   = 20 * time.Second
+	staleAfter     = 2 * idleInterval
 	// pauseShare: what takes long to fetch is fetched so much more rarely.
 	pauseShare = 10
 	// quietShare replaces it for the list of volumes while the cluster's totals stay the same.
 	quietShare = 100
-	// callTime is how long the leader may take to answer. It outlasts an election.
-	callTime = 4 * time.Second
-	// pageTime is how long a page waits for the cluster.
-	pageTime = 2 * time.Second
+	// callTimeout is how long the leader may take to answer. It outlasts an election.
+	callTimeout = 4 * time.Second
+	// pageTimeout is how long a page waits for the cluster.
+	pageTimeout = 2 * time.Second
 
 	pictureEvents  = 200
 	historySamples = 96
@@ -104,7 +104,7 @@ func (w *watcher) look(ctx context.Context) *picture {
 		select {
 		case <-news:
 		case <-ctx.Done():
-		case <-time.After(pageTime):
+		case <-time.After(pageTimeout):
 		}
 	}
 	return w.now.Load()
@@ -116,7 +116,7 @@ func (w *watcher) run(ctx context.Context, wanted func() bool) {
 		case <-ctx.Done():
 			return
 		case <-w.looked:
-		case <-time.After(idleEvery):
+		case <-time.After(idleInterval):
 		}
 		if !wanted() {
 			continue
@@ -124,7 +124,7 @@ func (w *watcher) run(ctx context.Context, wanted func() bool) {
 		w.refresh(ctx, false)
 		select {
 		case <-ctx.Done():
-		case <-time.After(lookedEvery):
+		case <-time.After(activeInterval):
 		}
 	}
 }
@@ -149,7 +149,7 @@ func (w *watcher) refresh(ctx context.Context, changed bool) {
 }
 
 func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	reply, err := w.cluster.Status(ctx, &metapb.StatusRequest{Clients: true, Events: pictureEvents})
 	if err != nil {
@@ -166,7 +166,7 @@ func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
 // fetchServing keeps the parts as they are that it gets no answer about: the leader may be of an
 // earlier version, or have changed just now.
 func (w *watcher) fetchServing(ctx context.Context, p *picture) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if reply, err := w.cluster.ListTargets(ctx, &targetpb.ListTargetsRequest{Sessions: true}); err == nil {
 		p.Targets = views.NewTargets(reply.GetTargets(), (*targetpb.Target).GetHost)
@@ -188,7 +188,7 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 }
 
 func (w *watcher) fetchVolumes(ctx context.Context, p *picture) {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	began := time.Now()
 	reply, err := w.cluster.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: true})

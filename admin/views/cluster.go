@@ -116,7 +116,7 @@ type Scrubbing struct {
 	Replicas uint64 `json:"verified_replicas"`
 	Bytes    uint64 `json:"verified_bytes"`
 	Bad      uint64 `json:"bad_blocks"`
-	Mended   uint64 `json:"mended_blocks"`
+	Repaired uint64 `json:"mended_blocks"`
 	Dates
 }
 
@@ -128,7 +128,7 @@ type Dates struct {
 }
 
 func newScrubbing(s *metapb.Scrubbing) Scrubbing {
-	return Scrubbing{Replicas: s.GetReplicas(), Bytes: s.GetBytes(), Bad: s.GetBad(), Mended: s.GetMended(),
+	return Scrubbing{Replicas: s.GetReplicas(), Bytes: s.GetBytes(), Bad: s.GetBad(), Repaired: s.GetMended(),
 		Dates: Dates{s.GetOldestUnix(), s.GetNever()}}
 }
 

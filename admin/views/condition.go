@@ -23,7 +23,8 @@ type Condition struct {
 func newConditions(list []*metapb.Condition) []Condition {
 	out := []Condition{}
 	for _, c := range list {
-		out = append(out, Condition{c.GetCode(), word(c.GetSeverity()), c.GetKind(), append([]string{}, c.GetObjects()...), c.GetCount(), c.GetWhat(), c.GetAdvice(), c.GetSinceUnix()})
+		out = append(out, Condition{c.GetCode(), word(c.GetSeverity()), c.GetKind(), append([]string{}, c.GetObjects()...),
+			c.GetCount(), c.GetWhat(), c.GetAdvice(), c.GetSinceUnix()})
 	}
 	return out
 }
@@ -43,15 +44,15 @@ func healthWord(s metapb.Condition_Severity) string {
 	return word(s)
 }
 
-// mostNamed is how many objects a line names.
-const mostNamed = 5
+// maxNamed is how many objects a line names.
+const maxNamed = 5
 
 // Subject lists the objects: "volumes a, b".
 func (c Condition) Subject() string {
 	if len(c.Objects) == 0 {
 		return ""
 	}
-	named, kind := c.Objects[:min(len(c.Objects), mostNamed)], c.Kind
+	named, kind := c.Objects[:min(len(c.Objects), maxNamed)], c.Kind
 	if c.Count > 1 {
 		kind += "s"
 	}

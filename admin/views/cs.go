@@ -150,9 +150,11 @@ func (r Recovery) Line() string {
 	pace := Pace(&metapb.Recovery{BytesPerSecond: r.Rate, EtaSeconds: r.ETA})
 	switch {
 	case r.Stopped:
-		return fmt.Sprintf("Recovery: [!] stopped: more chunk servers or hosts are offline than mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow; %d chunks wait", r.Queued)
+		return fmt.Sprintf("Recovery: [!] stopped: more chunk servers or hosts are offline than "+
+			"mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow; %d chunks wait", r.Queued)
 	case r.Queued+r.Releasing+r.Rebuilding+r.Moving > 0:
-		return fmt.Sprintf("Recovery: %d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s%s", r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace, r.merges("; "))
+		return fmt.Sprintf("Recovery: %d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s%s",
+			r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace, r.merges("; "))
 	case r.Merging > 0:
 		return r.merges("Recovery: ")
 	}

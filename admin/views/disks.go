@@ -50,7 +50,8 @@ type DiskTraffic struct {
 func newDisks(all []*metapb.Disk) (out []Disk) {
 	for _, d := range all {
 		s := cmp.Or(d.GetSmart(), &metapb.Smart{})
-		view := Disk{Name: d.GetName(), Host: d.GetHost(), Model: d.GetModel(), Serial: d.GetSerial(), Capacity: d.GetCapacity(), Uses: []DiskUse{}, Slow: d.GetSlow(),
+		view := Disk{Name: d.GetName(), Host: d.GetHost(), Model: d.GetModel(), Serial: d.GetSerial(),
+			Capacity: d.GetCapacity(), Uses: []DiskUse{}, Slow: d.GetSlow(),
 			Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error, s.CheckedUnix, s.Celsius, s.Wear, s.Defects}}
 		for _, u := range d.GetUses() {
 			view.Uses = append(view.Uses, DiskUse{u.GetKind(), u.GetServer()})

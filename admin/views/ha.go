@@ -88,7 +88,8 @@ func NewHANode(n *hapb.Node) HANode {
 
 // NewHAResource converts a resource to its view.
 func NewHAResource(r *hapb.Resource) HAResource {
-	view := HAResource{Name: r.GetName(), Status: strings.ToLower(r.GetStatus().String()), Node: cmp.Or(r.GetNodeName(), r.GetNode()), Reason: r.GetReason(), MovingTo: r.GetMovingTo(),
+	view := HAResource{Name: r.GetName(), Status: strings.ToLower(r.GetStatus().String()),
+		Node: cmp.Or(r.GetNodeName(), r.GetNode()), Reason: r.GetReason(), MovingTo: r.GetMovingTo(),
 		Priority: r.GetPriority(), Role: r.GetRole(), Nodes: r.GetNodes(), Parts: []string{}, Generation: r.GetGeneration()}
 	for _, p := range r.GetParts() {
 		view.Parts = append(view.Parts, partText(p))

@@ -86,7 +86,8 @@ func newActivity(a *metapb.Activity) *Activity {
 		out.IO = *io
 	}
 	if d := a.GetDisk(); d != nil {
-		out.Disk = &DiskLoad{round(d.GetBusy()), round(d.GetQueue()), float64(d.GetReadUs()) / 1e6, float64(d.GetWriteUs()) / 1e6, d.GetReadBytes(), d.GetWriteBytes()}
+		out.Disk = &DiskLoad{round(d.GetBusy()), round(d.GetQueue()), float64(d.GetReadUs()) / 1e6,
+			float64(d.GetWriteUs()) / 1e6, d.GetReadBytes(), d.GetWriteBytes()}
 	}
 	return out
 }

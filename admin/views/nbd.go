@@ -47,7 +47,8 @@ type NBDExport struct {
 
 // NewNBDExport converts an export to its view.
 func NewNBDExport(e *metapb.Export) NBDExport {
-	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(), append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix()}
+	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(),
+		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix()}
 }
 
 // NewNBDExports converts exports to their views.

@@ -21,8 +21,8 @@ const (
 type Nodes struct {
 	AuthRequired bool   `json:"auth_required"` // the cluster refuses all other machines
 	Nodes        []Node `json:"nodes"`
-	// Strangers are the addresses of machines that use the cluster and have not joined.
-	Strangers []string `json:"strangers,omitempty"`
+	// NotJoined are the addresses of machines that use the cluster and have not joined.
+	NotJoined []string `json:"strangers,omitempty"`
 }
 
 // Node is a machine that has joined.
@@ -37,7 +37,7 @@ type Node struct {
 
 // NewNodes converts the answer of the metadata servers to its view, in the order of names.
 func NewNodes(reply *metapb.ListNodesReply) Nodes {
-	view := Nodes{AuthRequired: reply.GetMode() == ModeClosed, Nodes: []Node{}, Strangers: reply.GetStrangers()}
+	view := Nodes{AuthRequired: reply.GetMode() == ModeClosed, Nodes: []Node{}, NotJoined: reply.GetStrangers()}
 	for _, n := range reply.GetNodes() {
 		id, _ := uuid.FromBytes(n.Id)
 		node := Node{ID: id.String(), Machine: n.Machine, Roles: n.Roles, Joined: time.Unix(n.JoinedUnix, 0).UTC(), Issued: time.Unix(n.IssuedUnix, 0).UTC()}

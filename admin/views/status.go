@@ -28,14 +28,14 @@ type Status struct {
 	Awaiting    uint64            `json:"awaiting"` // chunks with bad blocks of which a server that is down may have a good copy
 	Waiting     Waiting           `json:"waiting"`
 	Verifying   bool              `json:"doubted"` // after mds-recover: volumes cannot be opened yet
-	Unheard     []uint32          `json:"unheard"` // chunk servers that this still waits for
+	Unreported  []uint32          `json:"unheard"` // chunk servers that this still waits for
 	Recovery    Recovery          `json:"recovery"`
 	MDS         []MDS             `json:"mds"`
 	CS          []CS              `json:"cs"`
 	Config      map[string]string `json:"config"`
-	// Strangers are the addresses of machines that use the cluster and have not joined. They are
+	// NotJoined are the addresses of machines that use the cluster and have not joined. They are
 	// shown once others have, until the cluster is closed.
-	Strangers []string `json:"strangers,omitempty"`
+	NotJoined []string `json:"strangers,omitempty"`
 	// Networks are those that the cluster was given, with the addresses in each.
 	Networks []Network `json:"networks,omitempty"`
 	// Protection is that of connections.
@@ -96,8 +96,8 @@ func NewStatus(s *metapb.StatusReply) Status {
 		},
 		Scrubbing: newScrubbing(s.GetScrubbing()), Repaired: s.GetRepaired(), Losses: s.GetLosses(), Lost: s.GetLostBlocks(), Awaiting: s.GetAwaiting(),
 		Waiting: Waiting{s.GetWaiting(), s.GetWaitingFiles()}, Recovery: newRecovery(s.GetRecovery()),
-		Verifying: s.GetVerifying(), Unheard: append([]uint32{}, s.GetUnheard()...),
-		MDS: []MDS{}, CS: []CS{}, Config: s.GetConfig(), Strangers: s.GetStrangers(),
+		Verifying: s.GetVerifying(), Unreported: append([]uint32{}, s.GetUnheard()...),
+		MDS: []MDS{}, CS: []CS{}, Config: s.GetConfig(), NotJoined: s.GetStrangers(),
 	}
 	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), newClients(s.GetInUse()), newChunkStates(s.GetStates()), s.GetLedSeconds()
 	view.Replication, view.Rooms = newReplication(s.GetReplication()), newRooms(s.GetRooms())

@@ -81,7 +81,8 @@ var states = map[targetpb.Target_Status]string{
 
 // NewTarget converts a target to the view of a host.
 func NewTarget(t *targetpb.Target, host string) Target {
-	v := Target{IQN: t.GetName(), State: states[t.GetStatus()], Failure: t.GetFailure(), Registered: t.GetHost() != "", Host: t.GetHost(), HostName: t.GetHostName(),
+	v := Target{IQN: t.GetName(), State: states[t.GetStatus()], Failure: t.GetFailure(),
+		Registered: t.GetHost() != "", Host: t.GetHost(), HostName: t.GetHostName(),
 		Account: t.GetAccount(), Mutual: t.GetMutual(), Initiators: t.GetInitiators(), Comment: t.GetComment(), Portals: []Portal{}, LUNs: []LUN{}}
 	switch {
 	case !v.Registered:
@@ -98,7 +99,8 @@ func NewTarget(t *targetpb.Target, host string) Target {
 	}
 	online := t.GetStatus() == targetpb.Target_RUNNING
 	for _, l := range t.GetLuns() {
-		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online, l.GetBlockSize(), l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/")})
+		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online, l.GetBlockSize(),
+			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/")})
 	}
 	for _, s := range t.GetSessions() {
 		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), s.GetAccount(), s.GetPortal(), hex.EncodeToString(s.GetIsid())})

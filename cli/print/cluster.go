@@ -30,7 +30,8 @@ func chunkStatesLine(n *views.ChunkStates, c views.Chunks) string {
 
 // conditionLines returns the problem, and what to do about it.
 func conditionLines(c views.Condition) []string {
-	out := []string{fmt.Sprintf("  %s for %s: %s%s", c.Severity, views.Age(now().Sub(time.Unix(c.Since, 0))), views.Printable(c.Subject()), views.Printable(c.What))}
+	out := []string{fmt.Sprintf("  %s for %s: %s%s", c.Severity, views.Age(now().Sub(time.Unix(c.Since, 0))),
+		views.Printable(c.Subject()), views.Printable(c.What))}
 	if c.Advice != "" {
 		out = append(out, "    -> "+views.Printable(c.Advice))
 	}
@@ -48,8 +49,8 @@ func writeConditions(w io.Writer, list []views.Condition) {
 // now is the time from which ages are computed. Tests replace it.
 var now = time.Now
 
-// mostShown is how many addresses of a network the text has; JSON has all.
-const mostShown = 12
+// maxShown is how many addresses of a network the text has; JSON has all.
+const maxShown = 12
 
 func writeNetworks(w io.Writer, all []views.Network) {
 	for _, n := range all {
@@ -61,8 +62,8 @@ func writeNetworks(w io.Writer, all []views.Network) {
 			what = "Network " + n.Name
 		}
 		shown, more := n.Addresses, ""
-		if len(shown) > mostShown {
-			shown, more = shown[:mostShown], fmt.Sprintf(" and %d more", len(shown)-mostShown)
+		if len(shown) > maxShown {
+			shown, more = shown[:maxShown], fmt.Sprintf(" and %d more", len(shown)-maxShown)
 		}
 		if len(shown) == 0 {
 			shown = []string{"nobody is reached there"}
@@ -81,5 +82,5 @@ func writeProtection(w io.Writer, p *views.Protection) {
 func writeScrubbing(w io.Writer, s views.Status) {
 	v := s.Scrubbing
 	fmt.Fprintf(w, "Verified: %d replicas (%s), %d bad blocks (%d mended), %d chunks repaired; longest ago: %s\n",
-		v.Replicas, size.Format(v.Bytes), v.Bad, v.Mended, s.Repaired, v.Dates)
+		v.Replicas, size.Format(v.Bytes), v.Bad, v.Repaired, s.Repaired, v.Dates)
 }

@@ -31,11 +31,13 @@ func csSpace(c views.CS) []Cell {
 
 // csBlock lists the chunk servers, those with problems first.
 func csBlock(servers []views.CS, unaligned bool) Block {
-	b := Block{Name: "chunk servers", Columns: []Column{{">CSID", 0}, {"STATUS", 0}, {">SPACE", 2}, {">FREE", 1}, {">REPLICAS", 5}, {">IOWAIT", 0}, {">IOLAT(ms)", 0}, {">QDEPTH", 3}}}
+	b := Block{Name: "chunk servers", Columns: []Column{{">CSID", 0}, {"STATUS", 0}, {">SPACE", 2},
+		{">FREE", 1}, {">REPLICAS", 5}, {">IOWAIT", 0}, {">IOLAT(ms)", 0}, {">QDEPTH", 3}}}
 	if unaligned {
 		b.Columns = append(b.Columns, Column{">RMW", 0}, Column{">JRMW", 0})
 	}
-	b.Columns = append(b.Columns, []Column{{">TIER", 6}, {">RESYNC", 11}, {">SUSPECT", 12}, {">ERRORS", 9}, {">DISKERR", 7}, {">BAD", 8}, {"VERIFIED", 14}, {"ADDRESS", 13}, {"HOST", 0}, {"FLAGS", 10}}...)
+	b.Columns = append(b.Columns, []Column{{">TIER", 6}, {">RESYNC", 11}, {">SUSPECT", 12},
+		{">ERRORS", 9}, {">DISKERR", 7}, {">BAD", 8}, {"VERIFIED", 14}, {"ADDRESS", 13}, {"HOST", 0}, {"FLAGS", 10}}...)
 	servers = slices.Clone(servers)
 	slices.SortStableFunc(servers, func(x, y views.CS) int { return cmp.Compare(csOrder(x), csOrder(y)) })
 	for _, c := range servers {
@@ -47,7 +49,8 @@ func csBlock(servers []views.CS, unaligned bool) Block {
 		if unaligned {
 			cells = append(cells, rmw...)
 		}
-		b.Rows = append(b.Rows, Row{append(cells, number(c.Tier), amount(c.PulledB), number(c.Unverified), number(c.Errors), number(c.DiskErrors), number(c.Scrubbing.Bad),
+		b.Rows = append(b.Rows, Row{append(cells, number(c.Tier), amount(c.PulledB), number(c.Unverified),
+			number(c.Errors), number(c.DiskErrors), number(c.Scrubbing.Bad),
 			Cell{c.Scrubbing.Dates.String(), float64(c.Scrubbing.Oldest)}, label(c.Address), label(cmp.Or(c.Machine, c.Host)), label(csFlags(c))), csLevel(c)})
 	}
 	return b
@@ -64,7 +67,7 @@ func csOrder(c views.CS) int {
 	return len(worst)
 }
 
-func csLevel(c views.CS) Mood {
+func csLevel(c views.CS) Level {
 	switch c.Status {
 	case "active", "releasing":
 		return Plain

@@ -11,7 +11,7 @@ import (
 	"pstorage/admin/views"
 )
 
-func diskLevel(d views.Disk) Mood {
+func diskLevel(d views.Disk) Level {
 	switch {
 	case d.Smart.State == "failing":
 		return Bad
@@ -28,12 +28,14 @@ func disksDegraded(s views.Status) bool {
 
 // diskBlock lists the disks, those with problems first.
 func diskBlock(s views.Status) Block {
-	b := Block{Name: "disks", Note: uncheckedDisks(s), Columns: []Column{{"DISK", 0}, {"SMART", 0}, {">TEMP", 1}, {">CAPACITY", 2}, {"SERIAL", 0}, {"MODEL", 3}, {"HOST", 0},
-		{"USE", 4}, {">IOLAT(ms)", 5}, {">WEAR", 6}}}
+	b := Block{Name: "disks", Note: uncheckedDisks(s),
+		Columns: []Column{{"DISK", 0}, {"SMART", 0}, {">TEMP", 1}, {">CAPACITY", 2}, {"SERIAL", 0}, {"MODEL", 3}, {"HOST", 0},
+			{"USE", 4}, {">IOLAT(ms)", 5}, {">WEAR", 6}}}
 	all := slices.Clone(s.Disks)
 	slices.SortStableFunc(all, func(x, y views.Disk) int { return cmp.Compare(diskLevel(y), diskLevel(x)) })
 	for _, d := range all {
-		cells := []Cell{label(d.Name), smartCell(d), optional("%dC", d.Smart.Celsius), amount(d.Capacity), label(cmp.Or(d.Serial, "-")), label(cmp.Or(d.Model, "-")), label(d.Host),
+		cells := []Cell{label(d.Name), smartCell(d), optional("%dC", d.Smart.Celsius), amount(d.Capacity),
+			label(cmp.Or(d.Serial, "-")), label(cmp.Or(d.Model, "-")), label(d.Host),
 			label(diskUses(d)), latencyCell(d), optional("%d%%", d.Smart.Wear)}
 		b.Rows = append(b.Rows, Row{cells, diskLevel(d)})
 	}
@@ -71,10 +73,10 @@ func optional[N int32 | uint32](format string, n *N) Cell {
 // useNames are the short words for uses in the table.
 var useNames = map[string]string{"chunks": "cs", "metadata": "mds"}
 
-// diskUses returns what a disk is used for: "cs 1025, journal 1026 1027". It counts servers that are
-// too many to be named.
+// diskUses returns what a disk is used for: "cs 1025, journal 1026 1027". It counts servers that
+// are too many to be named.
 func diskUses(d views.Disk) string {
-	const mostNamed = 3
+	const maxNamed = 3
 	var kinds, parts []string
 	servers := map[string][]string{}
 	for _, u := range d.Uses {
@@ -84,7 +86,7 @@ func diskUses(d views.Disk) string {
 	}
 	for _, kind := range slices.Compact(kinds) {
 		named := servers[kind]
-		if len(named) > mostNamed {
+		if len(named) > maxNamed {
 			named = []string{fmt.Sprintf("x%d", len(named))}
 		}
 		parts = append(parts, strings.Join(append([]string{cmp.Or(useNames[kind], kind)}, named...), " "))

@@ -26,7 +26,7 @@ func EventBrief(e views.Event) string { return e.System + " " + eventSeverity(e)
 // severities lists those of events in ascending order, with their short names and moods.
 var severities = []struct {
 	name, short string
-	mood        Mood
+	level       Level
 }{{"info", "INF", Plain}, {"warning", "WRN", Warn}, {"error", "ERR", Bad}}
 
 // eventRank is the event's place in severities. What a later version may add counts as the gravest.
@@ -66,7 +66,7 @@ func eventBlock(s views.Status) Block {
 	b := Block{Name: EventBlock, Columns: []Column{{"TIME", 0}, {"SYS", 0}, {"SEV", 0}, {"MESSAGE", 0}}}
 	for _, e := range slices.Backward(s.Events) {
 		cells := []Cell{{shortTime(e.Time, now()), float64(e.Number)}, label(e.System), {eventSeverity(e), float64(eventRank(e))}, label(eventText(e))}
-		b.Rows = append(b.Rows, Row{cells, severities[eventRank(e)].mood})
+		b.Rows = append(b.Rows, Row{cells, severities[eventRank(e)].level})
 	}
 	return b
 }

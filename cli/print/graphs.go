@@ -49,10 +49,12 @@ var figures = []figure{
 func historyBlock(s views.Status) Block {
 	h := s.History
 	if h == nil || len(h.Samples) == 0 || h.Step == 0 {
-		return Block{Name: HistoryBlock, Columns: []Column{{"HISTORY", 0}}, Rows: []Row{{Cells: []Cell{label("none yet, or the metadata servers are of an earlier version")}}}}
+		return Block{Name: HistoryBlock, Columns: []Column{{"HISTORY", 0}},
+			Rows: []Row{{Cells: []Cell{label("none yet, or the metadata servers are of an earlier version")}}}}
 	}
 	span := fmt.Sprintf("since %s, in steps of %d min", shortTime(h.Samples[0].Start, now()), h.Step/60)
-	b := Block{Name: HistoryBlock, Note: forecastText(h.Forecast), Columns: []Column{{"HISTORY", 0}, {">LAST", 1}, {">MAX", 0}, {span, 0}}, Rows: []Row{stateRow(h)}}
+	b := Block{Name: HistoryBlock, Note: forecastText(h.Forecast),
+		Columns: []Column{{"HISTORY", 0}, {">LAST", 1}, {">MAX", 0}, {span, 0}}, Rows: []Row{stateRow(h)}}
 	for _, f := range figures {
 		b.Rows = append(b.Rows, figureRow(h, f))
 	}
@@ -65,7 +67,7 @@ func stateRow(h *views.History) Row {
 	graph := graph(h, func(s views.Sample) rune {
 		switch {
 		case s.Health != "healthy" && s.Health != "":
-			row.Mood = max(row.Mood, moodOf(s.Health))
+			row.Level = max(row.Level, levelOf(s.Health))
 			return rune(strings.ToUpper(s.Health)[0])
 		case len(s.Conditions) > 0:
 			return 'w'
@@ -77,17 +79,17 @@ func stateRow(h *views.History) Row {
 }
 
 func figureRow(h *views.History, f figure) Row {
-	most := 0.0
+	peak := 0.0
 	for _, s := range h.Samples {
-		most = max(most, f.of(s))
+		peak = max(peak, f.of(s))
 	}
 	graph := graph(h, func(s views.Sample) rune {
-		if most == 0 {
+		if peak == 0 {
 			return bars[0]
 		}
-		return bars[int(math.Round(f.of(s)/most*float64(len(bars)-1)))]
+		return bars[int(math.Round(f.of(s)/peak*float64(len(bars)-1)))]
 	})
-	return Row{Cells: []Cell{label(f.name), label(f.format(f.of(h.Samples[len(h.Samples)-1]))), label(f.format(most)), graph}}
+	return Row{Cells: []Cell{label(f.name), label(f.format(f.of(h.Samples[len(h.Samples)-1]))), label(f.format(peak)), graph}}
 }
 
 // graph returns a character for each step, and a blank for each one without a sample.

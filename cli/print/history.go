@@ -36,14 +36,14 @@ func HistoryText(w io.Writer, h *views.History) error {
 		for _, c := range ioCells(&s.IO) {
 			row = append(row, c.Text)
 		}
-		slowest, room := unknown.Text, unknown.Text
+		slowest, free := unknown.Text, unknown.Text
 		if s.Slowest != nil {
 			slowest = fmt.Sprintf("%d: %s", s.Slowest.ID, milliseconds(s.Slowest.Latency))
 		}
 		if s.Allocatable != nil {
-			room = size.Format(s.Allocatable.Free)
+			free = size.Format(s.Allocatable.Free)
 		}
-		rows = append(rows, append(row, slowest, room, strings.Join(s.Conditions, " ")))
+		rows = append(rows, append(row, slowest, free, strings.Join(s.Conditions, " ")))
 	}
 	header := []string{"TIME", "STATE", ">CS"}
 	for _, c := range ioColumns {

@@ -16,17 +16,20 @@ func night(t *testing.T, step time.Duration) *views.History {
 	before := now
 	now = func() time.Time { return end }
 	t.Cleanup(func() { now = before })
-	h := &metapb.GetHistoryReply{StepSeconds: uint32(step.Seconds()), Forecast: &metapb.Forecast{BytesPerDay: 240 << 30, FullUnix: end.AddDate(0, 0, 20).Unix(), BasisSeconds: 80000}}
+	h := &metapb.GetHistoryReply{StepSeconds: uint32(step.Seconds()),
+		Forecast: &metapb.Forecast{BytesPerDay: 240 << 30, FullUnix: end.AddDate(0, 0, 20).Unix(), BasisSeconds: 80000}}
 	for at := end.Add(-24 * time.Hour); !at.After(end); at = at.Add(step) {
 		s := &metapb.Sample{StartUnix: at.Unix(), Health: metapb.Condition_HEALTHY, Servers: 8, ServersUp: 8, SlowestServer: 1025, SlowestUs: 900,
-			Allocatable: uint64(4800+10*end.Sub(at).Hours()) << 30, AllocatableTotal: 8 << 40, Io: &metapb.IO{WriteBytes: 30 << 20, Writes: 3000, LatencyUs: 700, LatencyMaxUs: 21000}}
+			Allocatable: uint64(4800+10*end.Sub(at).Hours()) << 30, AllocatableTotal: 8 << 40,
+			Io: &metapb.IO{WriteBytes: 30 << 20, Writes: 3000, LatencyUs: 700, LatencyMaxUs: 21000}}
 		switch at.Hour() {
 		case 14:
 			continue
 		case 0, 1:
 			s.Io.ReadBytes, s.Io.Reads, s.Health, s.Conditions = 900<<20, 900, metapb.Condition_WARNING, []string{"disk-smart"}
 		case 2:
-			s.Health, s.Conditions, s.ServersUp, s.RecoveryBytes, s.Io.LatencyUs = metapb.Condition_DEGRADED, []string{"chunk-server-down", "disk-smart"}, 7, 90<<20, 4000
+			s.Health, s.Conditions, s.ServersUp, s.RecoveryBytes, s.Io.LatencyUs = metapb.Condition_DEGRADED,
+				[]string{"chunk-server-down", "disk-smart"}, 7, 90<<20, 4000
 		}
 		h.Samples = append(h.Samples, s)
 	}

@@ -44,11 +44,11 @@ func (p *place) cells() []Cell {
 }
 
 func (p *place) row(name string, more ...Cell) Row {
-	mood := Plain
+	level := Plain
 	if p.up < p.servers {
-		mood = Warn
+		level = Warn
 	}
-	return Row{slices.Concat([]Cell{label(name)}, p.cells(), more), mood}
+	return Row{slices.Concat([]Cell{label(name)}, p.cells(), more), level}
 }
 
 // tierBlock sums up the space by tier.

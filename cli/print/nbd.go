@@ -20,7 +20,8 @@ func MappedTable(w io.Writer, all []attach.Status) error {
 		if s.Kept {
 			keeper = strconv.Itoa(s.Supervisor)
 		}
-		rows = append(rows, []string{s.Device, s.Volume, size.Format(uint64(s.Size)), yesNo(s.ReadOnly, "ro", "rw"), strconv.Itoa(s.Connections), strings.Join(s.Servers, ","), keeper})
+		rows = append(rows, []string{s.Device, s.Volume, size.Format(uint64(s.Size)), yesNo(s.ReadOnly, "ro", "rw"),
+			strconv.Itoa(s.Connections), strings.Join(s.Servers, ","), keeper})
 	}
 	return Table(w, []string{"DEVICE", "VOLUME", ">SIZE", "MODE", ">CONNECTIONS", "SERVERS", ">KEEPER"}, rows)
 }

@@ -25,8 +25,8 @@ func NodeTable(w io.Writer, all views.Nodes) error {
 	if all.AuthRequired {
 		return nil
 	}
-	if len(all.Strangers) > 0 {
-		_, err := fmt.Fprintf(w, "\nNot joined, and using the cluster: %s\n", strings.Join(all.Strangers, ", "))
+	if len(all.NotJoined) > 0 {
+		_, err := fmt.Fprintf(w, "\nNot joined, and using the cluster: %s\n", strings.Join(all.NotJoined, ", "))
 		return err
 	}
 	_, err := fmt.Fprintln(w, "\nMachines that have not joined are answered, too (require-auth)")

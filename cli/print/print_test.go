@@ -36,10 +36,12 @@ func files() []*metapb.FileInfo {
 	effective := &metapb.Attributes{ReplicasNorm: 3, ReplicasMin: 2, FailureDomain: "host", ChunkSize: 64 << 20, Tier: 1}
 	return []*metapb.FileInfo{
 		{Path: "/archive", Directory: true, Own: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}, Effective: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}},
-		{Path: "/demo", Id: 1, Size: 10 << 30, Effective: effective, Epoch: 4, Holder: "a-client", HolderHost: "node-1", Chunks: 38, CreatedUnix: 1700000000, VerifiedUnix: 1700000000, Losses: 2},
+		{Path: "/demo", Id: 1, Size: 10 << 30, Effective: effective, Epoch: 4, Holder: "a-client",
+			HolderHost: "node-1", Chunks: 38, CreatedUnix: 1700000000, VerifiedUnix: 1700000000, Losses: 2},
 		{Path: "/a-rather-long-name", Id: 2, Size: 1536 << 30, Effective: effective, Clean: true, Chunks: 1200, DegradedChunks: 3},
 		{Path: "/hurt", Id: 3, Size: 512, Effective: effective, Chunks: 1, UnwritableChunks: 1, DegradedChunks: 1, Conditions: []*metapb.Condition{
-			{Code: "chunks-blocked", Severity: metapb.Condition_BLOCKED, Kind: "volume", Objects: []string{"hurt"}, Count: 1, What: "writes to parts wait", SinceUnix: 1700000000}}},
+			{Code: "chunks-blocked", Severity: metapb.Condition_BLOCKED, Kind: "volume", Objects: []string{"hurt"},
+				Count: 1, What: "writes to parts wait", SinceUnix: 1700000000}}},
 		{Path: "/gone", Id: 4, Size: 512, Effective: effective, Chunks: 1, LostChunks: 1},
 	}
 }
@@ -47,8 +49,10 @@ func files() []*metapb.FileInfo {
 func status() *metapb.StatusReply {
 	busy := &metapb.IO{ReadBytes: 90 << 20, WriteBytes: 30 << 20, Reads: 9000, Writes: 3000, Flushes: 100, LatencyUs: 700, LatencyMaxUs: 21000}
 	return &metapb.StatusReply{
-		Networks: []*metapb.Network{{Name: "back", Prefixes: []string{"10.30.17.0/24"}, Addresses: []string{"10.30.17.38:2510"}}, {Name: "10.40.0.0/16", Prefixes: []string{"10.40.0.0/16"}}, {Addresses: []string{"10.0.0.7:3260"}}},
-		Cluster:  "pcs1", Protection: &metapb.Protection{Mode: views.ModeClosed, Crc: true}, Strangers: []string{"10.30.17.41", "10.30.17.42"}, Waiting: 12, WaitingFiles: 2, ClusterId: []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
+		Networks: []*metapb.Network{{Name: "back", Prefixes: []string{"10.30.17.0/24"}, Addresses: []string{"10.30.17.38:2510"}},
+			{Name: "10.40.0.0/16", Prefixes: []string{"10.40.0.0/16"}}, {Addresses: []string{"10.0.0.7:3260"}}},
+		Cluster: "pcs1", Protection: &metapb.Protection{Mode: views.ModeClosed, Crc: true},
+		Strangers: []string{"10.30.17.41", "10.30.17.42"}, Waiting: 12, WaitingFiles: 2, ClusterId: []byte{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16},
 		Mds: []*metapb.Mds{
 			{Id: 1, Address: "10.30.17.38:2510", ClientAddress: "10.30.17.38:2511", Leader: true, Version: "0.1", State: metapb.Mds_AVAIL,
 				Load: &metapb.MdsLoad{UptimeSeconds: 17*86400 + 6*3600, Memory: 64 << 20, LogTime: 0.0123, Commits: 41.6, Cpu: 0.071}},
@@ -58,11 +62,13 @@ func status() *metapb.StatusReply {
 			{Id: 5, Address: "10.30.10.16:2510", State: metapb.Mds_UNAVAIL, Version: "0.1"},
 		},
 		Servers: []*metapb.Server{
-			{Id: 1025, Address: "127.0.0.1:40001", Host: "h1", State: metapb.Server_ACTIVE, SpaceTotal: 105 << 30, SpaceFree: 88 << 30, SpaceUsed: 17 << 30, Replicas: 40,
+			{Id: 1025, Address: "127.0.0.1:40001", Host: "h1", State: metapb.Server_ACTIVE, SpaceTotal: 105 << 30,
+				SpaceFree: 88 << 30, SpaceUsed: 17 << 30, Replicas: 40,
 				Scrubbing:   &metapb.Scrubbing{Replicas: 12, Bytes: 768 << 20, Bad: 1, OldestUnix: 1700000000, Never: 3},
 				JournalSize: 2 << 30, JournalUsed: 5 << 20, Machine: "node-1",
 				Activity: &metapb.Activity{Io: busy, Disk: &metapb.DiskLoad{Busy: .35, Queue: 1.5, ReadUs: 4000, WriteUs: 9000}, Unaligned: 3, Rewritten: 1}},
-			{Id: 1026, Address: "127.0.0.1:40002", Host: "h2", State: metapb.Server_OFFLINE, SpaceTotal: 1700 << 30, SpaceFree: 99 << 30, SpaceUsed: 1 << 30, Replicas: 7, Unverified: 2, Errors: 1, DiskErrors: 4},
+			{Id: 1026, Address: "127.0.0.1:40002", Host: "h2", State: metapb.Server_OFFLINE, SpaceTotal: 1700 << 30,
+				SpaceFree: 99 << 30, SpaceUsed: 1 << 30, Replicas: 7, Unverified: 2, Errors: 1, DiskErrors: 4},
 			{Id: 1027, Address: "127.0.0.1:40003", Host: "h3", State: metapb.Server_ACTIVE, Releasing: true, Members: 12, Replicas: 12, Tier: 2, Location: "0.1.2",
 				SpaceTotal: 105 << 30, SpaceFree: 88 << 30, PulledBytes: 3 << 20},
 			{Id: 1028, Host: "h4", State: metapb.Server_DROPPED},
@@ -74,12 +80,16 @@ func status() *metapb.StatusReply {
 		Config:      map[string]string{"mds.alloc.fill_margin": "5"},
 		Allocatable: &metapb.FileSpace{Available: 80 << 30, Capacity: 100 << 30}, Replication: &metapb.Replication{Norm: 3, Limit: 2, Most: 3}, LedSeconds: 187200,
 		States: &metapb.ChunkStates{Healthy: 30, Replicating: 3, Urgent: 5}, Io: busy,
-		InUse: []*metapb.ActiveClient{{Id: "0a0b0c0d-0000", Host: "node-1", Leases: 2, Io: busy, Volumes: []*metapb.ActiveVolume{{Path: "/db", Io: busy}, {Path: "/logs", Io: &metapb.IO{}}}},
+		InUse: []*metapb.ActiveClient{{Id: "0a0b0c0d-0000", Host: "node-1", Leases: 2, Io: busy,
+			Volumes: []*metapb.ActiveVolume{{Path: "/db", Io: busy}, {Path: "/logs", Io: &metapb.IO{}}}},
 			{Id: "01020304-0000", Host: "old", Leases: 1, Volumes: []*metapb.ActiveVolume{{Path: "/web"}}}},
-		Rooms:  []*metapb.Room{{Domain: "host", Available: 80 << 30, Capacity: 100 << 30}, {Tier: new(uint32), Domain: "host", Available: 60 << 30, Capacity: 80 << 30}},
+		Rooms: []*metapb.Room{{Domain: "host", Available: 80 << 30, Capacity: 100 << 30},
+			{Tier: new(uint32), Domain: "host", Available: 60 << 30, Capacity: 80 << 30}},
 		Health: metapb.Condition_BLOCKED, Conditions: []*metapb.Condition{
-			{Code: "no-room", Severity: metapb.Condition_BLOCKED, Kind: "volume", Objects: []string{"db", "logs"}, Count: 2, What: "writes wait for room", Advice: "add chunk servers", SinceUnix: 1700000000},
-			{Code: "chunk-server-offline", Severity: metapb.Condition_DEGRADED, Kind: "chunk server", Objects: []string{"1026"}, Count: 1, What: "not heard of", SinceUnix: 1699990000},
+			{Code: "no-room", Severity: metapb.Condition_BLOCKED, Kind: "volume", Objects: []string{"db", "logs"},
+				Count: 2, What: "writes wait for room", Advice: "add chunk servers", SinceUnix: 1700000000},
+			{Code: "chunk-server-offline", Severity: metapb.Condition_DEGRADED, Kind: "chunk server",
+				Objects: []string{"1026"}, Count: 1, What: "not heard of", SinceUnix: 1699990000},
 			{Code: "room-scarce", Severity: metapb.Condition_WARNING, Count: 1, What: "room is scarce", SinceUnix: 1700000100},
 		},
 	}
@@ -155,7 +165,8 @@ func TestSpaceIsMarkedBeforeThereIsNone(t *testing.T) {
 func TestAFileSystemWithSeveralServersCountsOnce(t *testing.T) {
 	s := views.NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{
 		{SpaceTotal: 100, SpaceFree: 60, SpaceUsed: 10, FileSystem: 7}, {SpaceTotal: 100, SpaceFree: 60, SpaceUsed: 20, FileSystem: 7},
-		{SpaceTotal: 50, SpaceFree: 40, FileSystem: 8}, {SpaceTotal: 1, SpaceFree: 1}, {SpaceTotal: 1, SpaceFree: 1}, // of a version that does not report the file system
+		// of a version that does not report the file system
+		{SpaceTotal: 50, SpaceFree: 40, FileSystem: 8}, {SpaceTotal: 1, SpaceFree: 1}, {SpaceTotal: 1, SpaceFree: 1},
 	}})
 	if want := (views.Space{Total: 152, Free: 102, Used: 30}); s.Space != want {
 		t.Errorf("%+v, want %+v", s.Space, want)
@@ -189,7 +200,8 @@ func TestServersThatWereDroppedAreNotMissed(t *testing.T) {
 
 func TestAServerWhoseDiskFailsIsMissed(t *testing.T) {
 	s := views.NewStatus(&metapb.StatusReply{Servers: []*metapb.Server{{State: metapb.Server_ACTIVE}, {State: metapb.Server_ACTIVE, Failing: true}}})
-	if text := summaryOf(s); s.Health != "degraded" || s.CS[1].Status != "failing" || !strings.Contains(text, "1 of 2 (1 avail, 0 inactive, 0 offline, 0 releasing, 1 failing)") {
+	if text := summaryOf(s); s.Health != "degraded" || s.CS[1].Status != "failing" ||
+		!strings.Contains(text, "1 of 2 (1 avail, 0 inactive, 0 offline, 0 releasing, 1 failing)") {
 		t.Errorf("%s, %s\n%s", s.Health, s.CS[1].Status, text)
 	}
 }
@@ -222,7 +234,8 @@ func TestAServerIsShownToReplayItsJournal(t *testing.T) {
 		replay *metapb.Replay
 		want   string
 	}{
-		{nil, "inactive"}, {&metapb.Replay{}, "replaying"}, {&metapb.Replay{Done: 3 << 30, Total: 12 << 30}, "replaying 25% of 12GB"}, {&metapb.Replay{Done: 5, Total: 4}, "replaying 100% of 4B"},
+		{nil, "inactive"}, {&metapb.Replay{}, "replaying"}, {&metapb.Replay{Done: 3 << 30, Total: 12 << 30},
+			"replaying 25% of 12GB"}, {&metapb.Replay{Done: 5, Total: 4}, "replaying 100% of 4B"},
 	} {
 		if got := views.NewCS(&metapb.Server{State: metapb.Server_INACTIVE, Replay: c.replay}); got.State() != c.want || got.Status != "inactive" {
 			t.Errorf("%v: shown as %s, %s", c.replay, got.State(), got.Status)

@@ -35,7 +35,8 @@ func createdText(s views.Snapshot) string {
 func SnapshotTable(w io.Writer, snapshots []views.Snapshot) error {
 	rows := make([][]string, 0, len(snapshots))
 	for _, s := range snapshots {
-		rows = append(rows, []string{s.Volume, orDash(s.Name), createdText(s), parentOf(s, snapshots), yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID})
+		rows = append(rows, []string{s.Volume, orDash(s.Name), createdText(s), parentOf(s, snapshots),
+			yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID})
 	}
 	return Table(w, []string{"VOLUME", "NAME", "CREATED (UTC)", "PARENT", "C", "P", ">SIZE", "UUID"}, rows)
 }

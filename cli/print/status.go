@@ -41,7 +41,7 @@ func Blocks(s views.Status, o Options) (out []Block) {
 
 // StatusText writes the output of stat, with at most so many rows of each table; 0: all. Then
 // it leaves out events: a program that searches the text shall find only what holds now.
-func StatusText(w io.Writer, s views.Status, most int) error {
+func StatusText(w io.Writer, s views.Status, limit int) error {
 	s = OneLine(s)
 	var out strings.Builder
 	for _, l := range Summary(s, true) {
@@ -54,12 +54,12 @@ func StatusText(w io.Writer, s views.Status, most int) error {
 	if places := placeBlock(s); located(s) {
 		blocks = append(blocks, places)
 	}
-	if events := eventBlock(s); most > 0 && len(events.Rows) > 0 {
+	if events := eventBlock(s); limit > 0 && len(events.Rows) > 0 {
 		blocks = append(blocks, events)
 	}
 	for _, b := range blocks {
 		out.WriteString("\n")
-		if err := b.write(&out, most); err != nil {
+		if err := b.write(&out, limit); err != nil {
 			return err
 		}
 	}
@@ -69,11 +69,12 @@ func StatusText(w io.Writer, s views.Status, most int) error {
 
 // verification explains why volumes cannot be opened.
 func verification(s views.Status) string {
-	if len(s.Unheard) == 0 {
+	if len(s.Unreported) == 0 {
 		return "Recovered: no volume opens before the chunk servers have said what the metadata lack, which they are doing"
 	}
-	return fmt.Sprintf("Recovered: no volume opens before the chunk servers %s have said what the metadata lack: start them, or drop those that are lost for good with rm-cs -f",
-		strings.Trim(strings.ReplaceAll(fmt.Sprint(s.Unheard), " ", ", "), "[]"))
+	return fmt.Sprintf("Recovered: no volume opens before the chunk servers %s have said what the metadata lack: "+
+		"start them, or drop those that are lost for good with rm-cs -f",
+		strings.Trim(strings.ReplaceAll(fmt.Sprint(s.Unreported), " ", ", "), "[]"))
 }
 
 // losses describes n losses of writes that were not flushed. Flushed writes are never lost that

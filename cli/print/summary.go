@@ -15,9 +15,9 @@ type summary struct {
 	all   bool // also those that matter only when an administrator asks for them
 }
 
-func (l *summary) add(mood Mood, format string, args ...any) {
+func (l *summary) add(level Level, format string, args ...any) {
 	for text := range strings.Lines(fmt.Sprintf(format, args...)) {
-		l.lines = append(l.lines, Line{strings.TrimSuffix(text, "\n"), mood})
+		l.lines = append(l.lines, Line{strings.TrimSuffix(text, "\n"), level})
 	}
 }
 
@@ -39,10 +39,10 @@ func Summary(s views.Status, all bool) []Line {
 			l.more(func(w io.Writer) { fmt.Fprintf(w, "connected to MDS#%d", m.ID) })
 		}
 	}
-	l.add(moodOf(s.State()), "Cluster '%s': %s", s.Cluster, s.State())
+	l.add(levelOf(s.State()), "Cluster '%s': %s", s.Cluster, s.State())
 	for _, c := range s.Conditions {
 		for i, text := range conditionLines(c) {
-			l.lines = append(l.lines, Line{text, []Mood{moodOf(c.Severity), Plain}[min(i, 1)]})
+			l.lines = append(l.lines, Line{text, []Level{levelOf(c.Severity), Plain}[min(i, 1)]})
 		}
 	}
 	summarizeServers(s, l)
@@ -50,8 +50,8 @@ func Summary(s views.Status, all bool) []Line {
 	return l.lines
 }
 
-// moodOf returns that of a severity or of a health.
-func moodOf(severity string) Mood {
+// levelOf returns that of a severity or of a health.
+func levelOf(severity string) Level {
 	switch severity {
 	case "healthy":
 		return Good
@@ -67,7 +67,7 @@ func summarizeServers(s views.Status, l *summary) {
 		ample = ample && a.Free > a.Total/scarceShare
 		allocatable = fmt.Sprintf("allocatable %s of %s, ", size.Format(a.Free), size.Format(a.Total))
 	}
-	l.add(markMood(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
+	l.add(markLevel(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
 	if s.Verifying {
 		l.add(Bad, "%s", verification(s))
 	}
@@ -78,15 +78,15 @@ func summarizeServers(s views.Status, l *summary) {
 	if s.Led > 0 {
 		uptime = ", epoch uptime: " + views.Uptime(s.Led)
 	}
-	l.add(markMood(!s.MDSDown()), "MDS nodes: %d of %d%s", s.MDSUp(), len(s.MDS), uptime)
+	l.add(markLevel(!s.MDSDown()), "MDS nodes: %d of %d%s", s.MDSUp(), len(s.MDS), uptime)
 	failing := ""
 	if n := s.Count("failing"); n > 0 {
 		failing = fmt.Sprintf(", %d failing", n)
 	}
-	l.add(markMood(s.Avail() == s.Present()), "CS nodes:  %d of %d (%d avail, %d inactive, %d offline, %d releasing%s)",
+	l.add(markLevel(s.Avail() == s.Present()), "CS nodes:  %d of %d (%d avail, %d inactive, %d offline, %d releasing%s)",
 		s.Avail(), s.Present(), s.Avail(), s.Count("inactive"), s.Count("offline"), s.Count("releasing"), failing)
 	if s.License != nil {
-		l.add(markMood(s.License.Reason == ""), "%s", s.License.Line())
+		l.add(markLevel(s.License.Reason == ""), "%s", s.License.Line())
 	}
 	if r := s.Replication; r != nil {
 		l.more(func(w io.Writer) {
@@ -104,14 +104,14 @@ func summarizeServers(s views.Status, l *summary) {
 func summarizeData(s views.Status, l *summary) {
 	c := s.Chunks
 	if good := c.Degraded+c.Blocked+c.Offline == 0; l.all || !good && s.States == nil {
-		l.add(markMood(good), "Chunks: %s %s healthy, %s degraded, %s blocked, %s offline, %d replicating", mark(good),
+		l.add(markLevel(good), "Chunks: %s %s healthy, %s degraded, %s blocked, %s offline, %d replicating", mark(good),
 			chunkShare(c, c.Healthy), chunkShare(c, less(c.Degraded, c.Blocked)), chunkShare(c, less(c.Blocked, c.Offline)), chunkShare(c, c.Offline), c.Replicating)
 	}
 	if line := chunkStatesLine(s.States, c); line != "" {
-		l.add(markMood(c.Degraded+c.Blocked+c.Offline == 0), "%s", line)
+		l.add(markLevel(c.Degraded+c.Blocked+c.Offline == 0), "%s", line)
 	}
 	if line := s.Recovery.Line(); line != "" {
-		l.add(markMood(!s.Recovery.Stopped), "%s", line)
+		l.add(markLevel(!s.Recovery.Stopped), "%s", line)
 	}
 	l.more(func(w io.Writer) { writeScrubbing(w, s) })
 	l.more(func(w io.Writer) { writeLosses(w, s) })
@@ -122,7 +122,8 @@ func summarizeData(s views.Status, l *summary) {
 		for _, c := range s.CS {
 			replicas += c.Replicas
 		}
-		fmt.Fprintf(w, "FS:  %s in %d files, %d chunks, %s used on disk, %d clients, %d chunk replicas", size.Format(s.Size), s.Files, c.Total, size.Format(s.Space.Used), s.Clients, replicas)
+		fmt.Fprintf(w, "FS:  %s in %d files, %d chunks, %s used on disk, %d clients, %d chunk replicas",
+			size.Format(s.Size), s.Files, c.Total, size.Format(s.Space.Used), s.Clients, replicas)
 	})
 }
 
@@ -136,8 +137,8 @@ func writeLosses(w io.Writer, s views.Status) {
 	if s.Awaiting > 0 {
 		fmt.Fprintf(w, "Bad: %d chunks have bad blocks of which good copies may be on servers that are away\n", s.Awaiting)
 	}
-	if n := len(s.Strangers); n > 0 {
-		fmt.Fprintf(w, "Not joined: %d machines that use the cluster: run auth-node on %s; then require-auth on\n", n, strings.Join(s.Strangers, ", "))
+	if n := len(s.NotJoined); n > 0 {
+		fmt.Fprintf(w, "Not joined: %d machines that use the cluster: run auth-node on %s; then require-auth on\n", n, strings.Join(s.NotJoined, ", "))
 	}
 }
 
@@ -148,7 +149,7 @@ func mark(good bool) string {
 	return "[!]"
 }
 
-func markMood(good bool) Mood {
+func markLevel(good bool) Level {
 	if good {
 		return Plain
 	}

@@ -33,7 +33,7 @@ type Column struct {
 // Row of a Block.
 type Row struct {
 	Cells []Cell
-	Mood  Mood
+	Level Level
 }
 
 // Cell of a Row. Columns with numbers are sorted by them.
@@ -42,12 +42,12 @@ type Cell struct {
 	Number float64
 }
 
-// Mood is how good the news of a line are.
-type Mood int
+// Level is the severity of a line, which selects its color.
+type Level int
 
-// Moods, in ascending order.
+// Levels, in ascending order.
 const (
-	Plain Mood = iota
+	Plain Level = iota
 	Title
 	Good
 	Warn
@@ -56,8 +56,8 @@ const (
 
 // Line of a screen.
 type Line struct {
-	Text string
-	Mood Mood
+	Text  string
+	Level Level
 }
 
 // label returns a cell with a text, which may be a user's.
@@ -108,7 +108,7 @@ func (b Block) without(column int) Block {
 		b.Rows[i].Cells = slices.Delete(slices.Clone(b.Rows[i].Cells), column, column+1)
 	}
 	if b.Sum != nil {
-		b.Sum = &Row{slices.Delete(slices.Clone(b.Sum.Cells), column, column+1), b.Sum.Mood}
+		b.Sum = &Row{slices.Delete(slices.Clone(b.Sum.Cells), column, column+1), b.Sum.Level}
 	}
 	return b
 }
@@ -161,7 +161,7 @@ func (b Block) Lines(from, count int) []Line {
 	}
 	out := make([]Line, len(rows))
 	for i, text := range b.render(rows) {
-		out[i] = Line{strings.TrimRight(text, " "), rows[i].Mood}
+		out[i] = Line{strings.TrimRight(text, " "), rows[i].Level}
 	}
 	if b.Note != "" {
 		out = append(out, Line{b.Note, Plain})
@@ -195,11 +195,11 @@ func (b Block) widths() []int {
 }
 
 // write writes at most so many rows, and says how many are left out; 0: all.
-func (b Block) write(w io.Writer, most int) error {
+func (b Block) write(w io.Writer, limit int) error {
 	var out strings.Builder
 	shown := len(b.Rows)
-	if most > 0 && shown > most {
-		shown = most
+	if limit > 0 && shown > limit {
+		shown = limit
 	}
 	for _, l := range b.Lines(0, shown) {
 		out.WriteString(l.Text + "\n")

@@ -12,8 +12,8 @@ import (
 	"pstorage/admin/views"
 )
 
-// portalsText lists the addresses, with the group unless it is the first, and its state unless that is
-// active.
+// portalsText lists the addresses, with the group unless it is the first, and its state unless that
+// is active.
 func portalsText(t views.Target) string {
 	texts := make([]string, 0, len(t.Portals))
 	for _, p := range t.Portals {

@@ -22,7 +22,8 @@ func TestWhatIsNotKnownOfUsageIsNotTold(t *testing.T) {
 
 func TestSurveysAreTables(t *testing.T) {
 	var out strings.Builder
-	if err := SurveyTable(&out, []views.Survey{{Name: "a", Size: 10 << 30, Data: 3 << 20, Unique: 1 << 20, Shared: 2 << 20, Snapshots: 4 << 20, Replicas: 3, Space: 15 << 20}}); err != nil {
+	if err := SurveyTable(&out, []views.Survey{{Name: "a", Size: 10 << 30, Data: 3 << 20, Unique: 1 << 20,
+		Shared: 2 << 20, Snapshots: 4 << 20, Replicas: 3, Space: 15 << 20}}); err != nil {
 		t.Fatal(err)
 	}
 	want := "VOLUME SIZE DATA UNIQUE SHARED SNAPSHOTS SPACE\na      10GB  3MB    1MB    2MB       4MB  15MB\n"

@@ -20,8 +20,8 @@ func share(space, besides int, all []print.Block, chosen int) []int {
 	for i, b := range all {
 		want[i] = len(b.Rows) + b.Below()
 	}
-	give := func(i, most int) {
-		if n := min(want[i], most, space-besides); got[i] == 0 && n > 0 && (n == want[i] || n >= min(fewest, most)) {
+	give := func(i, limit int) {
+		if n := min(want[i], limit, space-besides); got[i] == 0 && n > 0 && (n == want[i] || n >= min(fewest, limit)) {
 			got[i], space = n, space-n-besides
 		}
 	}
@@ -48,12 +48,12 @@ func wrap(l print.Line, width int) (out []print.Line) {
 	for line := l.Text; ; {
 		head := cut(line, width)
 		if head == line {
-			return append(out, print.Line{Text: line, Mood: l.Mood})
+			return append(out, print.Line{Text: line, Level: l.Level})
 		}
 		if at := strings.LastIndexByte(head, ' '); at > len(indent) {
 			head = head[:at]
 		}
-		out = append(out, print.Line{Text: strings.TrimRight(head, " "), Mood: l.Mood})
+		out = append(out, print.Line{Text: strings.TrimRight(head, " "), Level: l.Level})
 		line = indent + strings.TrimLeft(line[len(head):], " ")
 		if width <= 2*len(indent) {
 			return out // nobody can read that
@@ -70,7 +70,7 @@ func fold(b print.Block, width int) print.Block {
 		cells := slices.Clone(r.Cells)
 		for _, l := range wrap(print.Line{Text: cells[last].Text}, width) {
 			cells[last].Text = l.Text
-			b.Rows = append(b.Rows, print.Row{Cells: cells, Mood: r.Mood})
+			b.Rows = append(b.Rows, print.Row{Cells: cells, Level: r.Level})
 			cells = make([]print.Cell, len(cells))
 		}
 	}
@@ -81,7 +81,7 @@ func fold(b print.Block, width int) print.Block {
 func cut(text string, width int) string { return displaywidth.TruncateString(text, width, "") }
 
 // colours are the codes (SGR) of the moods.
-var colours = map[print.Mood]string{print.Title: "\x1b[7m", print.Good: "\x1b[32m", print.Warn: "\x1b[33m", print.Bad: "\x1b[1;31m"}
+var colours = map[print.Level]string{print.Title: "\x1b[7m", print.Good: "\x1b[32m", print.Warn: "\x1b[33m", print.Bad: "\x1b[1;31m"}
 
 // paint joins the lines, each no wider than the screen, with their colours.
 func paint(lines []print.Line, width int) string {
@@ -91,10 +91,10 @@ func paint(lines []print.Line, width int) string {
 			out.WriteByte('\n')
 		}
 		text := cut(l.Text, width)
-		if l.Mood == print.Title {
+		if l.Level == print.Title {
 			text += strings.Repeat(" ", max(width-displaywidth.String(text), 0))
 		}
-		if colour := colours[l.Mood]; colour != "" {
+		if colour := colours[l.Level]; colour != "" {
 			text = colour + text + "\x1b[m"
 		}
 		out.WriteString(text)

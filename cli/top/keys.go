@@ -112,7 +112,8 @@ func (t table) press(key string, all []print.Block, page int) table {
 	case "r":
 		now.reverse = !t.reverse
 	default:
-		by, scrolls := map[string]int{"up": -1, "k": -1, "down": 1, "j": 1, "pgup": -page, "pgdown": page, "space": page, "home": -len(b.Rows), "end": len(b.Rows)}[key]
+		by, scrolls := map[string]int{"up": -1, "k": -1, "down": 1, "j": 1, "pgup": -page, "pgdown": page,
+			"space": page, "home": -len(b.Rows), "end": len(b.Rows)}[key]
 		if !scrolls {
 			return t
 		}

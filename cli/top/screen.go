@@ -28,9 +28,9 @@ func (m Model) screen() []print.Line {
 	for _, l := range print.Summary(m.last, m.detail) {
 		out = append(out, wrap(l, m.width)...)
 	}
-	if most := max(m.height/2, m.height-12); len(out) > most && !m.detail {
-		left := len(out) - most + 1
-		out = append(out[:most-1], print.Line{Text: fmt.Sprintf("... and %d more lines (V)", left), Mood: print.Warn})
+	if limit := max(m.height/2, m.height-12); len(out) > limit && !m.detail {
+		left := len(out) - limit + 1
+		out = append(out[:limit-1], print.Line{Text: fmt.Sprintf("... and %d more lines (V)", left), Level: print.Warn})
 	}
 	all := m.blocks()
 	gap := 0 // lines between tables
@@ -86,7 +86,7 @@ func (m Model) age() []print.Line {
 	if m.trouble != nil {
 		text += " (" + m.trouble.Error() + ")"
 	}
-	return wrap(print.Line{Text: text, Mood: print.Bad}, m.width)
+	return wrap(print.Line{Text: text, Level: print.Bad}, m.width)
 }
 
 // draw returns a table with so many lines below its title.
@@ -121,11 +121,11 @@ func (m Model) bottom(all []print.Block) print.Line {
 			text += " by " + strings.TrimPrefix(m.table.column, ">")
 		}
 	}
-	return print.Line{Text: text, Mood: print.Title}
+	return print.Line{Text: text, Level: print.Title}
 }
 
 func (m Model) helpText() []print.Line {
-	out := []print.Line{{Text: "pstorage top: the cluster " + m.cluster + ", as it is now", Mood: print.Title}, {}}
+	out := []print.Line{{Text: "pstorage top: the cluster " + m.cluster + ", as it is now", Level: print.Title}, {}}
 	for _, k := range keys {
 		out = append(out, wrap(print.Line{Text: fmt.Sprintf("  %-10s %s", k.key, k.does)}, m.width)...)
 	}

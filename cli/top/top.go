@@ -21,11 +21,12 @@ import (
 )
 
 const (
-	// every is how long the screen waits before it asks again. A large cluster that needs long for an
-	// answer is asked less often: askShare bounds the share of the time, and longestPause the wait.
-	every        = time.Second
-	askShare     = 10
-	longestPause = 3 * time.Second
+	// refreshInterval is how long the screen waits before it asks again. A large cluster that needs
+	// long for an answer is asked less often: askShare bounds the share of the time, and longestPause
+	// the wait.
+	refreshInterval = time.Second
+	askShare        = 10
+	longestPause    = 3 * time.Second
 )
 
 // Look asks the metadata servers for the present state.
@@ -100,7 +101,7 @@ func (m Model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		}
 		usual := min(m.took, msg.took) // one answer may have waited for an election
 		m.took = msg.took
-		return m, tea.Tick(min(max(every, askShare*usual), longestPause), func(time.Time) tea.Msg { return again{} })
+		return m, tea.Tick(min(max(refreshInterval, askShare*usual), longestPause), func(time.Time) tea.Msg { return again{} })
 	case again:
 		return m, m.ask
 	case tick:

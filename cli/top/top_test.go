@@ -25,21 +25,28 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // cluster is one with a dead host, in which so many clients write.
 func cluster(servers, clients int) views.Status {
 	s := &metapb.StatusReply{
-		Cluster: "pcs1", Health: metapb.Condition_DEGRADED, LedSeconds: 187200, Files: 51, Chunks: 400, Healthy: 300, Degraded: 100, Size: 10 << 40, Clients: uint64(clients),
+		Cluster: "pcs1", Health: metapb.Condition_DEGRADED, LedSeconds: 187200, Files: 51, Chunks: 400,
+		Healthy: 300, Degraded: 100, Size: 10 << 40, Clients: uint64(clients),
 		Conditions: []*metapb.Condition{
-			{Code: "chunk-server-offline", Severity: metapb.Condition_DEGRADED, Kind: "chunk server", Objects: []string{"1025", "1026"}, Count: 2, SinceUnix: time.Now().Unix() - 8000,
-				What: "not heard of for longer than mds.wd.offline_tout; what they had is copied to others", Advice: "start them, or drop those that are lost for good with rm-cs -f"}},
-		Mds: []*metapb.Mds{{Id: 1, Leader: true, State: metapb.Mds_AVAIL, Address: "10.30.17.38:2510", Version: "0.2", Load: &metapb.MdsLoad{UptimeSeconds: 999999, Memory: 64 << 20, Cpu: .07, Commits: 42}},
+			{Code: "chunk-server-offline", Severity: metapb.Condition_DEGRADED, Kind: "chunk server",
+				Objects: []string{"1025", "1026"}, Count: 2, SinceUnix: time.Now().Unix() - 8000,
+				What:   "not heard of for longer than mds.wd.offline_tout; what they had is copied to others",
+				Advice: "start them, or drop those that are lost for good with rm-cs -f"}},
+		Mds: []*metapb.Mds{{Id: 1, Leader: true, State: metapb.Mds_AVAIL, Address: "10.30.17.38:2510",
+			Version: "0.2", Load: &metapb.MdsLoad{UptimeSeconds: 999999, Memory: 64 << 20, Cpu: .07, Commits: 42}},
 			{Id: 2, State: metapb.Mds_AVAIL, Address: "10.30.45.12:2510", Version: "0.2", Load: &metapb.MdsLoad{UptimeSeconds: 99999, Memory: 50 << 20}}},
 		Recovery:    &metapb.Recovery{Queued: 60, Rebuilding: 20, BytesPerSecond: 90 << 20, EtaSeconds: 80},
 		Allocatable: &metapb.FileSpace{Available: 60 << 40, Capacity: 80 << 40}, Replication: &metapb.Replication{Norm: 3, Limit: 2, Most: 5},
 		States: &metapb.ChunkStates{Healthy: 300, Replicating: 20, Urgent: 80},
 		Io:     &metapb.IO{ReadBytes: 90 << 20, WriteBytes: 30 << 20, Reads: 9000, Writes: 3000, Flushes: 100, LatencyUs: 700, LatencyMaxUs: 21000},
-		Rooms:  []*metapb.Room{{Domain: "host", Available: 60 << 40, Capacity: 80 << 40}, {Domain: "rack", Available: 40 << 40, Capacity: 60 << 40}, {Tier: new(uint32), Domain: "host", Available: 60 << 40, Capacity: 80 << 40}},
+		Rooms: []*metapb.Room{{Domain: "host", Available: 60 << 40, Capacity: 80 << 40},
+			{Domain: "rack", Available: 40 << 40, Capacity: 60 << 40}, {Tier: new(uint32), Domain: "host", Available: 60 << 40, Capacity: 80 << 40}},
 	}
 	for i := range servers {
-		c := &metapb.Server{Id: uint32(1025 + i), State: metapb.Server_ACTIVE, Machine: fmt.Sprint("host", i/2), Host: fmt.Sprint("h", i/2), Address: fmt.Sprintf("10.30.17.%d:2600", i/2%250), Location: fmt.Sprintf("0.0.%d", i/2%3),
-			SpaceTotal: 4 << 40, SpaceFree: 1 << 40, Replicas: 40, Version: "0.2", Activity: &metapb.Activity{Io: &metapb.IO{Reads: 10, LatencyUs: uint32(100 * i), LatencyMaxUs: 20000},
+		c := &metapb.Server{Id: uint32(1025 + i), State: metapb.Server_ACTIVE, Machine: fmt.Sprint("host", i/2),
+			Host: fmt.Sprint("h", i/2), Address: fmt.Sprintf("10.30.17.%d:2600", i/2%250), Location: fmt.Sprintf("0.0.%d", i/2%3),
+			SpaceTotal: 4 << 40, SpaceFree: 1 << 40, Replicas: 40, Version: "0.2",
+			Activity: &metapb.Activity{Io: &metapb.IO{Reads: 10, LatencyUs: uint32(100 * i), LatencyMaxUs: 20000},
 				Disk: &metapb.DiskLoad{Busy: float32(i%10) / 10, Queue: 1.5}, Unaligned: 3, Rewritten: 1}}
 		if i < 2 {
 			c.State, c.Activity = metapb.Server_OFFLINE, nil
@@ -48,9 +55,11 @@ func cluster(servers, clients int) views.Status {
 	}
 	for i := range clients {
 		io := &metapb.IO{WriteBytes: uint64(i) << 20, Writes: float32(i), LatencyUs: 900, LatencyMaxUs: 21000}
-		s.InUse = append(s.InUse, &metapb.ActiveClient{Id: fmt.Sprintf("%08x-0000", i), Host: fmt.Sprint("node-", i), Leases: 2, Io: io, Volumes: []*metapb.ActiveVolume{{Path: fmt.Sprint("/vm", i), Io: io}, {Path: fmt.Sprint("/idle", i), Io: &metapb.IO{}}}})
+		s.InUse = append(s.InUse, &metapb.ActiveClient{Id: fmt.Sprintf("%08x-0000", i), Host: fmt.Sprint("node-", i),
+			Leases: 2, Io: io, Volumes: []*metapb.ActiveVolume{{Path: fmt.Sprint("/vm", i), Io: io}, {Path: fmt.Sprint("/idle", i), Io: &metapb.IO{}}}})
 	}
-	for i, text := range []string{"metadata server 1: leads, at 10.30.17.38:2511", "host host0: not heard of, with chunk servers 1025, 1026 and everything else that runs there"} {
+	for i, text := range []string{"metadata server 1: leads, at 10.30.17.38:2511",
+		"host host0: not heard of, with chunk servers 1025, 1026 and everything else that runs there"} {
 		at := time.Date(2025, 12, 24, 3, i, 0, 0, time.Local).UnixMilli()
 		s.Events = append(s.Events, &metapb.Event{Number: uint64(i + 1), TimeUnixMs: at, System: "MDS", Severity: metapb.Event_Severity(i), Message: text, Count: 1})
 	}
@@ -114,7 +123,8 @@ func TestAScreenFitsTheTerminal(t *testing.T) {
 	s := cluster(50, 70)
 	rapid.Check(t, func(t *rapid.T) {
 		m := shown(s, rapid.IntRange(10, 250).Draw(t, "width"), rapid.IntRange(3, 80).Draw(t, "height"))
-		pressed := rapid.SliceOfN(rapid.SampledFrom([]string{"v", "V", "w", "i", "d", "u", "e", "?", "tab", "shift+tab", "up", "down", "pgup", "pgdown", "home", "end", "<", ">", "r", "esc"}), 0, 30).Draw(t, "keys")
+		pressed := rapid.SliceOfN(rapid.SampledFrom([]string{"v", "V", "w", "i", "d", "u", "e", "?", "tab",
+			"shift+tab", "up", "down", "pgup", "pgdown", "home", "end", "<", ">", "r", "esc"}), 0, 30).Draw(t, "keys")
 		m = press(m, pressed...)
 		if rapid.Bool().Draw(t, "trouble") {
 			m.trouble = errors.New("nobody is there")
@@ -142,7 +152,8 @@ func TestTheLastPictureStaysWhenNobodyAnswers(t *testing.T) {
 		t.Errorf("after 2 s:\n%s", m.text())
 	}
 	later(9 * time.Second)
-	if text := m.text(); !strings.HasPrefix(text, "No metadata server has answered for 9s: this is how it was at "+at.Format(time.TimeOnly)) || !strings.Contains(text, "Cluster 'pcs1': degraded") {
+	if text := m.text(); !strings.HasPrefix(text, "No metadata server has answered for 9s: this is how it was at "+at.Format(time.TimeOnly)) ||
+		!strings.Contains(text, "Cluster 'pcs1': degraded") {
 		t.Errorf("after 9 s:\n%s", text)
 	}
 	next, cmd := m.Update(answer{err: errors.New("is mdsd running?"), at: at.Add(15 * time.Second)})

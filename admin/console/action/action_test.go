@@ -80,7 +80,7 @@ func TestNoAnswerMeansNo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		jobs := NewJobs(t.Context(), askTwice)
 		var all []*Job
-		for range mostRunning {
+		for range maxRunning {
 			job, _ := jobs.Start(Order{})
 			all = append(all, job)
 		}
@@ -99,15 +99,15 @@ func TestNoAnswerMeansNo(t *testing.T) {
 
 func TestJobsAndTheirOutputAreBounded(t *testing.T) {
 	jobs := NewJobs(t.Context(), func(_ context.Context, c Command) int {
-		fmt.Fprint(c.Err, strings.Repeat("x", mostOutput), "\nthe end\n")
+		fmt.Fprint(c.Err, strings.Repeat("x", maxOutput), "\nthe end\n")
 		return 0
 	})
-	for range mostKept + 5 {
+	for range maxKept + 5 {
 		job, _ := jobs.Start(Order{})
 		<-job.Done()
 	}
 	kept := jobs.Of("")
-	if s := kept[0].State(); len(kept) != mostKept || len(s.Output) > mostOutput || s.LastLine() != "the end" {
+	if s := kept[0].State(); len(kept) != maxKept || len(s.Output) > maxOutput || s.LastLine() != "the end" {
 		t.Error(len(kept), len(s.Output))
 	}
 }

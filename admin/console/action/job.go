@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	mostRunning = 16
-	mostKept    = 100
-	// mostOutput is how many bytes of the end of a command's output are kept.
-	mostOutput = 128 << 10
-	// answerTime is how long a question waits. Then the answer is no.
-	answerTime = 10 * time.Minute
+	maxRunning = 16
+	maxKept    = 100
+	// maxOutput is how many bytes of the end of a command's output are kept.
+	maxOutput = 128 << 10
+	// answerTimeout is how long a question waits. Then the answer is no.
+	answerTimeout = 10 * time.Minute
 )
 
 // ErrBusy means that too many jobs run.
@@ -108,7 +108,7 @@ type Jobs struct {
 
 // NewJobs returns an empty list. Its jobs are stopped when the context ends.
 func NewJobs(ctx context.Context, run Runner) *Jobs {
-	return &Jobs{alive: ctx, run: run, places: make(chan struct{}, mostRunning)}
+	return &Jobs{alive: ctx, run: run, places: make(chan struct{}, maxRunning)}
 }
 
 // Start begins a job. It fails with ErrBusy.
@@ -139,7 +139,7 @@ func (l *Jobs) Start(o Order) (*Job, error) {
 func (l *Jobs) add(j *Job) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := slices.IndexFunc(l.all, (*Job).ended); len(l.all) >= mostKept && i >= 0 {
+	if i := slices.IndexFunc(l.all, (*Job).ended); len(l.all) >= maxKept && i >= 0 {
 		l.all = slices.Delete(l.all, i, i+1)
 	}
 	l.all = append(l.all, j)
@@ -231,7 +231,7 @@ func (j *Job) ask(ctx context.Context, question string) bool {
 	case j.asking <- struct{}{}:
 	default:
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { j.Answer(asked, false) })()
 	return <-j.answers
@@ -244,7 +244,7 @@ func (m messages) Write(p []byte) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.output = append(m.output, p...)
-	m.output = m.output[max(0, len(m.output)-mostOutput):]
+	m.output = m.output[max(0, len(m.output)-maxOutput):]
 	return len(p), nil
 }
 

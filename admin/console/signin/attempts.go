@@ -12,8 +12,8 @@ const (
 	attemptWindow     = 5 * time.Minute
 	attemptsByAddress = 10
 	attemptsByAccount = 30
-	// mostCounted bounds the addresses and names that are counted. Beyond that, new ones wait.
-	mostCounted = 10_000
+	// maxCounted bounds the addresses and names that are counted. Beyond that, new ones wait.
+	maxCounted = 10_000
 )
 
 // attempts counts recent attempts by a key.
@@ -25,15 +25,15 @@ type tally struct {
 }
 
 // wait returns how long the key has to wait before its next attempt.
-func (a attempts) wait(key string, most int, now time.Time) time.Duration {
-	if len(a) >= mostCounted {
+func (a attempts) wait(key string, limit int, now time.Time) time.Duration {
+	if len(a) >= maxCounted {
 		maps.DeleteFunc(a, func(_ string, t tally) bool { return !now.Before(t.until) })
 	}
 	t, known := a[key]
 	switch {
-	case !known && len(a) >= mostCounted:
+	case !known && len(a) >= maxCounted:
 		return attemptWindow
-	case t.count >= most:
+	case t.count >= limit:
 		return max(0, t.until.Sub(now))
 	}
 	return 0

@@ -23,8 +23,8 @@ const (
 	keyAt       = saltAt + 16
 	hashSize    = keyAt + sha256.Size
 	rounds      = 600_000
-	// mostRounds keeps a hash from occupying a processor for more than some seconds.
-	mostRounds = 10_000_000
+	// maxRounds keeps a hash from occupying a processor for more than some seconds.
+	maxRounds = 10_000_000
 )
 
 // Hash returns what is stored of a password. It takes about 0.1 s.
@@ -49,7 +49,7 @@ func decode(hash []byte) (n int, salt, key []byte, ok bool) {
 		return 0, nil, nil, false
 	}
 	n = int(binary.BigEndian.Uint32(hash[1:]))
-	return n, hash[saltAt:keyAt], hash[keyAt:], n > 0 && n <= mostRounds
+	return n, hash[saltAt:keyAt], hash[keyAt:], n > 0 && n <= maxRounds
 }
 
 // matches tells whether a hash is that of the password. Without a hash it takes just as long, so

@@ -7,7 +7,7 @@
 //   - A session begins only with an account's password, or with a link that this Gate has made. A
 //     cluster without accounts is therefore open to nobody.
 //   - A session has the role that its account has now. It ends when the account is deleted or gets
-//     another password, after IdleTime without a request of its user, and after SessionTime.
+//     another password, after IdleTimeout without a request of its user, and after SessionTimeout.
 //   - A link, and the session that it began, end when the machine that requested it is revoked.
 //   - An attempt is counted before its password is checked, so parallel ones gain nothing.
 //
@@ -37,16 +37,16 @@ import (
 
 // How long sessions and links last.
 const (
-	IdleTime    = time.Hour
-	SessionTime = 12 * time.Hour
-	LinkTime    = time.Hour
+	IdleTimeout    = time.Hour
+	SessionTimeout = 12 * time.Hour
+	LinkTimeout    = time.Hour
 )
 
 const (
-	// mostSessions bounds sessions, and also links. A further one ends the oldest.
-	mostSessions = 1000
-	// mostName is the length of the longest name of an account.
-	mostName = 64
+	// maxSessions bounds sessions, and also links. A further one ends the oldest.
+	maxSessions = 1000
+	// maxName is the length of the longest name of an account.
+	maxName = 64
 )
 
 // Roles of accounts.
@@ -92,7 +92,7 @@ type session struct {
 func (s *session) isRevoked() bool { return s.revoked != nil && s.revoked() }
 
 func (s *session) over(now time.Time) bool {
-	return now.Sub(s.used) >= IdleTime || now.Sub(s.began) >= SessionTime || s.isRevoked()
+	return now.Sub(s.used) >= IdleTimeout || now.Sub(s.began) >= SessionTimeout || s.isRevoked()
 }
 
 // Gate has the sessions of one console. It may be used from any goroutine.
@@ -107,12 +107,13 @@ type Gate struct {
 
 // New returns a gate without sessions.
 func New(accounts Accounts) *Gate {
-	return &Gate{accounts: accounts, hashing: make(chan struct{}, 1), sessions: map[digest]*session{}, links: map[digest]*session{}, byAddress: attempts{}, byAccount: attempts{}}
+	return &Gate{accounts: accounts, hashing: make(chan struct{}, 1), sessions: map[digest]*session{},
+		links: map[digest]*session{}, byAddress: attempts{}, byAccount: attempts{}}
 }
 
 // SignIn begins a session, and returns its token. It fails with ErrWrong or a *WaitError.
 func (g *Gate) SignIn(ctx context.Context, name, password string, from netip.Addr) (token string, err error) {
-	if len(name) > mostName || len(password) > MaxPassword {
+	if len(name) > maxName || len(password) > MaxPassword {
 		return "", ErrWrong
 	}
 	address := addressKey(from)
@@ -152,7 +153,7 @@ func (g *Gate) attempt(name, address string) error {
 func issue(all map[digest]*session, next session) string {
 	now := time.Now()
 	next.began, next.used = now, now
-	if len(all) >= mostSessions {
+	if len(all) >= maxSessions {
 		var oldest digest
 		for key, s := range all {
 			if all[oldest] == nil || s.used.Before(all[oldest].used) {
@@ -168,7 +169,7 @@ func issue(all map[digest]*session, next session) string {
 
 func digestOf(token string) digest { return sha256.Sum256([]byte(token)) }
 
-// Link returns a token with which one browser can sign in as an administrator within LinkTime.
+// Link returns a token with which one browser can sign in as an administrator within LinkTimeout.
 // The link and its session end once revoked returns true. It may be nil, and must not block.
 func (g *Gate) Link(revoked func() bool) string {
 	g.mu.Lock()
@@ -182,7 +183,7 @@ func (g *Gate) UseLink(link string) (token string, ok bool) {
 	defer g.mu.Unlock()
 	made := g.links[digestOf(link)]
 	delete(g.links, digestOf(link))
-	if made == nil || time.Since(made.began) >= LinkTime || made.isRevoked() {
+	if made == nil || time.Since(made.began) >= LinkTimeout || made.isRevoked() {
 		return "", false
 	}
 	return issue(g.sessions, *made), true

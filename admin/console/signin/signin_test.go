@@ -64,9 +64,9 @@ func TestAPageThatUpdatesItselfKeepsNoSessionAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := newGate(t)
 		watched, used := signIn(t, g), signIn(t, g)
-		for passed := time.Minute; passed <= SessionTime; passed += time.Minute {
+		for passed := time.Minute; passed <= SessionTimeout; passed += time.Minute {
 			time.Sleep(time.Minute)
-			if alive(g, watched, false) != (passed < IdleTime) || alive(g, used, true) != (passed < SessionTime) {
+			if alive(g, watched, false) != (passed < IdleTimeout) || alive(g, used, true) != (passed < SessionTimeout) {
 				t.Fatal("after", passed)
 			}
 		}
@@ -106,7 +106,7 @@ func TestALinkWorksOnceAndNotForLong(t *testing.T) {
 			t.Error(user)
 		}
 		_, twice := g.UseLink(link)
-		time.Sleep(LinkTime)
+		time.Sleep(LinkTimeout)
 		if _, old := g.UseLink(late); twice || old {
 			t.Error("used twice, or late:", twice, old)
 		}
@@ -124,13 +124,13 @@ func TestGuessersWaitAndOthersDoNot(t *testing.T) {
 		for range 2 * attemptsByAccount {
 			signIn(t, g) // successes do not count
 		}
-		stranger := netip.MustParseAddr("2001:db8::1")
+		otherClient := netip.MustParseAddr("2001:db8::1")
 		for i := range 2 * attemptsByAddress {
-			if stranger = stranger.Next(); waits("guess", stranger) != (i >= attemptsByAddress) {
+			if otherClient = otherClient.Next(); waits("guess", otherClient) != (i >= attemptsByAddress) {
 				t.Fatal("attempt", i)
 			}
 		}
-		if !waits(password, stranger) || waits(password, here) {
+		if !waits(password, otherClient) || waits(password, here) {
 			t.Error("the limit is not the stranger's")
 		}
 		for i := range attemptsByAccount {
@@ -146,10 +146,10 @@ func TestGuessersWaitAndOthersDoNot(t *testing.T) {
 
 func TestSessionsAreBounded(t *testing.T) {
 	g, _ := newGate(t)
-	for range mostSessions + 10 {
+	for range maxSessions + 10 {
 		g.UseLink(g.Link(nil))
 	}
-	if len(g.sessions) != mostSessions {
+	if len(g.sessions) != maxSessions {
 		t.Error(len(g.sessions))
 	}
 }
@@ -171,7 +171,7 @@ func FuzzDecode(f *testing.F) {
 	hash, _ := hex.DecodeString(stored)
 	f.Add(hash)
 	f.Fuzz(func(t *testing.T, hash []byte) {
-		if n, salt, key, ok := decode(hash); ok && (n < 1 || n > mostRounds || len(salt) != 16 || len(key) != 32) {
+		if n, salt, key, ok := decode(hash); ok && (n < 1 || n > maxRounds || len(salt) != 16 || len(key) != 32) {
 			t.Error(n, salt, key)
 		}
 	})

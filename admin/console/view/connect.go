@@ -59,7 +59,8 @@ func qemu(w Way) []Instruction {
 	steps := []Instruction{{"Start a guest with the volume as its disk. To install a system on it, add -cdrom and your installer's image.",
 		"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -drive " + action.Shell("file="+qemuOption(address)+",format=raw,if=virtio,discard=unmap") + more}}
 	if w.Account == "" {
-		steps = append(steps, Instruction{"Or fill it from an image first. This overwrites what the volume holds.", "qemu-img convert -n -O raw disk.qcow2 " + action.Shell(address)})
+		steps = append(steps, Instruction{"Or fill it from an image first. This overwrites what the volume holds.",
+			"qemu-img convert -n -O raw disk.qcow2 " + action.Shell(address)})
 	}
 	return steps
 }
@@ -89,7 +90,8 @@ func linuxNBD(w Way) []Instruction {
 		name = []string{"--", w.Name}
 	}
 	return []Instruction{
-		{"As root, make it a disk of the host. It prints the disk's name, and connects again by itself.", "pstorage nbd map --server " + action.Shell(append([]string{server}, name...)...)},
+		{"As root, make it a disk of the host. It prints the disk's name, and connects again by itself.",
+			"pstorage nbd map --server " + action.Shell(append([]string{server}, name...)...)},
 		{"Or, on a host without pstorage:", "modprobe nbd\nnbd-client " + action.Shell(append(plain, "/dev/nbd0", "-N", w.Name)...) + " -persist -timeout 30"},
 	}
 }
@@ -138,7 +140,8 @@ func proxmox(w Way) (steps []Instruction) {
 	}
 	id := strings.TrimRight("pstorage-"+noStorageID.ReplaceAllString(w.Name[strings.LastIndexByte(w.Name, ':')+1:], "-"), "-")
 	return append(steps,
-		Instruction{"On one node, add the target to the datacenter:", action.Shell("pvesm", "add", "iscsi", id, "--portal", w.Addresses[0], "--target", w.Name, "--content", "none")},
+		Instruction{"On one node, add the target to the datacenter:",
+			action.Shell("pvesm", "add", "iscsi", id, "--portal", w.Addresses[0], "--target", w.Name, "--content", "none")},
 		Instruction{"Put a shared LVM on the LUN, for the guests' disks. This overwrites what the volume holds.",
 			"pvesm add lvm " + id + "-lvm --vgname " + id + " --shared 1 --base \"$(pvesm list " + id + " | grep -o '^" + id + `:0\.0\.` + w.lun() + `\.[^ ]*')"`})
 }

@@ -44,7 +44,8 @@ func NewHeadline(s *views.Status, c Clock) Headline {
 }
 
 // singular fits the advice for chunk servers that are away to a single one.
-var singular = strings.NewReplacer("start them", "start it", "their hosts'", "its host's", "drop those that are lost for good", "drop it, if it is lost for good,")
+var singular = strings.NewReplacer("start them", "start it", "their hosts'", "its host's",
+	"drop those that are lost for good", "drop it, if it is lost for good,")
 
 func has(s *views.Status, code string) bool {
 	return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == code })

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// mostWords bounds the work of a search.
-const mostWords = 8
+// maxWords bounds the work of a search.
+const maxWords = 8
 
 // Search is the words that a user looks for, in small letters.
 type Search []string
@@ -17,7 +17,7 @@ type Search []string
 // NewSearch splits what a user has typed.
 func NewSearch(text string) Search {
 	words := strings.Fields(strings.ToLower(text))
-	return words[:min(len(words), mostWords)]
+	return words[:min(len(words), maxWords)]
 }
 
 // Select returns a new list of the items that have each word of the search in one of their texts.

@@ -6,8 +6,8 @@ import (
 	"pstorage/admin/views"
 )
 
-// mostIndent is the deepest level of branches that a tree shows as such.
-const mostIndent = 6
+// maxIndent is the deepest level of branches that a tree shows as such.
+const maxIndent = 6
 
 // Node is a row of a volume's tree: a snapshot, or the volume as it is now.
 type Node struct {
@@ -20,7 +20,7 @@ type Node struct {
 }
 
 // Lanes returns one element for each line that passes on the left of the row.
-func (n Node) Lanes() []struct{} { return make([]struct{}, min(n.Depth, mostIndent)) }
+func (n Node) Lanes() []struct{} { return make([]struct{}, min(n.Depth, maxIndent)) }
 
 // Tree returns the rows for a volume's snapshots, which are given oldest first. The present comes
 // first, and each snapshot after all that descend from it.

@@ -21,26 +21,32 @@ func expect(t *testing.T, got, want string) {
 }
 
 func TestUnitsAndTimesAreAsPeopleWriteThem(t *testing.T) {
-	expect(t, strings.Join([]string{Bytes(0), Bytes(3 << 39), Count(1, "copy"), Count(1234567, "copy"), Latency(0.00031), Latency(1.5), Span(time.Second), Span(12 * time.Minute),
+	expect(t, strings.Join([]string{Bytes(0), Bytes(3 << 39), Count(1, "copy"), Count(1234567, "copy"),
+		Latency(0.00031), Latency(1.5), Span(time.Second), Span(12 * time.Minute),
 		Span(100 * time.Hour), clock.When(clock.Now.UTC()), clock.When(clock.Now.Add(-15 * time.Hour)), clock.When(clock.Now.AddDate(-1, 0, 0))}, "|"),
 		"0 B|1.5 TB|1 copy|1,234,567 copies|0.31 ms|1,500 ms|1 second|12 minutes|4 days|14:05|yesterday, 23:05|4 May 2025, 14:05")
 }
 
 func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
 	servers := []views.CS{{ID: 1025, Host: "b1", Status: "active"}, {ID: 1027, Host: "b3", Status: "active"}}
-	away := views.Condition{Condition: "chunk-server-down", Severity: "degraded", Kind: "chunk server", Objects: []string{"1027"}, Count: 1, Since: clock.Now.Add(-3 * time.Minute).Unix()}
+	down := views.Condition{Condition: "chunk-server-down", Severity: "degraded", Kind: "chunk server",
+		Objects: []string{"1027"}, Count: 1, Since: clock.Now.Add(-3 * time.Minute).Unix()}
 	for want, s := range map[string]views.Status{
 		"good: Everything is safe. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Chunks: views.Chunks{Total: 1}},
-		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; copying its data to others begins in 2 minutes.": {
-			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{away}},
-		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; its data are being copied to others, which takes about 12 minutes more.": {
-			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{away}, Recovery: views.Recovery{Rebuilding: 1, ETA: 720}},
+		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; " +
+			"copying its data to others begins in 2 minutes.": {
+			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{down}},
+		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; " +
+			"its data are being copied to others, which takes about 12 minutes more.": {
+			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{down}, Recovery: views.Recovery{Rebuilding: 1, ETA: 720}},
 		"bad: Some data cannot be read now. Chunk server 1027 on host b3 has been away since 14:02.": {
-			Health: "failure", Chunks: views.Chunks{Degraded: 1, Offline: 1}, Conditions: []views.Condition{{Condition: "chunks-offline"}, away}},
+			Health: "failure", Chunks: views.Chunks{Degraded: 1, Offline: 1}, Conditions: []views.Condition{{Condition: "chunks-offline"}, down}},
 		"warn: A metadata server needs disk space. Disk is full.": {
 			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", What: "disk is full"}}},
-		"bad: The cluster is full. Room is scarce.": {Health: "blocked", Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, away}},
-		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Lost: 2, Chunks: views.Chunks{Total: 1}},
+		"bad: The cluster is full. Room is scarce.": {Health: "blocked",
+			Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, down}},
+		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy",
+			Lost: 2, Chunks: views.Chunks{Total: 1}},
 	} {
 		s.CS = servers
 		h := NewHeadline(&s, clock)

@@ -29,7 +29,7 @@ func (v Volume) Traffic() uint64 { return v.IO.ReadBytes + v.IO.WriteBytes }
 func (v Volume) Copies() string { norm, _, _ := strings.Cut(v.Replicas, ":"); return norm }
 
 // LeastCopies returns how many copies writes need.
-func (v Volume) LeastCopies() string { _, least, _ := strings.Cut(v.Replicas, ":"); return least }
+func (v Volume) LeastCopies() string { _, minimum, _ := strings.Cut(v.Replicas, ":"); return minimum }
 
 // Growth says how fast the volume has filled since it was made.
 func (v Volume) Growth(c Clock) string {
@@ -90,11 +90,11 @@ func NewVolumes(files []*metapb.FileInfo, s *views.Status) (all []*Volume) {
 	return all
 }
 
-var gravity = map[string]int{"importing": 1, "degraded": 2, "blocked": 3, "offline": 4}
+var severity = map[string]int{"importing": 1, "degraded": 2, "blocked": 3, "offline": 4}
 
 // volumeOrders have first what one looks for: the largest, the busiest, the worst.
 var volumeOrders = map[string]func(a, b *Volume) int{
-	"state":     func(a, b *Volume) int { return gravity[b.State()] - gravity[a.State()] },
+	"state":     func(a, b *Volume) int { return severity[b.State()] - severity[a.State()] },
 	"size":      func(a, b *Volume) int { return cmp.Compare(b.Size, a.Size) },
 	"taken":     func(a, b *Volume) int { return cmp.Compare(b.Taken(), a.Taken()) },
 	"snapshots": func(a, b *Volume) int { return cmp.Compare(b.Snapshots, a.Snapshots) },

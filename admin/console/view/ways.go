@@ -72,7 +72,8 @@ func (s Serving) TargetOf(volume string) (*views.Target, uint32) {
 // the host that has it open, since one front end at a time serves a volume.
 func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 	if t, lun := s.TargetOf(v.Name); t != nil {
-		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun, Account: t.Account, Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running"}
+		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun, Account: t.Account,
+			Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running"}
 		for _, p := range t.Portals {
 			way.Addresses = append(way.Addresses, withPort(p.Address, iscsiPort))
 		}
