@@ -145,18 +145,18 @@ func Pace(r *metapb.Recovery) (out string) {
 	return out
 }
 
-// Line returns the text that stat shows about recovery, or "".
-func (r Recovery) Line() string {
+// Text describes the work in the background; empty: there is none.
+func (r Recovery) Text() string {
 	pace := Pace(&metapb.Recovery{BytesPerSecond: r.Rate, EtaSeconds: r.ETA})
 	switch {
 	case r.Stopped:
-		return fmt.Sprintf("Recovery: [!] stopped: more chunk servers or hosts are offline than "+
+		return fmt.Sprintf("stopped: more chunk servers or hosts are offline than "+
 			"mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow; %d chunks wait", r.Queued)
 	case r.Queued+r.Releasing+r.Rebuilding+r.Moving > 0:
-		return fmt.Sprintf("Recovery: %d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s%s",
+		return fmt.Sprintf("%d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s%s",
 			r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace, r.merges("; "))
 	case r.Merging > 0:
-		return r.merges("Recovery: ")
+		return r.merges("")
 	}
 	return ""
 }
@@ -188,9 +188,4 @@ func NewRemovals(r *metapb.RemoveServersReply) []Removal {
 		out = append(out, Removal{s.GetId(), strings.ToLower(s.GetState().String()), s.GetReplicas(), s.GetDegraded(), s.GetLost()})
 	}
 	return out
-}
-
-// Text returns what stat says about recovery, without its label; empty: nothing is copied.
-func (r Recovery) Text() string {
-	return strings.TrimPrefix(strings.TrimPrefix(r.Line(), "Recovery: "), "[!] ")
 }

@@ -110,8 +110,8 @@ func summarizeData(s views.Status, l *summary) {
 	if line := chunkStatesLine(s.States, c); line != "" {
 		l.add(markLevel(c.Degraded+c.Blocked+c.Offline == 0), "%s", line)
 	}
-	if line := s.Recovery.Line(); line != "" {
-		l.add(markLevel(!s.Recovery.Stopped), "%s", line)
+	if text := s.Recovery.Text(); text != "" {
+		l.add(markLevel(!s.Recovery.Stopped), "Recovery: %s%s", yesNo(s.Recovery.Stopped, "[!] ", ""), text)
 	}
 	l.more(func(w io.Writer) { writeScrubbing(w, s) })
 	l.more(func(w io.Writer) { writeLosses(w, s) })
