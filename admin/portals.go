@@ -11,8 +11,8 @@ import (
 	"pstorage/meta/targetpb"
 )
 
-// ParsePortal parses IP[:PORT][,GROUP].
-func ParsePortal(text string) (*targetpb.Portal, error) {
+// parsePortal parses IP[:PORT][,GROUP].
+func parsePortal(text string) (*targetpb.Portal, error) {
 	address, group, grouped := strings.Cut(text, ",")
 	p := &targetpb.Portal{}
 	if grouped {
@@ -41,32 +41,18 @@ func ParsePortal(text string) (*targetpb.Portal, error) {
 	return p, nil
 }
 
-// NewPortals returns the portals of a new target. Without addresses, it gets this host's own one in
-// each front network.
-func (c *Client) NewPortals(ctx context.Context, given []string) ([]*targetpb.Portal, error) {
-	if len(given) > 0 {
-		return c.Portals(ctx, given)
-	}
+// portals returns a target's portals. The default is this host's address in each front network.
+func (c *Client) portals(ctx context.Context, given []string) ([]*targetpb.Portal, error) {
 	here, err := c.Networks(ctx, 0)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	if len(here.Front) == 0 {
+	case len(given) > 0:
+		return here.portals(given)
+	case len(here.Front) == 0:
 		return nil, Errorf(Invalid, "a target needs an address: -a IP (or set the cluster's front network: set-config net.front=CIDR)")
 	}
 	return here.portals([]string{networks.All})
-}
-
-// Portals returns a target's portals.
-func (c *Client) Portals(ctx context.Context, given []string) ([]*targetpb.Portal, error) {
-	if len(given) == 0 {
-		return nil, nil
-	}
-	here, err := c.Networks(ctx, 0)
-	if err != nil {
-		return nil, err
-	}
-	return here.portals(given)
 }
 
 // portals parses IP[:PORT][,GROUP], where the name of a front network may be in the place of IP.
@@ -87,7 +73,7 @@ func (n Networks) portals(given []string) (portals []*targetpb.Portal, err error
 			if grouped {
 				at += "," + group
 			}
-			p, err := ParsePortal(at)
+			p, err := parsePortal(at)
 			if err == nil {
 				err = n.checkFront(p.Address)
 			}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"pstorage/cli/cmd/iscsi"
+	"pstorage/admin"
 	"pstorage/cli/cmd/security"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -30,7 +30,7 @@ func TestPasswordFilesAreReadAsEditorsSaveThem(t *testing.T) {
 		}
 	}
 	env := &cmdutil.Env{In: strings.NewReader(utf16), Err: io.Discard}
-	if got, err := env.SecretLine(iscsi.MaxSecret); got != "pw" {
+	if got, err := env.SecretLine(admin.MaxCHAPSecret); got != "pw" {
 		t.Errorf("from standard input: %q, %v", got, err)
 	}
 }
@@ -68,7 +68,7 @@ func TestNoNewSecretIsBlank(t *testing.T) {
 				return &cmdutil.Env{Interactive: interactive, In: strings.NewReader(secret + "\n"), Err: io.Discard,
 					ReadPassword: func() ([]byte, error) { return []byte(secret), nil }}
 			}
-			if _, err := iscsi.Secret(given()); cmdutil.ExitCode(err) != want {
+			if got, err := given().NewSecret(admin.MaxCHAPSecret); err != nil || cmdutil.ExitCode(admin.CheckCHAPSecret([]byte(got))) != want {
 				t.Errorf("CHAP secret %q: %v", secret, err)
 			}
 			if _, err := security.ConsolePassword(given()); cmdutil.ExitCode(err) != want {

@@ -77,6 +77,9 @@ func (env *Env) Show(view any, text func(io.Writer) error) error {
 	return text(env.Out)
 }
 
+// ShowJSON writes a view if --json was given, and otherwise nothing.
+func (env *Env) ShowJSON(view any) error { return env.Show(view, func(io.Writer) error { return nil }) }
+
 // Print writes a view as JSON if --json was given, and otherwise a line of text.
 func (env *Env) Print(view any, format string, args ...any) error {
 	return env.Show(view, func(w io.Writer) error {

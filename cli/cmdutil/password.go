@@ -105,6 +105,22 @@ func checkPasswords(readings ...string) (Passwords, error) {
 	return valid, nil
 }
 
+// NewSecret asks twice for a new secret. Without a terminal it calls SecretLine.
+func (env *Env) NewSecret(limit int64) (string, error) {
+	if !env.Interactive {
+		return env.SecretLine(limit)
+	}
+	first, err := env.Prompt("Enter password: ")
+	if err != nil {
+		return "", err
+	}
+	second, err := env.Prompt("Verify password: ")
+	if err == nil && !bytes.Equal(first, second) {
+		err = Usagef("the two passwords differ")
+	}
+	return string(first), err
+}
+
 // SecretLine reads a new secret of up to limit bytes from a line of standard input. Trailing spaces
 // are kept, since the secret has to match what browsers and initiators send.
 func (env *Env) SecretLine(limit int64) (string, error) {

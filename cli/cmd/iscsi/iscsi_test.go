@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/cli"
 	"pstorage/cli/clitest"
-	"pstorage/cli/cmd/iscsi"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/targetpb"
 )
@@ -33,7 +33,8 @@ func TestISCSIAnswersAreThoseOfTheGuide(t *testing.T) {
 `, ""},
 		{"", "create -n test2 -a 192.168.10.101", "IQN: iqn.2014-04.com.pstorage:test2\n", ""},
 		{"", "lun-add -t iqn.2014-04.com.pstorage:test2 -l 1 -s 10G", "", ""},
-		{"", "start -t iqn.2014-04.com.pstorage:test2", "", "warning: everybody who reaches 192.168.10.101 can use its disks; set -u ACCOUNT or set -i IQN limits that\n"},
+		{"", "start -t iqn.2014-04.com.pstorage:test2", "",
+			"warning: everybody who reaches 192.168.10.101 can use its disks; set -u ACCOUNT or set -i IQN limits that\n"},
 		{"", "create -n test3 -a 192.168.10.102", "IQN: iqn.2014-04.com.pstorage:test3\n", ""},
 		{"", "lun-add -t test3 -l 7 -s 16T", "", ""},
 		{"", "create -n test4 -a 192.168.10.103 -u user1", "IQN: iqn.2014-04.com.pstorage:test4\n", ""},
@@ -89,7 +90,8 @@ Unable stop target iqn.2014-04.com.pstorage:test1
 	if r.Code != cmdutil.ExitRefused || r.Err != want || r.Out != "" {
 		t.Errorf("exit %d, %q, %q", r.Code, r.Out, r.Err)
 	}
-	if r := s.ISCSI("", "stop -t T1 --json"); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Out, `"initiator": "iqn.1994-05.com.redhat:c678b9f6f0"`) || r.Err != "" {
+	if r := s.ISCSI("", "stop -t T1 --json"); r.Code != cmdutil.ExitRefused ||
+		!strings.Contains(r.Out, `"initiator": "iqn.1994-05.com.redhat:c678b9f6f0"`) || r.Err != "" {
 		t.Errorf("JSON: exit %d, %q, %q", r.Code, r.Out, r.Err)
 	}
 	s.Play("stop -t T1 -f", "list -t T1")
@@ -105,7 +107,7 @@ func TestStopDoesNotMindWhoHasJustLoggedOut(t *testing.T) {
 		x := s.Targets.Targets[0]
 		x.Sessions = []*targetpb.Session{{Initiator: "iqn.x:host", Address: "192.168.30.100:40123"}}
 		began := time.Now()
-		if r := s.ISCSI("", "stop -t T1"); r.Code != cmdutil.ExitRefused || time.Since(began) < cmdutil.LogoutTime || time.Since(began) > cmdutil.LogoutTime+time.Second {
+		if r := s.ISCSI("", "stop -t T1"); r.Code != cmdutil.ExitRefused || time.Since(began) < time.Second || time.Since(began) > 2*time.Second {
 			t.Errorf("exit %d after %v", r.Code, time.Since(began))
 		}
 		s.Targets.Refused = func() { x.Sessions = nil }
@@ -129,19 +131,23 @@ func TestISCSITargetsInTheTerminal(t *testing.T) {
 		"lun-add -t ps1 -l 0 -s 1000M --block-size 4096 --read-only", "lun-add -t ps1 -l 255 -s 16T", "list -t ps1", "list -t ps1 --json", "start -t ps1 --json")
 	x := s.Targets.Targets[0]
 	x.Status, x.Failure = targetpb.Target_FAILED, "address 192.168.10.101 is not on this host"
-	x.Sessions = []*targetpb.Session{{Initiator: "iqn.1994-05.com.redhat:a", Address: "192.168.30.100:40123", SinceUnix: 1397222211, Account: "user1", Portal: "192.168.20.101:860", Isid: []byte{0, 2, 0x3d, 1, 0, 0}}}
-	script("list -t ps1", "sessions -t ps1", "sessions -t ps1 --json", "lun-del -t ps1 -l 0", "lun-del -t ps1 -l 0 --yes", "lun-del -t ps1 -l 0 --force", "set -t ps1 -i iqn.1994-05.com.redhat:c",
+	x.Sessions = []*targetpb.Session{{Initiator: "iqn.1994-05.com.redhat:a", Address: "192.168.30.100:40123",
+		SinceUnix: 1397222211, Account: "user1", Portal: "192.168.20.101:860", Isid: []byte{0, 2, 0x3d, 1, 0, 0}}}
+	script("list -t ps1", "sessions -t ps1", "sessions -t ps1 --json", "lun-del -t ps1 -l 0",
+		"lun-del -t ps1 -l 0 --yes", "lun-del -t ps1 -l 0 --force", "set -t ps1 -i iqn.1994-05.com.redhat:c",
 		"account-list --json", "account-delete -u user1", "delete -t ps1", "delete -t ps1 --yes")
 	s.MoveTo("other")
 	script("list", "list -t ps1", "start -t ps1", "unregister -t ps1", "register -t ps1")
 	x.Enabled, x.Sessions, x.Failure = false, nil, ""
-	script("unregister -t ps1 --force", "register -t ps1", "set -t ps1 --user= --mutual= --initiator= --comment none", "list -t ps1", "delete -t ps1 --force", "list", "list --json")
+	script("unregister -t ps1 --force", "register -t ps1", "set -t ps1 --user= --mutual= --initiator= --comment none",
+		"list -t ps1", "delete -t ps1 --force", "list", "list --json")
 	clitest.Golden(t, "iscsi.txt", transcript.String())
 }
 
 func TestAdministratorsSayWhichPathsAreUsed(t *testing.T) {
 	s := clitest.OnHost(t)
-	s.Play("create -n test1 -a 192.168.10.100 -a 192.168.20.100,2 -a 192.168.30.100,3", "start -t T1", "set -t T1 --state 1=non-optimized --state 2=standby", "set -t T1 --state 1=active")
+	s.Play("create -n test1 -a 192.168.10.100 -a 192.168.20.100,2 -a 192.168.30.100,3", "start -t T1",
+		"set -t T1 --state 1=non-optimized --state 2=standby", "set -t T1 --state 1=active")
 	if r := s.ISCSI("", "list -t T1"); !strings.Contains(r.Out, "Portals:     192.168.10.100, 192.168.20.100 (group 2, standby), 192.168.30.100 (group 3)\n") {
 		t.Errorf("%s%s", r.Out, r.Err)
 	}
@@ -207,7 +213,7 @@ func TestPasswordsAreNoArguments(t *testing.T) {
 	if r := s.ISCSI("secret-of-user1\nmore", "account-create -u user1"); r.Code != 0 || r.Err != "" || string(s.Targets.Accounts["user1"]) != "secret-of-user1" {
 		t.Errorf("from standard input: exit %d, %q, %q", r.Code, r.Err, s.Targets.Accounts)
 	}
-	if r := s.ISCSI(strings.Repeat("x", iscsi.MaxSecret+1), "account-create -u user2"); r.Code != cmdutil.ExitUsage || s.Targets.Accounts["user2"] != nil {
+	if r := s.ISCSI(strings.Repeat("x", admin.MaxCHAPSecret+1), "account-create -u user2"); r.Code != cmdutil.ExitUsage || s.Targets.Accounts["user2"] != nil {
 		t.Errorf("too long: exit %d, %q", r.Code, r.Err)
 	}
 	s.Tty = true
@@ -244,7 +250,7 @@ func TestStartWaitsUntilTheTargetIsServed(t *testing.T) {
 			t.Errorf("start without waiting: exit %d after %v, %q", r.Code, took, r.Err)
 		}
 		after = time.Hour
-		if r, took := run("start -t T1"); r.Code != cmdutil.ExitUnreachable || took < cmdutil.TargetWait || !strings.Contains(r.Err, "targetd") {
+		if r, took := run("start -t T1"); r.Code != cmdutil.ExitUnreachable || took < admin.DefaultTargetWait || !strings.Contains(r.Err, "targetd") {
 			t.Errorf("nobody serves: exit %d after %v, %q", r.Code, took, r.Err)
 		}
 		if r, took := run("stop -t T1 --wait 2s"); r.Code != cmdutil.ExitUnreachable || took < 2*time.Second || took > 3*time.Second {
@@ -252,7 +258,8 @@ func TestStartWaitsUntilTheTargetIsServed(t *testing.T) {
 		}
 		after, become = 0, targetpb.Target_FAILED
 		s.Targets.Targets[0].Failure = "address 192.168.10.100 is not on this host"
-		if r, took := run("start -t T1"); r.Code != cmdutil.ExitUnreachable || took < cmdutil.FailureTime || took > cmdutil.FailureTime+time.Second || !strings.Contains(r.Err, "not on this host") {
+		if r, took := run("start -t T1"); r.Code != cmdutil.ExitUnreachable || took < 5*time.Second ||
+			took > 6*time.Second || !strings.Contains(r.Err, "not on this host") {
 			t.Errorf("failed: exit %d after %v, %q", r.Code, took, r.Err)
 		}
 	})
@@ -287,7 +294,8 @@ func TestNamesOfTargetsAndAccountsAreCompleted(t *testing.T) {
 	s := clitest.OnHost(t)
 	s.Targets.Accounts["user1"] = []byte("secret-of-user1")
 	s.Play("create -n test1 -a 192.168.10.100")
-	for _, c := range [][2]string{{"list -t ", clitest.Test1}, {"start -t ", clitest.Test1}, {"account-set -u ", "user1"}, {"create -n x -u ", "user1"}, {"set -m ", "user1"}} {
+	for _, c := range [][2]string{{"list -t ", clitest.Test1}, {"start -t ", clitest.Test1},
+		{"account-set -u ", "user1"}, {"create -n x -u ", "user1"}, {"set -m ", "user1"}} {
 		r := s.Run("", append(append([]string{"__complete", "iscsi"}, strings.Fields(c[0])...), "")...)
 		if !strings.HasPrefix(r.Out, c[1]+"\n") {
 			t.Errorf("%s: %q", c[0], r.Out)

@@ -2,18 +2,15 @@ package iscsi
 
 import (
 	"context"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/targetpb"
 )
 
 func targetMoveCommand(env *cmdutil.Env) *cobra.Command {
-	var target targetFlag
-	var wait time.Duration
+	var o stateOptions
 	cmd := &cobra.Command{
 		Use: "move -t IQN", Short: "Move a target to this host, while it is in use",
 		Long: `Move a target to this host from the one where it is registered, while it is in use: it is stopped there, registered here, and started. Its initiators are told
@@ -21,39 +18,52 @@ that their sessions end, log in again, and find the same disks and reservations.
 they are there.`,
 		Example: "  pstorage-iscsi -c pcs1 move -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return onTarget(env, cmd, &target, func(ctx context.Context, targets targetpb.TargetsClient, name string, host admin.Host) error {
-				return moveTarget(ctx, env, targets, name, host, wait)
-			})
-		},
+		RunE:    env.RunE(o.move),
 	}
-	addTargetFlag(env, cmd, &target)
-	cmd.Flags().DurationVar(&wait, "wait", cmdutil.TargetWait, "how long to wait at most until it has stopped there, and then until it runs here")
+	targetFlag(env, cmd, &o.target)
+	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "how long to wait at most until it has stopped there, and then until it runs here")
 	return cmd
 }
 
-// moveTarget moves a target to this host. If it was interrupted, it can be called again.
-func moveTarget(ctx context.Context, env *cmdutil.Env, targets targetpb.TargetsClient, name string, host admin.Host, wait time.Duration) error {
-	t, err := pollTarget(ctx, env, targets, name)
-	if err != nil {
-		return err
+func (o *stateOptions) move(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	t, err := env.Admin().MoveTarget(ctx, o.target, o.wait(env))
+	return done(env, t, err)
+}
+
+func targetRegisterCommand(env *cmdutil.Env) *cobra.Command {
+	var o stateOptions
+	cmd := &cobra.Command{
+		Use: "register -t IQN", Short: "Register a target on this host",
+		Long: "Register a target that is registered nowhere on this host, which can start it then. Its addresses have to be moved to this host, too.",
+		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1    # there\n" +
+			"  pstorage-iscsi -c pcs1 register -t iqn.2014-04.com.pstorage:test1      # here",
+		Args: cmdutil.Exactly(),
+		RunE: env.RunE(o.register),
 	}
-	if t.GetHost() != "" && !host.Has(t) {
-		reply, err := stopTarget(ctx, env, targets, &targetpb.StopTargetRequest{Name: name, Host: host.Name, HostId: host.ID, Boot: host.Boot, Force: true})
-		if err != nil {
-			return err
-		}
-		if t, err = reachTarget(ctx, env, targets, reply.GetTarget(), targetpb.Target_STOPPED, wait); err != nil {
-			return err
-		}
+	targetFlag(env, cmd, &o.target)
+	return cmd
+}
+
+func (o *stateOptions) register(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	t, err := env.Admin().RegisterTarget(ctx, o.target)
+	return done(env, t, err)
+}
+
+func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
+	var o stateOptions
+	cmd := &cobra.Command{
+		Use: "unregister -t IQN", Short: "Take a stopped target off its host",
+		Long:    "Take a stopped target off this host, so that another can register it. With --force also off another host, which may be down.",
+		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1",
+		Args:    cmdutil.Exactly(),
+		RunE:    env.RunE(o.unregister),
 	}
-	call, cancel := context.WithTimeout(ctx, env.Timeout)
-	defer cancel()
-	if _, err = targets.RegisterTarget(call, &targetpb.RegisterTargetRequest{Name: name, Revision: t.GetRevision(), Host: host.Name, HostId: host.ID, Boot: host.Boot}); err != nil {
-		return err
-	}
-	if t, err = targets.StartTarget(call, &targetpb.StartTargetRequest{Name: name, Host: host.Name, HostId: host.ID, Boot: host.Boot}); err != nil {
-		return err
-	}
-	return awaitTarget(ctx, env, targets, t, targetpb.Target_RUNNING, wait)
+	targetFlag(env, cmd, &o.target)
+	cmd.Flags().BoolVar(&o.force, "force", false, "although it is registered on another host")
+	return cmd
+}
+
+func (o *stateOptions) unregister(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	t, err := env.Admin().UnregisterTarget(ctx, o.target, o.force)
+	return done(env, t, err)
 }

@@ -1,7 +1,6 @@
 package security
 
 import (
-	"bytes"
 	"context"
 	"encoding/pem"
 	"fmt"
@@ -25,7 +24,8 @@ func ConsoleCommand(env *cmdutil.Env) *cobra.Command {
 		Args:    env.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(consoleLinkCommand(env), consoleAuthorityCommand(env), consoleCreateCommand(env), consoleSetCommand(env), consoleListCommand(env), consoleDeleteCommand(env))
+	cmd.AddCommand(consoleLinkCommand(env), consoleAuthorityCommand(env), consoleCreateCommand(env),
+		consoleSetCommand(env), consoleListCommand(env), consoleDeleteCommand(env))
 	return cmd
 }
 
@@ -141,26 +141,11 @@ func (o *accountOptions) set(ctx context.Context, env *cmdutil.Env, name string)
 // ConsolePassword asks twice for a new password. Without a terminal it reads a line of standard
 // input.
 func ConsolePassword(env *cmdutil.Env) (string, error) {
-	password, err := readConsolePassword(env)
+	password, err := env.NewSecret(signin.MaxPassword)
 	if err != nil {
 		return "", err
 	}
 	return password, admin.RefuseBlank(password)
-}
-
-func readConsolePassword(env *cmdutil.Env) (string, error) {
-	if !env.Interactive {
-		return env.SecretLine(signin.MaxPassword)
-	}
-	first, err := env.Prompt("Enter password: ")
-	if err != nil {
-		return "", err
-	}
-	second, err := env.Prompt("Verify password: ")
-	if err == nil && !bytes.Equal(first, second) {
-		err = cmdutil.Usagef("the two passwords differ")
-	}
-	return string(first), err
 }
 
 func consoleListCommand(env *cmdutil.Env) *cobra.Command {
@@ -184,7 +169,8 @@ func runListAccounts(ctx context.Context, env *cmdutil.Env, _ []string) error {
 
 func consoleDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "account-delete NAME", Short: "Delete an account, and end its sessions", Example: "  pstorage -c pcs1 console account-delete anna", Args: cmdutil.Exactly("NAME"),
+		Use: "account-delete NAME", Short: "Delete an account, and end its sessions",
+		Example: "  pstorage -c pcs1 console account-delete anna", Args: cmdutil.Exactly("NAME"),
 		RunE: env.RunE(runDeleteAccount),
 	}
 }

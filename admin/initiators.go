@@ -1,10 +1,9 @@
-package iscsi
+package admin
 
 import (
 	"net/netip"
 	"strings"
 
-	"pstorage/cli/cmdutil"
 	"pstorage/meta/discovery"
 )
 
@@ -36,7 +35,7 @@ func parseInitiators(texts []string) (names []string, err error) {
 		names = append(names, word)
 	}
 	if all && len(names) > 0 {
-		return nil, cmdutil.Usagef("-i: either all initiators, or those that are named")
+		return nil, Errorf(Invalid, "-i: either all initiators, or those that are named")
 	}
 	return names, nil
 }
@@ -44,18 +43,18 @@ func parseInitiators(texts []string) (names []string, err error) {
 func checkInitiator(name string) error {
 	const right = "it is named as it names itself, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list)"
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
-		return cmdutil.Usagef("-i %s: an initiator is not known by its address: %s", name, right)
+		return Errorf(Invalid, "-i %s: an initiator is not known by its address: %s", name, right)
 	}
 	if _, err := netip.ParsePrefix(name); err == nil {
-		return cmdutil.Usagef("-i %s: initiators are not known by their network: %s", name, right)
+		return Errorf(Invalid, "-i %s: initiators are not known by their network: %s", name, right)
 	}
 	if strings.ContainsAny(name, "*?") {
-		return cmdutil.Usagef("-i %s: initiators are named one by one, without wildcards; * alone lets in all", name)
+		return Errorf(Invalid, "-i %s: initiators are named one by one, without wildcards; * alone lets in all", name)
 	}
 	for _, kind := range initiatorKinds {
 		if len(name) > len(kind) && strings.EqualFold(name[:len(kind)], kind) {
 			return nil
 		}
 	}
-	return cmdutil.Usagef("-i %s: no initiator has such a name: %s", name, right)
+	return Errorf(Invalid, "-i %s: no initiator has such a name: %s", name, right)
 }

@@ -1,12 +1,9 @@
-package iscsi
+package admin
 
 import (
 	"slices"
 	"strings"
 	"testing"
-
-	"pstorage/admin"
-	"pstorage/cli/cmdutil"
 )
 
 func TestInitiatorsAreNamedAsPeopleCopyThem(t *testing.T) {
@@ -29,10 +26,11 @@ func TestInitiatorsAreNamedAsPeopleCopyThem(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"192.168.10.7": "not known by its address", "[2001:db8::1]": "not known by its address", "192.168.10.0/24": "by their network", "iqn.1994-05.com.redhat:*": "without wildcards",
+		"192.168.10.7": "not known by its address", "[2001:db8::1]": "not known by its address",
+		"192.168.10.0/24": "by their network", "iqn.1994-05.com.redhat:*": "without wildcards",
 		"web1": "no initiator has such a name", "iqn.": "no initiator has such a name", "* " + linux: "either all",
 	} {
-		if got, err := parseInitiators([]string{text}); cmdutil.ExitCode(err) != cmdutil.ExitUsage || !strings.Contains(err.Error(), why) {
+		if got, err := parseInitiators([]string{text}); CodeOf(err) != Invalid || !strings.Contains(err.Error(), why) {
 			t.Errorf("%q: %q, %v; want %q", text, got, err, why)
 		}
 	}
@@ -40,14 +38,15 @@ func TestInitiatorsAreNamedAsPeopleCopyThem(t *testing.T) {
 
 func TestPortalsAreWrittenInAnyForm(t *testing.T) {
 	for text, want := range map[string]string{
-		"10.0.0.1": "10.0.0.1", "10.0.0.1:3261": "10.0.0.1:3261", "[2001:db8::1]": "2001:db8::1", "2001:DB8::1": "2001:db8::1", "[2001:db8::1]:3261,2": "[2001:db8::1]:3261",
+		"10.0.0.1": "10.0.0.1", "10.0.0.1:3261": "10.0.0.1:3261", "[2001:db8::1]": "2001:db8::1",
+		"2001:DB8::1": "2001:db8::1", "[2001:db8::1]:3261,2": "[2001:db8::1]:3261",
 	} {
-		if p, err := admin.ParsePortal(text); err != nil || p.Address != want {
+		if p, err := parsePortal(text); err != nil || p.Address != want {
 			t.Errorf("%s: %v, %v; want %s", text, p, err, want)
 		}
 	}
 	for _, text := range []string{"host", "10.0.0.1:0", "10.0.0.1:", "[10.0.0.1", "", "10.0.0.1/24"} {
-		if p, err := admin.ParsePortal(text); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
+		if p, err := parsePortal(text); CodeOf(err) != Invalid {
 			t.Errorf("%s: %v, %v", text, p, err)
 		}
 	}

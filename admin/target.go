@@ -1,0 +1,254 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/views"
+	"pstorage/meta/targetpb"
+	"pstorage/target/iscsi"
+)
+
+// explainNamed is Explain for the services whose errors name their subject.
+func (c *Client) explainNamed(what string, err error) error {
+	s, answered := status.FromError(err)
+	if err == nil || !answered && !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	switch s.Code() {
+	case codes.NotFound:
+		return Errorf(NotFound, "%s", s.Message())
+	case codes.AlreadyExists:
+		return Errorf(Exists, "%s", s.Message())
+	case codes.FailedPrecondition, codes.PermissionDenied:
+		return Errorf(Refused, "%s", s.Message())
+	}
+	return c.Explain(what, err)
+}
+
+// callTargets sends one request to the registry of targets, and explains its error.
+func callTargets[Request, Reply any](ctx context.Context, c *Client, what string,
+	method func(targetpb.TargetsClient, context.Context, Request, ...grpc.CallOption) (Reply, error), request Request,
+) (reply Reply, err error) {
+	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
+		reply, err = method(conn.Targets, ctx, request)
+		switch status.Code(err) {
+		case codes.InvalidArgument:
+			return Errorf(Invalid, "%s", StripSubject("", status.Convert(err).Message()))
+		case codes.Aborted:
+			return Errorf(Refused, "%s: it was changed meanwhile: look at it, and try again", what)
+		case codes.Unimplemented:
+			return Errorf(Failed, "%s: the metadata servers are of a version that keeps no iSCSI targets", what)
+		}
+		return c.explainNamed(what, err)
+	})
+	return reply, err
+}
+
+// IQN returns the full name of a target. All operations accept a name without its prefix.
+func IQN(name string) (string, error) {
+	switch head, _, _ := strings.Cut(name, "."); {
+	case name == "":
+		return "", Errorf(Invalid, "which target? Name it with -t, for example: -t %stest1", iscsi.DefaultPrefix)
+	case head == "iqn" || head == "eui" || head == "naa":
+		return name, nil
+	}
+	return iscsi.DefaultPrefix + name, nil
+}
+
+// onTarget calls f with a target's full name, and returns its result as this host sees it.
+func (c *Client) onTarget(name string, f func(iqn string, host Host) (*targetpb.Target, error)) (view views.Target, err error) {
+	if name, err = IQN(name); err != nil {
+		return view, err
+	}
+	host, err := c.ThisHost()
+	if err != nil {
+		return view, err
+	}
+	t, err := f(name, host)
+	if err != nil {
+		return view, err
+	}
+	return views.NewTarget(t, host.As(t)), nil
+}
+
+// findTarget returns a target, and the hosts that may not serve targets.
+func (c *Client) findTarget(ctx context.Context, what, iqn string, sessions bool) (*targetpb.Target, []*targetpb.RefusedHost, error) {
+	request := &targetpb.ListTargetsRequest{Name: iqn, Sessions: sessions}
+	reply, err := callTargets(ctx, c, what+" "+iqn, targetpb.TargetsClient.ListTargets, request)
+	if err == nil && len(reply.GetTargets()) != 1 {
+		err = Errorf(NotFound, "there is no target %s (%q shows them)", iqn, "pstorage-iscsi list")
+	}
+	if err != nil {
+		return nil, reply.GetRefused(), err
+	}
+	return reply.Targets[0], reply.Refused, nil
+}
+
+// Targets returns all iSCSI targets, without their sessions.
+func (c *Client) Targets(ctx context.Context) ([]views.Target, error) {
+	host, err := c.ThisHost()
+	if err != nil {
+		return nil, err
+	}
+	reply, err := callTargets(ctx, c, "list targets", targetpb.TargetsClient.ListTargets, &targetpb.ListTargetsRequest{})
+	c.WarnOfRefused(reply.GetRefused())
+	return views.NewTargets(reply.GetTargets(), host.As), err
+}
+
+// Target returns one iSCSI target with its sessions.
+func (c *Client) Target(ctx context.Context, name string) (views.Target, error) {
+	return c.onTarget(name, func(iqn string, _ Host) (*targetpb.Target, error) {
+		t, refused, err := c.findTarget(ctx, "target", iqn, true)
+		c.WarnOfRefused(refused)
+		return t, err
+	})
+}
+
+// TargetSessions returns the initiators that are logged in to a target.
+func (c *Client) TargetSessions(ctx context.Context, name string) ([]views.Session, error) {
+	iqn, err := IQN(name)
+	if err != nil {
+		return nil, err
+	}
+	t, _, err := c.findTarget(ctx, "sessions of", iqn, true)
+	return append([]views.Session{}, views.NewTarget(t, "").Sessions...), err
+}
+
+// CreateTargetOptions describe a new target.
+type CreateTargetOptions struct {
+	// Portals are IP[:PORT][,GROUP]; the name of a front network may replace IP. The default is
+	// this host's address in each front network.
+	Portals    []string
+	Initiators []string // names of the initiators that may log in; none: all
+	Account    string   // CHAP account that initiators authenticate with
+	Mutual     string   // CHAP account that the target authenticates with
+	Comment    string
+}
+
+// CreateTarget creates a stopped target without LUNs, and registers it on this host.
+func (c *Client) CreateTarget(ctx context.Context, name string, o CreateTargetOptions) (views.Target, error) {
+	if name == "" {
+		return views.Target{}, Errorf(Invalid, "a target needs a name: -n NAME")
+	}
+	return c.onTarget(name, func(iqn string, host Host) (_ *targetpb.Target, err error) {
+		request := &targetpb.CreateTargetRequest{Name: iqn, Account: o.Account, Mutual: o.Mutual, Comment: o.Comment,
+			Host: host.Name, HostId: host.ID, Boot: host.Boot}
+		if request.Portals, err = c.portals(ctx, o.Portals); err != nil {
+			return nil, err
+		}
+		if request.Initiators, err = parseInitiators(o.Initiators); err != nil {
+			return nil, err
+		}
+		return callTargets(ctx, c, "create target "+name, targetpb.TargetsClient.CreateTarget, request)
+	})
+}
+
+// SetTargetOptions are changes of the fields of CreateTargetOptions. A nil field changes nothing.
+type SetTargetOptions struct {
+	Portals                  []string
+	Initiators               *[]string
+	Account, Mutual, Comment *string
+	States                   []string // GROUP=STATE of portal groups, with a state of views.GroupStates
+}
+
+// SetTarget changes a target. Only its comment and states can change while it runs.
+func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions) (view views.Target, err error) {
+	request := &targetpb.SetTargetRequest{Account: o.Account, Mutual: o.Mutual, Comment: o.Comment}
+	if len(o.Portals) > 0 {
+		if request.Portals, err = c.portals(ctx, o.Portals); err != nil {
+			return view, err
+		}
+	}
+	if o.Initiators != nil {
+		request.Initiators = &targetpb.InitiatorList{}
+		if request.Initiators.Names, err = parseInitiators(*o.Initiators); err != nil {
+			return view, err
+		}
+	}
+	if len(o.Portals)+len(o.States) == 0 && o.Initiators == nil && cmp.Or(o.Account, o.Mutual, o.Comment) == nil {
+		return view, Errorf(Invalid, "what is to be changed? Give -a, -u, -m, -i, --state or --comment")
+	}
+	return c.onTarget(name, func(iqn string, _ Host) (*targetpb.Target, error) {
+		if request.Name = iqn; len(o.States) > 0 {
+			now, _, err := c.findTarget(ctx, "target", iqn, false)
+			if err != nil {
+				return nil, err
+			}
+			request.Revision = now.GetRevision()
+			if request.Groups, err = groupStates(now, o.States); err != nil {
+				return nil, err
+			}
+		}
+		return callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.SetTarget, request)
+	})
+}
+
+// groupStates returns a target's portal groups with the changes applied.
+func groupStates(t *targetpb.Target, changes []string) (*targetpb.GroupList, error) {
+	groups := slices.Clone(t.GetGroups())
+	for _, text := range changes {
+		group, word, _ := strings.Cut(text, "=")
+		id, err := strconv.ParseUint(group, 10, 16)
+		state := slices.Index(views.GroupStates, word)
+		if err != nil || state < 0 {
+			return nil, Errorf(Invalid, "--state %s: a group and what it is to be: %s", text, strings.Join(views.GroupStates, ", "))
+		}
+		next := &targetpb.Group{Id: uint32(id), State: uint32(state)}
+		if i := slices.IndexFunc(groups, func(g *targetpb.Group) bool { return g.GetId() == next.Id }); i >= 0 {
+			next.Preferred = groups[i].GetPreferred()
+			groups = slices.Delete(groups, i, i+1)
+		}
+		groups = append(groups, next)
+	}
+	return &targetpb.GroupList{Groups: groups}, nil
+}
+
+// DeleteTargetPlan describes the deletion of a target. A plan that has only a name deletes the
+// target whatever it holds.
+type DeleteTargetPlan struct {
+	Name     string
+	LUNs     []views.LUN // deleted with their data
+	Revision uint64      // of the target when it was planned; 0: any
+	Force    bool        // delete it even if it is registered on another host
+}
+
+// PlanDeleteTarget returns what DeleteTarget would delete.
+func (c *Client) PlanDeleteTarget(ctx context.Context, name string) (*DeleteTargetPlan, error) {
+	iqn, err := IQN(name)
+	if err != nil {
+		return nil, err
+	}
+	t, _, err := c.findTarget(ctx, "target", iqn, false)
+	if err != nil {
+		return nil, err
+	}
+	return &DeleteTargetPlan{Name: iqn, LUNs: views.NewTarget(t, "").LUNs, Revision: t.GetRevision()}, nil
+}
+
+// Question returns what to ask before the deletion; empty: no data is lost.
+func (p *DeleteTargetPlan) Question() string {
+	if len(p.LUNs) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("Delete target %s with %s and all their data?", p.Name, lunsText(p.LUNs...))
+}
+
+// DeleteTarget deletes a stopped target with its LUNs.
+func (c *Client) DeleteTarget(ctx context.Context, p *DeleteTargetPlan) error {
+	_, err := c.onTarget(p.Name, func(iqn string, host Host) (*targetpb.Target, error) {
+		_, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.DeleteTarget,
+			&targetpb.DeleteTargetRequest{Name: iqn, Revision: p.Revision, Force: p.Force, Host: host.Name, HostId: host.ID, Boot: host.Boot})
+		return nil, err
+	})
+	return err
+}

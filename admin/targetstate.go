@@ -1,0 +1,171 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"pstorage/admin/views"
+	"pstorage/meta/networks"
+	"pstorage/meta/retry"
+	"pstorage/meta/targetpb"
+)
+
+const (
+	// DefaultTargetWait is a suitable TargetWait.Timeout.
+	DefaultTargetWait = 30 * time.Second
+
+	targetPollInterval = 200 * time.Millisecond
+	// logoutDelay is how long it may take until the metadata servers know of a logout.
+	logoutDelay = time.Second
+	// targetFailureGrace is how long a target that is reported as failed may still take to start.
+	targetFailureGrace = 5 * time.Second
+)
+
+// TargetWait says how an operation waits until a target has started or stopped.
+type TargetWait struct {
+	Timeout  time.Duration    // 0: no wait
+	Progress func(iqn string) // called when a wait begins; may be nil
+}
+
+// ConnectedError is the cause of a refusal because initiators are logged in.
+type ConnectedError struct {
+	Target views.Target // with its sessions
+	text   string
+}
+
+func (e *ConnectedError) Error() string { return e.text }
+
+// StartTarget starts a target that is registered on this host.
+func (c *Client) StartTarget(ctx context.Context, name string, wait TargetWait) (views.Target, error) {
+	t, err := c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) { return c.startTarget(ctx, iqn, host, wait) })
+	if err != nil || t.Account != "" || len(t.Initiators) > 0 {
+		return t, err
+	}
+	for _, p := range t.Portals {
+		if ip, err := networks.IPOf(p.Address); err == nil && !ip.IsLoopback() {
+			c.notify(Warning, "everybody who reaches %s can use its disks; set -u ACCOUNT or set -i IQN limits that", p.Address)
+			break
+		}
+	}
+	return t, nil
+}
+
+func (c *Client) startTarget(ctx context.Context, iqn string, host Host, wait TargetWait) (*targetpb.Target, error) {
+	t, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.StartTarget,
+		&targetpb.StartTargetRequest{Name: iqn, Host: host.Name, HostId: host.ID, Boot: host.Boot})
+	if err != nil {
+		return nil, err
+	}
+	return c.awaitTarget(ctx, t, targetpb.Target_RUNNING, wait)
+}
+
+// StopTarget stops a target. Without force it fails with a *ConnectedError while initiators are
+// logged in.
+func (c *Client) StopTarget(ctx context.Context, name string, force bool, wait TargetWait) (views.Target, error) {
+	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
+		return c.stopTarget(ctx, iqn, host, force, wait)
+	})
+}
+
+// stopTarget retries for a moment, since an initiator that has just logged out may still be listed.
+func (c *Client) stopTarget(ctx context.Context, iqn string, host Host, force bool, wait TargetWait) (*targetpb.Target, error) {
+	request := &targetpb.StopTargetRequest{Name: iqn, Host: host.Name, HostId: host.ID, Boot: host.Boot, Force: force}
+	for began := time.Now(); ; {
+		reply, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.StopTarget, request)
+		switch t := reply.GetTarget(); {
+		case err != nil:
+			return nil, err
+		case !reply.GetConnected():
+			return c.awaitTarget(ctx, t, targetpb.Target_STOPPED, wait)
+		case time.Since(began) >= logoutDelay:
+			text := fmt.Sprintf("cannot stop target %s: initiators are still connected; log them out, or force the stop", iqn)
+			return nil, &Error{Refused, &ConnectedError{views.NewTarget(t, host.As(t)), text}}
+		}
+		if err := retry.Sleep(ctx, targetPollInterval); err != nil {
+			return nil, c.explainNamed("target "+iqn, err)
+		}
+	}
+}
+
+// awaitTarget waits until a target has the wanted state. It does not wait for a target that has
+// failed, although that retries by itself.
+func (c *Client) awaitTarget(ctx context.Context, t *targetpb.Target, want targetpb.Target_Status, wait TargetWait) (_ *targetpb.Target, err error) {
+	began := time.Now()
+	if wait.Timeout > 0 && t.GetStatus() != want && wait.Progress != nil {
+		wait.Progress(t.GetName())
+	}
+	for t.GetStatus() != want && time.Since(began) < wait.Timeout {
+		if t.GetStatus() == targetpb.Target_FAILED && time.Since(began) >= targetFailureGrace {
+			break
+		}
+		if err := retry.Sleep(ctx, targetPollInterval); err != nil {
+			return nil, c.explainNamed("target "+t.GetName(), err)
+		}
+		if t, _, err = c.findTarget(ctx, "target", t.GetName(), false); err != nil {
+			return nil, err
+		}
+	}
+	if t.GetStatus() == want || wait.Timeout == 0 {
+		return t, nil
+	}
+	reason := "the target daemon of host " + t.GetHost() + " has not said that it serves it (does targetd run there?)"
+	if want == targetpb.Target_STOPPED {
+		reason = "commands of initiators have not ended yet; it goes on"
+	}
+	return nil, Errorf(Unavailable, "target %s is %s after %v: %s",
+		t.GetName(), views.NewTarget(t, "").State, time.Since(began).Round(time.Second), cmp.Or(t.GetFailure(), reason))
+}
+
+// MoveTarget stops a target on its host, even if it is in use, and starts it on this one. If it is
+// interrupted, it can be called again.
+func (c *Client) MoveTarget(ctx context.Context, name string, wait TargetWait) (views.Target, error) {
+	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
+		t, _, err := c.findTarget(ctx, "target", iqn, false)
+		if err == nil && t.GetHost() != "" && !host.Has(t) {
+			t, err = c.stopTarget(ctx, iqn, host, true, wait)
+		}
+		if err == nil {
+			_, err = c.registerTarget(ctx, t, host)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return c.startTarget(ctx, iqn, host, wait)
+	})
+}
+
+// RegisterTarget registers a target on this host, unless another host has it.
+func (c *Client) RegisterTarget(ctx context.Context, name string) (views.Target, error) {
+	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
+		t, _, err := c.findTarget(ctx, "target", iqn, false)
+		if err != nil {
+			return nil, err
+		}
+		if t.GetHost() != "" && !host.Has(t) {
+			return nil, Errorf(Refused, "target %s is registered on host %s: "+
+				"unregister it there first, or take it from there with move, whether that host lives or not", iqn, t.GetHost())
+		}
+		return c.registerTarget(ctx, t, host)
+	})
+}
+
+// UnregisterTarget takes a stopped target off this host or, with force, off any host.
+func (c *Client) UnregisterTarget(ctx context.Context, name string, force bool) (views.Target, error) {
+	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
+		t, _, err := c.findTarget(ctx, "target", iqn, false)
+		if err != nil {
+			return nil, err
+		}
+		if t.GetHost() != "" && !host.Has(t) && !force {
+			return nil, Errorf(Refused, "target %s is registered on host %s: unregister it there, or with --force here", iqn, t.GetHost())
+		}
+		return c.registerTarget(ctx, t, Host{})
+	})
+}
+
+func (c *Client) registerTarget(ctx context.Context, t *targetpb.Target, to Host) (*targetpb.Target, error) {
+	return callTargets(ctx, c, "target "+t.GetName(), targetpb.TargetsClient.RegisterTarget,
+		&targetpb.RegisterTargetRequest{Name: t.GetName(), Revision: t.GetRevision(), Host: to.Name, HostId: to.ID, Boot: to.Boot})
+}
