@@ -20,7 +20,8 @@ import (
 type serversFlag struct{ addresses []string }
 
 func (f *serversFlag) add(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&f.addresses, "server", []string{daemon.LocalNBD}, "NBD server, `ADDR`: HOST:PORT or unix:PATH; several apart by commas, the first that answers is used")
+	cmd.Flags().StringSliceVar(&f.addresses, "server", []string{daemon.LocalNBD},
+		"NBD server, `ADDR`: HOST:PORT or unix:PATH; several apart by commas, the first that answers is used")
 }
 
 func (f *serversFlag) check(env *cmdutil.Env) error {
@@ -56,8 +57,10 @@ The connections are not encrypted: the kernel's client cannot. Serve NBD on a un
 		Args: env.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.PersistentFlags().BoolVar(&env.Insecure, "insecure-network", false, "connect to addresses other than loopback, although nothing is encrypted or authenticated")
-	cmd.AddCommand(mapCommand(env), unmapCommand(env), flushMappedCommand(env), listMappedCommand(env), listExportsCommand(env), nbdExportCommand(env), nbdUnexportCommand(env), nbdExportsCommand(env))
+	cmd.PersistentFlags().BoolVar(&env.Insecure, "insecure-network", false,
+		"connect to addresses other than loopback, although nothing is encrypted or authenticated")
+	cmd.AddCommand(mapCommand(env), unmapCommand(env), flushMappedCommand(env), listMappedCommand(env), listExportsCommand(env),
+		exportCommand(env), unexportCommand(env), exportsCommand(env))
 	return cmd
 }
 
