@@ -59,6 +59,13 @@ type HAEvent struct {
 	Why  string    `json:"why"`
 }
 
+// HAMove is the result of moving a resource off its node.
+type HAMove struct {
+	Resource string `json:"resource"`
+	Node     string `json:"node,omitempty"`  // where it is now; empty: it has stayed
+	Error    string `json:"error,omitempty"` // why
+}
+
 // NewHA converts the answer of the metadata servers to its view. this is the identity of this host.
 func NewHA(reply *hapb.StatusReply, cluster, this string) HA {
 	view := HA{Cluster: cluster, Leader: reply.GetLeader(), Waits: reply.GetWaits(), Nodes: []HANode{}, Resources: []HAResource{}}

@@ -18,17 +18,6 @@ import (
 	"pstorage/meta/metapb"
 )
 
-const (
-	// TargetWait is how long start and stop wait for the target by default.
-	TargetWait = 30 * time.Second
-	// TargetPoll is how often they poll its state.
-	TargetPoll = 200 * time.Millisecond
-	// LogoutTime is how long it may take until the metadata servers know of a logout.
-	LogoutTime = time.Second
-	// FailureTime is how long a target that is reported as failed may still take to come up.
-	FailureTime = 5 * time.Second
-)
-
 // PollEvery is how often a command that waits asks for the progress.
 const PollEvery = time.Second
 

@@ -9,9 +9,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/meta/client"
-	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/targetpb"
 )
 
 // WithMeta calls f with a client of the metadata servers.
@@ -36,24 +34,6 @@ func (env *Env) Connect() (metapb.MetaClient, io.Closer, error) {
 		return nil, nil, err
 	}
 	return conn.Meta, io.NopCloser(nil), nil
-}
-
-// ConnectTargets returns a client of the registry of targets.
-func (env *Env) ConnectTargets() (targetpb.TargetsClient, io.Closer, error) {
-	conn, err := env.Admin().Conn()
-	if err != nil {
-		return nil, nil, err
-	}
-	return conn.Targets, io.NopCloser(nil), nil
-}
-
-// ConnectHA returns a client of high availability.
-func (env *Env) ConnectHA() (hapb.HAClient, io.Closer, error) {
-	conn, err := env.Admin().Conn()
-	if err != nil {
-		return nil, nil, err
-	}
-	return conn.HA, io.NopCloser(nil), nil
 }
 
 // Explain converts an error of the metadata servers.
