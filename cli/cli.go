@@ -1,16 +1,16 @@
-// Package cli has the commands of the pstorage binary: the daemons, the administrator's tools, and
-// a complete cluster in one process (pstorage up).
+// Package cli assembles the pstorage program from its families of commands.
 //
 // # DESIGN
 //
-// Commands stay thin: they parse their arguments, call one function of another package and print
-// the result. cli/print formats what they show, cli/daemon has what daemons share, admin/report makes
-// reports for those who look for a fault, and cli/embedded runs the cluster in one process.
+// A command parses its arguments, calls one operation of package admin, asks and prints.
 //
-// The binary has several names: called as pstorage-X it is `pstorage X`, so that links can replace
-// sub-commands.
+//	cmd/FAMILY   the commands; each package comment lists them
+//	cmdutil      what commands share: flags, the admin client, prompts, exit codes
+//	daemon       up, mdsd, csd and targetd, and what all long-running commands share
+//	host         this host's servers, units and mounts
+//	print        text and tables
 //
-// Exit codes: see the constants in errors.go; `pstorage help exit-codes` shows them.
+// The program has several names: called as pstorage-X it is `pstorage X`.
 package cli
 
 import (

@@ -261,13 +261,13 @@ func TestTheMetadataServerThatTookTheOthersPlaceIsFound(t *testing.T) {
 		}
 	}
 	env := &cmdutil.Env{Cluster: "pcs1", Getenv: func(string) string { return s.Root }}
-	if dir, err := host.OwnFolder(env, "", "mds"); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
+	if dir, err := host.OwnDir(env, "", "mds"); cmdutil.ExitCode(err) != cmdutil.ExitUsage {
 		t.Errorf("of two: %q, %v", dir, err)
 	}
 	if err := os.RemoveAll(older); err != nil {
 		t.Fatal(err)
 	}
-	if dir, err := host.OwnFolder(env, "", "mds"); dir != newer {
+	if dir, err := host.OwnDir(env, "", "mds"); dir != newer {
 		t.Errorf("%q, %v, want %s", dir, err, newer)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // Arguments converts the arguments of the process to those of the pstorage command: the program
-// name pstorage-X stands for the sub-command X, and each of ownNames for what is said there.
+// name pstorage-X stands for the sub-command X, and each of OwnNames for what is said there.
 func Arguments(argv []string) []string {
 	if len(argv) == 0 {
 		return nil

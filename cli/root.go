@@ -78,24 +78,37 @@ Then:        pstorage ls; pstorage stat
 	flags.DurationVar(&env.Timeout, "timeout", admin.DefaultTimeout, "how long to wait for the metadata servers")
 	_ = root.RegisterFlagCompletionFunc("cluster", env.CompleteClusters)
 	root.SetFlagErrorFunc(env.WrongFlag)
-	root.AddCommand(commands(env)...)
+	for _, command := range commands {
+		root.AddCommand(command(env))
+	}
+	root.AddCommand(service.InstallFilesCommand(env, func() *cobra.Command { return Root(&cmdutil.Env{}) }))
 	root.AddCommand(Topics()...)
 	return root
 }
 
-func commands(env *cmdutil.Env) []*cobra.Command {
-	return []*cobra.Command{
-		daemon.UpCommand(env),
-		mds.MakeCommand(env), daemon.MDSCommand(env), mds.ConfigureCommand(env), mds.RemoveCommand(env), cs.MakeCommand(env), daemon.CSCommand(env), cs.ConfigureCommand(env), cs.RemoveCommand(env), daemon.TargetCommand(env),
-		volume.CreateCommand(env), volume.MkdirCommand(env), volume.ListCommand(env), volume.RemoveCommand(env), volume.ResizeCommand(env), volume.RenameCommand(env), volume.SetAttrCommand(env), volume.GetAttrCommand(env), volume.QuotaCommand(env),
-		cluster.SetConfigCommand(env), cluster.GetConfigCommand(env), snapshot.Command(env), transfer.ExportCommand(env), transfer.ImportCommand(env), transfer.CheckExportCommand(env), transfer.ConvertCommand(env), ploop.Command(env), snapshot.CloneCommand(env), snapshot.FlattenCommand(env), iscsi.Command(env), nbd.Command(env), mount.Command(env), ha.Command(env),
-		cluster.StatCommand(env), cluster.TopCommand(env), security.ConsoleCommand(env), cluster.GetEventCommand(env), cluster.HistoryCommand(env), cluster.DiscoverCommand(env), service.ListServicesCommand(env), service.HostIDCommand(env),
-		security.AuthNodeCommand(env), security.ListNodesCommand(env), security.RevokeNodeCommand(env), security.MakeTokenCommand(env), security.ListTokensCommand(env), security.RevokeTokenCommand(env),
-		security.RequireAuthCommand(env), security.EncryptDataCommand(env), security.RotateCACommand(env),
-		cluster.MakeReportCommand(env), cs.CheckCommand(env), cs.RecoverCommand(env), cs.DumpCommand(env), mds.DumpCommand(env), mds.RecoverCommand(env),
-		drive.FlushCheckCommand(env), drive.PrepareDriveCommand(env), drive.HotplugdCommand(env), drive.AdviseCommand(env),
-		service.UpgradeCheckCommand(env), service.RestartServicesCommand(env), service.InstallFilesCommand(env, func() *cobra.Command { return Root(&cmdutil.Env{}) }), service.GeneratorCommand(env),
-		license.LoadCommand(env), license.UpdateCommand(env), license.ViewCommand(env), license.RemoveCommand(env), license.SignCommand(env),
-		cluster.VersionCommand(env), nbd.BenchTargetCommand(env), transfer.CleanUpCommand(env),
-	}
+// commands has the constructors of the top-level commands.
+var commands = []func(*cmdutil.Env) *cobra.Command{
+	cluster.SetConfigCommand, cluster.GetConfigCommand, cluster.StatCommand, cluster.TopCommand,
+	cluster.GetEventCommand, cluster.HistoryCommand, cluster.DiscoverCommand, cluster.MakeReportCommand,
+	cluster.VersionCommand,
+	cs.MakeCommand, cs.ConfigureCommand, cs.RemoveCommand, cs.CheckCommand, cs.RecoverCommand, cs.DumpCommand,
+	daemon.UpCommand, daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand,
+	drive.FlushCheckCommand, drive.PrepareDriveCommand, drive.HotplugdCommand, drive.AdviseCommand,
+	ha.Command,
+	iscsi.Command,
+	license.LoadCommand, license.UpdateCommand, license.ViewCommand, license.RemoveCommand, license.SignCommand,
+	mds.MakeCommand, mds.ConfigureCommand, mds.RemoveCommand, mds.DumpCommand, mds.RecoverCommand,
+	mount.Command,
+	nbd.Command, nbd.BenchTargetCommand,
+	ploop.Command,
+	security.ConsoleCommand, security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
+	security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand,
+	security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand,
+	service.ListServicesCommand, service.HostIDCommand, service.UpgradeCheckCommand,
+	service.RestartServicesCommand, service.GeneratorCommand,
+	snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand,
+	transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand,
+	transfer.CleanUpCommand,
+	volume.CreateCommand, volume.MkdirCommand, volume.ListCommand, volume.RemoveCommand, volume.ResizeCommand,
+	volume.RenameCommand, volume.SetAttrCommand, volume.GetAttrCommand, volume.QuotaCommand,
 }

@@ -81,6 +81,7 @@ func ParseVolumeSize(text string) (uint64, error) {
 	return n, nil
 }
 
+// ProgramName is the name of the program, whatever it was started as.
 const ProgramName = "pstorage"
 
 // OwnNames are other names of the binary, and the sub-commands that they stand for.

@@ -1,3 +1,5 @@
+// Package cmdutil has what all commands share: the streams and flags of a run, the admin client,
+// prompts, completion and exit codes.
 package cmdutil
 
 import (
@@ -88,6 +90,13 @@ func (env *Env) Print(view any, format string, args ...any) error {
 	})
 }
 
+// Warn writes warnings to standard error.
+func (env *Env) Warn(warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(env.Err, "warning:", warning)
+	}
+}
+
 // RunE adapts a command's run function to cobra.
 func (env *Env) RunE(run func(context.Context, *Env, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error { return run(cmd.Context(), env, args) }
@@ -111,6 +120,7 @@ func (env *Env) Lookup(ctx context.Context, meta metapb.MetaClient, path string)
 // Logger returns a logger that writes to standard error.
 func (env *Env) Logger() (*slog.Logger, error) { return env.LoggerTo(env.Err) }
 
+// LoggerTo returns a logger that writes to w, at the level of --log-level.
 func (env *Env) LoggerTo(w io.Writer) (*slog.Logger, error) {
 	logger, err := newLogger(w, env.LogLevel)
 	if err != nil {
@@ -150,7 +160,8 @@ func (env *Env) DataHome() (string, error) {
 // MakeFolder makes a folder that only its owner can read.
 func MakeFolder(dir string) error { return os.MkdirAll(dir, 0o700) }
 
-func IsFolder(dir string) bool {
+// IsDir reports whether a path is a directory.
+func IsDir(dir string) bool {
 	info, err := os.Stat(dir)
 	return err == nil && info.IsDir()
 }
@@ -164,6 +175,7 @@ func newLogger(w io.Writer, level string) (*slog.Logger, error) {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l})), nil
 }
 
+// OutIsTerminal reports whether standard output is a terminal.
 func (env *Env) OutIsTerminal() bool {
 	f, ok := print.Unescaped(env.Out).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

@@ -22,6 +22,7 @@ const (
 	ExitMarked      = 7 // cs-check --repair has left something for the cluster to replace
 )
 
+// ExitCodesHelp describes the exit codes to users.
 const ExitCodesHelp = `Exit codes:
   0  done
   1  failed; the message on standard error says why
@@ -44,8 +45,10 @@ func (e *codedError) Unwrap() error { return e.err }
 // ErrPrinted is an error whose message was printed already, in another form.
 var ErrPrinted = errors.New("see above")
 
+// Coded gives an error an exit code.
 func Coded(code int, err error) error { return &codedError{code, err} }
 
+// Usagef formats an error about the command line.
 func Usagef(format string, args ...any) error {
 	return Coded(ExitUsage, fmt.Errorf(format, args...))
 }

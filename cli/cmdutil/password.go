@@ -73,6 +73,7 @@ func (env *Env) typedPassword(isNew bool) (Passwords, error) {
 	return checkPasswords(string(first))
 }
 
+// Prompt asks for a password on the terminal.
 func (env *Env) Prompt(text string) ([]byte, error) {
 	if env.AskPassword != nil {
 		return env.AskPassword(), nil

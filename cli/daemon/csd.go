@@ -17,10 +17,14 @@ import (
 	"pstorage/cs/store"
 )
 
+type csOptions struct {
+	dir, address, metrics string
+	given                 host.CSPlace
+	removed               removedExit
+}
+
 func CSCommand(env *cmdutil.Env) *cobra.Command {
-	var dir, address, metrics string
-	var given host.CSPlace
-	var removed removedExit
+	var o csOptions
 	cmd := &cobra.Command{
 		Use: "csd -r DIR", Short: "Run a chunk server",
 		Long: `Run the chunk server made in a folder with make-cs, until SIGTERM.
@@ -28,55 +32,57 @@ func CSCommand(env *cmdutil.Env) *cobra.Command {
 The address given with -a is remembered. Where this machine has other addresses than before, the server follows, if it is clear which one is in the place of the old one; else it says so, and needs -a.`,
 		Example: "  pstorage -c pcs1 csd -r /pstorage/pcs1-cs\n  pstorage -c pcs1 csd -r /pstorage/pcs1-cs --metrics 127.0.0.1:9101",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			dir, err := host.OwnFolder(env, dir, "cs")
-			if err != nil {
-				return err
-			}
-			env.Closed = func() (bool, error) { return cs.IsClosed(dir), nil }
-			mds, err := env.Admin().Addresses()
-			if err != nil {
-				return err
-			}
-			now, err := host.AddressNow(cmd.Context(), env, dir, address, mds)
-			if err != nil {
-				return err
-			}
-			if err := env.CheckAddresses(now); err != nil {
-				return err
-			}
-			cluster, _ := host.ClusterOf(dir, "cs")
-			d := Process{Env: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
-			err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
-				where, err := host.ApplyPlace(env, dir, given)
-				if err != nil {
-					return nil, err
-				}
-				r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
-				if err == nil && address != "" {
-					if err := (host.SavedAddress{Address: address}).Save(dir); err != nil {
-						h.Logger.Warn("the address cannot be remembered: give it again with -a at the next start", "error", err)
-					}
-				}
-				if err == nil && address == "" {
-					r.moved = readdressed(ctx, now, func() (string, error) { return host.AddressNow(ctx, env, dir, "", mds) })
-				}
-				return r, err
-			})
-			if errors.Is(err, cs.ErrRemoved) {
-				err = errors.Join(err, host.Retire(cmd.Context(), env, cluster, dir))
-			}
-			return removed.mark(err)
-		},
+		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
-	cmd.Flags().StringVarP(&address, "address", "a", "", "`HOST:PORT` instead of the one before, remembered")
-	cmd.Flags().StringVar(&given.Host, "host", "", "`NAME` of the machine for failure domains, remembered; auto: what the machine is called")
-	cmd.Flags().StringVar(&given.Location, "location", "", "`ROOM.ROW.RACK`, remembered; auto: what /etc/pstorage/location says")
-	removed.add(cmd)
-	cmdutil.MetricsFlag(cmd, &metrics)
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
+	cmd.Flags().StringVarP(&o.address, "address", "a", "", "`HOST:PORT` instead of the one before, remembered")
+	cmd.Flags().StringVar(&o.given.Host, "host", "", "`NAME` of the machine for failure domains, remembered; auto: what the machine is called")
+	cmd.Flags().StringVar(&o.given.Location, "location", "", "`ROOM.ROW.RACK`, remembered; auto: what /etc/pstorage/location says")
+	o.removed.add(cmd)
+	cmdutil.MetricsFlag(cmd, &o.metrics)
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+	dir, err := host.OwnDir(env, o.dir, "cs")
+	if err != nil {
+		return err
+	}
+	env.Closed = func() (bool, error) { return cs.IsClosed(dir), nil }
+	mds, err := env.Admin().Addresses()
+	if err != nil {
+		return err
+	}
+	now, err := host.AddressNow(cmd.Context(), env, dir, o.address, mds)
+	if err != nil {
+		return err
+	}
+	if err := env.CheckAddresses(now); err != nil {
+		return err
+	}
+	cluster, _ := host.ClusterOf(dir, "cs")
+	d := Process{Env: env, Cluster: cluster, Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics}
+	err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
+		where, err := host.ApplyPlace(env, dir, o.given)
+		if err != nil {
+			return nil, err
+		}
+		r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
+		if err == nil && o.address != "" {
+			if err := (host.SavedAddress{Address: o.address}).Save(dir); err != nil {
+				h.Logger.Warn("the address cannot be remembered: give it again with -a at the next start", "error", err)
+			}
+		}
+		if err == nil && o.address == "" {
+			r.moved = readdressed(ctx, now, func() (string, error) { return host.AddressNow(ctx, env, dir, "", mds) })
+		}
+		return r, err
+	})
+	if errors.Is(err, cs.ErrRemoved) {
+		err = errors.Join(err, host.Retire(cmd.Context(), env, cluster, dir))
+	}
+	return o.removed.mark(err)
 }
 
 func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config) (*Service, error) {

@@ -1,6 +1,6 @@
-// Package daemon has what all long-running commands share: signals, the lock on their folder,
-// listeners and their rules, the metrics page, messages to the service manager, memory limits and
-// logging.
+// Package daemon has the commands up, mdsd, csd and targetd, and what all long-running commands
+// share: signals, the lock on their directory, listeners, the metrics page, messages to the service
+// manager and memory limits.
 //
 // # DESIGN
 //

@@ -18,6 +18,7 @@ func (k Kernel) Before(other Kernel) bool {
 	return k.Major < other.Major || k.Major == other.Major && k.Minor < other.Minor
 }
 
+// String returns MAJOR.MINOR.
 func (k Kernel) String() string { return fmt.Sprintf("%d.%d", k.Major, k.Minor) }
 
 // ThisKernel returns the running version. ok is false if it cannot be determined.

@@ -47,11 +47,15 @@ func receivers(env *cmdutil.Env, cluster string) events.Receivers {
 	return notify.FromFile(filepath.Join(discovery.Paths(env.Root(), cluster).Etc, notify.FileName), cluster)
 }
 
+type mdsOptions struct {
+	dir, address, metrics string
+	announced             bool
+	console               ConsoleFlag
+	removed               removedExit
+}
+
 func MDSCommand(env *cmdutil.Env) *cobra.Command {
-	var dir, address, metrics string
-	var announced bool
-	var console ConsoleFlag
-	var removed removedExit
+	var o mdsOptions
 	cmd := &cobra.Command{
 		Use: "mdsd -r DIR [-a HOST[:PORT]]", Short: "Run a metadata server",
 		Long: `Run the metadata server made in a folder with make-mds, until SIGTERM.
@@ -59,50 +63,52 @@ func MDSCommand(env *cmdutil.Env) *cobra.Command {
 One whose machine has another address now is started with that (-a), which it keeps. The others have to run, and follow it. If several have moved: configure-mds.`,
 		Example: "  pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds\n  pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds -a 10.10.20.2",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			dir, err := host.OwnFolder(env, dir, "mds")
-			if err = cmp.Or(err, console.Check()); err != nil {
-				return err
-			}
-			d := Process{Env: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: metrics}
-			err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
-				if err := host.SettleMDS(ctx, env, dir, address, h.Logger); err != nil {
-					return nil, err
-				}
-				server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
-					Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
-					TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger})})
-				if err != nil {
-					return nil, fmt.Errorf("metadata server in %s: %w", dir, host.ExplainMDS(dir, err))
-				}
-				h.self.State = func() (any, error) { return server.Describe() }
-				leader, err := client.New([]string{server.ClientAddr()}, client.WithCluster(host.ClusterName(dir)))
-				if err != nil {
-					return nil, errors.Join(err, server.Close())
-				}
-				h.self.Daemon.Number = uint64(server.ID())
-				h.attend(leader)
-				h.disks.Watch(smart.Metadata, server.ID(), dir)
-				r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(), Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
-				if at, err := meta.AddressOf(dir); err == nil && address == "" {
-					r.moved = readdressed(ctx, at, nextOfMDS(dir))
-				}
-				serveConsole(env, webConsole{at: console, server: server, cluster: host.ClusterName(dir), flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
-				if announced {
-					r.Close = announceMDS(dir, h.Logger, r.Close)
-				}
-				r.Busy = whileSyncing(server.Failed())
-				return r, nil
-			})
-			return removed.mark(err)
-		},
+		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
-	cmd.Flags().StringVarP(&address, "address", "a", "", "new `HOST[:PORT]`, remembered (default: the one that it has)")
-	cmd.Flags().BoolVar(&announced, "zeroconf", false, "announce the cluster's name and this address on the network that the server listens on")
-	console.add(cmd)
-	removed.add(cmd)
-	cmdutil.MetricsFlag(cmd, &metrics)
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
+	cmd.Flags().StringVarP(&o.address, "address", "a", "", "new `HOST[:PORT]`, remembered (default: the one that it has)")
+	cmd.Flags().BoolVar(&o.announced, "zeroconf", false, "announce the cluster's name and this address on the network that the server listens on")
+	o.console.add(cmd)
+	o.removed.add(cmd)
+	cmdutil.MetricsFlag(cmd, &o.metrics)
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+	dir, err := host.OwnDir(env, o.dir, "mds")
+	if err = cmp.Or(err, o.console.Check()); err != nil {
+		return err
+	}
+	d := Process{Env: env, Cluster: host.ClusterName(dir), Name: dir, Lock: filepath.Join(dir, host.LockName), Services: 1, Metrics: o.metrics}
+	err = d.Run(cmd, func(ctx context.Context, h Runtime) (*Service, error) {
+		if err := host.SettleMDS(ctx, env, dir, o.address, h.Logger); err != nil {
+			return nil, err
+		}
+		server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
+			Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
+			TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger})})
+		if err != nil {
+			return nil, fmt.Errorf("metadata server in %s: %w", dir, host.ExplainMDS(dir, err))
+		}
+		h.self.State = func() (any, error) { return server.Describe() }
+		leader, err := client.New([]string{server.ClientAddr()}, client.WithCluster(host.ClusterName(dir)))
+		if err != nil {
+			return nil, errors.Join(err, server.Close())
+		}
+		h.self.Daemon.Number = uint64(server.ID())
+		h.attend(leader)
+		h.disks.Watch(smart.Metadata, server.ID(), dir)
+		r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(), Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
+		if at, err := meta.AddressOf(dir); err == nil && o.address == "" {
+			r.moved = readdressed(ctx, at, nextOfMDS(dir))
+		}
+		serveConsole(env, webConsole{at: o.console, server: server, cluster: host.ClusterName(dir), flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
+		if o.announced {
+			r.Close = announceMDS(dir, h.Logger, r.Close)
+		}
+		r.Busy = whileSyncing(server.Failed())
+		return r, nil
+	})
+	return o.removed.mark(err)
 }

@@ -15,11 +15,11 @@ import (
 
 // Limits of the metrics listener.
 const (
-	metricsHeaderTime = 5 * time.Second
-	metricsIdleTime   = time.Minute
-	metricsHeaderSize = 16 << 10
-	metricsParallel   = 4
-	metricsCloseTime  = time.Second
+	metricsHeaderTimeout = 5 * time.Second
+	metricsIdleTimeout   = time.Minute
+	metricsHeaderSize    = 16 << 10
+	metricsParallel      = 4
+	metricsCloseTimeout  = time.Second
 )
 
 // NewRegistry returns a registry with the metrics of the process itself.
@@ -45,7 +45,7 @@ func ServeMetrics(address string, insecure bool, registry *prometheus.Registry, 
 	m := &Metrics{
 		listener: listener, done: make(chan struct{}),
 		server: &http.Server{
-			Handler: metricsHandler(registry), ReadHeaderTimeout: metricsHeaderTime, IdleTimeout: metricsIdleTime,
+			Handler: metricsHandler(registry), ReadHeaderTimeout: metricsHeaderTimeout, IdleTimeout: metricsIdleTimeout,
 			MaxHeaderBytes: metricsHeaderSize, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 		},
 	}
@@ -72,7 +72,7 @@ func (m *Metrics) Addr() string { return m.listener.Addr().String() }
 
 // Close closes the listener and, after a short time, the remaining connections.
 func (m *Metrics) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), metricsCloseTime)
+	ctx, cancel := context.WithTimeout(context.Background(), metricsCloseTimeout)
 	defer cancel()
 	if m.server.Shutdown(ctx) != nil {
 		_ = m.server.Close()

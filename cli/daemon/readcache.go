@@ -21,11 +21,11 @@ import (
 
 const (
 	Megabyte = 1 << 20
-	// cacheOpenTime is how long a daemon waits for its SSD before it starts without a cache.
-	cacheOpenTime = 30 * time.Second
-	// cacheCloseTime is how long it may take to save the cache, of closeTime.
-	cacheCloseTime = 4 * time.Second
-	noCache        = "the read cache cannot be used; all reads go to the cluster"
+	// cacheOpenTimeout is how long a daemon waits for its SSD before it starts without a cache.
+	cacheOpenTimeout = 30 * time.Second
+	// cacheCloseTimeout is how long it may take to save the cache, of closeTime.
+	cacheCloseTimeout = 4 * time.Second
+	noCache           = "the read cache cannot be used; all reads go to the cluster"
 )
 
 // CacheOptions are the options of the read cache, from flags or from /etc/fstab.
@@ -36,6 +36,7 @@ type CacheOptions struct {
 	size        int64 // bytes, set by check
 }
 
+// Add adds the flags of the read cache.
 func (o *CacheOptions) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVarP(&o.Path, "cache", "C", "", "`FILE` on an SSD of this host, for a cache of what is read again and again")
@@ -96,7 +97,7 @@ func openCache(ctx context.Context, env *cmdutil.Env, h Runtime, o CacheOptions)
 	if o.Path == "" {
 		return r
 	}
-	ctx, cancel := context.WithTimeout(ctx, cacheOpenTime)
+	ctx, cancel := context.WithTimeout(ctx, cacheOpenTimeout)
 	defer cancel()
 	var err error
 	if r.cache, err = cache.Open(ctx, o.Path, cache.Options{Size: o.size, NoChecksums: o.NoChecksums, Logger: r.log}); err != nil {
@@ -136,7 +137,7 @@ func (r *ReadCache) close() error {
 	if r.cache == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), cacheCloseTime)
+	ctx, cancel := context.WithTimeout(context.Background(), cacheCloseTimeout)
 	defer cancel()
 	if err := r.cache.Close(ctx); err != nil {
 		r.log.Warn("the read cache was not saved, and will start empty", "error", err)

@@ -12,10 +12,11 @@ import (
 	"pstorage/cli/host"
 	"pstorage/meta"
 	"pstorage/meta/networks"
+	"pstorage/meta/retry"
 )
 
-// readdressEvery is how often a daemon checks whether its host still has its address.
-const readdressEvery = 2 * time.Second
+// readdressInterval is how often a daemon checks whether its host still has its address.
+const readdressInterval = 2 * time.Second
 
 // errReaddressed ends a daemon whose host has another address. The service manager starts it again,
 // and then it listens there.
@@ -28,12 +29,7 @@ func readdressed(ctx context.Context, at string, next func() (string, error)) <-
 	moved := make(chan struct{})
 	go func() {
 		before := ""
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(readdressEvery):
-			}
+		for retry.Sleep(ctx, readdressInterval) == nil {
 			now := ""
 			if host.NotLocal(at) {
 				now, _ = next()

@@ -22,9 +22,9 @@ import (
 	"pstorage/target"
 )
 
-// CloseTime is how long a daemon may take to end. systemd, or a script that stops it, expects that
+// CloseTimeout is how long a daemon may take to end. systemd, or a script that stops it, expects that
 // within 5 s. A daemon whose flush waits for slow disks takes longer, and notifies systemd.
-const CloseTime = 4500 * time.Millisecond
+const CloseTimeout = 4500 * time.Millisecond
 
 // Runtime is what a service gets from its process.
 type Runtime struct {
@@ -131,7 +131,7 @@ func (d Process) untilSignal(ctx context.Context, h Runtime, service *Service) e
 	h.notify(Stopping)
 	h.Logger.Info("stopping")
 	h.self.Leave(ctx.Err() != nil)
-	return errors.Join(reason, closeWithin(CloseTime, service.Close, h.extending(service.Busy)))
+	return errors.Join(reason, closeWithin(CloseTimeout, service.Close, h.extending(service.Busy)))
 }
 
 // extending returns busy, which also has the service manager wait longer while it reports true.

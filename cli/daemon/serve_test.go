@@ -16,10 +16,10 @@ func TestAChunkServerWaitsForASlowSyncButNotForAFailedDisk(t *testing.T) {
 	}{
 		"slow":   {syncTimeout, nil, true},
 		"hung":   {2 * syncTimeout, nil, false},
-		"failed": {2 * CloseTime, failed, false},
+		"failed": {2 * CloseTimeout, failed, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			err := closeWithin(CloseTime, func() error { time.Sleep(c.sync); return nil }, whileSyncing(c.failed))
+			err := closeWithin(CloseTimeout, func() error { time.Sleep(c.sync); return nil }, whileSyncing(c.failed))
 			if (err == nil) != c.clean {
 				t.Errorf("%s: %v", name, err)
 			}

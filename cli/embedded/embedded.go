@@ -24,8 +24,8 @@ import (
 	"pstorage/target/reservations"
 )
 
-// attachTime limits the wait until the metadata server has admitted the chunk servers.
-const attachTime = 30 * time.Second
+// attachTimeout limits the wait until the metadata server has admitted the chunk servers.
+const attachTimeout = 30 * time.Second
 
 // Cluster is a running cluster.
 type Cluster struct {

@@ -15,6 +15,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/cs"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/smallfile"
 )
 
@@ -48,7 +49,7 @@ func exists(path string) bool {
 // prepare waits for the chunk servers, sets the cluster's attributes, and makes the missing
 // volumes.
 func (c *Cluster) prepare(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, attachTime)
+	ctx, cancel := context.WithTimeout(ctx, attachTimeout)
 	defer cancel()
 	if err := c.waitForServers(ctx); err != nil {
 		return err
@@ -107,10 +108,8 @@ func (c *Cluster) waitForServers(ctx context.Context) error {
 		if missing == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("chunk server %d has not been admitted to the cluster: %w", missing, ctx.Err())
-		case <-time.After(pollPause):
+		if err := retry.Sleep(ctx, pollPause); err != nil {
+			return fmt.Errorf("chunk server %d has not been admitted to the cluster: %w", missing, err)
 		}
 	}
 }

@@ -33,6 +33,7 @@ type SavedAddress struct {
 	chosen  bool // by make-cs: the address from which it has reached the metadata servers
 }
 
+// Save stores the address in a chunk server's directory.
 func (r SavedAddress) Save(dir string) error {
 	if r.Address == "" {
 		return nil

@@ -27,11 +27,12 @@ const (
 	AsMachine = "auto"
 )
 
-// CSPlace says where a chunk server stands: by names, or asMachine. The location of a server that
+// CSPlace says where a chunk server stands: by names, or AsMachine. The location of a server that
 // an earlier version has made may be empty: then it does not change, unless the machine says
 // something.
 type CSPlace struct{ Host, Location string }
 
+// Save stores the place in a chunk server's directory.
 func (p CSPlace) Save(dir string) error {
 	return replaceFile(filepath.Join(dir, placeName), "host "+p.Host+"\nlocation "+p.Location+"\n")
 }

@@ -65,9 +65,9 @@ func StartLine(env *cmdutil.Env, command, dir, address string) string {
 	return line
 }
 
-// settleTime is how long a metadata server that moves to the back network waits for the others to
+// settleTimeout is how long a metadata server that moves to the back network waits for the others to
 // agree.
-const settleTime = 5 * time.Second
+const settleTimeout = 5 * time.Second
 
 // SettleMDS gives a metadata server another address before it starts: the given one, or this host's
 // own address in the back network, if the server's is not there.
@@ -107,7 +107,7 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	err = moveMDS(ctx, env, dir, now)
 	switch {

@@ -73,3 +73,7 @@ func Use(env *cmdutil.Env, cluster string) bool {
 	env.Cluster = cluster
 	return true
 }
+
+// FstabOptions belong in every line of /etc/fstab. systemd then mounts after the network and this
+// host's servers have started, and unmounts before they stop.
+const FstabOptions = "_netdev,x-systemd.after=pstorage-servers.target"

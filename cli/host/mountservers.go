@@ -52,7 +52,7 @@ func UseMount(env *cmdutil.Env, all []*mountinfo.Info, m mountinfo.Info) bool {
 	return true
 }
 
-// mountServers returns what recordMountServers has saved. Without that, discovery is used.
+// mountServers returns what RecordMountServers has saved. Without that, discovery is used.
 func mountServers(env *cmdutil.Env, dir string) []string {
 	file, err := os.Open(filepath.Join(MountState(env, dir), mountServersName))
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/discovery"
 )
 
+// ClusterName returns the cluster of the metadata server in a directory, or "".
 func ClusterName(dir string) string {
 	name, _ := meta.ClusterOf(dir)
 	return name
@@ -29,12 +30,12 @@ func NewServer(env *cmdutil.Env, dir string) (string, error) {
 	return cmdutil.Absolute(dir)
 }
 
-// OwnFolder returns the given folder, or else the folder of the only server of this kind that was
+// OwnDir returns the given folder, or else the folder of the only server of this kind that was
 // made on this machine for the cluster. If there are several, it ignores those whose folders were
 // deleted, which happens after a server was removed from the cluster.
-func OwnFolder(env *cmdutil.Env, dir, kind string) (string, error) {
+func OwnDir(env *cmdutil.Env, dir, kind string) (string, error) {
 	if dir != "" {
-		return checkFolder(env, dir, kind)
+		return checkDir(env, dir, kind)
 	}
 	if err := env.NeedCluster(); err != nil {
 		return "", err
@@ -45,25 +46,25 @@ func OwnFolder(env *cmdutil.Env, dir, kind string) (string, error) {
 	}
 	all = slices.DeleteFunc(all, func(s Service) bool { return s.Kind != kind })
 	if len(all) > 1 {
-		all = slices.DeleteFunc(all, func(s Service) bool { _, err := checkFolder(env, s.Dir, kind); return err != nil })
+		all = slices.DeleteFunc(all, func(s Service) bool { _, err := checkDir(env, s.Dir, kind); return err != nil })
 	}
 	if len(all) != 1 {
 		return "", cmdutil.Usagef("which folder? Name it with -r DIR (%d were made here; list-services shows them)", len(all))
 	}
-	return checkFolder(env, all[0].Dir, kind)
+	return checkDir(env, all[0].Dir, kind)
 }
 
 var errNoServer = errors.New("there is no such folder")
 
-// checkFolder checks that the folder holds a server of the cluster. So a mistyped path is not
+// checkDir checks that the folder holds a server of the cluster. So a mistyped path is not
 // created, no lock file is left where make-mds needs an empty folder, and no server of another
 // cluster is started or recovered.
-func checkFolder(env *cmdutil.Env, dir, kind string) (string, error) {
+func checkDir(env *cmdutil.Env, dir, kind string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return "", err
 	}
-	if !cmdutil.IsFolder(dir) {
+	if !cmdutil.IsDir(dir) {
 		return "", explainMissing(env, dir, kind, fmt.Errorf("%s: %w", dir, errNoServer))
 	}
 	cluster, err := ClusterOf(dir, kind)

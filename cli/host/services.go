@@ -1,3 +1,5 @@
+// Package host manages this host's part of a cluster: the list of its servers, their directories,
+// addresses and systemd units, and its mounts.
 package host
 
 import (
@@ -10,8 +12,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/gofrs/flock"
 
 	"pstorage/cli/cmdutil"
 	"pstorage/meta"
@@ -63,6 +66,7 @@ type Service struct {
 	State string `json:"state,omitempty"`
 }
 
+// ServicesFile returns the path of the list of this host's servers.
 func ServicesFile(l discovery.Layout) string { return filepath.Join(l.Etc, "services.list") }
 
 // RecordService records a new server, so that list-services and the service manager find it.
@@ -96,14 +100,11 @@ func withServices(l discovery.Layout, change func(path string) error) error {
 	if err := os.MkdirAll(l.Etc, 0o755); err != nil {
 		return err
 	}
-	folder, err := os.Open(l.Etc)
-	if err != nil {
-		return err
-	}
-	defer folder.Close()
-	if err := syscall.Flock(int(folder.Fd()), syscall.LOCK_EX); err != nil {
+	lock := flock.New(l.Etc, flock.SetFlag(os.O_RDONLY))
+	if err := lock.Lock(); err != nil {
 		return fmt.Errorf("locking %s: %w", l.Etc, err)
 	}
+	defer lock.Close()
 	return change(ServicesFile(l))
 }
 
@@ -148,13 +149,13 @@ func ReadServices(l discovery.Layout) ([]Service, error) {
 	var found []Service
 	for lines := bufio.NewScanner(smallfile.NewDecoder(file)); lines.Scan(); {
 		if s, ok := parseService(lines.Text()); ok {
-			found = append(Without(found, s.Dir), s)
+			found = append(without(found, s.Dir), s)
 		}
 	}
 	return found, nil
 }
 
-func Without(list []Service, dir string) (rest []Service) {
+func without(list []Service, dir string) (rest []Service) {
 	for _, s := range list {
 		if s.Dir != dir {
 			rest = append(rest, s)
@@ -170,5 +171,5 @@ func parseService(line string) (s Service, ok bool) {
 	return Service{Kind: kind, ID: id, Dir: dir}, ok && err == nil && !strings.HasPrefix(line, "#")
 }
 
-// StateTime limits how long list-services waits for a cluster, which it can do without.
-const StateTime = 2 * time.Second
+// StateTimeout limits how long list-services waits for a cluster, which it can do without.
+const StateTimeout = 2 * time.Second

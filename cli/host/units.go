@@ -24,12 +24,13 @@ import (
 	"pstorage/meta/trust"
 )
 
+// HotplugFile returns the configuration file of hotplugd: the given one, or the default.
 func HotplugFile(env *cmdutil.Env, given string) string {
 	return cmp.Or(given, filepath.Join("/", env.Root(), "etc/pstorage/hotplug.config"))
 }
 
-// reloadTime limits how long a command waits for systemd.
-const reloadTime = 30 * time.Second
+// reloadTimeout limits how long a command waits for systemd.
+const reloadTimeout = 30 * time.Second
 
 // settingsFile returns the path of daemons.env.
 func settingsFile(env *cmdutil.Env) string {
@@ -54,7 +55,7 @@ func configureUnits(env *cmdutil.Env, insecure string) (ours bool, err error) {
 		return false, err
 	}
 	named, after := before.Get("CLUSTER"), before
-	unused := named == systemd.Settings(packaging.Settings()).Get("CLUSTER") && !cmdutil.IsFolder(discovery.Paths(env.Root(), named).Etc)
+	unused := named == systemd.Settings(packaging.Settings()).Get("CLUSTER") && !cmdutil.IsDir(discovery.Paths(env.Root(), named).Etc)
 	switch {
 	case named == env.Cluster:
 	case named == "" || unused:
@@ -104,13 +105,14 @@ func HowToStart(ctx context.Context, env *cmdutil.Env, s Service, address string
 // HasUnit reports whether systemd has a unit, and would run it on the folders that this command
 // uses.
 func HasUnit(ctx context.Context, env *cmdutil.Env, unit string) bool {
-	ctx, cancel := context.WithTimeout(ctx, reloadTime)
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
 	return env.Root() == "" && systemd.Installed(ctx, unit)
 }
 
+// ReloadUnits has systemd read its units and run the generator again.
 func ReloadUnits(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, reloadTime)
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
 	defer cancel()
 	return systemd.Reload(ctx)
 }

@@ -23,15 +23,15 @@ func recordedService(env *cmdutil.Env, dir string) (found *Service, cluster stri
 		if err != nil {
 			continue // an unreadable list does not hide the others
 		}
-		if i := slices.IndexFunc(all, func(s Service) bool { return SameFolder(s.Dir, dir) }); i >= 0 {
+		if i := slices.IndexFunc(all, func(s Service) bool { return SameDir(s.Dir, dir) }); i >= 0 {
 			return &all[i], cluster
 		}
 	}
 	return nil, ""
 }
 
-// SameFolder reports whether two paths lead to the same folder.
-func SameFolder(a, b string) bool {
+// SameDir reports whether two paths lead to the same folder.
+func SameDir(a, b string) bool {
 	if filepath.Clean(a) == filepath.Clean(b) {
 		return true
 	}

@@ -51,7 +51,7 @@ func run(ctx context.Context, words []string, n notice) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s has not ended within %v", words[0], sendTime)
+		return fmt.Errorf("%s has not ended within %v", words[0], sendTimeout)
 	default:
 		return fmt.Errorf("%s: %w", words[0], err)
 	}

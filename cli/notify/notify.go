@@ -41,8 +41,8 @@ const (
 	FileName = "events.conf"
 	// maxFile bounds its size in bytes.
 	maxFile = 64 << 10
-	// sendTime is how long a receiver may take for one event.
-	sendTime = 10 * time.Second
+	// sendTimeout is how long a receiver may take for one event.
+	sendTimeout = 10 * time.Second
 )
 
 // notice is an event as receivers get it.
@@ -145,7 +145,7 @@ func parseLine(words []string, cluster string) (r events.Receiver, err error) {
 	}
 	send, err := kind(words[2:])
 	r.Name, r.Send = words[0], func(ctx context.Context, e *metapb.Event) error {
-		ctx, cancel := context.WithTimeout(ctx, sendTime)
+		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
 		view := views.NewEvents([]*metapb.Event{e})[0]
 		return send(ctx, notice{view, cluster, cluster + ": " + print.EventBrief(view)})

@@ -13,6 +13,7 @@ import (
 	"pstorage/cli/print"
 )
 
+// SetConfigCommand returns `pstorage set-config`.
 func SetConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-config PARAMETER=VALUE...", Short: "Set parameters of the cluster",
@@ -42,6 +43,7 @@ func runSetConfig(ctx context.Context, env *cmdutil.Env, args []string) error {
 	return showParameters(env, values)
 }
 
+// GetConfigCommand returns `pstorage get-config`.
 func GetConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "get-config", Short: "Show the parameters of the cluster",

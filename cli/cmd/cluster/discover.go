@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/discovery"
 )
 
+// DiscoverCommand returns `pstorage discover`.
 func DiscoverCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "discover", Short: "Find the clusters on the network, or the metadata servers of one",

@@ -26,6 +26,7 @@ type getEventOptions struct {
 	follow bool
 }
 
+// GetEventCommand returns `pstorage get-event`.
 func GetEventCommand(env *cmdutil.Env) *cobra.Command {
 	var o getEventOptions
 	cmd := &cobra.Command{

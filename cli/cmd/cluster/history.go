@@ -20,6 +20,7 @@ type historyOptions struct {
 	since, step string
 }
 
+// HistoryCommand returns `pstorage history`.
 func HistoryCommand(env *cmdutil.Env) *cobra.Command {
 	var o historyOptions
 	cmd := &cobra.Command{

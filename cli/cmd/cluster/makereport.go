@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
@@ -31,8 +32,13 @@ var reported = []string{
 // maxLogEnd is how much of each log file of this machine is in a report.
 const maxLogEnd = 1 << 20
 
+type makeReportOptions struct {
+	name string
+}
+
+// MakeReportCommand returns `pstorage make-report`.
 func MakeReportCommand(env *cmdutil.Env) *cobra.Command {
-	var name string
+	var o makeReportOptions
 	cmd := &cobra.Command{
 		Use: "make-report [-f FILE.tgz]", Short: "Collect what helps to find a fault, from all machines, into one file",
 		Long: `Collect states, settings, events, logs, metrics and versions of the cluster and of all its daemons into one file, over the cluster's own connections.
@@ -41,40 +47,41 @@ Daemons that do not answer within --timeout are named. If the metadata servers d
 It has no passwords, keys or data of volumes. It has names: of machines, volumes, files and initiators.`,
 		Example: "  pstorage -c pcs1 make-report\n  pstorage -c pcs1 make-report -f /tmp/pcs1.tgz",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			title := fmt.Sprintf("pstorage-report-%s-%d", time.Now().Format("20060102"), os.Getpid())
-			if name == "" {
-				name = title + ".tgz"
-			}
-			lack, err := makeReport(cmd.Context(), env, name, title)
-			if err != nil {
-				return err
-			}
-			view := struct {
-				File    string   `json:"file"`
-				Missing []string `json:"missing"`
-			}{name, append([]string{}, lack...)}
-			return env.Show(view, func(w io.Writer) error {
-				for _, what := range lack {
-					fmt.Fprintln(env.Err, "missing:", what)
-				}
-				_, err := fmt.Fprintln(w, name)
-				return err
-			})
-		},
+		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&name, "file", "f", "", "`FILE` to write (default: pstorage-report-DATE-NUMBER.tgz in this folder)")
+	cmd.Flags().StringVarP(&o.name, "file", "f", "", "`FILE` to write (default: pstorage-report-DATE-NUMBER.tgz in this folder)")
 	return cmd
+}
+
+func (o *makeReportOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	title := fmt.Sprintf("pstorage-report-%s-%d", time.Now().Format("20060102"), os.Getpid())
+	if o.name == "" {
+		o.name = title + ".tgz"
+	}
+	lack, err := makeReport(ctx, env, o.name, title)
+	if err != nil {
+		return err
+	}
+	view := struct {
+		File    string   `json:"file"`
+		Missing []string `json:"missing"`
+	}{o.name, append([]string{}, lack...)}
+	return env.Show(view, func(w io.Writer) error {
+		for _, what := range lack {
+			fmt.Fprintln(env.Err, "missing:", what)
+		}
+		_, err := fmt.Fprintln(w, o.name)
+		return err
+	})
 }
 
 // makeReport writes a report to a file, which appears when it is whole, and returns what it lacks.
 func makeReport(ctx context.Context, env *cmdutil.Env, name, title string) (lack []string, err error) {
-	file, err := os.CreateTemp(filepath.Dir(name), "."+title+"-*")
+	file, err := renameio.TempFile(filepath.Dir(name), name)
 	if err != nil {
 		return nil, err
 	}
-	defer os.Remove(file.Name())
-	defer file.Close()
+	defer file.Cleanup()
 	g := report.Begin(file, title, env.Timeout)
 	g.Progress = func(done, total int) {
 		if done%100 == 0 || done == total {
@@ -88,10 +95,10 @@ func makeReport(ctx context.Context, env *cmdutil.Env, name, title string) (lack
 	if lack, err = g.End(); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(ctx.Err(), file.Sync(), file.Close()); err != nil {
+	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if err := os.Rename(file.Name(), name); err != nil {
+	if err := file.CloseAtomicallyReplace(); err != nil {
 		return nil, err
 	}
 	return lack, smallfile.SyncDir(filepath.Dir(name))

@@ -1,10 +1,10 @@
+// Package cluster has the commands that show and configure the cluster as a whole: stat, top,
+// history, get-event, get-config, set-config, discover, make-report and version.
 package cluster
 
 import (
 	"context"
-	"fmt"
 	"io"
-	"runtime"
 
 	"github.com/spf13/cobra"
 
@@ -13,14 +13,19 @@ import (
 )
 
 const (
-	// mostRows is how many rows of a table a terminal gets. Pipes and files get all.
-	mostRows = 20
+	// maxRows is how many rows of a table a terminal gets. Pipes and files get all.
+	maxRows = 20
 	// statEvents is how many of the last events stat shows.
 	statEvents = 5
 )
 
+type statOptions struct {
+	hwid bool
+}
+
+// StatCommand returns `pstorage stat`.
 func StatCommand(env *cmdutil.Env) *cobra.Command {
-	var hwid bool
+	var o statOptions
 	cmd := &cobra.Command{
 		Use: "stat [VOLUME...]", Short: "Show the state of the cluster, or what volumes take",
 		Long: `Show the cluster's health with what it is lacking, since when, and what to do; space, chunks and servers.
@@ -42,18 +47,20 @@ Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
   SPACE       UNIQUE and SNAPSHOTS, times the copies of the data`,
 		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --json\n  pstorage -c pcs1 stat db logs",
 		ValidArgsFunction: env.CompleteVolumes,
-		RunE: func(cmd *cobra.Command, names []string) error {
-			if hwid {
-				return showHWID(cmd.Context(), env)
-			}
-			if len(names) > 0 {
-				return statVolumes(env, cmd, names)
-			}
-			return showStatus(cmd.Context(), env)
-		},
+		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().BoolVar(&hwid, "license-hwid", false, "show only the id by which licenses name the cluster")
+	cmd.Flags().BoolVar(&o.hwid, "license-hwid", false, "show only the id by which licenses name the cluster")
 	return cmd
+}
+
+func (o *statOptions) run(cmd *cobra.Command, env *cmdutil.Env, names []string) error {
+	if o.hwid {
+		return showHWID(cmd.Context(), env)
+	}
+	if len(names) > 0 {
+		return statVolumes(env, cmd, names)
+	}
+	return showStatus(cmd.Context(), env)
 }
 
 func showStatus(ctx context.Context, env *cmdutil.Env) error {
@@ -63,7 +70,7 @@ func showStatus(ctx context.Context, env *cmdutil.Env) error {
 	}
 	rows := 0
 	if env.OutIsTerminal() {
-		rows = mostRows
+		rows = maxRows
 	}
 	return env.Show(status, func(w io.Writer) error { return print.StatusText(w, status, rows) })
 }
@@ -74,21 +81,4 @@ func showHWID(ctx context.Context, env *cmdutil.Env) error {
 		return err
 	}
 	return env.Print(map[string]string{"hwid": l.HWID}, "%s", l.HWID)
-}
-
-func VersionCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
-		Use: "version", Short: "Show the version", Example: "  pstorage version --json", Args: cmdutil.Exactly(),
-		RunE: func(*cobra.Command, []string) error {
-			view := struct {
-				Version string `json:"version"`
-				Go      string `json:"go"`
-				System  string `json:"system"`
-			}{cmdutil.Version, runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH}
-			return env.Show(view, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "pstorage %s, %s, %s\n", view.Version, view.Go, view.System)
-				return err
-			})
-		},
-	}
 }

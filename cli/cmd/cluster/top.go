@@ -21,6 +21,7 @@ const (
 	historyAge = 10 * time.Second
 )
 
+// TopCommand returns `pstorage top`.
 func TopCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "top", Short: "Watch the state of the cluster",

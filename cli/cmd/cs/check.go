@@ -1,17 +1,15 @@
 package cs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
-	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
 )
@@ -39,8 +37,13 @@ type problem struct {
 	Text     string `json:"text"`
 }
 
+type checkOptions struct {
+	repair, yes, believe bool
+}
+
+// CheckCommand returns `pstorage cs-check`.
 func CheckCommand(env *cmdutil.Env) *cobra.Command {
-	var repair, yes, believe bool
+	var o checkOptions
 	cmd := &cobra.Command{
 		Use: "cs-check DIR", Short: "Check everything a stopped chunk server has on disk, and repair it",
 		Long: `Check a stopped chunk server's folder: every header, table and block against its checksum. Nothing is changed without --repair.
@@ -57,28 +60,30 @@ it only for chunks that are lost otherwise.
 Exit code 6: damage was found, and nothing was done. Exit code 7: --repair has marked damage that only the cluster can replace: start the server.`,
 		Example: "  pstorage cs-check /pstorage/pcs1-cs\n  pstorage cs-check /pstorage/pcs1-cs --repair",
 		Args:    cmdutil.Exactly("DIR"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			if believe && !repair {
-				return cmdutil.Usagef("--believe-files goes with --repair")
-			}
-			return whileStopped(args[0], func(identity cs.Identity, at string) error {
-				if !repair {
-					return csCheck(env, at, identity)
-				}
-				if !yes {
-					question := fmt.Sprintf("Repair the store of chunk server %d in %s?", identity.Server, args[0])
-					if err := env.Confirm(question, "--yes"); err != nil {
-						return err
-					}
-				}
-				return csRepair(env, at, identity, store.RepairOptions{InSync: believe})
-			})
-		},
+		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&repair, "repair", false, "do what can be done without the cluster")
-	cmd.Flags().BoolVar(&believe, "believe-files", false, "with --repair, a lost database and no better copies: let what the files hold be served")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "repair without asking")
+	cmd.Flags().BoolVar(&o.repair, "repair", false, "do what can be done without the cluster")
+	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "with --repair, a lost database and no better copies: let what the files hold be served")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "repair without asking")
 	return cmd
+}
+
+func (o *checkOptions) run(_ context.Context, env *cmdutil.Env, args []string) error {
+	if o.believe && !o.repair {
+		return cmdutil.Usagef("--believe-files goes with --repair")
+	}
+	return whileStopped(args[0], func(identity cs.Identity, at string) error {
+		if !o.repair {
+			return csCheck(env, at, identity)
+		}
+		if !o.yes {
+			question := fmt.Sprintf("Repair the store of chunk server %d in %s?", identity.Server, args[0])
+			if err := env.Confirm(question, "--yes"); err != nil {
+				return err
+			}
+		}
+		return csRepair(env, at, identity, store.RepairOptions{InSync: o.believe})
+	})
 }
 
 // repairReport says what cs-check --repair did, and what it found afterwards.
@@ -162,71 +167,6 @@ func (r checkReport) text(w io.Writer) error {
 	return err
 }
 
-func DumpCommand(env *cmdutil.Env) *cobra.Command {
-	var sums bool
-	cmd := &cobra.Command{
-		Use: "cs-dump DIR [CHUNK]", Short: "Show what a stopped chunk server holds",
-		Long: `Show a stopped chunk server's state and replicas, or the layers of one chunk. CHUNK is FILE.INDEX, as cs-check and logs name it.
-With --sums, one line per replica and layer with a sum of its table: replicas that are equal have equal sums.`,
-		Example: "  pstorage cs-dump /pstorage/pcs1-cs\n  pstorage cs-dump /pstorage/pcs1-cs 7.0\n  pstorage cs-dump --sums /pstorage/pcs1-cs",
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 || len(args) > 2 {
-				return cmdutil.Usagef("DIR and perhaps a CHUNK are needed")
-			}
-			if sums && len(args) > 1 {
-				return cmdutil.Usagef("--sums shows all chunks: leave CHUNK out")
-			}
-			return nil
-		},
-		RunE: func(_ *cobra.Command, args []string) error {
-			var id *chunk.ID
-			if len(args) == 2 {
-				parsed, err := parseChunk(args[1])
-				if err != nil {
-					return err
-				}
-				id = &parsed
-			}
-			return whileStopped(args[0], func(identity cs.Identity, at string) error {
-				if sums {
-					return csSums(env, at)
-				}
-				return csDump(env, at, identity, id)
-			})
-		},
-	}
-	cmd.Flags().BoolVar(&sums, "sums", false, "a sum of each replica's table, to compare replicas on several servers")
-	return cmd
-}
-
-func csSums(env *cmdutil.Env, at string) error {
-	sums, err := store.Sums(disk.OS{}, at)
-	if err != nil {
-		return err
-	}
-	return env.Show(sums, func(w io.Writer) error {
-		for _, sum := range sums {
-			if _, err := fmt.Fprintln(w, sum); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-func csDump(env *cmdutil.Env, at string, identity cs.Identity, id *chunk.ID) error {
-	var text strings.Builder
-	fmt.Fprintf(&text, "chunk server %d of cluster %s on host %s\n", identity.Server, identity.Cluster, identity.Host)
-	if err := store.Dump(disk.OS{}, at, &text, id); err != nil {
-		return err
-	}
-	lines := strings.Split(strings.TrimSuffix(text.String(), "\n"), "\n")
-	return env.Show(lines, func(w io.Writer) error {
-		_, err := io.WriteString(w, text.String())
-		return err
-	})
-}
-
 // whileStopped calls do with the identity of a chunk server and the path of its store. The server
 // cannot start meanwhile.
 func whileStopped(dir string, do func(identity cs.Identity, at string) error) error {
@@ -235,17 +175,4 @@ func whileStopped(dir string, do func(identity cs.Identity, at string) error) er
 		return fmt.Errorf("%s is not a chunk server's folder: %w", dir, err)
 	}
 	return cs.Stopped(dir, func(at string) error { return do(identity, at) })
-}
-
-func parseChunk(text string) (id chunk.ID, err error) {
-	file, index, ok := strings.Cut(text, ".")
-	if id.File, err = strconv.ParseUint(file, 10, 64); err != nil || !ok {
-		return id, cmdutil.Usagef("%q is not a chunk: FILE.INDEX (example: 7.0)", text)
-	}
-	n, err := strconv.ParseUint(index, 10, 32)
-	if err != nil {
-		return id, cmdutil.Usagef("%q is not a chunk: FILE.INDEX (example: 7.0)", text)
-	}
-	id.Index = uint32(n)
-	return id, nil
 }

@@ -35,6 +35,7 @@ type journalReport struct {
 	Incomplete int    `json:"incomplete,omitempty"` // replicas to be rebuilt
 }
 
+// ConfigureCommand returns `pstorage configure-cs`.
 func ConfigureCommand(env *cmdutil.Env) *cobra.Command {
 	var f journalFlags
 	cmd := &cobra.Command{
@@ -50,17 +51,7 @@ If the journal is lost, for its disk is, the server does not start. Then -d --fo
 when the server ended count as incomplete and are rebuilt from others.`,
 		Example: "  pstorage -c pcs1 configure-cs -r /pstorage/pcs1-cs -a /ssd/pcs1-cs-journal -s 2048\n  pstorage -c pcs1 configure-cs -r /pstorage/pcs1-cs -d",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := f.check(cmd.Flags().Changed("size")); err != nil {
-				return err
-			}
-			dir, err := host.OwnFolder(env, withoutData(f.dir), "cs")
-			if err != nil {
-				return err
-			}
-			f.dir = dir
-			return configureCS(env, f)
-		},
+		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, env, args) },
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&f.dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
@@ -72,10 +63,22 @@ when the server ended count as incomplete and are rebuilt from others.`,
 	return cmd
 }
 
+func (f *journalFlags) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+	if err := f.check(cmd.Flags().Changed("size")); err != nil {
+		return err
+	}
+	dir, err := host.OwnDir(env, withoutData(f.dir), "cs")
+	if err != nil {
+		return err
+	}
+	f.dir = dir
+	return configureCS(env, *f)
+}
+
 // withoutData returns the server's folder for DIR/data, as the guide names it, unless there is such
 // a folder.
 func withoutData(dir string) string {
-	if filepath.Base(dir) != "data" || cmdutil.IsFolder(dir) {
+	if filepath.Base(dir) != "data" || cmdutil.IsDir(dir) {
 		return dir
 	}
 	above := filepath.Dir(filepath.Clean(dir))

@@ -1,17 +1,17 @@
+// Package cs has the commands for chunk servers: make-cs, configure-cs, rm-cs, cs-check, cs-dump and
+// cs-recover.
 package cs
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/cli/cmd/drive"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cs"
@@ -19,11 +19,16 @@ import (
 	"pstorage/meta/topology"
 )
 
+type makeOptions struct {
+	server      cs.CreateOptions
+	tier        string
+	journalMB   int64
+	noChecksums bool
+}
+
+// MakeCommand returns `pstorage make-cs`.
 func MakeCommand(env *cmdutil.Env) *cobra.Command {
-	var o cs.CreateOptions
-	var tier string
-	var journalMB int64
-	var noChecksums bool
+	var o makeOptions
 	cmd := &cobra.Command{
 		Use: "make-cs -r DIR [-t TIER] [-j PATH -s MB]", Short: "Create a chunk server",
 		Long: `Create a chunk server in a folder, one per disk, and make it known to the cluster. Its metadata server must be running.
@@ -34,33 +39,35 @@ something else. The tier cannot be changed later: remove the server and make a n
 		Example: "  pstorage -c pcs1 make-cs -r /pstorage/pcs1-cs\n  pstorage -c pcs1 make-cs -r /ssd/pcs1-cs -t 1\n  pstorage -c pcs1 csd -r /pstorage/pcs1-cs\n" +
 			"  pstorage -c pcs1 make-cs -r /pstorage/pcs1-cs -j /ssd/pcs1/cs1 -s 30720",
 		Args: cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if err := checkJournal(&o, journalMB, cmd.Flags().Changed("journal-size")); err != nil {
-				return err
-			}
-			if o.Dir, err = host.NewServer(env, o.Dir); err != nil {
-				return err
-			}
-			if noChecksums {
-				fmt.Fprintln(env.Err, "warning: -S has no effect: checksums are always on, and need no space on an SSD")
-			}
-			place := host.CSPlace{Host: cmp.Or(o.Host, host.AsMachine), Location: cmp.Or(o.Location, host.AsMachine)}
-			if err := placeCS(env, &o, tier); err != nil {
-				return err
-			}
-			return makeCS(env, cmd, o, place)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&o.Dir, "repository", "r", "", "`DIR` for its data")
-	cmd.Flags().StringVarP(&tier, "tier", "t", "0", "storage tier, 0 to 3")
-	cmd.Flags().StringVar(&o.Location, "location", "", "`ROOM.ROW.RACK` instead of what /etc/pstorage/location says")
-	cmd.Flags().StringVar(&o.Host, "host", "", "identity of the machine instead of what /etc/pstorage/host_id says")
-	cmd.Flags().StringVarP(&o.Journal, "journal", "j", "", "`PATH` of a folder for a write journal, best on an SSD")
-	cmd.Flags().Int64VarP(&journalMB, "journal-size", "s", 0, "size of the journal in `MB` (32 at least)")
-	cmd.Flags().BoolVarP(&noChecksums, "no-checksums", "S", false, "has no effect: checksums are always on")
-	cmd.Flags().StringVarP(&o.Address, "address", "a", "", "`HOST:PORT` for clients and other chunk servers, remembered (default: in the cluster's back network, or else where it reaches the metadata servers from, any port)")
+	cmd.Flags().StringVarP(&o.server.Dir, "repository", "r", "", "`DIR` for its data")
+	cmd.Flags().StringVarP(&o.tier, "tier", "t", "0", "storage tier, 0 to 3")
+	cmd.Flags().StringVar(&o.server.Location, "location", "", "`ROOM.ROW.RACK` instead of what /etc/pstorage/location says")
+	cmd.Flags().StringVar(&o.server.Host, "host", "", "identity of the machine instead of what /etc/pstorage/host_id says")
+	cmd.Flags().StringVarP(&o.server.Journal, "journal", "j", "", "`PATH` of a folder for a write journal, best on an SSD")
+	cmd.Flags().Int64VarP(&o.journalMB, "journal-size", "s", 0, "size of the journal in `MB` (32 at least)")
+	cmd.Flags().BoolVarP(&o.noChecksums, "no-checksums", "S", false, "has no effect: checksums are always on")
+	cmd.Flags().StringVarP(&o.server.Address, "address", "a", "", "`HOST:PORT` for clients and other chunk servers, remembered (default: in the cluster's back network, or else where it reaches the metadata servers from, any port)")
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+func (o *makeOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) (err error) {
+	if err := checkJournal(&o.server, o.journalMB, cmd.Flags().Changed("journal-size")); err != nil {
+		return err
+	}
+	if o.server.Dir, err = host.NewServer(env, o.server.Dir); err != nil {
+		return err
+	}
+	if o.noChecksums {
+		fmt.Fprintln(env.Err, "warning: -S has no effect: checksums are always on, and need no space on an SSD")
+	}
+	place := host.CSPlace{Host: cmp.Or(o.server.Host, host.AsMachine), Location: cmp.Or(o.server.Location, host.AsMachine)}
+	if err := placeCS(env, &o.server, o.tier); err != nil {
+		return err
+	}
+	return makeCS(env, cmd, o.server, place)
 }
 
 // placeCS determines the host, the location and the tier of a new chunk server.
@@ -116,10 +123,7 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 	if err := host.RecordService(env.Layout(), made); err != nil {
 		return err
 	}
-	drive.WarnOfDisks(env, o)
+	host.WarnOfDisks(env, o)
 	start := host.HowToStart(cmd.Context(), env, made, address.Address)
-	return env.Show(made, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "created chunk server %d in %s\nstart it: %s\n", id, o.Dir, start)
-		return err
-	})
+	return env.Print(made, "created chunk server %d in %s\nstart it: %s", id, o.Dir, start)
 }

@@ -25,9 +25,14 @@ type recoveredCS struct {
 	Believed bool      `json:"believed"`
 }
 
+type recoverOptions struct {
+	dir          string
+	believe, yes bool
+}
+
+// RecoverCommand returns `pstorage cs-recover`.
 func RecoverCommand(env *cmdutil.Env) *cobra.Command {
-	var dir string
-	var believe, yes bool
+	var o recoverOptions
 	cmd := &cobra.Command{
 		Use: "cs-recover -r DIR", Short: "Go on with an old copy of a chunk server's folder when the original is lost for good",
 		Long: `Have the cluster take an old copy of a chunk server's folder (a restored backup, a machine set back to a snapshot) for that chunk server. Without this it is
@@ -40,28 +45,30 @@ of which no other server has a copy stay offline.
 beside each other. Check the file systems in these volumes. It can also be given later: stop the chunk server, and repeat the command with it.`,
 		Example: "  pstorage -c pcs1 cs-recover -r /pstorage/pcs1-cs\n  pstorage -c pcs1 cs-recover -r /pstorage/pcs1-cs --believe-files",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			dir, err := host.OwnFolder(env, dir, "cs")
-			if err != nil {
-				return err
-			}
-			return whileStopped(dir, func(identity cs.Identity, at string) error {
-				if err := confirmCopy(cmd.Context(), env, identity, dir, believe, yes); err != nil {
-					return err
-				}
-				done, err := store.Renounce(disk.OS{}, at, believe)
-				if err != nil {
-					return err
-				}
-				view := recoveredCS{identity.Server, dir, done.As.UTC(), done.Replicas, believe}
-				return env.Show(view, view.text(identity.Cluster))
-			})
-		},
+		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
-	cmd.Flags().BoolVar(&believe, "believe-files", false, "serve what the copy has of chunks that no other server has")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
+	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "serve what the copy has of chunks that no other server has")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
 	return cmd
+}
+
+func (o *recoverOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	dir, err := host.OwnDir(env, o.dir, "cs")
+	if err != nil {
+		return err
+	}
+	return whileStopped(dir, func(identity cs.Identity, at string) error {
+		if err := confirmCopy(ctx, env, identity, dir, o.believe, o.yes); err != nil {
+			return err
+		}
+		done, err := store.Renounce(disk.OS{}, at, o.believe)
+		if err != nil {
+			return err
+		}
+		view := recoveredCS{identity.Server, dir, done.As.UTC(), done.Replicas, o.believe}
+		return env.Show(view, view.text(identity.Cluster))
+	})
 }
 
 func (r recoveredCS) text(cluster string) func(io.Writer) error {

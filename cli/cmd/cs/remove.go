@@ -18,6 +18,7 @@ type removeOptions struct {
 	wait, cancel, force, yes bool
 }
 
+// RemoveCommand returns `pstorage rm-cs`.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 	var o removeOptions
 	cmd := &cobra.Command{

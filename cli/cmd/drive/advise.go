@@ -1,7 +1,10 @@
+// Package drive has the commands for this host's drives: advise-configuration, prepare-drive,
+// hwflush-check and hotplugd.
 package drive
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -14,7 +17,6 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/blockstore/cache"
-	"pstorage/cli/cmd/mount"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cli/host"
@@ -24,27 +26,34 @@ import (
 	"pstorage/meta/discovery"
 )
 
+type adviseOptions struct {
+	disks, ssds []string
+	mount       string
+}
+
+// AdviseCommand returns `pstorage advise-configuration`.
 func AdviseCommand(env *cmdutil.Env) *cobra.Command {
-	var disks, ssds []string
-	var mount string
+	var o adviseOptions
 	cmd := &cobra.Command{
 		Use: "advise-configuration --cs DIR... [--ssd DIR...] [-m DIR]", Short: "Propose sizes of journals and the read cache for this machine's disks",
 		Long:    "Divide this machine's SSDs among the write journals of its chunk servers and the read cache of its mount, and print the commands that set them up. Nothing is changed.",
 		Example: "  pstorage -c pcs1 advise-configuration --cs /hdd1 --cs /hdd2 --cs /hdd3 --ssd /ssd -m /mnt/pstorage",
 		Args:    cmdutil.Exactly(),
-		RunE: func(*cobra.Command, []string) error {
-			p, err := propose(env, disks, ssds, mount)
-			if err != nil {
-				return err
-			}
-			warn(env, p.Warnings)
-			return env.Show(p, p.Text)
-		},
+		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringArrayVar(&disks, "cs", nil, "`DIR` of a chunk server; once for each disk")
-	cmd.Flags().StringArrayVar(&ssds, "ssd", nil, "`DIR` on an SSD; once for each SSD")
-	cmd.Flags().StringVarP(&mount, "mount", "m", "", "`DIR` at which this machine mounts the cluster: plan a read cache for it")
+	cmd.Flags().StringArrayVar(&o.disks, "cs", nil, "`DIR` of a chunk server; once for each disk")
+	cmd.Flags().StringArrayVar(&o.ssds, "ssd", nil, "`DIR` on an SSD; once for each SSD")
+	cmd.Flags().StringVarP(&o.mount, "mount", "m", "", "`DIR` at which this machine mounts the cluster: plan a read cache for it")
 	return cmd
+}
+
+func (o *adviseOptions) run(_ context.Context, env *cmdutil.Env, _ []string) error {
+	p, err := propose(env, o.disks, o.ssds, o.mount)
+	if err != nil {
+		return err
+	}
+	env.Warn(p.Warnings)
+	return env.Show(p, p.Text)
 }
 
 // Proposal is the result of advise-configuration.
@@ -97,10 +106,10 @@ func spacesOf(flag string, dirs []string) ([]advice.Space, error) {
 		var info unix.Stat_t
 		var fs unix.Statfs_t
 		dir, err := filepath.Abs(dir)
-		if err = cmp.Or(err, unix.Stat(dir, &info), unix.Statfs(dir, &fs)); err != nil || !cmdutil.IsFolder(dir) {
+		if err = cmp.Or(err, unix.Stat(dir, &info), unix.Statfs(dir, &fs)); err != nil || !cmdutil.IsDir(dir) {
 			return nil, cmdutil.Usagef("%s %s: %w; name a folder on the mounted disk", flag, dir, cmp.Or(err, error(unix.ENOTDIR)))
 		}
-		if other, twice := seen[uint64(info.Dev)]; twice && (flag == "--ssd" || host.SameFolder(other, dir)) {
+		if other, twice := seen[uint64(info.Dev)]; twice && (flag == "--ssd" || host.SameDir(other, dir)) {
 			return nil, cmdutil.Usagef("%s %s and %s are the same file system: name each once", flag, other, dir)
 		}
 		seen[uint64(info.Dev)] = dir
@@ -146,14 +155,15 @@ func (p *Proposal) AddServers(cluster string) {
 func unusedJournal(ssd, cluster string, number *int) string {
 	for {
 		*number++
-		if dir := filepath.Join(ssd, fmt.Sprintf("cs%d-%s-journal", *number, cluster)); !cmdutil.IsFolder(dir) {
+		if dir := filepath.Join(ssd, fmt.Sprintf("cs%d-%s-journal", *number, cluster)); !cmdutil.IsDir(dir) {
 			return dir
 		}
 	}
 }
 
+// AddMount adds the command and the fstab line of a mount.
 func (p *Proposal) AddMount(cluster, dir string) {
-	command, options := fmt.Sprintf("pstorage-mount -c %s %s", cluster, shellWord(dir)), mount.FstabOptions
+	command, options := fmt.Sprintf("pstorage-mount -c %s %s", cluster, shellWord(dir)), host.FstabOptions
 	if i := slices.IndexFunc(p.SSDs, func(s advice.Share) bool { return s.Cache > 0 }); i >= 0 {
 		ssd := p.SSDs[i]
 		file := filepath.Join(ssd.Dir, "pstorage-"+cluster+"-cache")
@@ -188,6 +198,7 @@ func (p *Proposal) addWarnings(host advice.Host) {
 	}
 }
 
+// Text writes the proposal, and the commands that set it up.
 func (p Proposal) Text(w io.Writer) error {
 	var out strings.Builder
 	amount := func(bytes int64) string { return size.Format(uint64(bytes)) }
@@ -220,26 +231,4 @@ func (p Proposal) Text(w io.Writer) error {
 	}
 	_, err := io.WriteString(w, out.String())
 	return err
-}
-
-func warn(env *cmdutil.Env, warnings []string) {
-	for _, warning := range warnings {
-		fmt.Fprintln(env.Err, "warning:", warning)
-	}
-}
-
-// WarnOfDisks says what is wrong with the disks of a new chunk server.
-func WarnOfDisks(env *cmdutil.Env, o cs.CreateOptions) {
-	all, _ := host.ReadServices(env.Layout()) // then there are fewer warnings
-	var others []string
-	for _, s := range host.Without(all, o.Dir) {
-		if s.Kind == "cs" {
-			others = append(others, s.Dir)
-		}
-	}
-	host := advice.ThisHost()
-	warn(env, host.OfServer(o.Dir, others))
-	if o.Journal != "" {
-		warn(env, host.OfSSD(o.Journal, []string{o.Dir}))
-	}
 }

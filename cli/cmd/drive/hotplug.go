@@ -35,7 +35,7 @@ type hotplugCluster struct {
 // ID implements hotplug.Cluster.
 func (h *hotplugCluster) ID(ctx context.Context) (id []byte, err error) {
 	err = h.env.Admin().Call(ctx, func(ctx context.Context, conn *admin.Conn) error {
-		ctx, cancel := context.WithTimeout(ctx, host.StateTime)
+		ctx, cancel := context.WithTimeout(ctx, host.StateTimeout)
 		defer cancel()
 		reply, err := conn.Meta.Status(ctx, &metapb.StatusRequest{})
 		id = reply.GetClusterId()
@@ -77,7 +77,7 @@ func (h *hotplugCluster) Create(ctx context.Context, dir string) error {
 	}
 	var said bytes.Buffer
 	command := h.command(ctx, args...)
-	command.Stderr, command.Cancel, command.WaitDelay = &said, func() error { return os.ErrProcessDone }, createTime
+	command.Stderr, command.Cancel, command.WaitDelay = &said, func() error { return os.ErrProcessDone }, createTimeout
 	if err := command.Run(); err != nil {
 		return fmt.Errorf("%w: %s", err, strings.TrimSpace(said.String()))
 	}
@@ -87,9 +87,9 @@ func (h *hotplugCluster) Create(ctx context.Context, dir string) error {
 	return nil
 }
 
-// createTime is how long make-cs may go on after its disk was pulled, or the daemon was told to
+// createTimeout is how long make-cs may go on after its disk was pulled, or the daemon was told to
 // end.
-const createTime = 10 * time.Second
+const createTimeout = 10 * time.Second
 
 // Record implements hotplug.Cluster.
 func (h *hotplugCluster) Record(id uint32, dir string) error {

@@ -19,9 +19,14 @@ import (
 	"pstorage/meta/lockfile"
 )
 
+type hotplugdOptions struct {
+	config string
+	dryRun bool
+}
+
+// HotplugdCommand returns `pstorage hotplugd`.
 func HotplugdCommand(env *cmdutil.Env) *cobra.Command {
-	var config string
-	var dryRun bool
+	var o hotplugdOptions
 	cmd := &cobra.Command{
 		Use: "hotplugd [--dry-run]", Short: "Make, start and stop chunk servers as disks are plugged in and pulled",
 		Long: `Watch this machine's disks until SIGTERM, as /etc/pstorage/hotplug.config says. Without ENABLE_HOTPLUG=yes there, nothing is touched.
@@ -30,30 +35,32 @@ An empty disk that is plugged in is partitioned and formatted, and becomes a chu
 chunk server is stopped. A disk that is in use, has other data or belongs to another cluster is left alone.`,
 		Example: "  pstorage hotplugd --dry-run    # what it would do with each disk\n  systemctl enable --now pstorage-hotplugd",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := hotplugConfig(env, config)
-			switch {
-			case err != nil:
-				return err
-			case !c.Enabled && !dryRun:
-				fmt.Fprintf(env.Err, "hot plugging is off: set ENABLE_HOTPLUG=yes and HOTPLUG_CLUSTER in %s\n", host.HotplugFile(env, config))
-				return daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready) // or the unit would count as failed
-			case os.Geteuid() != 0:
-				return cmdutil.Coded(cmdutil.ExitRefused, errors.New("only root can read and mount disks"))
-			}
-			if err := drive.CheckPrograms(c.Filesystem); err != nil {
-				return err
-			}
-			if dryRun {
-				return forecastHotplug(env, cmd, c)
-			}
-			return runHotplug(env, cmd, c)
-		},
+		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVar(&config, "config", "", "`FILE` instead of /etc/pstorage/hotplug.config")
-	cmd.Flags().BoolVarP(&dryRun, "dry-run", "n", false, "say what would be done with each disk, and end")
+	cmd.Flags().StringVar(&o.config, "config", "", "`FILE` instead of /etc/pstorage/hotplug.config")
+	cmd.Flags().BoolVarP(&o.dryRun, "dry-run", "n", false, "say what would be done with each disk, and end")
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+func (o *hotplugdOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+	c, err := hotplugConfig(env, o.config)
+	switch {
+	case err != nil:
+		return err
+	case !c.Enabled && !o.dryRun:
+		fmt.Fprintf(env.Err, "hot plugging is off: set ENABLE_HOTPLUG=yes and HOTPLUG_CLUSTER in %s\n", host.HotplugFile(env, o.config))
+		return daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready) // or the unit would count as failed
+	case os.Geteuid() != 0:
+		return cmdutil.Coded(cmdutil.ExitRefused, errors.New("only root can read and mount disks"))
+	}
+	if err := drive.CheckPrograms(c.Filesystem); err != nil {
+		return err
+	}
+	if o.dryRun {
+		return forecastHotplug(env, cmd, c)
+	}
+	return runHotplug(env, cmd, c)
 }
 
 // hotplugConfig reads the configuration, and makes its cluster that of the command.

@@ -34,6 +34,7 @@ type flushCheckOptions struct {
 	duration time.Duration
 }
 
+// FlushCheckCommand returns `pstorage hwflush-check`.
 func FlushCheckCommand(env *cmdutil.Env) *cobra.Command {
 	var o flushCheckOptions
 	cmd := &cobra.Command{
@@ -49,15 +50,7 @@ The client tells the server of each block that the disk has flushed. If one of t
 exit code 6. Otherwise it begins the next round. Ctrl-C ends the check and removes its files.`,
 		Example: "  pstorage hwflush-check -l\n  pstorage hwflush-check -s pstorage1.example.com -d /mnt/test -t 10",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
-				return err
-			}
-			if o.listen {
-				return serveFlushCheck(cmd.Context(), env, o)
-			}
-			return runFlushCheck(cmd.Context(), env, o)
-		},
+		RunE:    env.RunE(o.run),
 	}
 	flags := cmd.Flags()
 	flags.BoolVarP(&o.listen, "listen", "l", false, "be the server")
@@ -68,6 +61,16 @@ exit code 6. Otherwise it begins the next round. Ctrl-C ends the check and remov
 	flags.StringVar(&o.codeFile, "code-file", "", "`FILE` with the server's code (default: /var/lib/pstorage/hwflush-check.code)")
 	flags.DurationVar(&o.duration, "time", 0, "end the check after writing for `TIME` (default: go on until the power fails)")
 	return cmd
+}
+
+func (o *flushCheckOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
+	if err := o.check(); err != nil {
+		return err
+	}
+	if o.listen {
+		return serveFlushCheck(ctx, env, *o)
+	}
+	return runFlushCheck(ctx, env, *o)
 }
 
 func (o flushCheckOptions) check() error {
@@ -82,7 +85,7 @@ func (o flushCheckOptions) check() error {
 		return cmdutil.Usagef("-a is for the server (-l); the client takes -s HOST:PORT")
 	case o.dir == "":
 		return cmdutil.Usagef("which disk? Name a folder on it with -d DIR")
-	case !cmdutil.IsFolder(o.dir):
+	case !cmdutil.IsDir(o.dir):
 		return cmdutil.Usagef("there is no folder %s: is the disk mounted?", o.dir)
 	case o.threads < 1 || o.threads > flushcheck.MaxWriters:
 		return cmdutil.Usagef("-t %d: must be 1 to %d", o.threads, flushcheck.MaxWriters)
@@ -217,10 +220,7 @@ func judgeLastRound(ctx context.Context, env *cmdutil.Env, client *flushcheck.Cl
 		}
 		return err
 	}
-	err = errors.Join(err, env.Show(verdict, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, verdict)
-		return err
-	}))
+	err = errors.Join(err, env.Print(verdict, "%s", verdict))
 	if verdict.Files > 0 {
 		return cmdutil.Coded(cmdutil.ExitDamaged, errors.Join(errors.New("do not use this disk until its write cache is off or protected, and it has passed"), err))
 	}

@@ -24,6 +24,7 @@ type prepareOptions struct {
 	filesystem, mount                string
 }
 
+// PrepareDriveCommand returns `pstorage prepare-drive`.
 func PrepareDriveCommand(env *cmdutil.Env) *cobra.Command {
 	var o prepareOptions
 	cmd := &cobra.Command{

@@ -1,3 +1,4 @@
+// Package license has the commands load-, update-, view-, rm- and sign-license.
 package license
 
 import (
@@ -19,6 +20,7 @@ type loadOptions struct {
 	force             bool
 }
 
+// LoadCommand returns `pstorage load-license`.
 func LoadCommand(env *cmdutil.Env) *cobra.Command {
 	var o loadOptions
 	cmd := &cobra.Command{
@@ -69,6 +71,7 @@ type updateOptions struct {
 	server string
 }
 
+// UpdateCommand returns `pstorage update-license`.
 func UpdateCommand(env *cmdutil.Env) *cobra.Command {
 	var o updateOptions
 	cmd := &cobra.Command{
@@ -97,6 +100,7 @@ type viewOptions struct {
 	file string
 }
 
+// ViewCommand returns `pstorage view-license`.
 func ViewCommand(env *cmdutil.Env) *cobra.Command {
 	var o viewOptions
 	cmd := &cobra.Command{
@@ -130,6 +134,7 @@ func (o *viewOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) err
 	return env.Show(view, func(w io.Writer) error { return print.LicenseText(w, view.HWID, view.License) })
 }
 
+// RemoveCommand returns `pstorage rm-license`.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "rm-license", Short: "Remove the cluster's license",

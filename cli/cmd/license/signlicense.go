@@ -1,6 +1,7 @@
 package license
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -22,10 +23,15 @@ type licenseFlags struct {
 	grace                    time.Duration
 }
 
+type signOptions struct {
+	f       licenseFlags
+	keyFile string
+	newKey  bool
+}
+
+// SignCommand returns `pstorage sign-license`.
 func SignCommand(env *cmdutil.Env) *cobra.Command {
-	var f licenseFlags
-	var keyFile string
-	var newKey bool
+	var o signOptions
 	cmd := &cobra.Command{
 		Use: "sign-license KEY_NUMBER --key FILE [--new-key] [TERMS]", Short: "Make a license, as a provider",
 		Long: `Print a license that is signed with the provider's key. What is not named is not limited. No cluster is needed.
@@ -34,36 +40,38 @@ For update-license, put it on a web server as the file licenses/KEY_NUMBER, and 
 		Example: `  pstorage sign-license PCSS.00000001.0000 --key provider.pem --new-key \
       --hwid 3F96.DFF2.EAF6.CE86.DD49.786C.DC01.3D53 --capacity 500T --expires 2027-12-31 > pcsLicense`,
 		Args: cmdutil.Exactly("KEY_NUMBER"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			terms, err := f.terms(args[0], time.Now())
-			if err != nil {
-				return err
-			}
-			l, err := signLicense(terms, keyFile, newKey)
-			if err != nil {
-				return err
-			}
-			return env.Show(map[string]string{"text": l.Text, "provider_fingerprint": l.Fingerprint()}, func(w io.Writer) error {
-				_, err := fmt.Fprintln(w, l.Text)
-				return err
-			})
-		},
+		RunE: env.RunE(o.run),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&keyFile, "key", "", "`FILE` with the provider's Ed25519 key")
-	flags.BoolVar(&newKey, "new-key", false, "make that key first, unless the file is there")
-	flags.StringVar(&f.HWID, "hwid", "", "only for the cluster with this `HWID` (stat --license-hwid)")
-	flags.StringVar(&f.Server, "server", "", "the `SERVER` that update-license asks: HOST[:PORT] or a URL")
-	flags.StringVar(&f.start, "start", "", "its first `DATE`, as 2027-01-31, in UTC")
-	flags.StringVar(&f.expires, "expires", "", "its last `DATE`")
-	flags.DurationVar(&f.grace, "grace-period", 7*24*time.Hour, "for how long it holds after that")
-	flags.StringVar(&f.capacity, "capacity", "", "the `SIZE` that chunks may take, each counted once")
-	flags.Uint32Var(&f.GraceCapacity, "grace-capacity", 5, "how many `PERCENT` more they may take")
-	flags.Uint32Var(&f.Replicas, "replicas", 0, "the most replicas that a volume may be given")
-	flags.BoolVar(&f.Snapshots, "snapshots", true, "snapshots may be taken")
-	flags.BoolVar(&f.AutoRecovery, "autorecovery", true, "chunk servers that are offline are replaced without an administrator")
-	flags.BoolVar(&f.AutoRebalance, "autorebalance", true, "replicas are moved to even out the chunk servers")
+	flags.StringVar(&o.keyFile, "key", "", "`FILE` with the provider's Ed25519 key")
+	flags.BoolVar(&o.newKey, "new-key", false, "make that key first, unless the file is there")
+	flags.StringVar(&o.f.HWID, "hwid", "", "only for the cluster with this `HWID` (stat --license-hwid)")
+	flags.StringVar(&o.f.Server, "server", "", "the `SERVER` that update-license asks: HOST[:PORT] or a URL")
+	flags.StringVar(&o.f.start, "start", "", "its first `DATE`, as 2027-01-31, in UTC")
+	flags.StringVar(&o.f.expires, "expires", "", "its last `DATE`")
+	flags.DurationVar(&o.f.grace, "grace-period", 7*24*time.Hour, "for how long it holds after that")
+	flags.StringVar(&o.f.capacity, "capacity", "", "the `SIZE` that chunks may take, each counted once")
+	flags.Uint32Var(&o.f.GraceCapacity, "grace-capacity", 5, "how many `PERCENT` more they may take")
+	flags.Uint32Var(&o.f.Replicas, "replicas", 0, "the most replicas that a volume may be given")
+	flags.BoolVar(&o.f.Snapshots, "snapshots", true, "snapshots may be taken")
+	flags.BoolVar(&o.f.AutoRecovery, "autorecovery", true, "chunk servers that are offline are replaced without an administrator")
+	flags.BoolVar(&o.f.AutoRebalance, "autorebalance", true, "replicas are moved to even out the chunk servers")
 	return cmd
+}
+
+func (o *signOptions) run(_ context.Context, env *cmdutil.Env, args []string) error {
+	terms, err := o.f.terms(args[0], time.Now())
+	if err != nil {
+		return err
+	}
+	l, err := signLicense(terms, o.keyFile, o.newKey)
+	if err != nil {
+		return err
+	}
+	return env.Show(map[string]string{"text": l.Text, "provider_fingerprint": l.Fingerprint()}, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, l.Text)
+		return err
+	})
 }
 
 func (f *licenseFlags) terms(keyNumber string, now time.Time) (t license.Terms, err error) {

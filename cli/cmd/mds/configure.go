@@ -19,10 +19,15 @@ import (
 	"pstorage/meta/networks"
 )
 
+type configureOptions struct {
+	dir   string
+	moved []string
+	given networks.Texts
+}
+
+// ConfigureCommand returns `pstorage configure-mds`.
 func ConfigureCommand(env *cmdutil.Env) *cobra.Command {
-	var dir string
-	var moved []string
-	var given networks.Texts
+	var o configureOptions
 	cmd := &cobra.Command{
 		Use: "configure-mds -r DIR -n ID@IP[:PORT]... [--net-back CIDR]", Short: "Tell a stopped metadata server new addresses, when several move at once",
 		Long: `Tell the stopped metadata server in a folder where the cluster's metadata servers are from now on, itself among them. This is for a cluster that moves to another network:
@@ -34,21 +39,23 @@ If the cluster has a back network, the new addresses have to be there. --net-bac
 If only one moves, and the others run, this is not needed: start it with mdsd -a.`,
 		Example: "  pstorage -c pcs1 configure-mds -r /pstorage/pcs1-mds -n 1@10.10.20.1 -n 2@10.10.20.2 -n 3@10.10.20.3\n  pstorage -c pcs1 list-services -M    # before: which server has which number",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			to, err := parseMoved(moved)
-			if onlyNetworks := len(moved) == 0 && host.ChangeNetworks(cmd, given, &networks.Texts{}); err != nil && !onlyNetworks {
-				return err
-			}
-			if dir, err = host.OwnFolder(env, dir, "mds"); err != nil {
-				return err
-			}
-			return configureMDS(env, dir, to, func(t *networks.Texts) bool { return host.ChangeNetworks(cmd, given, t) })
-		},
+		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
-	cmd.Flags().StringArrayVarP(&moved, "new", "n", nil, "`ID@IP[:PORT]`: number and new address of a metadata server; repeated for each that moves")
-	host.NetFlags(cmd, &given)
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
+	cmd.Flags().StringArrayVarP(&o.moved, "new", "n", nil, "`ID@IP[:PORT]`: number and new address of a metadata server; repeated for each that moves")
+	host.NetFlags(cmd, &o.given)
 	return cmd
+}
+
+func (o *configureOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+	to, err := parseMoved(o.moved)
+	if onlyNetworks := len(o.moved) == 0 && host.ChangeNetworks(cmd, o.given, &networks.Texts{}); err != nil && !onlyNetworks {
+		return err
+	}
+	if o.dir, err = host.OwnDir(env, o.dir, "mds"); err != nil {
+		return err
+	}
+	return configureMDS(env, o.dir, to, func(t *networks.Texts) bool { return host.ChangeNetworks(cmd, o.given, t) })
 }
 
 // parseMoved parses ID@IP[:PORT].

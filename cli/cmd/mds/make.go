@@ -1,3 +1,5 @@
+// Package mds has the commands for metadata servers: make-mds, configure-mds, rm-mds, mds-dump and
+// mds-recover.
 package mds
 
 import (
@@ -34,6 +36,7 @@ type makeOptions struct {
 	networks                   networks.Texts // of the cluster
 }
 
+// MakeCommand returns `pstorage make-mds`.
 func MakeCommand(env *cmdutil.Env) *cobra.Command {
 	var m makeOptions
 	cmd := &cobra.Command{
@@ -50,12 +53,7 @@ Its address is added to the cluster's bs.list on this machine. A further one bec
   pstorage -c pcs1 make-mds -a 10.30.100.102:2510 -r /pstorage/pcs1-mds -b 10.30.100.101 -p
   pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds`,
 		Args: cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !cmd.Flags().Changed("address") {
-				m.address = ""
-			}
-			return makeMDS(env, cmd, m)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return m.run(cmd, env, args) },
 	}
 	cmd.Flags().BoolVarP(&m.first, "init", "I", false, "create a new cluster")
 	cmd.Flags().StringVarP(&m.address, "address", "a", cmdutil.LocalMDS, "`HOST[:PORT]` of the metadata server; in a cluster with a back network, this host's address there")
@@ -65,6 +63,13 @@ Its address is added to the cluster's bs.list on this machine. A further one bec
 	host.NetFlags(cmd, &m.networks)
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+func (m *makeOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+	if !cmd.Flags().Changed("address") {
+		m.address = ""
+	}
+	return makeMDS(env, cmd, *m)
 }
 
 func makeMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions) (err error) {

@@ -3,7 +3,6 @@ package mds
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,9 +12,14 @@ import (
 	"pstorage/meta"
 )
 
+type recoverOptions struct {
+	dir string
+	yes bool
+}
+
+// RecoverCommand returns `pstorage mds-recover`.
 func RecoverCommand(env *cmdutil.Env) *cobra.Command {
-	var dir string
-	var yes bool
+	var o recoverOptions
 	cmd := &cobra.Command{
 		Use: "mds-recover -r DIR", Short: "Go on with one metadata server when most of them are lost for good",
 		Long: `Make the stopped metadata server in a folder the only one of its cluster, with what it has. This is for when more than half of the
@@ -28,17 +32,19 @@ The other metadata servers must never be started again in their old folders: two
 folders first, then start this server with mdsd, and make new ones with make-mds. It is refused while any of them answers.`,
 		Example: "  pstorage mds-dump /pstorage/pcs1-mds\n  pstorage -c pcs1 mds-recover -r /pstorage/pcs1-mds",
 		Args:    cmdutil.Exactly(),
-		RunE: func(*cobra.Command, []string) error {
-			dir, err := host.OwnFolder(env, dir, "mds")
-			if err != nil {
-				return err
-			}
-			return mdsRecover(env, dir, yes)
-		},
+		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
 	return cmd
+}
+
+func (o *recoverOptions) run(_ context.Context, env *cmdutil.Env, _ []string) error {
+	dir, err := host.OwnDir(env, o.dir, "mds")
+	if err != nil {
+		return err
+	}
+	return mdsRecover(env, dir, o.yes)
 }
 
 func mdsRecover(env *cmdutil.Env, dir string, yes bool) error {
@@ -67,11 +73,8 @@ func mdsRecover(env *cmdutil.Env, dir string, yes bool) error {
 		return err
 	}
 	view := map[string]any{"id": state.Server.ID, "last_index": state.Raft.Index, "given_up": orNone(others)}
-	return env.Show(view, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "metadata server %d is now the only one of cluster %s\nstart it: %s\nthen make others: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s\n",
-			state.Server.ID, state.Server.Cluster, host.StartLine(env, "mdsd", dir, state.Server.Address), state.Server.Cluster, state.Server.Address)
-		return err
-	})
+	return env.Print(view, "metadata server %d is now the only one of cluster %s\nstart it: %s\nthen make others: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
+		state.Server.ID, state.Server.Cluster, host.StartLine(env, "mdsd", dir, state.Server.Address), state.Server.Cluster, state.Server.Address)
 }
 
 func orNone(list []string) []string {

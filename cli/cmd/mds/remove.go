@@ -13,6 +13,7 @@ type removeOptions struct {
 	force, yes bool
 }
 
+// RemoveCommand returns `pstorage rm-mds`.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 	var o removeOptions
 	cmd := &cobra.Command{

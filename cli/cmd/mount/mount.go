@@ -1,3 +1,4 @@
+// Package mount has the mount command, which is also the helper of mount(8).
 package mount
 
 import (
@@ -34,6 +35,7 @@ type mountCommandFlags struct {
 	mountOptions
 }
 
+// Command returns `pstorage mount`.
 func Command(env *cmdutil.Env) *cobra.Command {
 	f := &mountCommandFlags{}
 	var forever time.Duration
@@ -43,7 +45,7 @@ func Command(env *cmdutil.Env) *cobra.Command {
 is in /var/log/pstorage/CLUSTER.
 
 For a mount at every boot, put a line like the first example into /etc/fstab, or use the unit pstorage-mount@.service.`,
-		Example: `  pstorage://pcs1 /pstorage/pcs1 fuse.pstorage ` + FstabOptions + ` 0 0
+		Example: `  pstorage://pcs1 /pstorage/pcs1 fuse.pstorage ` + host.FstabOptions + ` 0 0
   pstorage-mount -c pcs1 /pstorage/pcs1
   pstorage-mount -c pcs1 /pstorage/pcs1 -C /mnt/ssd/pcs1.cache -R 64000
   umount /pstorage/pcs1`,
@@ -169,13 +171,13 @@ func clearDir(ctx context.Context, dir string) error {
 	return unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 }
 
-// lookTime is how long an existing mount may take to answer.
-const lookTime = 3 * time.Second
+// probeTimeout is how long an existing mount may take to answer.
+const probeTimeout = 3 * time.Second
 
 // connectionEnded reports whether the process that served a mount is gone. Another process looks,
 // since nothing can end one that waits for a server which hangs.
 func connectionEnded(ctx context.Context, dir string) bool {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	ended := make(chan bool, 1)
 	go func() {
@@ -230,7 +232,7 @@ func serveMount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, dir 
 func awaitLock(ctx context.Context, path string) (lock *lockfile.Lock, err error) {
 	look := time.NewTicker(100 * time.Millisecond)
 	defer look.Stop()
-	end := time.After(2 * daemon.CloseTime)
+	end := time.After(2 * daemon.CloseTimeout)
 	for {
 		if lock, err = lockfile.Take(path); !errors.Is(err, lockfile.ErrHeld) {
 			return lock, err

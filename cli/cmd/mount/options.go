@@ -11,10 +11,6 @@ import (
 	"pstorage/cli/daemon"
 )
 
-// FstabOptions belong in every line of /etc/fstab. systemd then mounts after the network and this
-// host's servers have started, and unmounts before they stop.
-const FstabOptions = "_netdev,x-systemd.after=pstorage-servers.target"
-
 // mountOptions are the options of a mount, as /etc/fstab has them.
 type mountOptions struct {
 	flags   uintptr // of mount(2)

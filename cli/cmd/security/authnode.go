@@ -1,10 +1,11 @@
+// Package security has the commands that control access: auth-node, nodes, tokens, protection of
+// connections, and console accounts.
 package security
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"slices"
@@ -30,6 +31,7 @@ type authNodeOptions struct {
 	passwordFile, tokenFile, roles string
 }
 
+// AuthNodeCommand returns `pstorage auth-node`.
 func AuthNodeCommand(env *cmdutil.Env) *cobra.Command {
 	var n authNodeOptions
 	cmd := &cobra.Command{
@@ -104,18 +106,18 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	return nil
 }
 
-// electionTime is how long auth-node waits for metadata servers that run, but have no leader.
-const electionTime = 3 * time.Second
+// electionTimeout is how long auth-node waits for metadata servers that run, but have no leader.
+const electionTimeout = 3 * time.Second
 
 // askToJoin is join.Ask, repeated during an election. A script gets here a moment after it has
 // started the cluster's first metadata server.
 func askToJoin(ctx context.Context, servers []string, attempt func(context.Context, net.Conn) (*trust.Credentials, error)) (*trust.Credentials, error) {
-	for end := time.Now().Add(electionTime); ; {
+	for end := time.Now().Add(electionTimeout); ; {
 		got, err := join.Ask(ctx, servers, attempt)
 		if !errors.Is(err, join.ErrNotNow) || time.Now().After(end) {
 			return got, err
 		}
-		if retry.Sleep(ctx, electionTime/10) != nil {
+		if retry.Sleep(ctx, electionTimeout/10) != nil {
 			return nil, err
 		}
 	}
@@ -138,10 +140,7 @@ func member(ctx context.Context, env *cmdutil.Env) *trust.Identity {
 }
 
 func showJoined(env *cmdutil.Env, id trust.Identity, how string) error {
-	return env.Show(map[string]string{"node": id.Node.String(), "machine": id.Machine, "roles": id.Roles.String()}, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "machine %s %s cluster %s, as %v\n", id.Machine, how, env.Cluster, id.Roles)
-		return err
-	})
+	return env.Print(map[string]string{"node": id.Node.String(), "machine": id.Machine, "roles": id.Roles.String()}, "machine %s %s cluster %s, as %v", id.Machine, how, env.Cluster, id.Roles)
 }
 
 // joining returns the way in which the machine proves that it may join: by token or by password.

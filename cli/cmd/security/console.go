@@ -16,6 +16,7 @@ import (
 	"pstorage/meta/trust"
 )
 
+// ConsoleCommand returns `pstorage console`.
 func ConsoleCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "console", Short: "Sign in to the web console, and manage its accounts",

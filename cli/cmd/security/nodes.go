@@ -11,6 +11,7 @@ import (
 	"pstorage/cli/print"
 )
 
+// ListNodesCommand returns `pstorage list-nodes`.
 func ListNodesCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "list-nodes", Short: "List the machines that have joined the cluster",
@@ -33,6 +34,7 @@ type revokeNodeOptions struct {
 	force bool
 }
 
+// RevokeNodeCommand returns `pstorage revoke-node`.
 func RevokeNodeCommand(env *cmdutil.Env) *cobra.Command {
 	var o revokeNodeOptions
 	cmd := &cobra.Command{

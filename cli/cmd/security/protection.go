@@ -13,6 +13,7 @@ type requireAuthOptions struct {
 	force bool
 }
 
+// RequireAuthCommand returns `pstorage require-auth`.
 func RequireAuthCommand(env *cmdutil.Env) *cobra.Command {
 	var o requireAuthOptions
 	cmd := &cobra.Command{
@@ -47,6 +48,7 @@ func parseSwitch(text string) (on bool, err error) {
 	return text == "on", nil
 }
 
+// EncryptDataCommand returns `pstorage encrypt-data`.
 func EncryptDataCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "encrypt-data on|off", Short: "Encrypt data between machines of the cluster, or only make sure who sends them",
@@ -70,6 +72,7 @@ func runEncryptData(ctx context.Context, env *cmdutil.Env, args []string) error 
 	return env.Print(map[string]bool{"data_encrypted": on}, "%s", views.DataProtection(!on))
 }
 
+// RotateCACommand returns `pstorage rotate-ca`.
 func RotateCACommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "rotate-ca", Short: "Give the cluster a new certificate authority, while it runs",

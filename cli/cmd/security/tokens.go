@@ -16,6 +16,7 @@ type makeTokenOptions struct {
 	valid time.Duration
 }
 
+// MakeTokenCommand returns `pstorage make-token`.
 func MakeTokenCommand(env *cmdutil.Env) *cobra.Command {
 	var o makeTokenOptions
 	cmd := &cobra.Command{
@@ -39,6 +40,7 @@ func (o *makeTokenOptions) run(ctx context.Context, env *cmdutil.Env, _ []string
 	return env.Print(map[string]string{"token": token, "id": id}, "%s", token)
 }
 
+// ListTokensCommand returns `pstorage list-tokens`.
 func ListTokensCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "list-tokens", Short: "List the tokens with which a machine can still join",
@@ -57,6 +59,7 @@ func runListTokens(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	return env.Show(all, func(w io.Writer) error { return print.TokenTable(w, all) })
 }
 
+// RevokeTokenCommand returns `pstorage revoke-token`.
 func RevokeTokenCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke-token ID", Short: "Revoke an unused token",

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"context"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -16,9 +17,11 @@ func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "generator DIR [EARLY-DIR LATE-DIR]", Short: "Tell systemd of this machine's chunk servers", Hidden: true,
 		Example: "  pstorage generator /run/systemd/generator",
 		Args:    cmdutil.AtLeast("DIR"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			servers, err := host.ChunkServerUnits(env)
-			return errors.Join(err, systemd.Generate(args[0], servers))
-		},
+		RunE:    env.RunE(runGenerator),
 	}
+}
+
+func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
+	servers, err := host.ChunkServerUnits(env)
+	return errors.Join(err, systemd.Generate(args[0], servers))
 }
