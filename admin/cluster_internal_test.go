@@ -90,7 +90,8 @@ func TestAPlanCoversOnlyTheLossesThatItShowed(t *testing.T) {
 
 // The release may wait for one of these servers, even for the released one itself.
 func TestWhoWaitsForARemovalSeesWhichServersAreNotUp(t *testing.T) {
-	reply := &metapb.StatusReply{Servers: []*metapb.Server{{Id: 1025, State: metapb.Server_ACTIVE, Releasing: true, Members: 40}, {Id: 1026, State: metapb.Server_ACTIVE},
+	reply := &metapb.StatusReply{Servers: []*metapb.Server{{Id: 1025, State: metapb.Server_ACTIVE, Releasing: true, Members: 40},
+		{Id: 1026, State: metapb.Server_ACTIVE},
 		{Id: 1027, State: metapb.Server_OFFLINE}, {Id: 1028, State: metapb.Server_DROPPED}, {Id: 1029, State: metapb.Server_INACTIVE, Releasing: true, Members: 2}}}
 	p, err := releaseProgress(reply, []uint32{1025, 1029})
 	if want := "2 chunk servers releasing, 42 chunks left; not up: 1027, 1029"; p.String() != want || err != nil {

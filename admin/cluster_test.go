@@ -13,7 +13,7 @@ import (
 	"pstorage/itest/harness/eventually"
 )
 
-func wantCode(t *testing.T, what string, err error, want admin.Code) {
+func checkCode(t *testing.T, what string, err error, want admin.Code) {
 	t.Helper()
 	if got := admin.CodeOf(err); got != want {
 		t.Errorf("%s: code %q, want %q: %v", what, got, want, err)
@@ -25,10 +25,11 @@ func TestADropIsRefusedIfAServerWentDownAfterItsPlan(t *testing.T) {
 	const id = 1025
 	ids := []uint32{id}
 	awaitState := func(active bool) (plan *admin.ReleasePlan) {
-		eventually.True(t, time.Minute, "the server's state is known", func() bool {
-			var err error
-			plan, err = c.Admin.PlanRelease(ctx, ids, true)
-			return err == nil && plan.Servers[0].Active() == active
+		eventually.Succeeds(t, time.Minute, func() (err error) {
+			if plan, err = c.Admin.PlanRelease(ctx, ids, true); err == nil && plan.Servers[0].Active() != active {
+				err = errors.New("the server is still " + plan.Servers[0].Status)
+			}
+			return err
 		})
 		return plan
 	}
@@ -50,7 +51,7 @@ func TestADropIsRefusedIfAServerWentDownAfterItsPlan(t *testing.T) {
 		t.Error(err)
 	}
 	_, err := c.Admin.PlanRelease(ctx, []uint32{7}, false)
-	wantCode(t, "an unknown server", err, admin.NotFound)
+	checkCode(t, "an unknown server", err, admin.NotFound)
 }
 
 func TestTheLastMetadataServerStays(t *testing.T) {
@@ -59,9 +60,9 @@ func TestTheLastMetadataServerStays(t *testing.T) {
 	if err != nil || plan.Of != 1 || !strings.HasPrefix(plan.Question(), "Remove metadata server 1 (") {
 		t.Fatalf("%+v, %v", plan, err)
 	}
-	wantCode(t, "the last one", c.Admin.RemoveMetadataServer(ctx, 1, true), admin.Refused)
+	checkCode(t, "the last one", c.Admin.RemoveMetadataServer(ctx, 1, true), admin.Refused)
 	_, err = c.Admin.PlanRemoveMetadataServer(ctx, 2)
-	wantCode(t, "an unknown one", err, admin.NotFound)
+	checkCode(t, "an unknown one", err, admin.NotFound)
 }
 
 func TestAChangedParameterIsAnEvent(t *testing.T) {
@@ -73,14 +74,17 @@ func TestAChangedParameterIsAnEvent(t *testing.T) {
 	if all, err := c.NewClient(nil).Parameters(ctx); err != nil || all[name] != "10" || len(all) < 2 {
 		t.Errorf("%v, %v", all, err)
 	}
-	eventually.True(t, time.Minute, "the change is an event", func() bool {
-		all, _ := c.Admin.Events(ctx, admin.EventFilter{Systems: []string{"cfg"}})
-		return slices.ContainsFunc(all, func(e views.Event) bool { return strings.Contains(e.Message, name) })
+	eventually.Succeeds(t, time.Minute, func() error {
+		all, err := c.Admin.Events(ctx, admin.EventFilter{Systems: []string{"cfg"}})
+		if !slices.ContainsFunc(all, func(e views.Event) bool { return strings.Contains(e.Message, name) }) {
+			return errors.Join(err, errors.New("the change is no event"))
+		}
+		return nil
 	})
 	_, err := c.Admin.SetParameters(ctx, map[string]string{"nonsense": "1"})
-	wantCode(t, "an unknown parameter", err, admin.Invalid)
+	checkCode(t, "an unknown parameter", err, admin.Invalid)
 	_, err = c.Admin.History(ctx, admin.HistoryOptions{Step: time.Second})
-	wantCode(t, "a short step", err, admin.Invalid)
+	checkCode(t, "a short step", err, admin.Invalid)
 }
 
 func TestTokensAreListedUntilTheyAreRevoked(t *testing.T) {
@@ -96,16 +100,16 @@ func TestTokensAreListedUntilTheyAreRevoked(t *testing.T) {
 		t.Errorf("%s, %v", revoked, err)
 	}
 	_, err = c.Admin.RevokeToken(ctx, id)
-	wantCode(t, "a revoked token", err, admin.NotFound)
+	checkCode(t, "a revoked token", err, admin.NotFound)
 	_, err = c.Admin.RevokeNode(ctx, "nobody", false)
-	wantCode(t, "an unknown node", err, admin.NotFound)
+	checkCode(t, "an unknown node", err, admin.NotFound)
 }
 
 func TestConsoleAccountsAreCheckedAndKept(t *testing.T) {
 	c, ctx := admintest.Start(t, 0), t.Context()
 	for _, wrong := range [][2]string{{"boss", "long enough password"}, {"admin", "short"}, {"admin", strings.Repeat(" ", 12)}} {
 		_, err := c.Admin.CreateConsoleAccount(ctx, "anna", wrong[0], wrong[1])
-		wantCode(t, strings.Join(wrong[:], ", "), err, admin.Invalid)
+		checkCode(t, strings.Join(wrong[:], ", "), err, admin.Invalid)
 	}
 	if _, err := c.Admin.CreateConsoleAccount(ctx, "anna", "admin", "long enough password"); err != nil {
 		t.Fatal(err)
@@ -116,6 +120,6 @@ func TestConsoleAccountsAreCheckedAndKept(t *testing.T) {
 	if all, err := c.Admin.ConsoleAccounts(ctx); err != nil || len(all) != 1 || all[0].Role != "viewer" {
 		t.Errorf("%v, %v", all, err)
 	}
-	wantCode(t, "delete", c.Admin.DeleteConsoleAccount(ctx, "anna"), "")
-	wantCode(t, "delete again", c.Admin.DeleteConsoleAccount(ctx, "anna"), admin.NotFound)
+	checkCode(t, "delete", c.Admin.DeleteConsoleAccount(ctx, "anna"), "")
+	checkCode(t, "delete again", c.Admin.DeleteConsoleAccount(ctx, "anna"), admin.NotFound)
 }

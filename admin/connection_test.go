@@ -21,7 +21,8 @@ func TestSilentMetadataServersAreNamedOnce(t *testing.T) {
 	if got := c.UnavailableReason("connection error: desc = transport: refused; gave up: context deadline exceeded"); !strings.HasPrefix(got, want+" (is mdsd") {
 		t.Errorf("%q", got)
 	}
-	if got := New(Config{}).UnavailableReason(`connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got, "transport") || !strings.Contains(got, "no metadata server answered") {
+	if got := New(Config{}).UnavailableReason(`connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,
+		"transport") || !strings.Contains(got, "no metadata server answered") {
 		t.Errorf("%q", got)
 	}
 }

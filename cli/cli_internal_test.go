@@ -82,7 +82,8 @@ func TestPasswordIsTakenTwiceOrFromAFile(t *testing.T) {
 
 func TestAddressesHaveADefaultPort(t *testing.T) {
 	for address, want := range map[string]string{
-		"10.0.0.1": "10.0.0.1:2510", "10.0.0.1:7": "10.0.0.1:7", "[2001:db8::1]": "[2001:db8::1]:2510", "2001:db8::1": "[2001:db8::1]:2510", "localhost": "localhost:2510",
+		"10.0.0.1": "10.0.0.1:2510", "10.0.0.1:7": "10.0.0.1:7", "[2001:db8::1]": "[2001:db8::1]:2510",
+		"2001:db8::1": "[2001:db8::1]:2510", "localhost": "localhost:2510",
 		"300.1.1.1": "", "10.0.0": "", "a b": "", "": "", "[10.0.0.1": "",
 	} {
 		if got, err := cmdutil.WithPort(address, 2510); got != want || (err == nil) != (want != "") {

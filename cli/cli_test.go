@@ -338,7 +338,8 @@ func TestMessagesSayOnceWhatTheyAreAbout(t *testing.T) {
 		t.Error(r)
 	}
 	for message, want := range map[string]string{
-		"/my vol has 1GB and cannot shrink: invalid": "it has 1GB and cannot shrink", "/my vol: in use": "in use", "/my volume: in use": "/my volume: in use", "no leader": "no leader",
+		"/my vol has 1GB and cannot shrink: invalid": "it has 1GB and cannot shrink", "/my vol: in use": "in use",
+		"/my volume: in use": "/my volume: in use", "no leader": "no leader",
 	} {
 		if got := admin.StripSubject("my vol", message); got != want {
 			t.Errorf("%q became %q, want %q", message, got, want)

@@ -73,7 +73,8 @@ Then:        pstorage ls; pstorage stat
 	}
 	flags := root.PersistentFlags()
 	flags.StringVarP(&env.Cluster, "cluster", "c", "", "name of the `CLUSTER`")
-	flags.StringSliceVarP(&env.Servers, "mds", "b", nil, "metadata servers, `HOST[:PORT]`; several apart by commas (default: what the cluster's name leads to: see discover)")
+	flags.StringSliceVarP(&env.Servers, "mds", "b", nil,
+		"metadata servers, `HOST[:PORT]`; several apart by commas (default: what the cluster's name leads to: see discover)")
 	flags.BoolVar(&env.JSON, "json", false, "print JSON")
 	flags.DurationVar(&env.Timeout, "timeout", admin.DefaultTimeout, "how long to wait for the metadata servers")
 	_ = root.RegisterFlagCompletionFunc("cluster", env.CompleteClusters)

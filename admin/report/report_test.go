@@ -128,7 +128,8 @@ func TestReportsComeThroughTheLeader(t *testing.T) {
 	g := Begin(&out, "r", time.Second)
 	g.Daemons(t.Context(), meta)
 	lack, err := g.End()
-	if err != nil || len(lack) != 2 || !strings.Contains(lack[0], "/c on") || !strings.Contains(lack[0], "no answer within 1s") || !strings.Contains(lack[1], "/d on") {
+	if err != nil || len(lack) != 2 || !strings.Contains(lack[0], "/c on") ||
+		!strings.Contains(lack[0], "no answer within 1s") || !strings.Contains(lack[1], "/d on") {
 		t.Errorf("missing: %q, %v", lack, err)
 	}
 	files := filesIn(t, &out)
@@ -192,7 +193,8 @@ func TestReportsComeThroughSockets(t *testing.T) {
 	g := Begin(&out, "r", time.Minute)
 	g.Local(t.Context(), dir)
 	lack, err := g.End()
-	if files := filesIn(t, &out); err != nil || len(lack) > 0 || !strings.Contains(files[path.Join("r", last.Daemon.Host, "csd-a", "daemon.json")], last.Daemon.Id) {
+	if files := filesIn(t, &out); err != nil || len(lack) > 0 ||
+		!strings.Contains(files[path.Join("r", last.Daemon.Host, "csd-a", "daemon.json")], last.Daemon.Id) {
 		t.Errorf("report: %q, missing %q, %v", files, lack, err)
 	}
 }

@@ -125,7 +125,8 @@ func AtMost(n int) cobra.PositionalArgs {
 
 // DaemonFlags adds the flags of every command that listens.
 func (env *Env) DaemonFlags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&env.Insecure, "insecure-network", false, "listen on, and connect to, addresses other than loopback, although connections may be neither encrypted nor authenticated")
+	cmd.Flags().BoolVar(&env.Insecure, "insecure-network", false,
+		"listen on, and connect to, addresses other than loopback, although connections may be neither encrypted nor authenticated")
 	cmd.Flags().StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
 }
 
@@ -136,7 +137,8 @@ const DefaultRoomWait = 20 * time.Second
 // RoomFlag adds --fail-on-nospace. Without a value it means at once.
 func RoomFlag(cmd *cobra.Command, wait *time.Duration) {
 	const name = "fail-on-nospace"
-	cmd.Flags().DurationVar(wait, name, DefaultRoomWait, "have writes fail that find the cluster full, after `TIME`, or at once if none is given (--fail-on-nospace=5m)")
+	cmd.Flags().DurationVar(wait, name, DefaultRoomWait,
+		"have writes fail that find the cluster full, after `TIME`, or at once if none is given (--fail-on-nospace=5m)")
 	cmd.Flags().Lookup(name).NoOptDefVal = "0s"
 }
 

@@ -85,7 +85,8 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		if err := host.SettleMDS(ctx, env, dir, o.address, h.Logger); err != nil {
 			return nil, err
 		}
-		server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
+		server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry,
+			InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
 			Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
 			TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger})})
 		if err != nil {
@@ -99,7 +100,8 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		h.self.Daemon.Number = uint64(server.ID())
 		h.attend(leader)
 		h.disks.Watch(smart.Metadata, server.ID(), dir)
-		r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(), Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
+		r := &Service{Urls: []string{"mds " + server.ClientAddr()}, Failed: server.Failed(),
+			Close: func() error { return errors.Join(leader.Close(), server.Close()) }}
 		if at, err := meta.AddressOf(dir); err == nil && o.address == "" {
 			r.moved = readdressed(ctx, at, nextOfMDS(dir))
 		}

@@ -40,7 +40,8 @@ type CacheOptions struct {
 func (o *CacheOptions) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVarP(&o.Path, "cache", "C", "", "`FILE` on an SSD of this host, for a cache of what is read again and again")
-	flags.StringVarP(&o.Megabytes, "cache-size", "R", "", "size of the cache in `MB` (default: as it is; for a new one the SSD's free space, less 10 GB and a tenth of the SSD)")
+	flags.StringVarP(&o.Megabytes, "cache-size", "R", "",
+		"size of the cache in `MB` (default: as it is; for a new one the SSD's free space, less 10 GB and a tenth of the SSD)")
 	flags.BoolVarP(&o.NoChecksums, "no-cache-checksums", "S", false, "do not verify what is read from the cache")
 }
 

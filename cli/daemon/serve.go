@@ -22,8 +22,8 @@ import (
 	"pstorage/target"
 )
 
-// CloseTimeout is how long a daemon may take to end. systemd, or a script that stops it, expects that
-// within 5 s. A daemon whose flush waits for slow disks takes longer, and notifies systemd.
+// CloseTimeout is how long a daemon may take to end. systemd, or a script that stops it, expects
+// that within 5 s. A daemon whose flush waits for slow disks takes longer, and notifies systemd.
 const CloseTimeout = 4500 * time.Millisecond
 
 // Runtime is what a service gets from its process.

@@ -190,7 +190,8 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	c.onClose(volumes.Close)
 	c.volumes = volumes
 	catalog := target.NewVolumes(volumes, c.meta, c.config.RoomWait)
-	names := files.NewClient(files.Config{Meta: c.meta, Store: volumes, Identity: identity, Logger: c.config.Logger.With("service", "client"), RoomWait: c.config.RoomWait})
+	names := files.NewClient(files.Config{Meta: c.meta, Store: volumes, Identity: identity,
+		Logger: c.config.Logger.With("service", "client"), RoomWait: c.config.RoomWait})
 	c.onClose(names.Close)
 	catalog.ServeDisks(namespace.New(names))
 	c.exports = &target.NBDExports{Volumes: catalog, Host: c.config.Host, HostName: c.config.Host, HostID: c.config.HostID, Only: c.config.OnlyExports}

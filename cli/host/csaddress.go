@@ -83,7 +83,8 @@ func (r SavedAddress) current(towards string, mine []string) (string, error) {
 	if len(mine) > 0 {
 		has = strings.Join(mine, ", ")
 	}
-	return "", cmdutil.Usagef("this machine has not the address %s any more, at which the chunk server listens, and it is not clear which one is in its place (it has %s): give it with -a HOST:PORT; it is remembered", r.Address, has)
+	return "", cmdutil.Usagef("this machine has not the address %s any more, at which the chunk server listens, and it "+
+		"is not clear which one is in its place (it has %s): give it with -a HOST:PORT; it is remembered", r.Address, has)
 }
 
 // NewCSAddress returns the address of a new chunk server: the given one, or this host's own in the

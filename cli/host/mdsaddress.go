@@ -51,7 +51,8 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 // address.
 func ExplainMDS(dir string, err error) error {
 	if address, unknown := meta.AddressOf(dir); unknown == nil && errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("%w: this machine has no address %s any more. Say its new one with -a, if the other metadata servers run, or configure-mds if several have moved", err, address)
+		return fmt.Errorf("%w: this machine has no address %s any more. "+
+			"Say its new one with -a, if the other metadata servers run, or configure-mds if several have moved", err, address)
 	}
 	return err
 }
@@ -65,8 +66,8 @@ func StartLine(env *cmdutil.Env, command, dir, address string) string {
 	return line
 }
 
-// settleTimeout is how long a metadata server that moves to the back network waits for the others to
-// agree.
+// settleTimeout is how long a metadata server that moves to the back network waits for the others
+// to agree.
 const settleTimeout = 5 * time.Second
 
 // SettleMDS gives a metadata server another address before it starts: the given one, or this host's
@@ -114,8 +115,11 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 	case cmdutil.ExitCode(err) != cmdutil.ExitUnreachable:
 		return err
 	case NotLocal(before):
-		return cmdutil.Coded(cmdutil.ExitUnreachable, fmt.Errorf("too few of the others run to agree that this server is at %s now, and not at %s: start them; if they have moved, too, use configure-mds on all: %w", now, before, err))
+		return cmdutil.Coded(cmdutil.ExitUnreachable,
+			fmt.Errorf("too few of the others run to agree that this server is at %s now, and not at %s: "+
+				"start them; if they have moved, too, use configure-mds on all: %w", now, before, err))
 	}
-	log.Warn("the metadata server stays outside the back network: the others do not answer, and would not find it; restart it once they run", "address", before, "would be", now)
+	log.Warn("the metadata server stays outside the back network: the others do not answer, and would not find it; restart it once they run",
+		"address", before, "would be", now)
 	return nil
 }

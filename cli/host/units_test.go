@@ -41,10 +41,12 @@ func TestOneUnitStartsTheChunkServersOfAllClusters(t *testing.T) {
 	s.Put("etc/pstorage/clusters/b/services.list", "mds 1 /mds\ncs 1025 /reused\ncs 1026 /removed\ncs 1027 /again\ncs 1028 /again\n")
 	s.Put("var/lib/pstorage/b/removed.list", "cs 1026 /removed\ncs 1027 /again\n")
 	s.Must("generator", s.Root)
-	if got := s.Text("pstorage-csd.service.d/00-pstorage.conf"); !strings.HasSuffix(got, "start pstorage-csd@reused.service pstorage-csd@again.service pstorage-csd@a.service\n") {
+	if got := s.Text("pstorage-csd.service.d/00-pstorage.conf"); !strings.HasSuffix(got,
+		"start pstorage-csd@reused.service pstorage-csd@again.service pstorage-csd@a.service\n") {
 		t.Errorf("the unit gets\n%s", got)
 	}
-	if s.Text("pstorage-a.env") != "CLUSTER=a\n" || s.Text("pstorage-csd@a.service.d/00-pstorage.conf") == "" || s.Text("pstorage-csd@reused.service.d/00-pstorage.conf") != "" {
+	if s.Text("pstorage-a.env") != "CLUSTER=a\n" || s.Text("pstorage-csd@a.service.d/00-pstorage.conf") == "" ||
+		s.Text("pstorage-csd@reused.service.d/00-pstorage.conf") != "" {
 		t.Error("the servers are not started for their own clusters")
 	}
 }

@@ -46,8 +46,10 @@ var kindNames = map[string]string{"cs": "chunk server", "mds": "metadata server"
 // Almost always its disk is not mounted.
 func explainMissing(env *cmdutil.Env, dir, kind string, why error) error {
 	if s, cluster := recordedService(env, dir); s != nil && s.Kind == kind {
-		return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("%s %d of cluster %s was made in %s, and its data are not there: is its disk mounted? Mount it, and start the server again. make-%s would make another, empty one",
-			kindNames[kind], s.ID, cluster, dir, kind))
+		return cmdutil.Coded(cmdutil.ExitUsage,
+			fmt.Errorf("%s %d of cluster %s was made in %s, and its data are not there: "+
+				"is its disk mounted? Mount it, and start the server again. make-%s would make another, empty one",
+				kindNames[kind], s.ID, cluster, dir, kind))
 	}
 	return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("%w; make-%s creates one", why, kind))
 }
@@ -64,12 +66,17 @@ func CheckUnregistered(ctx context.Context, env *cmdutil.Env, dir string) error 
 	}
 	list := ServicesFile(discovery.Paths(env.Root(), cluster))
 	if cluster != env.Cluster {
-		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("chunk server %d of cluster %s was made in %s, and its data are not there: is its disk mounted? If it is not needed any more, take its line out of %s, and repeat this", s.ID, cluster, dir, list))
+		return cmdutil.Coded(cmdutil.ExitRefused,
+			fmt.Errorf("chunk server %d of cluster %s was made in %s, and its data are not there: "+
+				"is its disk mounted? If it is not needed any more, take its line out of %s, and repeat this", s.ID, cluster, dir, list))
 	}
 	all, err := env.Admin().ChunkServers(ctx)
 	if err != nil || !slices.ContainsFunc(all, func(c views.CS) bool { return uint64(c.ID) == s.ID && c.Status != "dropped" }) {
 		return err
 	}
-	return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("chunk server %d was made in %s, and its data are not there: is its disk mounted? Mount it, and start the server with csd. If its data are lost for good, say so with rm-cs -f %d, and repeat this. (If it is another host's now, take its line out of %s.)",
-		s.ID, dir, s.ID, list))
+	return cmdutil.Coded(cmdutil.ExitRefused,
+		fmt.Errorf("chunk server %d was made in %s, and its data are not there: "+
+			"is its disk mounted? Mount it, and start the server with csd. If its data are lost for "+
+			"good, say so with rm-cs -f %d, and repeat this. (If it is another host's now, take its line out of %s.)",
+			s.ID, dir, s.ID, list))
 }

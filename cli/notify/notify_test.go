@@ -130,7 +130,8 @@ func TestAWebhookGetsJSONAndItsAddressStaysSecret(t *testing.T) {
 }
 
 func TestAWrongLineIsNamedAndTheOthersCount(t *testing.T) {
-	for _, line := range []string{"mail info token", "webhook", "webhook https://h/token", "webhook info token", "command info token", "syslog info udp://token", "syslog info"} {
+	for _, line := range []string{"mail info token", "webhook", "webhook https://h/token", "webhook info token",
+		"command info token", "syslog info udp://token", "syslog info"} {
 		all, err := parse("syslog info udp://127.0.0.1:9\n"+line, "pcs1")
 		if len(all) != 1 || err == nil || !strings.HasPrefix(err.Error(), "line 2: ") || strings.Contains(err.Error(), "token") {
 			t.Errorf("%s: %v, %v", line, all, err)

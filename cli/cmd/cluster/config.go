@@ -17,7 +17,8 @@ import (
 func SetConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-config PARAMETER=VALUE...", Short: "Set parameters of the cluster",
-		Long:              "Set parameters of the cluster, from now on; an empty value sets the default again. get-config shows them. Where a value has no effect, or not all of it, both say so.",
+		Long: "Set parameters of the cluster, from now on; an empty value sets the default again. " +
+			"get-config shows them. Where a value has no effect, or not all of it, both say so.",
 		Example:           "  pstorage -c pcs1 set-config mds.alloc.fill_margin=10\n  pstorage -c pcs1 set-config mds.wd.offline_tout=10min mds.wd.max_offline_cs=3",
 		ValidArgsFunction: env.CompleteParameters,
 		RunE:              env.RunE(runSetConfig),

@@ -15,7 +15,8 @@ import (
 
 func TestDiscoverTellsWhatItFindsAndHow(t *testing.T) {
 	s := clitest.NewSession(t)
-	if r := s.Run("", "discover"); r.Code != cmdutil.ExitNotFound || r.Out != "" || !strings.Contains(r.Err, "DNS TXT records: FAIL\n") || !strings.Contains(r.Err, "no name server is set") {
+	if r := s.Run("", "discover"); r.Code != cmdutil.ExitNotFound || r.Out != "" ||
+		!strings.Contains(r.Err, "DNS TXT records: FAIL\n") || !strings.Contains(r.Err, "no name server is set") {
 		t.Errorf("nothing: exit %d, %q, %s", r.Code, r.Out, r.Err)
 	}
 	paths := discovery.Paths(s.Root, "pcs1")
@@ -33,7 +34,8 @@ func TestDiscoverTellsWhatItFindsAndHow(t *testing.T) {
 	}
 	var view cluster.Discovered
 	r := s.Run("", "-c", "pcs1", "discover", "--json")
-	if err := json.Unmarshal([]byte(r.Out), &view); err != nil || r.Err != "" || view.Cluster != "pcs1" || len(view.MDS) != 2 || !view.Ways[0].OK || view.Ways[1].Error == "" {
+	if err := json.Unmarshal([]byte(r.Out), &view); err != nil || r.Err != "" || view.Cluster != "pcs1" ||
+		len(view.MDS) != 2 || !view.Ways[0].OK || view.Ways[1].Error == "" {
 		t.Errorf("exit %d, %v\n%s%s", r.Code, err, r.Out, r.Err)
 	}
 	if r := s.Run("", "discover", "-b", "127.0.0.1"); r.Code != cmdutil.ExitUsage {

@@ -40,9 +40,10 @@ An event that repeats within an hour is one line with a count. Times are those o
   CFG  settings
 
 With --follow and --json, each event is a JSON object on a line of its own.`,
-		Example: "  pstorage -c pcs1 get-event --since 8h --severity warning\n  pstorage -c pcs1 get-event --since '2026-12-24 03:00' --system HA\n  pstorage -c pcs1 get-event -n 10 --follow",
-		Args:    cmdutil.Exactly(),
-		RunE:    env.RunE(o.run),
+		Example: "  pstorage -c pcs1 get-event --since 8h --severity warning\n" +
+			"  pstorage -c pcs1 get-event --since '2026-12-24 03:00' --system HA\n  pstorage -c pcs1 get-event -n 10 --follow",
+		Args: cmdutil.Exactly(),
+		RunE: env.RunE(o.run),
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.since, "since", "", "only events from `TIME` on: an age (90m, 2d), a time (03:00), a date (2026-12-24), or both")

@@ -119,8 +119,9 @@ func csRepair(env *cmdutil.Env, at string, identity cs.Identity, o store.RepairO
 	case report.Check.Damaged > 0:
 		return cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%d damaged, and not mended", report.Check.Damaged))
 	case report.Check.Marked+report.Repaired.Rebuilt > 0:
-		return cmdutil.Coded(cmdutil.ExitMarked, fmt.Errorf("%d replicas are left for the cluster: start the server, and they are replaced from good copies, or compared with them",
-			report.Check.Marked+report.Repaired.Rebuilt))
+		return cmdutil.Coded(cmdutil.ExitMarked,
+			fmt.Errorf("%d replicas are left for the cluster: start the server, and they are replaced from good copies, or compared with them",
+				report.Check.Marked+report.Repaired.Rebuilt))
 	}
 	return nil
 }
@@ -134,7 +135,8 @@ func csCheck(env *cmdutil.Env, at string, identity cs.Identity) error {
 		return err
 	}
 	if report.Damaged+report.Marked > 0 {
-		return cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%d damaged: start the server, and they are replaced from good copies; --repair marks them before", report.Damaged+report.Marked))
+		return cmdutil.Coded(cmdutil.ExitDamaged,
+			fmt.Errorf("%d damaged: start the server, and they are replaced from good copies; --repair marks them before", report.Damaged+report.Marked))
 	}
 	return nil
 }
@@ -162,7 +164,8 @@ func (r checkReport) text(w io.Writer) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "chunk server %d: %d replicas (%d unverified), %d layers, %d blocks with data, %d of zeros, %d lost: %d damaged, %d marked; %d files in quarantine\n",
+	_, err := fmt.Fprintf(w, "chunk server %d: %d replicas (%d unverified), %d layers, %d blocks "+
+		"with data, %d of zeros, %d lost: %d damaged, %d marked; %d files in quarantine\n",
 		r.Server, r.Replicas, r.Unverified, r.Layers, r.Blocks, r.Zeros, r.Lost, r.Damaged, r.Marked, r.Aside)
 	return err
 }

@@ -184,7 +184,8 @@ func (r journalReport) text(w io.Writer) error {
 	case r.Damage != "":
 		_, err = fmt.Fprintf(w, "chunk server %d has a write journal in %s that cannot be used: %s\n", r.Server, r.Journal, r.Damage)
 	default:
-		_, err = fmt.Fprintf(w, "chunk server %d has a write journal of %s in %s, with %d records to apply\n", r.Server, size.Format(uint64(r.Size)), r.Journal, r.Records)
+		_, err = fmt.Fprintf(w, "chunk server %d has a write journal of %s in %s, with %d records to apply\n",
+			r.Server, size.Format(uint64(r.Size)), r.Journal, r.Records)
 	}
 	if err == nil && r.Incomplete > 0 {
 		_, err = fmt.Fprintf(w, "%d replicas are incomplete: start the server, and they are rebuilt\n", r.Incomplete)

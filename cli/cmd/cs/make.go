@@ -1,5 +1,5 @@
-// Package cs has the commands for chunk servers: make-cs, configure-cs, rm-cs, cs-check, cs-dump and
-// cs-recover.
+// Package cs has the commands for chunk servers: make-cs, configure-cs, rm-cs, cs-check, cs-dump
+// and cs-recover.
 package cs
 
 import (
@@ -48,7 +48,9 @@ something else. The tier cannot be changed later: remove the server and make a n
 	cmd.Flags().StringVarP(&o.server.Journal, "journal", "j", "", "`PATH` of a folder for a write journal, best on an SSD")
 	cmd.Flags().Int64VarP(&o.journalMB, "journal-size", "s", 0, "size of the journal in `MB` (32 at least)")
 	cmd.Flags().BoolVarP(&o.noChecksums, "no-checksums", "S", false, "has no effect: checksums are always on")
-	cmd.Flags().StringVarP(&o.server.Address, "address", "a", "", "`HOST:PORT` for clients and other chunk servers, remembered (default: in the cluster's back network, or else where it reaches the metadata servers from, any port)")
+	cmd.Flags().StringVarP(&o.server.Address, "address", "a", "",
+		"`HOST:PORT` for clients and other chunk servers, remembered (default: "+
+			"in the cluster's back network, or else where it reaches the metadata servers from, any port)")
 	env.DaemonFlags(cmd)
 	return cmd
 }
@@ -117,7 +119,8 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 		return env.Admin().Explain("create chunk server in "+o.Dir, err)
 	}
 	if err := (disk.OS{}).CheckHoles(o.Dir); err != nil {
-		fmt.Fprintf(env.Err, "warning: the first writes after a snapshot, and to clones, will be slow: %v\nbetter remove the chunk server and make it on XFS or ext4 with blocks of 4 KiB\n", err)
+		fmt.Fprintf(env.Err, "warning: the first writes after a snapshot, and to clones, will be slow: "+
+			"%v\nbetter remove the chunk server and make it on XFS or ext4 with blocks of 4 KiB\n", err)
 	}
 	made := host.Service{Kind: "cs", ID: uint64(id), Dir: o.Dir}
 	if err := host.RecordService(env.Layout(), made); err != nil {

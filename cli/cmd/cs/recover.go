@@ -90,7 +90,8 @@ func confirmCopy(ctx context.Context, env *cmdutil.Env, identity cs.Identity, di
 	}
 	s := plan.Servers[0]
 	if s.Active() {
-		return admin.Errorf(admin.Refused, "chunk server %d is up, from another folder (stat says where): this copy is not needed, and can be removed", identity.Server)
+		return admin.Errorf(admin.Refused,
+			"chunk server %d is up, from another folder (stat says where): this copy is not needed, and can be removed", identity.Server)
 	}
 	question += fmt.Sprintf("%d chunks count on the server; %d of them have no other copy", s.Chunks, s.Lost)
 	switch {

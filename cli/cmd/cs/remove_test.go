@@ -108,13 +108,15 @@ func TestAServerThatGoesDownDuringTheQuestionIsAskedAbout(t *testing.T) {
 
 func TestParametersAreSetAndShown(t *testing.T) {
 	s := clitest.NewSession(t)
-	if r := s.Run("", "set-config", "mds.alloc.fill_margin=2"); r.Code != cmdutil.ExitOK || !strings.Contains(r.Out, "mds.alloc.fill_margin 2") || strings.Contains(r.Out, "offline") {
+	if r := s.Run("", "set-config", "mds.alloc.fill_margin=2"); r.Code != cmdutil.ExitOK ||
+		!strings.Contains(r.Out, "mds.alloc.fill_margin 2") || strings.Contains(r.Out, "offline") {
 		t.Errorf("exit %d, %s%s", r.Code, r.Out, r.Err)
 	}
 	if r := s.Run("", "get-config", "--json"); r.Code != cmdutil.ExitOK || !strings.Contains(r.Out, `"mds.wd.offline_tout": "5min"`) {
 		t.Errorf("exit %d, %s%s", r.Code, r.Out, r.Err)
 	}
-	if r := s.Run("", "set-config", "mds.wd.offline_tout=1s"); r.Code != cmdutil.ExitOK || !strings.Contains(r.Err, "warning: mds.wd.offline_tout=1s: it has no effect") {
+	if r := s.Run("", "set-config", "mds.wd.offline_tout=1s"); r.Code != cmdutil.ExitOK ||
+		!strings.Contains(r.Err, "warning: mds.wd.offline_tout=1s: it has no effect") {
 		t.Errorf("exit %d, %s%s", r.Code, r.Out, r.Err)
 	}
 	for _, wrong := range []string{"set-config", "set-config x", "set-config x=1"} {

@@ -36,7 +36,8 @@ func AdviseCommand(env *cmdutil.Env) *cobra.Command {
 	var o adviseOptions
 	cmd := &cobra.Command{
 		Use: "advise-configuration --cs DIR... [--ssd DIR...] [-m DIR]", Short: "Propose sizes of journals and the read cache for this machine's disks",
-		Long:    "Divide this machine's SSDs among the write journals of its chunk servers and the read cache of its mount, and print the commands that set them up. Nothing is changed.",
+		Long: "Divide this machine's SSDs among the write journals of its chunk servers and " +
+			"the read cache of its mount, and print the commands that set them up. Nothing is changed.",
 		Example: "  pstorage -c pcs1 advise-configuration --cs /hdd1 --cs /hdd2 --cs /hdd3 --ssd /ssd -m /mnt/pstorage",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
@@ -142,7 +143,8 @@ func (p *Proposal) AddServers(cluster string) {
 		_, err := cs.LoadIdentity(server.Dir)
 		switch exists, dir := err == nil, shellWord(server.Dir); {
 		case exists && journal != "":
-			p.Commands = append(p.Commands, fmt.Sprintf("pstorage -c %s configure-cs -r %s -a %s    # while it is stopped, and after -d if it has a journal", cluster, dir, journal))
+			p.Commands = append(p.Commands,
+				fmt.Sprintf("pstorage -c %s configure-cs -r %s -a %s    # while it is stopped, and after -d if it has a journal", cluster, dir, journal))
 		case journal != "":
 			p.Commands = append(p.Commands, fmt.Sprintf("pstorage -c %s make-cs -r %s -j %s", cluster, dir, journal))
 		case !exists:
@@ -168,7 +170,8 @@ func (p *Proposal) AddMount(cluster, dir string) {
 		ssd := p.SSDs[i]
 		file := filepath.Join(ssd.Dir, "pstorage-"+cluster+"-cache")
 		command += fmt.Sprintf(" -C %s -R %d", shellWord(file), ssd.Cache/daemon.Megabyte)
-		options += fmt.Sprintf(",cache=%s,cachesize=%d,x-systemd.requires-mounts-for=%s", drive.FstabField(file), ssd.Cache/daemon.Megabyte, drive.FstabField(ssd.Dir))
+		options += fmt.Sprintf(",cache=%s,cachesize=%d,x-systemd.requires-mounts-for=%s", drive.FstabField(file),
+			ssd.Cache/daemon.Megabyte, drive.FstabField(ssd.Dir))
 		if strings.Contains(file, ",") {
 			p.Warnings = append(p.Warnings, ssd.Dir+" has a comma, which an option of /etc/fstab cannot have: mount the SSD elsewhere")
 		}
@@ -193,7 +196,9 @@ func (p *Proposal) addWarnings(host advice.Host) {
 	for _, ssd := range p.SSDs {
 		p.Warnings = append(p.Warnings, host.OfSSD(ssd.Dir, before)...)
 		if n := len(ssd.Journals); n > journalsPerSSD {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("%s gets %d journals: it limits all of these chunk servers, and they fail with it. Have an SSD for every %d disks or fewer", ssd.Dir, n, journalsPerSSD))
+			p.Warnings = append(p.Warnings,
+				fmt.Sprintf("%s gets %d journals: it limits all of these chunk servers, and they fail with it. Have an SSD for every %d disks or fewer",
+					ssd.Dir, n, journalsPerSSD))
 		}
 	}
 }
@@ -215,7 +220,8 @@ func (p Proposal) Text(w io.Writer) error {
 	}
 	for _, s := range p.SSDs {
 		part := func(bytes int64) string { return fmt.Sprintf("%s (%d%%)", amount(bytes), bytes*100/max(s.Total, 1)) }
-		fmt.Fprintf(&out, "  - %s: %s for CS journals, %s for mount read cache, %s reserved\n", s.Dir, part(s.JournalBytes()), part(s.Cache), part(s.Free-s.JournalBytes()-s.Cache))
+		fmt.Fprintf(&out, "  - %s: %s for CS journals, %s for mount read cache, %s reserved\n",
+			s.Dir, part(s.JournalBytes()), part(s.Cache), part(s.Free-s.JournalBytes()-s.Cache))
 		if len(s.Journals) > 0 {
 			out.WriteString("  - CS journal sizes:\n")
 		}

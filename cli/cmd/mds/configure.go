@@ -37,9 +37,10 @@ metadata server change it by hand: daemons that run there find the servers again
 If the cluster has a back network, the new addresses have to be there. --net-back and --net-front change the networks, in a cluster that does not run; while it runs, use set-config.
 
 If only one moves, and the others run, this is not needed: start it with mdsd -a.`,
-		Example: "  pstorage -c pcs1 configure-mds -r /pstorage/pcs1-mds -n 1@10.10.20.1 -n 2@10.10.20.2 -n 3@10.10.20.3\n  pstorage -c pcs1 list-services -M    # before: which server has which number",
-		Args:    cmdutil.Exactly(),
-		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
+		Example: "  pstorage -c pcs1 configure-mds -r /pstorage/pcs1-mds -n 1@10.10.20.1 -n 2@10.10.20.2 -n 3@10.10.20.3\n" +
+			"  pstorage -c pcs1 list-services -M    # before: which server has which number",
+		Args: cmdutil.Exactly(),
+		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
 	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
 	cmd.Flags().StringArrayVarP(&o.moved, "new", "n", nil, "`ID@IP[:PORT]`: number and new address of a metadata server; repeated for each that moves")

@@ -21,7 +21,8 @@ func TestTheListOfMetadataServersFollowsThem(t *testing.T) {
 	if err := os.WriteFile(path, []byte(before), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	moved := []meta.Relocation{{From: "10.0.0.1:2510", To: "10.1.0.1:2510"}, {From: "10.0.0.2:2510", To: "10.1.0.2:2510"}, {From: "10.0.0.3:2600", To: "10.0.0.3:2600"}}
+	moved := []meta.Relocation{{From: "10.0.0.1:2510", To: "10.1.0.1:2510"},
+		{From: "10.0.0.2:2510", To: "10.1.0.2:2510"}, {From: "10.0.0.3:2600", To: "10.0.0.3:2600"}}
 	for range 2 {
 		if err := host.ReaddressBootstrap(env, moved); err != nil {
 			t.Fatal(err)

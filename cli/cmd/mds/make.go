@@ -56,7 +56,8 @@ Its address is added to the cluster's bs.list on this machine. A further one bec
 		RunE: func(cmd *cobra.Command, args []string) error { return m.run(cmd, env, args) },
 	}
 	cmd.Flags().BoolVarP(&m.first, "init", "I", false, "create a new cluster")
-	cmd.Flags().StringVarP(&m.address, "address", "a", cmdutil.LocalMDS, "`HOST[:PORT]` of the metadata server; in a cluster with a back network, this host's address there")
+	cmd.Flags().StringVarP(&m.address, "address", "a", cmdutil.LocalMDS,
+		"`HOST[:PORT]` of the metadata server; in a cluster with a back network, this host's address there")
 	cmd.Flags().StringVarP(&m.dir, "repository", "r", "", "`DIR` for its data")
 	cmd.Flags().BoolVarP(&m.ask, "password", "p", false, "ask for the cluster's password")
 	cmd.Flags().StringVar(&m.passwordFile, "password-file", "", "read the cluster's password from `FILE`")
@@ -147,7 +148,8 @@ func warnOfSmallDisk(env *cmdutil.Env, dir string) {
 		return
 	}
 	if free := disk.Bavail * uint64(disk.Bsize); free < metadataRoom {
-		fmt.Fprintf(env.Err, "warning: %s has only %s free: keep %s for a metadata server, which ends when its disk is full\n", dir, size.Format(free), size.Format(metadataRoom))
+		fmt.Fprintf(env.Err, "warning: %s has only %s free: keep %s for a metadata server, which ends when its disk is full\n",
+			dir, size.Format(free), size.Format(metadataRoom))
 	}
 }
 
@@ -164,10 +166,12 @@ func protects(env *cmdutil.Env, m makeOptions) (closed bool, err error) {
 		return true, nil
 	}
 	if m.first {
-		return false, cmdutil.Usagef("others can reach %s: give the cluster a password (-p), by which machines join it; or let everybody use it (--insecure-network)", m.address)
+		return false, cmdutil.Usagef("others can reach %s: give the cluster a password (-p), by which machines join it; "+
+			"or let everybody use it (--insecure-network)", m.address)
 	}
 	if _, err := trust.NewFile(env.Layout(), slog.Default()).Credentials(); err != nil {
-		return false, cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("others can reach %s: %w (--insecure-network does without, unless the cluster wants it)", m.address, err))
+		return false, cmdutil.Coded(cmdutil.ExitUsage,
+			fmt.Errorf("others can reach %s: %w (--insecure-network does without, unless the cluster wants it)", m.address, err))
 	}
 	return true, nil
 }
@@ -196,7 +200,9 @@ func checkNoCluster(ctx context.Context, env *cmdutil.Env, address string) error
 	}
 	asking.Wait()
 	if i := slices.Index(there, true); i >= 0 {
-		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("a metadata server answers at %s already: leave out -I to add one to its cluster; a new cluster needs a name and an address of its own", known[i]))
+		return cmdutil.Coded(cmdutil.ExitRefused,
+			fmt.Errorf("a metadata server answers at %s already: leave out -I to add one to its cluster; "+
+				"a new cluster needs a name and an address of its own", known[i]))
 	}
 	return nil
 }

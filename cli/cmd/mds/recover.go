@@ -93,8 +93,9 @@ func checkAllStopped(env *cmdutil.Env, dir string) error {
 		return err
 	}
 	if len(there) > 0 {
-		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("other metadata servers of the cluster run: %s; if enough of them for a majority can be started, nothing needs recovering; "+
-			"else stop them all, and go on with the one that got furthest (mds-dump)", strings.Join(there, ", ")))
+		return cmdutil.Coded(cmdutil.ExitRefused,
+			fmt.Errorf("other metadata servers of the cluster run: %s; if enough of them for a majority can be started, nothing needs recovering; "+
+				"else stop them all, and go on with the one that got furthest (mds-dump)", strings.Join(there, ", ")))
 	}
 	return nil
 }

@@ -64,7 +64,8 @@ For a mount at every boot, put a line like the first example into /etc/fstab, or
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.options, "options", "o", nil, "`OPTIONS` as in /etc/fstab, with commas between them: ro, noexec, fail-on-nospace, ...")
-	flags.DurationVar(&forever, "fail-on-nospace", 0, "have writes fail that find the cluster full, after `TIME`, or at once if none is given; without this flag they wait for room")
+	flags.DurationVar(&forever, "fail-on-nospace", 0,
+		"have writes fail that find the cluster full, after `TIME`, or at once if none is given; without this flag they wait for room")
 	flags.Lookup("fail-on-nospace").NoOptDefVal = "0s"
 	flags.BoolVar(&f.foreground, "foreground", false, "stay until DIR is unmounted")
 	flags.StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")

@@ -27,7 +27,8 @@ func TestMountOptionsAreThoseOfFstab(t *testing.T) {
 		"remount,ro,user_id=0,group_id=0,default_permissions,max_read=1048576": {usual | unix.MS_RDONLY, -1, daemon.CacheOptions{}},
 		"ro,rw,fail-on-nospace": {usual, 0, daemon.CacheOptions{}},
 		"fail-on-nospace=5m":    {usual, 5 * time.Minute, daemon.CacheOptions{}},
-		"cache=/mnt/ssd/pstorage-cache-for-cluster-pcs1,cachesize=64000,cachechksum=n": {usual, -1, daemon.CacheOptions{Path: "/mnt/ssd/pstorage-cache-for-cluster-pcs1", Megabytes: "64000", NoChecksums: true}},
+		"cache=/mnt/ssd/pstorage-cache-for-cluster-pcs1,cachesize=64000,cachechksum=n": {usual, -1,
+			daemon.CacheOptions{Path: "/mnt/ssd/pstorage-cache-for-cluster-pcs1", Megabytes: "64000", NoChecksums: true}},
 	} {
 		o := mountOptions{flags: usual}
 		if err := o.parse(text); err != nil {

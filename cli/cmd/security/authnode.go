@@ -140,7 +140,8 @@ func member(ctx context.Context, env *cmdutil.Env) *trust.Identity {
 }
 
 func showJoined(env *cmdutil.Env, id trust.Identity, how string) error {
-	return env.Print(map[string]string{"node": id.Node.String(), "machine": id.Machine, "roles": id.Roles.String()}, "machine %s %s cluster %s, as %v", id.Machine, how, env.Cluster, id.Roles)
+	return env.Print(map[string]string{"node": id.Node.String(), "machine": id.Machine, "roles": id.Roles.String()},
+		"machine %s %s cluster %s, as %v", id.Machine, how, env.Cluster, id.Roles)
 }
 
 // joining returns the way in which the machine proves that it may join: by token or by password.
@@ -184,7 +185,8 @@ func notJoined(cluster string, err error) error {
 	case errors.Is(err, join.ErrCluster):
 		err = fmt.Errorf("%w: check the name (-c) and the address (-b)", err)
 	}
-	for _, refusal := range []error{join.ErrPassword, join.ErrNoPassword, join.ErrToken, join.ErrServer, join.ErrCluster, join.ErrWait, transport.ErrRefused, trust.ErrClock} {
+	for _, refusal := range []error{join.ErrPassword, join.ErrNoPassword, join.ErrToken, join.ErrServer,
+		join.ErrCluster, join.ErrWait, transport.ErrRefused, trust.ErrClock} {
 		if errors.Is(err, refusal) {
 			return cmdutil.Coded(cmdutil.ExitRefused, err)
 		}

@@ -63,7 +63,8 @@ func runListTokens(ctx context.Context, env *cmdutil.Env, _ []string) error {
 func RevokeTokenCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke-token ID", Short: "Revoke an unused token",
-		Long:    "Revoke an unused token, given its ID (list-tokens) or the token itself.\nA machine that has already joined with it stays: revoke that with revoke-node.",
+		Long: "Revoke an unused token, given its ID (list-tokens) or the token itself.\n" +
+			"A machine that has already joined with it stays: revoke that with revoke-node.",
 		Example: "  pstorage -c pcs1 revoke-token 5f0c9a1e77d2b340",
 		Args:    cmdutil.Exactly("ID"),
 		RunE:    env.RunE(runRevokeToken),
