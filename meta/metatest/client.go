@@ -142,8 +142,7 @@ func (c *Cluster) Insync(file uint64, n int, servers ...uint32) bool {
 func (c *Cluster) Within(limit time.Duration, what string, condition func() bool) {
 	c.T.Helper()
 	for end := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
-		synctest.Wait()
-		if condition() {
+		if c.observe(condition) {
 			return
 		}
 		if time.Now().After(end) {
@@ -152,12 +151,19 @@ func (c *Cluster) Within(limit time.Duration, what string, condition func() bool
 	}
 }
 
+// observe evaluates a condition while all other goroutines are blocked. It also tells the race
+// detector that hooks which run later come after it, so that both may share plain variables.
+func (c *Cluster) observe(condition func() bool) bool {
+	synctest.Wait()
+	defer c.observations.Add(1)
+	return condition()
+}
+
 // Never fails the test if the condition holds at any moment of a period of virtual time.
 func (c *Cluster) Never(during time.Duration, what string, condition func() bool) {
 	c.T.Helper()
 	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		synctest.Wait()
-		if condition() {
+		if c.observe(condition) {
 			c.T.Fatalf("within %v: %s", during, what)
 		}
 	}

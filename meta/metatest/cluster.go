@@ -56,6 +56,8 @@ type Cluster struct {
 
 	leaderMu sync.Mutex
 	leader   *leader.Leader
+
+	observations atomic.Uint64
 }
 
 // New makes an empty cluster. Call Lead before anything else, and Close at the end.

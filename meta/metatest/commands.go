@@ -44,6 +44,7 @@ func (s *process) answer(p *pipe, c *metapb.Command) {
 	r := &metapb.Result{Id: c.Id}
 	var err error
 	if hook != nil {
+		s.c.observations.Load() // see observe
 		err = hook(c)
 	}
 	if p.ctx.Err() != nil {
