@@ -64,21 +64,23 @@ func (o openVolumes) excluded(ctx context.Context, target string) (func(volume s
 // targetOf returns the iSCSI name of a volume or a snapshot.
 func targetOf(volume string) string { return iscsi.TargetName(strings.Replace(volume, "@", ":", 1)) }
 
-// restricted reports whether a volume has exports, none of which lets every client of this host
-// write to it. A volume that moves with an export is restricted too: an initiator would keep it on
-// this host.
 func (o openVolumes) restricted(records []*metapb.Export, volume string) bool {
-	exported, open := false, false
+	var exports []*metapb.Export
 	for _, e := range records {
-		if !isOf(e, volume) {
-			continue
+		if isOf(e, volume) {
+			exports = append(exports, e)
 		}
-		if e.Address != "" {
-			return true
-		}
-		exported, open = true, open || len(e.Clients) == 0 && !e.ReadOnly && o.exports.servedHere(e)
 	}
-	return exported && !open
+	return Restricted(exports, o.exports.servedHere)
+}
+
+// Restricted reports whether a volume's NBD exports keep a host from serving it over iSCSI: there
+// are some, and none lets every client of that host write to it. A volume that moves with an export
+// is restricted too, because an initiator would keep it on one host.
+func Restricted(exports []*metapb.Export, servedHere func(*metapb.Export) bool) bool {
+	moves := func(e *metapb.Export) bool { return e.Address != "" }
+	open := func(e *metapb.Export) bool { return len(e.Clients) == 0 && !e.ReadOnly && servedHere(e) }
+	return slices.ContainsFunc(exports, moves) || len(exports) > 0 && !slices.ContainsFunc(exports, open)
 }
 
 func (o openVolumes) check(ctx context.Context, name string) error {

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"pstorage/admin/views"
+	"pstorage/meta/metapb"
+	"pstorage/target"
 	"pstorage/target/iscsi"
 )
 
@@ -109,22 +111,18 @@ func (s Serving) isOwnTarget(v *Volume) bool {
 	return v.target != "" && !slices.ContainsFunc(s.Targets, func(t views.Target) bool { return t.IQN == folded })
 }
 
-// restricts reports whether a volume's exports keep the front end from serving it over iSCSI. The
-// rule is that of openVolumes in package target.
+// restricts reports whether a volume's exports keep the front end from serving it over iSCSI.
 func (f FrontEnd) restricts(exports []views.NBDExport) bool {
-	open := len(exports) == 0
+	var records []*metapb.Export
 	for _, e := range exports {
-		if e.Address != "" {
-			return true
-		}
-		open = open || len(e.Clients) == 0 && !e.ReadOnly && f.serves(e)
+		records = append(records, &metapb.Export{Address: e.Address, Clients: e.Clients, Hosts: e.Hosts, ReadOnly: e.ReadOnly})
 	}
-	return !open
+	return target.Restricted(records, func(e *metapb.Export) bool { return f.isOneOf(e.Hosts) })
 }
 
-// serves reports whether an export is for the front end's host.
-func (f FrontEnd) serves(e views.NBDExport) bool {
-	return len(e.Hosts) == 0 || slices.Contains(e.Hosts, f.Host)
+// isOneOf reports whether an export with these hosts is for the front end.
+func (f FrontEnd) isOneOf(hosts []string) bool {
+	return len(hosts) == 0 || slices.Contains(hosts, f.Host)
 }
 
 // addresses returns where the front end listens. Its host's name stands for all of its addresses.
@@ -152,7 +150,7 @@ func (f FrontEnd) exported(at url.URL, volume string, exports []views.NBDExport)
 		return []Way{nbdWay(f.Host, at, views.NBDExport{Name: volume})}
 	}
 	for _, e := range exports {
-		if e.Address == "" && f.serves(e) {
+		if e.Address == "" && f.isOneOf(e.Hosts) {
 			ways = append(ways, nbdWay(f.Host, at, e))
 		}
 	}
