@@ -127,6 +127,7 @@ func (c *Client) explainCreate(name string, err error) error {
 type ListOptions struct {
 	Recursive   bool // also the contents of subdirectories
 	VolumesOnly bool // in a cluster with many small files, only volumes and ploop disks
+	OneReply    bool // as of one moment, and not page by page; fails beyond 50,000 entries
 }
 
 // ListVolumes lists a directory of any size. With an error, it returns the entries before it.
@@ -143,6 +144,9 @@ func (c *Client) ListVolumes(ctx context.Context, directory string, o ListOption
 func (c *Client) eachFile(ctx context.Context, path string, o ListOptions, use func(*metapb.FileInfo) error) error {
 	for after := ""; ; {
 		request := &metapb.ListRequest{Path: path, Recursive: o.Recursive, Volumes: o.VolumesOnly, Limit: listPage, After: after}
+		if o.OneReply {
+			request.Limit = 0
+		}
 		reply, err := callMeta(ctx, c, metapb.MetaClient.List, request)
 		if err != nil {
 			return c.Explain(path, err)
