@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/admin"
+	"pstorage/admin/admintest"
 	"pstorage/admin/views"
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
@@ -55,4 +56,25 @@ func TestDrainSucceedsOnlyWhenTheResourcesAreServedElsewhere(t *testing.T) {
 			t.Errorf("an unreachable host with a resource: %d polls, %v", polls, err)
 		}
 	})
+}
+
+func TestChangingAResourceKeepsItsOtherSettings(t *testing.T) {
+	c, ctx := admintest.Start(t, 0), t.Context()
+	_, err := c.Admin.JoinHA(ctx, admin.JoinHAOptions{}) // without a node, no resource is listed
+	wantTargetCode(t, err, "")
+	unit, err := admin.ParseResourcePart("unit", "nfs-server")
+	wantTargetCode(t, err, "")
+	o := admin.ResourceOptions{Parts: []*hapb.Part{unit}, Role: new("nfs"), Priority: new(int32(5))}
+	_, err = c.Admin.AddResource(ctx, "nfs", o)
+	wantTargetCode(t, err, "")
+	other := c.NewClient(nil)
+	_, err = other.AddResource(ctx, "nfs", o)
+	wantTargetCode(t, err, admin.Exists)
+	r, err := other.SetResource(ctx, "nfs", admin.ResourceOptions{Priority: new(int32(0))})
+	if err != nil || r.Priority != 0 || r.Role != "nfs" || len(r.Parts) != 1 {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	wantTargetCode(t, c.Admin.DeleteResource(ctx, "nfs"), "")
+	_, err = other.Resource(ctx, "nfs")
+	wantTargetCode(t, err, admin.NotFound)
 }

@@ -40,6 +40,7 @@ type Host struct {
 	Boot  string // changes with every boot; a copy of the machine has another one
 }
 
+// BootFile holds the ID of the current boot.
 const BootFile = "/proc/sys/kernel/random/boot_id"
 
 // ThisHost returns the identity of this machine.
@@ -79,8 +80,8 @@ func (m Host) As(t *targetpb.Target) string {
 	return ""
 }
 
-// WarnOfRefused lists the hosts that the cluster lets serve no targets, with the reasons.
-func (c *Client) WarnOfRefused(hosts []*targetpb.RefusedHost) {
+// warnOfRefused lists the hosts that the cluster lets serve no targets, with the reasons.
+func (c *Client) warnOfRefused(hosts []*targetpb.RefusedHost) {
 	for _, r := range hosts {
 		c.notify(Warning, "host %s (%s) %s (%s)", r.GetHost().GetName(), r.GetHost().GetAddress(), r.GetWhat(), r.GetAdvice())
 	}

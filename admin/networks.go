@@ -11,8 +11,8 @@ import (
 	"pstorage/meta/networks"
 )
 
-// networksTimeout is how long a daemon waits at its start for the cluster to name its networks. Then
-// it goes by what this host has kept.
+// networksTimeout is how long a daemon waits at its start for the cluster to name its networks.
+// Then it goes by what this host has kept.
 const networksTimeout = time.Second
 
 // Networks are the cluster's networks, and this host's addresses.
@@ -32,8 +32,8 @@ func ParseNetworks(t networks.Texts) (n Networks, err error) {
 	return n, err
 }
 
-// Networks returns the cluster's current networks, or else those that this host saved last. It waits
-// for the metadata servers for the given time, and at least networksTimeout.
+// Networks returns the cluster's current networks, or else those that this host saved last. It
+// waits for the metadata servers for the given time, and at least networksTimeout.
 func (c *Client) Networks(ctx context.Context, wait time.Duration) (Networks, error) {
 	saved, unknown := networks.Load(c.layout().Networks())
 	if unknown != nil && c.config.Cluster != "" { // it would use any network

@@ -39,7 +39,7 @@ func TestFrontEndsAreOnFrontNetworks(t *testing.T) {
 		"0.0.0.0:3260":                "0.0.0.0 is not in",
 		"somewhere.example.org:32600": "not an IP address",
 	} {
-		got, err := n.OnFront(strings.Fields(entries), ISCSIPort)
+		got, err := n.OnFront(strings.Fields(entries), iscsiPort)
 		if err != nil && (CodeOf(err) != Invalid || !strings.Contains(err.Error(), want)) || err == nil && strings.Join(got, " ") != want {
 			t.Errorf("%s: %v, %v, want %s", entries, got, err, want)
 		}
@@ -54,7 +54,8 @@ func TestFrontEndsAreOnFrontNetworks(t *testing.T) {
 
 func TestPortalsAreNamedByTheirNetwork(t *testing.T) {
 	n := hostIn(t, "10.1.0.0/24", "lan=192.168.10.0/24,fd00:2::/64")
-	for given, want := range map[string]string{"front": "192.168.10.5 fd00:2::5", "lan": "192.168.10.5", "lan:3261": "192.168.10.5:3261", "192.168.10.7": "192.168.10.7", "[fd00:2::9]:99": "[fd00:2::9]:99"} {
+	for given, want := range map[string]string{"front": "192.168.10.5 fd00:2::5", "lan": "192.168.10.5",
+		"lan:3261": "192.168.10.5:3261", "192.168.10.7": "192.168.10.7", "[fd00:2::9]:99": "[fd00:2::9]:99"} {
 		portals, err := n.portals([]string{given + ",2"})
 		if err != nil {
 			t.Errorf("%s: %v", given, err)

@@ -15,7 +15,7 @@ import (
 // Ports of front ends, where none is given.
 const (
 	nbdPort   = 10809
-	ISCSIPort = 3260
+	iscsiPort = 3260
 )
 
 // OnBack returns this host's own address in the back network, with a port.
@@ -69,7 +69,7 @@ func (n Networks) FrontEnds(nbd, iscsi []string) (atNBD, atISCSI []string, err e
 		return nil, nil, err
 	}
 	if atNBD, err = n.OnFront(nbd, nbdPort); err == nil {
-		atISCSI, err = n.OnFront(iscsi, ISCSIPort)
+		atISCSI, err = n.OnFront(iscsi, iscsiPort)
 	}
 	return atNBD, atISCSI, err
 }

@@ -101,7 +101,7 @@ func (c *Client) Targets(ctx context.Context) ([]views.Target, error) {
 		return nil, err
 	}
 	reply, err := callTargets(ctx, c, "list targets", targetpb.TargetsClient.ListTargets, &targetpb.ListTargetsRequest{})
-	c.WarnOfRefused(reply.GetRefused())
+	c.warnOfRefused(reply.GetRefused())
 	return views.NewTargets(reply.GetTargets(), host.As), err
 }
 
@@ -109,7 +109,7 @@ func (c *Client) Targets(ctx context.Context) ([]views.Target, error) {
 func (c *Client) Target(ctx context.Context, name string) (views.Target, error) {
 	return c.onTarget(name, func(iqn string, _ Host) (*targetpb.Target, error) {
 		t, refused, err := c.findTarget(ctx, "target", iqn, true)
-		c.WarnOfRefused(refused)
+		c.warnOfRefused(refused)
 		return t, err
 	})
 }
