@@ -26,12 +26,14 @@ func newFakeHA() *FakeHA {
 	return &FakeHA{
 		Nodes: []*hapb.Node{
 			{Id: "id-1", Name: "host1", Status: hapb.Node_ACTIVE, Address: "192.168.10.1:41000", Resources: 2, JoinedUnix: 1400000000, Version: "1.1"},
-			{Id: "id-2", Name: "host2", Status: hapb.Node_SILENT, Address: "192.168.10.2:41000", Roles: []string{"iscsi"}, Priority: -1, JoinedUnix: 1400000000, SilentMs: 12500},
+			{Id: "id-2", Name: "host2", Status: hapb.Node_SILENT, Address: "192.168.10.2:41000", Roles: []string{"iscsi"},
+				Priority: -1, JoinedUnix: 1400000000, SilentMs: 12500},
 		},
 		Resources: []*hapb.Resource{
-			{Name: "iscsi:" + Test1, Role: "iscsi", Parts: target(Test1), Node: "id-1", NodeName: "host1", Generation: 2, Status: hapb.Resource_ACTIVE, Events: []*hapb.Event{
-				{TimeUnix: 1400000100, To: "host2", Why: "it was started", Generation: 1},
-				{TimeUnix: 1400000200, From: "host2", To: "host1", Why: "host2 is silent", Generation: 2}}},
+			{Name: "iscsi:" + Test1, Role: "iscsi", Parts: target(Test1), Node: "id-1", NodeName: "host1",
+				Generation: 2, Status: hapb.Resource_ACTIVE, Events: []*hapb.Event{
+					{TimeUnix: 1400000100, To: "host2", Why: "it was started", Generation: 1},
+					{TimeUnix: 1400000200, From: "host2", To: "host1", Why: "host2 is silent", Generation: 2}}},
 			{Name: "iscsi:two", Role: "iscsi", Parts: target("two"), Node: "id-1", NodeName: "host1", Generation: 1, Status: hapb.Resource_MOVING, MovingTo: "id-2"},
 			{Name: "old", Status: hapb.Resource_BROKEN, Reason: "script /bin/old: exit status 1", Parts: []*hapb.Part{{Part: &hapb.Part_Script{Script: "/bin/old"}}}},
 			{Name: "spare", Status: hapb.Resource_WAITING, Reason: "no host has an interface in 10.0.0.0/24"},

@@ -94,7 +94,8 @@ func (f *fakeTargets) CreateTarget(_ context.Context, r *targetpb.CreateTargetRe
 	if r.Account != "" && f.Accounts[r.Account] == nil {
 		return nil, status.Error(codes.InvalidArgument, "there is no account "+r.Account)
 	}
-	t := &targetpb.Target{Name: r.Name, Revision: 1, Portals: r.Portals, Account: r.Account, Mutual: r.Mutual, Initiators: r.Initiators, Host: r.Host, Comment: r.Comment}
+	t := &targetpb.Target{Name: r.Name, Revision: 1, Portals: r.Portals, Account: r.Account,
+		Mutual: r.Mutual, Initiators: r.Initiators, Host: r.Host, Comment: r.Comment}
 	f.Targets = append(f.Targets, t)
 	return t, f.Err
 }

@@ -23,7 +23,8 @@ import (
 func highAvailability(env *cmdutil.Env, meta *client.Client, volumes *blockstore.Client, identity blockstore.Identity, host *target.Registered) *target.HA {
 	return &target.HA{
 		Client: hapb.NewHAClient(meta), Lease: volumes.NodeLease(),
-		Hello:  &hapb.Hello{HostId: host.HostID, Name: host.HostName, Place: identity.Place, Incarnation: identity.Incarnation, Client: identity.ID[:], Version: cmdutil.Version},
+		Hello: &hapb.Hello{HostId: host.HostID, Name: host.HostName, Place: identity.Place,
+			Incarnation: identity.Incarnation, Client: identity.ID[:], Version: cmdutil.Version},
 		Served: volumes.Requests,
 		Folder: filepath.Join(env.Layout().Run, "ha"),
 		Map:    mapDisk,
@@ -75,9 +76,9 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// releaseTime is how long the kernel may take to give up a disk that is unmapped by force. It keeps
-// one that is still open, whose requests fail then.
-const releaseTime = time.Second
+// releaseTimeout is how long the kernel may take to give up a disk that is unmapped by force. It
+// keeps one that is still open, whose requests fail then.
+const releaseTimeout = time.Second
 
 // unmapDisk implements target.HA.Unmap.
 func unmapDisk(ctx context.Context, env *cmdutil.Env, volume, server string, force bool) error {
@@ -95,7 +96,7 @@ func unmapDisk(ctx context.Context, env *cmdutil.Env, volume, server string, for
 	limited := ctx
 	if force {
 		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, releaseTime)
+		limited, cancel = context.WithTimeout(ctx, releaseTimeout)
 		defer cancel()
 	}
 	_, err = h.Unmap(limited, volume, force)

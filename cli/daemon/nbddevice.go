@@ -57,8 +57,8 @@ func notExported(err error) bool {
 	return errors.Is(err, nbd.ErrNoExport) || errors.Is(err, nbd.ErrNeedsTLS)
 }
 
-// flushNoticeTime is after what time unmap tells the user that it is waiting for the flush.
-const flushNoticeTime = time.Second
+// flushNoticeDelay is how long a flush takes before unmap reports that it is waiting.
+const flushNoticeDelay = time.Second
 
 // FlushInChild flushes a disk in another process. A process that waits for a disk cannot end,
 // whatever signal it gets, before the server has answered.
@@ -68,24 +68,26 @@ func FlushInChild(env *cmdutil.Env) func(context.Context, string, bool) error {
 		if err != nil {
 			return err
 		}
-		var said bytes.Buffer
+		var stderr bytes.Buffer
 		child := exec.CommandContext(ctx, program, "nbd", FlushName, device, fmt.Sprintf("--read-only=%v", readOnly))
 		child.Args[0] = cmdutil.ProgramName
-		child.Stderr, child.Dir, child.SysProcAttr = &said, "/", &syscall.SysProcAttr{Setsid: true}
-		told := time.AfterFunc(flushNoticeTime, func() {
-			fmt.Fprintf(env.Err, "waiting for the server to take what was written to %s; ctrl-C leaves the disk mapped, unmap --force gives up what is not there yet\n", device)
+		child.Stderr, child.Dir, child.SysProcAttr = &stderr, "/", &syscall.SysProcAttr{Setsid: true}
+		notice := time.AfterFunc(flushNoticeDelay, func() {
+			fmt.Fprintf(env.Err, "waiting for the server to take what was written to %s; "+
+				"ctrl-C leaves the disk mapped, unmap --force gives up what is not there yet\n", device)
 		})
-		defer told.Stop()
+		defer notice.Stop()
 		err = child.Run()
 		var ended *exec.ExitError
 		switch {
 		case errors.As(err, &ended) && ended.ExitCode() == cmdutil.ExitRefused:
 			return fmt.Errorf("%s: %w", device, attach.ErrInUse)
-		case errors.As(err, &ended) && said.Len() > 0:
-			return errors.New(strings.TrimSpace(strings.TrimPrefix(said.String(), cmdutil.ProgramName+": ")))
+		case errors.As(err, &ended) && stderr.Len() > 0:
+			return errors.New(strings.TrimSpace(strings.TrimPrefix(stderr.String(), cmdutil.ProgramName+": ")))
 		}
 		return err
 	}
 }
 
+// FlushName is the hidden command that FlushInChild runs.
 const FlushName = "flush-device"

@@ -19,11 +19,13 @@ type NBDFlags struct {
 	only         bool
 }
 
+// Add adds the flags, with default addresses.
 func (f *NBDFlags) Add(cmd *cobra.Command, addresses ...string) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.Addresses, "nbd", addresses, "`ADDR` for NBD, HOST:PORT or unix:PATH; several apart by commas; empty: none")
 	flags.StringVar(&f.tls, "nbd-tls", "off", "encryption of NBD: off, allow or require")
-	flags.StringVar(&f.certificates, "nbd-tls-certificates", "", "`DIR` with server-cert.pem, server-key.pem and ca-cert.pem, which signs the certificates that clients show")
+	flags.StringVar(&f.certificates, "nbd-tls-certificates", "",
+		"`DIR` with server-cert.pem, server-key.pem and ca-cert.pem, which signs the certificates that clients show")
 	flags.BoolVar(&f.anonymous, "nbd-tls-anonymous", false, "encrypt, but let clients in without a certificate")
 }
 

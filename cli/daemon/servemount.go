@@ -30,6 +30,11 @@ func ConnectStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.C
 		return nil, err
 	}
 	h.attend(meta)
+	return openStore(ctx, env, h, c, meta, state, o)
+}
+
+// openStore starts a client of the data path, with the identity in the directory state.
+func openStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.Closers, meta *client.Client, state string, o CacheOptions) (*ClusterStore, error) {
 	identity, err := blockstore.LoadPlacedIdentity(filepath.Join(state, "client"))
 	if err != nil {
 		return nil, fmt.Errorf("identity in %s: %w", state, err)

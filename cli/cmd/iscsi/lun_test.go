@@ -15,7 +15,8 @@ func TestLUNsBeginAsSnapshots(t *testing.T) {
 	s.Run("", "create", "demo", "-s", "10G")
 	s.Run("", "snapshot", "create", "demo", "-u", clitest.GuideFirst, "--name", "v1")
 	s.Play("lun-add -t T1 -l 2 --from "+clitest.GuideFirst+" --read-only", "lun-add -t T1 -l 3 --from demo@v1")
-	for _, line := range []string{"LUN:   2, Size:       0M, Used:     0M, Online: No, Shows: demo@" + clitest.GuideFirst + "\n", "LUN:   3, Size:       0M, Used:     0M, Online: No, Clone of: demo@"} {
+	for _, line := range []string{"LUN:   2, Size:       0M, Used:     0M, Online: No, Shows: demo@" + clitest.GuideFirst + "\n",
+		"LUN:   3, Size:       0M, Used:     0M, Online: No, Clone of: demo@"} {
 		if r := s.ISCSI("", "list -t T1"); !strings.Contains(r.Out, line) {
 			t.Errorf("no line %q in\n%s%s", line, r.Out, r.Err)
 		}
@@ -40,7 +41,8 @@ func TestWhoRemovesALUNIsToldWhoUsesIt(t *testing.T) {
 	s.Play("create -n test1 -a 192.168.10.100", "lun-add -t T1 -l 1 -s 1G", "start -t T1")
 	x := s.Targets.Targets[0]
 	x.Sessions = []*targetpb.Session{{Initiator: "iqn.1994-05.com.redhat:a", Address: "192.168.30.100:40123", SinceUnix: 1397222211}}
-	const who = "LUN 1 may be in use: these initiators are logged in to target " + clitest.Test1 + "\n Initiator:   iqn.1994-05.com.redhat:a (192.168.30.100), since 2014-04-11 13:16:51 UTC\n"
+	const who = "LUN 1 may be in use: these initiators are logged in to target " + clitest.Test1 +
+		"\n Initiator:   iqn.1994-05.com.redhat:a (192.168.30.100), since 2014-04-11 13:16:51 UTC\n"
 	for _, step := range []struct {
 		tty         bool
 		input, line string
@@ -49,7 +51,8 @@ func TestWhoRemovesALUNIsToldWhoUsesIt(t *testing.T) {
 	}{
 		{false, "", "lun-del -t T1 -l 1 -y", cmdutil.ExitRefused, "give --force if they may lose the disk"},
 		{false, "", "lun-del -t T1 -l 1", cmdutil.ExitRefused, "no terminal to ask on: give --force if"},
-		{true, "n\n", "lun-del -t T1 -l 1", cmdutil.ExitRefused, "They lose the disk at once. Remove LUN 1 (1GB, 1MB used) of " + clitest.Test1 + " and all its data? [y/N]"},
+		{true, "n\n", "lun-del -t T1 -l 1", cmdutil.ExitRefused,
+			"They lose the disk at once. Remove LUN 1 (1GB, 1MB used) of " + clitest.Test1 + " and all its data? [y/N]"},
 		{true, "y\n", "lun-del -t T1 -l 1", cmdutil.ExitOK, "[y/N]"},
 	} {
 		s.Tty = step.tty

@@ -17,53 +17,60 @@ import (
 // benchVolume is the name of the served volume.
 const benchVolume = "memory"
 
+type benchOptions struct {
+	size, metrics string
+	nbd           daemon.NBDFlags
+	iscsi         []string
+	latency       time.Duration
+}
+
 // BenchTargetCommand serves a volume in memory, to measure the front ends without a cluster.
 func BenchTargetCommand(env *cmdutil.Env) *cobra.Command {
-	var sizeText, metrics string
-	var nbd daemon.NBDFlags
-	var iscsi []string
-	var latency time.Duration
+	var o benchOptions
 	cmd := &cobra.Command{
 		Use: "bench-target", Short: "Serve a volume in memory, to measure the front ends alone", Hidden: true,
 		Example: "  pstorage bench-target --size 1G --nbd 127.0.0.1:0",
 		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			bytes, err := cmdutil.ParseVolumeSize(sizeText)
-			if err != nil {
-				return err
-			}
-			if err := env.CheckAddresses(append(iscsi, metrics)...); err != nil {
-				return err
-			}
-			tls, err := nbd.Check(env)
-			if err != nil {
-				return err
-			}
-			// The volume counts as memory of the process, so the limit has to leave room for it. Otherwise
-			// the garbage collector would run all the time.
-			d := daemon.Process{Env: env, Services: 2 + int(bytes>>26), Metrics: metrics}
-			return d.Run(cmd, func(ctx context.Context, h daemon.Runtime) (*daemon.Service, error) {
-				server, err := target.Start(ctx, target.Config{
-					Catalog: newMemoryCatalog(int64(bytes), latency), NBD: nbd.Addresses, NBDTLS: tls, ISCSI: iscsi, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure,
-				})
-				if err != nil {
-					return nil, err
-				}
-				ways := embedded.ISCSI(server.ISCSI(), benchVolume)
-				for _, address := range server.NBD() {
-					ways = append(ways, embedded.NBD(address, benchVolume, tls))
-				}
-				return &daemon.Service{Urls: ways, Close: func() error { return server.Close(context.Background()) }}, nil
-			})
-		},
+		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd, env) },
 	}
-	cmd.Flags().StringVarP(&sizeText, "size", "s", "1G", "`SIZE` of the volume")
-	nbd.Add(cmd)
-	cmd.Flags().StringSliceVar(&iscsi, "iscsi", nil, "`ADDR` for iSCSI, HOST:PORT")
-	cmd.Flags().DurationVar(&latency, "latency", 0, "how long each request takes at least")
-	cmdutil.MetricsFlag(cmd, &metrics)
+	cmd.Flags().StringVarP(&o.size, "size", "s", "1G", "`SIZE` of the volume")
+	o.nbd.Add(cmd)
+	cmd.Flags().StringSliceVar(&o.iscsi, "iscsi", nil, "`ADDR` for iSCSI, HOST:PORT")
+	cmd.Flags().DurationVar(&o.latency, "latency", 0, "how long each request takes at least")
+	cmdutil.MetricsFlag(cmd, &o.metrics)
 	env.DaemonFlags(cmd)
 	return cmd
+}
+
+func (o *benchOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
+	bytes, err := cmdutil.ParseVolumeSize(o.size)
+	if err != nil {
+		return err
+	}
+	if err := env.CheckAddresses(append(o.iscsi, o.metrics)...); err != nil {
+		return err
+	}
+	tls, err := o.nbd.Check(env)
+	if err != nil {
+		return err
+	}
+	// The volume counts as memory of the process, so the limit has to leave room for it. Otherwise
+	// the garbage collector would run all the time.
+	d := daemon.Process{Env: env, Services: 2 + int(bytes>>26), Metrics: o.metrics}
+	return d.Run(cmd, func(ctx context.Context, h daemon.Runtime) (*daemon.Service, error) {
+		server, err := target.Start(ctx, target.Config{
+			Catalog: newMemoryCatalog(int64(bytes), o.latency), NBD: o.nbd.Addresses, NBDTLS: tls,
+			ISCSI: o.iscsi, Logger: h.Logger, Registry: h.Registry, InsecureNetwork: env.Insecure,
+		})
+		if err != nil {
+			return nil, err
+		}
+		ways := embedded.ISCSI(server.ISCSI(), benchVolume)
+		for _, address := range server.NBD() {
+			ways = append(ways, embedded.NBD(address, benchVolume, tls))
+		}
+		return &daemon.Service{Urls: ways, Close: func() error { return server.Close(context.Background()) }}, nil
+	})
 }
 
 // memoryCatalog has one volume, in memory.

@@ -19,8 +19,8 @@ import (
 const (
 	// defaultDeadTimeout is how long the requests of a mapped disk wait for a server.
 	defaultDeadTimeout = 10 * time.Minute
-	// mostConnections is how many connections a disk may have.
-	mostConnections = 64
+	// maxConnections is how many connections a disk may have.
+	maxConnections = 64
 )
 
 // mapOptions are the flags of map.
@@ -46,22 +46,7 @@ For a disk at every boot use the unit pstorage-nbd@.service, which runs it in th
   pstorage-nbd map demo --server 10.0.0.1:10809,10.0.0.2:10809 --insecure-network --connections 4
   pstorage-nbd -c pcs1 map demo -C /mnt/ssd/demo.cache -R 16000`,
 		Args: cmdutil.Exactly("VOLUME"), ValidArgsFunction: cmdutil.First(env.CompleteVolumes),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.check(env); err != nil {
-				return err
-			}
-			if o.cache.Path != "" && cmd.Flags().Changed("server") {
-				return cmdutil.Usagef("-C and --server exclude each other: give the cache to the targetd that serves the disk, or leave --server out")
-			}
-			name := strings.Trim(args[0], "/")
-			if name == "" {
-				return cmdutil.Usagef("a volume needs a name")
-			}
-			if o.foreground {
-				return keepMapped(env, cmd, name, o)
-			}
-			return mapInBackground(cmd.Context(), env, name)
-		},
+		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, strings.Trim(args[0], "/")) },
 	}
 	o.servers.add(cmd)
 	o.cache.Add(cmd)
@@ -73,10 +58,26 @@ For a disk at every boot use the unit pstorage-nbd@.service, which runs it in th
 	return cmd
 }
 
+func (o *mapOptions) run(cmd *cobra.Command, env *cmdutil.Env, name string) error {
+	if err := o.check(env); err != nil {
+		return err
+	}
+	if o.cache.Path != "" && cmd.Flags().Changed("server") {
+		return cmdutil.Usagef("-C and --server exclude each other: give the cache to the targetd that serves the disk, or leave --server out")
+	}
+	if name == "" {
+		return cmdutil.Usagef("a volume needs a name")
+	}
+	if o.foreground {
+		return o.supervise(cmd, env, name)
+	}
+	return mapInBackground(cmd.Context(), env, name)
+}
+
 func (o *mapOptions) check(env *cmdutil.Env) error {
 	switch {
-	case o.connections < 1 || o.connections > mostConnections:
-		return cmdutil.Usagef("--connections %d: must be 1 to %d", o.connections, mostConnections)
+	case o.connections < 1 || o.connections > maxConnections:
+		return cmdutil.Usagef("--connections %d: must be 1 to %d", o.connections, maxConnections)
 	case o.deadTimeout < time.Second:
 		return cmdutil.Usagef("--dead-timeout %v: must be at least 1s", o.deadTimeout)
 	}
@@ -86,8 +87,8 @@ func (o *mapOptions) check(env *cmdutil.Env) error {
 	return o.servers.check(env)
 }
 
-// keepMapped maps a volume and stays as the disk's supervisor.
-func keepMapped(env *cmdutil.Env, cmd *cobra.Command, name string, o mapOptions) error {
+// supervise maps a volume and stays as the disk's supervisor.
+func (o *mapOptions) supervise(cmd *cobra.Command, env *cmdutil.Env, name string) error {
 	h, err := daemon.KernelHost()
 	if err != nil {
 		return err
@@ -121,9 +122,5 @@ func mapInBackground(ctx context.Context, env *cmdutil.Env, name string) error {
 	if err != nil {
 		return err
 	}
-	if env.JSON {
-		return env.Show(map[string]any{"device": device, "keeper": supervisor}, nil)
-	}
-	fmt.Fprintln(env.Out, device)
-	return nil
+	return env.Print(map[string]any{"device": device, "keeper": supervisor}, "%s", device)
 }

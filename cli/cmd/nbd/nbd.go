@@ -1,19 +1,13 @@
+// Package nbd has the commands that export volumes over NBD and map them on this host.
 package nbd
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
-	"pstorage/cli/print"
-	"pstorage/target/nbd"
 )
 
 // serversFlag has the addresses of NBD servers.
@@ -39,6 +33,7 @@ func (f *serversFlag) check(env *cmdutil.Env) error {
 	return nil
 }
 
+// Command returns the command nbd.
 func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "nbd", Short: "Make volumes disks of this Linux host, and say what is exported over NBD",
@@ -62,76 +57,4 @@ The connections are not encrypted: the kernel's client cannot. Serve NBD on a un
 	cmd.AddCommand(mapCommand(env), unmapCommand(env), flushMappedCommand(env), listMappedCommand(env), listExportsCommand(env),
 		exportCommand(env), unexportCommand(env), exportsCommand(env))
 	return cmd
-}
-
-// completeMapped completes the names of mapped volumes.
-func completeMapped(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	h, err := daemon.KernelHost()
-	if err != nil || len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	all, _ := h.List()
-	var names []string
-	for _, s := range all {
-		names = append(names, s.Volume)
-	}
-	return names, cobra.ShellCompDirectiveNoFileComp
-}
-
-func listMappedCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Short: "List the volumes that are disks of this host",
-		Long: `List the volumes that are disks of this host. KEEPER is the process that sees to a disk's connections; a disk without one works on for as long as
-its connections last: map the volume again.`,
-		Example: "  pstorage-nbd list",
-		Args:    cmdutil.Exactly(),
-		RunE: func(*cobra.Command, []string) error {
-			h, err := daemon.KernelHost()
-			if err != nil {
-				return err
-			}
-			all, err := h.List()
-			if err != nil {
-				return err
-			}
-			return env.Show(views.Mapped(all), func(w io.Writer) error { return print.MappedTable(w, all) })
-		},
-	}
-}
-
-func listExportsCommand(env *cmdutil.Env) *cobra.Command {
-	var servers serversFlag
-	cmd := &cobra.Command{
-		Use: "list-exports [--server ADDR]", Short: "List what an NBD server exports",
-		Long:    "List the volumes that an NBD server exports. It needs neither root nor the kernel's module.",
-		Example: "  pstorage-nbd list-exports --server unix:/run/pstorage/nbd.sock",
-		Args:    cmdutil.Exactly(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := servers.check(env); err != nil {
-				return err
-			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), env.Timeout)
-			defer cancel()
-			all, err := firstExports(ctx, servers.addresses)
-			if err != nil {
-				return cmdutil.Coded(cmdutil.ExitUnreachable, err)
-			}
-			return env.Show(views.OfferedExports(all), func(w io.Writer) error { return print.OfferedExportTable(w, all) })
-		},
-	}
-	servers.add(cmd)
-	return cmd
-}
-
-// firstExports returns the exports of the first server that answers.
-func firstExports(ctx context.Context, servers []string) ([]nbd.Export, error) {
-	var errs []error
-	for _, server := range servers {
-		all, err := nbd.Exports(ctx, server)
-		if err == nil {
-			return all, nil
-		}
-		errs = append(errs, err)
-	}
-	return nil, fmt.Errorf("exports: %w", errors.Join(errs...))
 }
