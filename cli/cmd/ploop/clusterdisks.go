@@ -23,7 +23,7 @@ import (
 )
 
 // ClusterDisks has the ploop disks that lie in the mount of a cluster. It implements
-// ploopcmd.Clusters.
+// Clusters.
 type ClusterDisks struct {
 	Env    *cmdutil.Env
 	source string // of the mount; empty: none was named yet
@@ -31,7 +31,7 @@ type ClusterDisks struct {
 	Closer cmdutil.Closers
 }
 
-// Disks implements ploopcmd.Clusters.
+// Disks implements Clusters.
 func (c *ClusterDisks) Disks(path string) (*namespace.Disks, string, error) {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {

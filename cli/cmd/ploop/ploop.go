@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/ploopcmd"
 )
 
 // Command passes everything on to a command with options and exit codes of its own.
@@ -20,7 +19,7 @@ Options and exit codes are those of OpenVZ's ploop command: pstorage ploop --hel
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			clusters := &ClusterDisks{Env: env}
-			code := ploopcmd.Run(cmd.Context(), withoutOptions(cmd, args), clusters, env.Getenv, env.Out, env.Err)
+			code := Run(cmd.Context(), withoutOptions(cmd, args), clusters, env.Getenv, env.Out, env.Err)
 			err := clusters.Closer.Close()
 			if code != 0 {
 				return cmdutil.Coded(code, cmdutil.ErrPrinted)

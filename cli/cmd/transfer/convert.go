@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/image"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/image"
 )
 
 func ConvertCommand(env *cmdutil.Env) *cobra.Command {

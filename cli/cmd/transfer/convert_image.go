@@ -11,13 +11,13 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/image"
 	"pstorage/admin/size"
 	"pstorage/backup"
 	"pstorage/backup/stream"
 	"pstorage/blockstore/block"
 	"pstorage/cli/cmd/snapshot"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/image"
 	"pstorage/meta/metapb"
 )
 

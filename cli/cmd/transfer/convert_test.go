@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/admin/image"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmd/transfer"
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/image"
 )
 
 func TestConversionsThatMeanNothingAreRefused(t *testing.T) {

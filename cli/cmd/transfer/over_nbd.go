@@ -7,8 +7,8 @@ import (
 	"sync"
 	"syscall"
 
+	"pstorage/admin/image"
 	"pstorage/blockstore/block"
-	"pstorage/cli/image"
 	"pstorage/target/nbd"
 )
 

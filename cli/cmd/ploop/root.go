@@ -1,4 +1,4 @@
-// Package ploopcmd is the command ploop: disks in files, with snapshots. Its names, options,
+// Package ploop is the command ploop: disks in files, with snapshots. Its names, options,
 // outputs and exit codes are those of the ploop command of OpenVZ and Virtuozzo, so that scripts
 // and libvirt can use it.
 //
@@ -6,7 +6,7 @@
 //
 // The command has a tree of its own, because its short options mean other things than pstorage's.
 // Each sub-command parses its arguments, calls package ploop, and prints the result.
-package ploopcmd
+package ploop
 
 import (
 	"context"

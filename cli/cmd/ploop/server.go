@@ -1,4 +1,4 @@
-package ploopcmd
+package ploop
 
 import (
 	"bufio"
