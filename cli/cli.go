@@ -40,7 +40,7 @@ func Main(linked string) int {
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv,
 		Interactive:  term.IsTerminal(int(os.Stdin.Fd())),
 		ReadPassword: func() ([]byte, error) { return term.ReadPassword(int(os.Stdin.Fd())) },
-		Answers:      cmdutil.Answers, Hold: cmdutil.HoldVolumes, StartCleaner: transfer.StartCleaner,
+		Answers:      cmdutil.Answers, StartCleaner: transfer.StartCleaner,
 	}
 	return Run(context.Background(), env, Arguments(os.Args))
 }

@@ -40,7 +40,6 @@ func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 	root.SetOut(env.Out)
 	root.SetErr(env.Err)
 	command, err := root.ExecuteContextC(ctx)
-	transfer.UntrackTemp(env)
 	env.Close()
 	if err == nil {
 		return cmdutil.ExitOK

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"pstorage/admin/attr"
 	"pstorage/admin/size"
 	"pstorage/meta/metapb"
 )
@@ -32,7 +33,7 @@ type Volume struct {
 	Directory  bool      `json:"directory,omitempty"`
 	ID         uint64    `json:"id,omitempty"`
 	Size       uint64    `json:"size"`
-	Attributes           // effective ones
+	attr.View            // effective attributes
 	Chunks     uint64    `json:"chunks"`
 	Degraded   uint64    `json:"degraded_chunks"`
 	Blocked    uint64    `json:"blocked_chunks"`
@@ -58,20 +59,12 @@ type Volume struct {
 	Conditions []Condition `json:"conditions,omitempty"`
 }
 
-// Attributes are written as set-attr takes them.
-type Attributes struct {
-	Replicas      string `json:"replicas,omitempty"`
-	FailureDomain string `json:"failure_domain,omitempty"`
-	ChunkSize     uint64 `json:"chunk_size,omitempty"`
-	Tier          *int   `json:"tier,omitempty"`
-}
-
 // NewVolume converts a file to its view.
 func NewVolume(f *metapb.FileInfo) Volume {
 	view := Volume{
 		Name: strings.TrimPrefix(f.GetPath(), "/"), Directory: f.GetDirectory(), ID: f.GetId(), Size: f.GetSize(),
-		Attributes: NewAttributes(f.GetEffective()),
-		Chunks:     f.GetChunks(), Degraded: f.GetDegradedChunks(), Blocked: f.GetUnwritableChunks(), Offline: f.GetLostChunks(),
+		View:   attr.NewView(f.GetEffective()),
+		Chunks: f.GetChunks(), Degraded: f.GetDegradedChunks(), Blocked: f.GetUnwritableChunks(), Offline: f.GetLostChunks(),
 		Losses: f.GetLosses(), Lost: f.GetLostBlocks(), Waiting: f.GetWaiting(),
 		Epoch: f.GetEpoch(), Holder: f.GetHolder(), HolderHost: f.GetHolderHost(), Clean: f.GetClean(), Created: f.GetCreatedUnix(),
 		Snapshots:  max(f.GetSnapshots(), uint64(max(len(f.GetLayers()), 1)-1)),
@@ -132,19 +125,6 @@ func NewVolumes(files []*metapb.FileInfo) []Volume {
 		views = append(views, NewVolume(f))
 	}
 	return views
-}
-
-// NewAttributes converts attributes to their view. Inherited ones stay empty.
-func NewAttributes(a *metapb.Attributes) Attributes {
-	view := Attributes{FailureDomain: a.GetFailureDomain(), ChunkSize: a.GetChunkSize()}
-	if a.GetReplicasNorm() != 0 {
-		view.Replicas = fmt.Sprintf("%d:%d", a.GetReplicasNorm(), a.GetReplicasMin())
-	}
-	if a.GetTier() != 0 {
-		tier := int(a.GetTier() - 1)
-		view.Tier = &tier
-	}
-	return view
 }
 
 // State returns one word for the volume's gravest problem.

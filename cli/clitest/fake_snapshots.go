@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"io"
 	"slices"
 	"strings"
 
@@ -14,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/admin/views"
-	"pstorage/cli/cmdutil"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -44,29 +42,16 @@ const GuideTime = 1397222211
 type fakeSnapshots struct {
 	All      []*metapb.Snapshot
 	Requests []*metapb.SnapshotRequest
-	Held     map[string]bool // by the command itself
-	Opened   []string        // what it has opened
-	Steal    func(path string) error
+	Flattens int // requests
 }
 
-func (f *FakeMeta) holds(path string) bool {
-	return f.Snaps.Held[path] || f.Files[path].GetHolder() != "" || strings.HasPrefix(path, "/iscsi/")
-}
-
-// Snapshot takes snapshots if each of the files is open.
+// Snapshot takes snapshots as if each of the files were open.
 func (f *FakeMeta) Snapshot(_ context.Context, r *metapb.SnapshotRequest, _ ...grpc.CallOption) (*metapb.SnapshotReply, error) {
 	f.Snaps.Requests = append(f.Snaps.Requests, r)
-	var free []string
 	for _, path := range r.Paths {
-		if _, err := f.find(path); err != nil && !f.holds(path) {
+		if f.Files[path] == nil && !strings.HasPrefix(path, "/iscsi/") {
 			return nil, status.Errorf(codes.NotFound, "%s: no such file or directory", path)
 		}
-		if !f.holds(path) {
-			free = append(free, path)
-		}
-	}
-	if len(free) > 0 {
-		return nil, notOpenStatus(free...)
 	}
 	out := &metapb.SnapshotReply{}
 	for i, path := range r.Paths {
@@ -163,33 +148,26 @@ func (f *FakeMeta) Clone(ctx context.Context, r *metapb.CloneRequest, _ ...grpc.
 	return made, err
 }
 
-// Flatten marks a clone if a client has it open.
+// Flatten marks a clone.
 func (f *FakeMeta) Flatten(_ context.Context, r *metapb.FlattenRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
 	file, err := f.find(r.Path)
 	if err != nil || file.Parent == nil {
 		return file, err
 	}
-	if !r.Cancel && !f.holds(r.Path) {
-		return nil, notOpenStatus(r.Path)
-	}
+	f.Snaps.Flattens++
 	file.Flattening = !r.Cancel
 	return file, nil
 }
 
-// SwitchSnapshot switches a volume that was closed properly to a new file.
+// SwitchSnapshot switches a volume to a new file.
 func (f *FakeMeta) SwitchSnapshot(_ context.Context, r *metapb.SwitchSnapshotRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
 	s, err := f.snapshot(r.Id, "", "")
 	if err != nil {
 		return nil, err
 	}
 	file, err := f.find(s.Path)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case file.Id != r.File:
-		return nil, status.Error(codes.Aborted, s.Path+": changed meanwhile by somebody else")
-	case !file.Clean:
-		return nil, notOpenStatus(s.Path)
 	}
 	for _, other := range f.chain(s.Path) {
 		other.Current = other == s
@@ -202,38 +180,4 @@ func (f *FakeMeta) SwitchSnapshot(_ context.Context, r *metapb.SwitchSnapshotReq
 // parentOf returns the parent of a file that is made from a snapshot.
 func parentOf(s *metapb.Snapshot) *metapb.ParentSnapshot {
 	return &metapb.ParentSnapshot{Snapshot: s.Id, Path: s.Path, Name: cmp.Or(s.Name, views.NewSnapshot(s).UUID), Size: s.Size}
-}
-
-func notOpenStatus(paths ...string) error {
-	s, err := status.New(codes.FailedPrecondition, "not open").WithDetails(&metapb.NoHolder{Paths: paths})
-	if err != nil {
-		return err
-	}
-	return s.Err()
-}
-
-// letGo closes the volumes that the command has opened.
-type letGo func()
-
-func (r letGo) Close() error { r(); return nil }
-
-// hold implements app.hold.
-func (f *FakeMeta) hold(_ context.Context, _ *cmdutil.Env, _ metapb.MetaClient, paths []string) (io.Closer, error) {
-	for _, path := range paths {
-		f.Snaps.Opened = append(f.Snaps.Opened, path)
-		if f.Snaps.Steal != nil {
-			if err := f.Snaps.Steal(path); err != nil {
-				return nil, err
-			}
-		}
-		f.Snaps.Held[path] = true
-	}
-	return letGo(func() {
-		for _, path := range paths {
-			if file := f.Files[path]; file != nil {
-				file.Clean = true
-			}
-			delete(f.Snaps.Held, path)
-		}
-	}), nil
 }

@@ -112,7 +112,7 @@ func (f *FakeMeta) RemoveServers(_ context.Context, r *metapb.RemoveServersReque
 }
 
 func NewFakeMeta() *FakeMeta {
-	return &FakeMeta{Files: map[string]*metapb.FileInfo{}, Snaps: fakeSnapshots{Held: map[string]bool{}}}
+	return &FakeMeta{Files: map[string]*metapb.FileInfo{}}
 }
 
 func (f *FakeMeta) Close() error { return nil }
@@ -298,7 +298,6 @@ func (s *Session) Run(input string, args ...string) Result {
 			return &admin.Conn{Meta: s.Meta, Targets: s.Targets, HA: s.HA}, nil
 		},
 		Networks: func() networks.Texts { return s.networks },
-		Hold:     s.Meta.hold,
 	}
 	code := cli.Run(context.Background(), env, args)
 	return Result{code, out.String(), errs.String()}

@@ -34,38 +34,6 @@ func WithPort(address string, port int) (string, error) {
 // mountHelper is the name by which mount(8) starts this program.
 const mountHelper = "mount." + fuse.TypeName
 
-// VolumePath returns the path of a volume in the namespace.
-func VolumePath(name string) (string, error) {
-	path := "/" + strings.Trim(name, "/")
-	if path == "/" {
-		return "", Usagef("a volume needs a name")
-	}
-	return path, nil
-}
-
-// NewPath is volumePath for a new volume or folder. It refuses spaces around a name: they are a
-// mistake that is invisible in a list. Existing names with such spaces can still be used.
-func NewPath(name string) (string, error) {
-	path, err := VolumePath(name)
-	for part := range strings.SplitSeq(path, "/") {
-		if err == nil && part != strings.TrimSpace(part) {
-			err = Usagef("%q: a name neither begins nor ends with a space", name)
-		}
-	}
-	return path, err
-}
-
-func VolumePaths(names []string) (paths []string, err error) {
-	for _, name := range names {
-		path, err := VolumePath(name)
-		if err != nil {
-			return nil, err
-		}
-		paths = append(paths, path)
-	}
-	return paths, nil
-}
-
 // ParseVolumeSize parses the size of a volume, which must be a multiple of the sector size.
 func ParseVolumeSize(text string) (uint64, error) {
 	if text == "" {

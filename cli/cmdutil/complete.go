@@ -13,47 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
-	"pstorage/meta/topology"
 )
-
-// VolumeMark marks the name of a volume where the name of a file is possible too.
-const VolumeMark = "volume:"
 
 // CompleteTime limits how long the shell waits for the completion of a name.
 const CompleteTime = 2 * time.Second
-
-// CompleteVolumes completes the names of volumes.
-func (env *Env) CompleteVolumes(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-	env.Timeout = CompleteTime
-	_ = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		reply, err := meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: true})
-		for _, f := range reply.GetFiles() {
-			if !f.GetDirectory() {
-				names = append(names, strings.TrimPrefix(f.GetPath(), "/"))
-			}
-		}
-		return err
-	})
-	return names, cobra.ShellCompDirectiveNoFileComp
-}
-
-// CompleteSnapshots completes the names of snapshots.
-func (env *Env) CompleteSnapshots(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-	env.Timeout = CompleteTime
-	_ = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		reply, err := meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{All: true})
-		for _, s := range views.NewSnapshots(reply.GetSnapshots()) {
-			if len(args) == 0 {
-				names = append(names, s.At())
-			}
-		}
-		return err
-	})
-	return names, cobra.ShellCompDirectiveNoFileComp
-}
 
 // completion completes the next argument of a command.
 type completion = func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective)
@@ -69,47 +34,6 @@ func InTurn(words ...completion) completion {
 		}
 		return words[len(args)](cmd, args, typed)
 	}
-}
-
-// CompleteNames completes names in the namespace: volumes with their sizes, folders with a slash,
-// or both.
-func (env *Env) CompleteNames(volumes, folders bool) completion {
-	return func(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-		env.Timeout = CompleteTime
-		_ = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-			reply, err := meta.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: volumes})
-			for _, f := range reply.GetFiles() {
-				name := strings.TrimPrefix(f.GetPath(), "/")
-				if f.GetDirectory() && folders {
-					names = append(names, name+"/")
-				} else if !f.GetDirectory() && volumes {
-					names = append(names, name+"\t"+size.Format(f.GetSize()))
-				}
-			}
-			return err
-		})
-		return names, cobra.ShellCompDirectiveNoFileComp
-	}
-}
-
-// CompleteSources completes volumes and, after an "@", their snapshots.
-func (env *Env) CompleteSources(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-	if strings.Contains(typed, "@") {
-		return env.CompleteSnapshots(cmd, args, typed)
-	}
-	return env.CompleteNames(true, false)(cmd, args, typed)
-}
-
-// CompleteAttributes completes the names of attributes, and the values of failure-domain.
-func CompleteAttributes(_ *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-	if strings.HasPrefix(typed, "failure-domain=") {
-		domains := make([]string, len(topology.Domains))
-		for i, domain := range topology.Domains {
-			domains[i] = "failure-domain=" + domain
-		}
-		return domains, cobra.ShellCompDirectiveNoFileComp
-	}
-	return []string{"replicas=", "failure-domain=", "chunk-size=", "tier="}, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
 // CompleteParameters completes the cluster's parameters, with their current values.
@@ -162,16 +86,4 @@ func (env *Env) CompleteClusters(*cobra.Command, []string, string) (names []stri
 		}
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp
-}
-
-// CompleteConversion completes volumes, marked as such. The shell completes files.
-func (env *Env) CompleteConversion(cmd *cobra.Command, args []string, typed string) (names []string, _ cobra.ShellCompDirective) {
-	if len(args) > 1 || len(args) == 1 && strings.HasPrefix(args[0], VolumeMark) || !strings.HasPrefix(typed, VolumeMark[:1]) {
-		return nil, cobra.ShellCompDirectiveDefault
-	}
-	volumes, _ := env.CompleteNames(true, false)(cmd, nil, "")
-	for _, v := range volumes {
-		names = append(names, VolumeMark+v)
-	}
-	return names, cobra.ShellCompDirectiveDefault
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"time"
 
@@ -12,14 +11,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin"
-	"pstorage/blockstore"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/metapb"
 )
-
-// PollEvery is how often a command that waits asks for the progress.
-const PollEvery = time.Second
 
 // Layout returns the cluster's folders on this machine.
 func (env *Env) Layout() discovery.Layout { return discovery.Paths(env.Root(), env.Cluster) }
@@ -60,39 +54,9 @@ func (c *Closers) Close() error {
 	return errors.Join(errs...)
 }
 
-const (
-	// HoldTries is how often the command tries to open volumes that no client has open. Other clients
-	// may open and close them meanwhile.
-	HoldTries = 4
-	// FlushTries is how often a snapshot is requested, with five seconds for each try, while the
-	// clients are not ready or are still flushing earlier writes. flushTime limits all tries together.
-	FlushTries = 12
-	FlushTime  = time.Minute
-	// holdOpenTime limits the opening of one volume, as another client may have opened it by now.
-	holdOpenTime = 10 * time.Second
-)
-
 // Busy reports whether another client has the lease by now.
 func Busy(err error) bool {
 	return status.Code(err) == codes.Unavailable || errors.Is(err, context.DeadlineExceeded)
-}
-
-// HoldVolumes implements app.hold. The caller closes the result, even if there is an error. After
-// that, the next client to open these volumes has nothing to reconcile.
-func HoldVolumes(ctx context.Context, env *Env, meta metapb.MetaClient, paths []string) (io.Closer, error) {
-	client, err := env.Admin().BlockClient()
-	if err != nil {
-		return nil, err
-	}
-	for _, path := range paths {
-		opening, cancel := context.WithTimeout(ctx, holdOpenTime)
-		_, err := client.Open(opening, path, blockstore.OpenOptions{ReadOnly: true})
-		cancel()
-		if err != nil {
-			return client, err
-		}
-	}
-	return client, nil
 }
 
 // Admin returns the client of the cluster that the flags name now. Close closes it.

@@ -18,7 +18,6 @@ import (
 	"pstorage/admin"
 	"pstorage/cli/print"
 	"pstorage/meta/client"
-	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 )
 
@@ -38,8 +37,6 @@ type Env struct {
 	Networks func() networks.Texts
 	// Answers reports whether a metadata server runs at an address for clients.
 	Answers func(ctx context.Context, address string) bool
-	// Hold opens volumes that no client has open, while a snapshot of them is taken.
-	Hold func(ctx context.Context, env *Env, meta metapb.MetaClient, paths []string) (io.Closer, error)
 	// StartCleaner starts the process that removes temporary resources if this one is killed. Nil:
 	// there is none.
 	StartCleaner func(env *Env) (io.WriteCloser, error)
@@ -47,8 +44,7 @@ type Env struct {
 	Execute func(ctx context.Context, env *Env, args []string) int
 	// Hint adds what this host knows to the message that metadata servers do not answer.
 	Hint func(env *Env, s client.Silence) string
-	Args []string       // the command line, without the program's name
-	Left io.WriteCloser // standard input of that process, if it was started
+	Args []string // the command line, without the program's name
 
 	Cluster  string
 	Servers  []string
@@ -108,13 +104,6 @@ func (env *Env) Say(format string, args ...any) {
 	if !env.JSON {
 		fmt.Fprintf(env.Out, format+"\n", print.OneLine(args)...)
 	}
-}
-
-// Lookup describes a volume or folder. It has a time limit, for commands without one.
-func (env *Env) Lookup(ctx context.Context, meta metapb.MetaClient, path string) (*metapb.FileInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, env.Timeout)
-	defer cancel()
-	return meta.Lookup(ctx, &metapb.LookupRequest{Path: path})
 }
 
 // Logger returns a logger that writes to standard error.

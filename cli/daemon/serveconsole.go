@@ -128,7 +128,7 @@ type consoleCommands struct {
 
 // run implements action.Runner. The command has a terminal, behind which is the browser.
 func (c *consoleCommands) run(ctx context.Context, command action.Command) int {
-	env := &cmdutil.Env{In: strings.NewReader(""), Out: command.Out, Err: command.Err, Getenv: c.env.Getenv, Interactive: true, Ask: command.Ask, Answers: cmdutil.Answers, Hold: cmdutil.HoldVolumes}
+	env := &cmdutil.Env{In: strings.NewReader(""), Out: command.Out, Err: command.Err, Getenv: c.env.Getenv, Interactive: true, Ask: command.Ask, Answers: cmdutil.Answers}
 	env.AskPassword = func() []byte {
 		if len(command.Secrets) == 0 {
 			return nil

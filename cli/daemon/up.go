@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/attr"
 	"pstorage/admin/console/view"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/embedded"
@@ -118,16 +119,11 @@ func upConfig(env *cmdutil.Env, flags upFlags) (config embedded.Config, err erro
 	if config.Servers < 1 || config.Servers > embedded.MaxServers {
 		return config, cmdutil.Usagef("--cs %d: must be 1 to %d", config.Servers, embedded.MaxServers)
 	}
-	if flags.replicas != "" {
-		if config.Replicas.Norm, config.Replicas.Min, err = cmdutil.ParseReplicas(flags.replicas); err != nil {
-			return config, err
-		}
+	defaults, err := attr.Values{"replicas": flags.replicas, "chunk-size": flags.chunkSize}.Proto()
+	if err != nil {
+		return config, cmdutil.Usagef("%w", err)
 	}
-	if flags.chunkSize != "" {
-		if config.ChunkSize, err = cmdutil.ParseChunkSize(flags.chunkSize); err != nil {
-			return config, err
-		}
-	}
+	config.Replicas.Norm, config.Replicas.Min, config.ChunkSize = defaults.ReplicasNorm, defaults.ReplicasMin, defaults.ChunkSize
 	if config.Volumes, err = parseVolumes(flags.volumes); err != nil {
 		return config, err
 	}

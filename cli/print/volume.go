@@ -66,8 +66,8 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	if !v.Directory {
 		fmt.Fprintf(&lines, "  size=%s\n", size.Format(v.Size))
 	}
-	for _, pair := range attributePairs(v.Attributes) {
-		fmt.Fprintf(&lines, "  %s=%s\n", pair[0], pair[1])
+	for _, pair := range v.Pairs() {
+		fmt.Fprintf(&lines, "  %s\n", pair)
 	}
 	for _, q := range v.Quotas {
 		fmt.Fprintf(&lines, "Quota: %s\n", q)
@@ -99,20 +99,4 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	}
 	_, err := io.WriteString(w, lines.String())
 	return err
-}
-
-func attributePairs(a views.Attributes) (pairs [][2]string) {
-	if a.Replicas != "" {
-		pairs = append(pairs, [2]string{"replicas", a.Replicas})
-	}
-	if a.FailureDomain != "" {
-		pairs = append(pairs, [2]string{"failure-domain", a.FailureDomain})
-	}
-	if a.ChunkSize != 0 {
-		pairs = append(pairs, [2]string{"chunk-size", size.Format(a.ChunkSize)})
-	}
-	if a.Tier != nil {
-		pairs = append(pairs, [2]string{"tier", strconv.Itoa(*a.Tier)})
-	}
-	return pairs
 }

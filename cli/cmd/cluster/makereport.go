@@ -179,7 +179,7 @@ func capture(ctx context.Context, env *cmdutil.Env, args []string) ([]byte, int)
 	var out bytes.Buffer
 	inner := &cmdutil.Env{
 		In: strings.NewReader(""), Out: &out, Err: &out, Getenv: env.Getenv,
-		Dial: env.Dial, Networks: env.Networks, Answers: env.Answers, Hold: env.Hold,
+		Dial: env.Dial, Networks: env.Networks, Answers: env.Answers,
 	}
 	general := []string{"--timeout", env.Timeout.String()}
 	if env.Cluster != "" {

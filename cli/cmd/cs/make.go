@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
+	"pstorage/admin/attr"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cs"
@@ -74,11 +75,9 @@ func (o *makeOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) (err
 
 // placeCS determines the host, the location and the tier of a new chunk server.
 func placeCS(env *cmdutil.Env, o *cs.CreateOptions, tier string) (err error) {
-	sent, err := cmdutil.ParseTier(tier)
-	if err != nil {
-		return err
+	if o.Tier, err = attr.ParseTier(tier); err != nil {
+		return cmdutil.Usagef("%w", err)
 	}
-	o.Tier = sent - 1
 	if o.Location, err = admin.ValueOrFile(o.Location, env.Layout().Location()); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/attr"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
@@ -66,17 +65,7 @@ With --disk it shows a ploop disk of the cluster, or a snapshot of that, read-on
 	cmd.Flags().StringVar(&o.Disk, "disk", "", "`DISK` that the LUN shows: FOLDER/DiskDescriptor.xml, or with @UUID its snapshot")
 	cmd.Flags().Uint32Var(&o.BlockSize, "block-size", 0, "`BYTES` of a block: 512 (default) or 4096")
 	cmd.Flags().BoolVar(&o.ReadOnly, "read-only", false, "initiators cannot write to it")
-	for _, a := range attr.Table {
-		if !a.Fixed {
-			cmd.Flags().String(a.Name, "", a.Usage)
-		}
-	}
-	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
-		o.Attributes = attr.Values{}
-		for _, a := range attr.Table {
-			o.Attributes[a.Name], _ = cmd.Flags().GetString(a.Name)
-		}
-	}
+	cmdutil.ChangeableAttributeFlags(cmd, &o.Attributes)
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/blocktest"
+	"pstorage/cli/host"
 	"pstorage/ploop/descriptor"
 )
 
@@ -33,7 +34,7 @@ func (l lab) file(name string) string { return filepath.Join(l.dir, name) }
 func (l lab) run(code int, args ...string) string {
 	l.t.Helper()
 	var out, said bytes.Buffer
-	if got := Run(l.t.Context(), args, nil, l.env, &out, &said); got != code {
+	if got := run(l.t.Context(), args, &host.ClusterDisks{}, l.env, &out, &said); got != code {
 		l.t.Fatalf("ploop %q: exit %d, want %d: %s%s", args, got, code, out.String(), said.String())
 	}
 	return strings.ReplaceAll(out.String(), l.dir, "DIR")
@@ -218,7 +219,7 @@ func TestExitCodesSayWhatIsWrong(t *testing.T) {
 	} {
 		args := strings.Fields(strings.NewReplacer("DIR", l.dir, "XML", l.disk()).Replace(line))
 		var out bytes.Buffer
-		if got := Run(t.Context(), args, nil, l.env, &out, &out); got != code {
+		if got := run(t.Context(), args, &host.ClusterDisks{}, l.env, &out, &out); got != code {
 			t.Errorf("ploop %s: exit %d, want %d: %s", line, got, code, out.String())
 		}
 	}

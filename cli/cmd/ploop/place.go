@@ -6,35 +6,12 @@ import (
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
-	"pstorage/ploop/namespace"
 )
 
-// Clusters knows which files lie in a cluster. The command uses these without the mount through
-// which they were named: data take one way less, and the images' leases keep other hosts away.
-type Clusters interface {
-	// Disks returns the disks of the cluster in whose mount an absolute path lies, and the path in the
-	// cluster; nil: it lies in no mount.
-	Disks(path string) (disks *namespace.Disks, inCluster string, err error)
-}
-
-// folder returns the folder of a disk.
+// folder returns the directory of a disk.
 func (c *command) folder(dir string) (ploop.Files, error) {
 	c.awaitClosing(filepath.Clean(dir))
-	if c.clusters == nil {
-		return ploop.Folder(filepath.Clean(dir)), nil
-	}
-	absolute, err := filepath.Abs(dir)
-	if err != nil {
-		return nil, err
-	}
-	disks, inCluster, err := c.clusters.Disks(absolute)
-	if err != nil {
-		return nil, err
-	}
-	if disks == nil {
-		return ploop.Folder(absolute), nil
-	}
-	return disks.Folder(c.ctx, inCluster)
+	return c.clusters.Directory(c.ctx, dir)
 }
 
 // open opens the disk of a descriptor.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
 )
 
 // Command passes everything on to a command with options and exit codes of its own.
@@ -18,9 +19,9 @@ Options and exit codes are those of OpenVZ's ploop command: pstorage ploop --hel
 		Example:            "  pstorage ploop init -s 10g -t ext4 /srv/disk/root.hds\n  pstorage ploop snapshot /srv/disk/DiskDescriptor.xml",
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			clusters := &ClusterDisks{Env: env}
-			code := Run(cmd.Context(), withoutOptions(cmd, args), clusters, env.Getenv, env.Out, env.Err)
-			err := clusters.Closer.Close()
+			clusters := &host.ClusterDisks{Env: env}
+			code := run(cmd.Context(), withoutOptions(cmd, args), clusters, env.Getenv, env.Out, env.Err)
+			err := clusters.Close()
 			if code != 0 {
 				return cmdutil.Coded(code, cmdutil.ErrPrinted)
 			}

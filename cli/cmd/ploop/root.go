@@ -23,6 +23,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/blockstore/block"
+	"pstorage/cli/host"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
@@ -97,13 +98,13 @@ func exitCode(err error) int {
 // command is one run of ploop.
 type command struct {
 	ctx      context.Context // ends with the command
-	clusters Clusters        // nil: there are none
+	clusters *host.ClusterDisks
 	env      func(string) string
 	out, err io.Writer
 }
 
-// Run runs the command with its arguments, and returns the exit code.
-func Run(ctx context.Context, args []string, clusters Clusters, env func(string) string, out, said io.Writer) int {
+// run runs the command with its arguments, and returns the exit code.
+func run(ctx context.Context, args []string, clusters *host.ClusterDisks, env func(string) string, out, said io.Writer) int {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	root := (&command{ctx, clusters, env, out, said}).root()

@@ -6,17 +6,15 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/google/uuid"
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
-	"pstorage/admin/views"
+	"pstorage/admin/attr"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/metapb"
 )
 
+// CloneCommand returns the command clone.
 func CloneCommand(env *cmdutil.Env) *cobra.Command {
-	var options cmdutil.VolumeOptions
+	var attributes attr.Values
 	cmd := &cobra.Command{
 		Use: "clone VOLUME@NAME NEW...", Short: "Make volumes that begin as a snapshot",
 		Long: `Make a volume, or several at once, that holds what a snapshot shows, and is written to like any other. It is there at once, and takes no space until it is written to: what it
@@ -28,71 +26,26 @@ as large as the snapshot's.`,
   pstorage -c pcs1 clone golden@v1 class/pc{01..30}`,
 		Args: cmdutil.AtLeast("VOLUME@NAME", "NEW"), ValidArgsFunction: env.CompleteSnapshots,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			paths, err := cmdutil.VolumePaths(args[1:])
-			if err != nil {
-				return err
-			}
-			attributes, err := options.Attributes()
-			if err != nil {
-				return err
-			}
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-				found, err := FindSnapshot(ctx, env, meta, args[0])
-				if err != nil {
-					return err
-				}
-				made, err := clone(ctx, env, meta, found, paths, attributes)
-				return errors.Join(showClones(env, made, len(paths) > 1, views.NewSnapshot(found).At()), err)
-			})
+			return runClone(cmd.Context(), env, args[0], args[1:], attributes)
 		},
 	}
-	options.InheritedFlags(cmd)
+	cmdutil.ChangeableAttributeFlags(cmd, &attributes)
 	return cmd
 }
 
-// clonesAtOnce is how many clones are requested at a time. The metadata servers commit them
-// together.
-const clonesAtOnce = 32
-
-// clone makes a clone at each path, and returns those that were made. If one fails, the others are
-// still made.
-func clone(ctx context.Context, env *cmdutil.Env, meta metapb.MetaClient, of *metapb.Snapshot, paths []string, attributes *metapb.Attributes) ([]views.Volume, error) {
-	id, _ := uuid.FromBytes(of.GetId())
-	made, errs := make([]*metapb.FileInfo, len(paths)), make([]error, len(paths))
-	var g errgroup.Group
-	g.SetLimit(clonesAtOnce)
-	for i, path := range paths {
-		g.Go(func() (err error) {
-			made[i], err = meta.Clone(ctx, &metapb.CloneRequest{Path: of.GetPath(), Snapshot: id.String(), NewPath: path, Attributes: attributes})
-			if err != nil {
-				errs[i] = ExplainSnapshot(env, "clone "+views.NewSnapshot(of).At(), err)
-			}
-			return nil
-		})
+func runClone(ctx context.Context, env *cmdutil.Env, snapshot string, names []string, attributes attr.Values) error {
+	clones, err := env.Admin().Clone(ctx, snapshot, names, attributes)
+	if len(clones) == 0 {
+		return err
 	}
-	_ = g.Wait() // the errors are in errs
-	var shown []views.Volume
-	for i, file := range made {
-		if errs[i] == nil {
-			shown = append(shown, views.NewVolume(file))
-		}
+	view := any(clones) // in JSON a list if several were requested
+	if len(names) == 1 {
+		view = clones[0]
 	}
-	return shown, errors.Join(errs...)
-}
-
-// showClones shows the new clones. In JSON they are a list if several were requested.
-func showClones(env *cmdutil.Env, made []views.Volume, several bool, of string) error {
-	if len(made) == 0 {
-		return nil
-	}
-	view := any(made)
-	if !several {
-		view = made[0]
-	}
-	return env.Show(view, func(w io.Writer) (err error) {
-		for _, v := range made {
-			_, err = fmt.Fprintf(w, "created %s, a clone of %s\n", v.Name, of)
+	return errors.Join(env.Show(view, func(w io.Writer) (err error) {
+		for _, v := range clones {
+			_, err = fmt.Fprintf(w, "created %s, a clone of %s\n", v.Name, v.Parent)
 		}
 		return err
-	})
+	}), err)
 }

@@ -1,13 +1,11 @@
 package snapshot_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"pstorage/cli/clitest"
-	"pstorage/cli/cmd/snapshot"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/metapb"
 )
@@ -47,28 +45,22 @@ func vm(t *testing.T) (*clitest.Session, *metapb.FileInfo) {
 func TestAFlatteningIsWaitedFor(t *testing.T) { synctest.Test(t, aFlatteningIsWaitedFor) }
 
 func aFlatteningIsWaitedFor(t *testing.T) {
-	for _, holder := range []string{"", "someone"} {
-		s, f := vm(t)
-		f.Holder = holder
-		s.Meta.Looked = func(f *metapb.FileInfo) {
-			if !f.Flattening {
-				t.Error("it is waited for what nobody was told to do")
-			}
-			if f.Chunks += 60; f.Chunks > 120 {
-				f.Parent, f.Flattening = nil, false
-			}
+	s, _ := vm(t)
+	s.Meta.Looked = func(f *metapb.FileInfo) {
+		if !f.Flattening {
+			t.Error("it is waited for what nobody was told to do")
 		}
-		r := s.Run("", "flatten", "vm")
-		if want := "vm: 60 chunks, at most 100 more\nvm: 120 chunks, at most 40 more\n"; r.Code != 0 || r.Out != "vm needs no other volume\n" || r.Err != want {
-			t.Errorf("held by %q: exit %d\n%s%s", holder, r.Code, r.Out, r.Err)
+		if f.Chunks += 60; f.Chunks > 120 {
+			f.Parent, f.Flattening = nil, false
 		}
-		if opened := slices.Contains(s.Meta.Snaps.Opened, "/vm"); opened != (holder == "") || len(s.Meta.Snaps.Held) != 0 {
-			t.Errorf("held by %q: opened %v, held still %v", holder, opened, s.Meta.Snaps.Held)
-		}
-		s.Meta.Looked = nil
-		if r := s.Run("", "flatten", "vm"); r.Code != 0 || r.Out != "vm needs no other volume\n" || r.Err != "" {
-			t.Errorf("again: exit %d\n%s%s", r.Code, r.Out, r.Err)
-		}
+	}
+	r := s.Run("", "flatten", "vm")
+	if want := "vm: 60 chunks, at most 100 more\nvm: 120 chunks, at most 40 more\n"; r.Code != 0 || r.Out != "vm needs no other volume\n" || r.Err != want {
+		t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
+	}
+	s.Meta.Looked = nil
+	if r := s.Run("", "flatten", "vm"); r.Code != 0 || r.Out != "vm needs no other volume\n" || r.Err != "" {
+		t.Errorf("again: exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 }
 
@@ -77,8 +69,7 @@ func TestAFlatteningThatIsCancelledEnds(t *testing.T) {
 }
 
 func aFlatteningThatIsCancelledEnds(t *testing.T) {
-	s, f := vm(t)
-	f.Holder = "someone"
+	s, _ := vm(t)
 	s.Meta.Looked = func(f *metapb.FileInfo) {
 		s.Meta.Looked = nil
 		if r := s.Run("", "flatten", "vm", "--cancel"); r.Code != 0 || r.Out != "vm is a clone of golden@v1\n" || f.Flattening {
@@ -93,20 +84,19 @@ func aFlatteningThatIsCancelledEnds(t *testing.T) {
 	}
 }
 
-// The client that flattens has gone, and its lease with it: the command continues in its place.
+// The client that flattens has gone, and its lease with it: the command repeats its request.
 func TestAHolderThatLeavesIsReplaced(t *testing.T) { synctest.Test(t, aHolderThatLeavesIsReplaced) }
 
 func aHolderThatLeavesIsReplaced(t *testing.T) {
-	s, f := vm(t)
-	f.Holder = "someone"
+	s, _ := vm(t)
 	looks := 0
 	s.Meta.Looked = func(f *metapb.FileInfo) {
-		if f.Holder = ""; len(s.Meta.Snaps.Opened) > 1 { // the first one belonged to the snapshot
+		if s.Meta.Snaps.Flattens > 1 {
 			f.Parent = nil
 		}
 		looks++
 	}
-	if r := s.Run("", "flatten", "vm"); r.Code != 0 || looks != snapshot.CheckInterval+1 {
+	if r := s.Run("", "flatten", "vm"); r.Code != 0 || looks != 11 {
 		t.Errorf("exit %d after %d looks\n%s%s", r.Code, looks, r.Out, r.Err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestSchedulesInTheTerminal(t *testing.T) {
-	s := clitest.NewSession(t)
+	s := clitest.OnCluster(t, 0)
 	s.Run("", "create", "demo", "-s", "1G")
 	for _, c := range []struct {
 		line, says string

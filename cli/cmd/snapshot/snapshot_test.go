@@ -5,18 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/admin"
-	"pstorage/admin/views"
 	"pstorage/cli/clitest"
-	"pstorage/cli/cmd/snapshot"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -90,7 +84,8 @@ func TestAllLUNsOfATargetAreTakenAtOnce(t *testing.T) {
 	s.Play("create -n test1 -a 192.168.10.100", "lun-add -t T1 -l 0 -s 10G", "lun-add -t T1 -l 7 -s 1G")
 	r := s.ISCSI("", "snapshot-create -t T1 --description nightly")
 	asked := s.Meta.Snaps.Requests
-	if r.Code != 0 || len(asked) != 1 || !slices.Equal(asked[0].Paths, []string{"/iscsi/test1/lun0", "/iscsi/test1/lun7"}) || bytes.Equal(asked[0].Ids[0], asked[0].Ids[1]) {
+	if r.Code != 0 || len(asked) != 1 || !slices.Equal(asked[0].Paths, []string{"/iscsi/test1/lun0", "/iscsi/test1/lun7"}) ||
+		bytes.Equal(asked[0].Ids[0], asked[0].Ids[1]) {
 		t.Fatalf("exit %d, %s; asked for %v", r.Code, r.Err, asked)
 	}
 	for i, line := range strings.Split(strings.TrimSpace(r.Out), "\n") {
@@ -100,7 +95,8 @@ func TestAllLUNsOfATargetAreTakenAtOnce(t *testing.T) {
 	}
 	r = s.ISCSI("", "snapshot-list -t T1")
 	lines := strings.Split(r.Out, "\n")
-	if r.Code != 0 || len(lines) != 4 || !strings.HasPrefix(lines[0], "LUN CREATED ") || !strings.HasPrefix(lines[1], "  0 2014-") || !strings.HasPrefix(lines[2], "  7 2014-") {
+	if r.Code != 0 || len(lines) != 4 || !strings.HasPrefix(lines[0], "LUN CREATED ") ||
+		!strings.HasPrefix(lines[1], "  0 2014-") || !strings.HasPrefix(lines[2], "  7 2014-") {
 		t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 }
@@ -116,22 +112,6 @@ func TestSeveralSnapshotsAreDeletedTogetherOrNotAtAll(t *testing.T) {
 	s.Run("", "snapshot", "unprotect", "demo@b")
 	if r := s.Run("", "snapshot", "delete", "demo@a", "demo@b", "demo@a", "-y"); r.Code != cmdutil.ExitOK || len(s.Meta.Snaps.All) != 0 {
 		t.Errorf("one is named twice: exit %d, %d are left: %s", r.Code, len(s.Meta.Snaps.All), r.Err)
-	}
-}
-
-// By the time of the answer, a snapshot may be protected or deleted.
-func TestADeletionThatEndsHalfWaySaysSo(t *testing.T) {
-	s := clitest.NewSession(t)
-	s.Run("", "create", "demo", "-s", "10G")
-	s.Run("", "snapshot", "create", "demo", "--name", "one", "-u", clitest.GuideFirst)
-	s.Run("", "snapshot", "create", "demo", "--name", "two", "-u", clitest.GuideSecond)
-	found := views.NewSnapshots(s.Meta.Snaps.All)
-	s.Meta.Snaps.All[1].Protected = true
-	env, cmd := &cmdutil.Env{Timeout: time.Minute, Dial: func(...client.Option) (*admin.Conn, error) { return &admin.Conn{Meta: s.Meta}, nil }}, &cobra.Command{}
-	cmd.SetContext(t.Context())
-	err := snapshot.DeleteSnapshots(env, cmd, found, true, "")
-	if cmdutil.ExitCode(err) != cmdutil.ExitRefused || !strings.Contains(err.Error(), "1 of the 2 were deleted before it") || len(s.Meta.Snaps.All) != 1 {
-		t.Errorf("%v; left %v", err, s.Meta.Snaps.All)
 	}
 }
 
@@ -167,22 +147,6 @@ func TestMistakesAboutLUNSnapshotsAreSaid(t *testing.T) {
 	}
 }
 
-func TestWhatNobodyHasOpenIsOpenedForTheSnapshot(t *testing.T) {
-	s := clitest.NewSession(t)
-	s.Run("", "create", "used", "-s", "1G")
-	s.Run("", "create", "idle", "-s", "1G")
-	s.Meta.Files["/used"].Holder = "someone"
-	if r := s.Run("", "snapshot", "create", "used", "idle"); r.Code != 0 {
-		t.Fatalf("exit %d, %s", r.Code, r.Err)
-	}
-	if f := s.Meta.Snaps; !slices.Equal(f.Opened, []string{"/idle"}) || len(f.Held) != 0 || len(f.All) != 2 {
-		t.Errorf("opened %v, still held %v, taken %v", f.Opened, f.Held, f.All)
-	}
-	if asked := s.Meta.Snaps.Requests; len(asked) != 2 || !bytes.Equal(asked[0].Ids[0], asked[1].Ids[0]) {
-		t.Errorf("asked %v: again, it has to be for the same", asked)
-	}
-}
-
 func TestAFolderIsTakenAsOne(t *testing.T) {
 	s := clitest.NewSession(t)
 	for _, name := range []string{"db/data", "db/log", "dbx", "other"} {
@@ -193,29 +157,6 @@ func TestAFolderIsTakenAsOne(t *testing.T) {
 		t.Errorf("exit %d, asked %v", r.Code, asked)
 	}
 	if r := s.Run("", "snapshot", "create", "none/"); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "none/") {
-		t.Errorf("exit %d, %s", r.Code, r.Err)
-	}
-}
-
-// Another client opens the volume before the command does: once, or every time.
-func TestAVolumeThatOthersOpenMeanwhileIsNotFoughtFor(t *testing.T) {
-	s := clitest.NewSession(t)
-	s.Run("", "create", "demo", "-s", "1G")
-	inUse := status.Error(codes.Unavailable, "in use by another client")
-	s.Meta.Snaps.Steal = func(path string) error {
-		s.Meta.Files[path].Holder = "someone"
-		return inUse
-	}
-	if r := s.Run("", "snapshot", "create", "demo"); r.Code != 0 {
-		t.Errorf("exit %d, %s", r.Code, r.Err)
-	}
-	s.Meta.Files["/demo"].Holder = ""
-	s.Meta.Snaps.Steal = func(string) error { return inUse }
-	if r := s.Run("", "snapshot", "create", "demo"); r.Code != cmdutil.ExitUnreachable || len(s.Meta.Snaps.Held) != 0 {
-		t.Errorf("exit %d, %s", r.Code, r.Err)
-	}
-	s.Meta.Snaps.Steal = func(string) error { return status.Error(codes.NotFound, "/demo: no such file or directory") }
-	if r := s.Run("", "snapshot", "create", "demo"); r.Code != cmdutil.ExitNotFound {
 		t.Errorf("exit %d, %s", r.Code, r.Err)
 	}
 }
@@ -265,7 +206,8 @@ func TestSnapshotsAreCompleted(t *testing.T) {
 	s.Run("", "create", "demo", "-s", "1G")
 	s.Run("", "snapshot", "create", "demo", "--name", "before")
 	s.Meta.Files["/logs"] = &metapb.FileInfo{Path: "/logs", Directory: true}
-	for line, want := range map[string]string{"snapshot create ": "demo\n", "snapshot list ": "demo\n", "snapshot info ": "demo@before\n", "snapshot protect ": "demo@before\n", "snapshot delete ": "demo@before\n"} {
+	for line, want := range map[string]string{"snapshot create ": "demo\n", "snapshot list ": "demo\n",
+		"snapshot info ": "demo@before\n", "snapshot protect ": "demo@before\n", "snapshot delete ": "demo@before\n"} {
 		r := s.Run("", append([]string{"__complete"}, strings.Split(line, " ")...)...)
 		if got, _, _ := strings.Cut(r.Out, ":"); got != want {
 			t.Errorf("%s: %q, want %q", line, r.Out, want)

@@ -1,7 +1,6 @@
 package snapshot_test
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -35,23 +34,6 @@ func TestSwitchingInTheTerminal(t *testing.T) {
 		r.Record(&transcript, "pstorage "+line)
 	}
 	clitest.Golden(t, "switch.txt", transcript.String())
-}
-
-// Opening the volume once reconciles what a killed client has left.
-func TestWhatWasLeftUncleanIsOpenedAndClosedBeforeTheSwitch(t *testing.T) {
-	s := clitest.NewSession(t)
-	s.Run("", "create", "demo", "-s", "1G")
-	s.Run("", "snapshot", "create", "demo", "--name", "one")
-	f := s.Meta.Files["/demo"]
-	f.Clean, s.Meta.Snaps.Opened = false, nil
-	if r := s.Run("", "snapshot", "switch", "demo@one", "-y"); r.Code != 0 || !slices.Equal(s.Meta.Snaps.Opened, []string{"/demo"}) || len(s.Meta.Snaps.Held) != 0 {
-		t.Errorf("exit %d, %s; opened %v, held still %v", r.Code, r.Err, s.Meta.Snaps.Opened, s.Meta.Snaps.Held)
-	}
-	f.Clean = false
-	s.Meta.Snaps.Steal = func(string) error { return status.Error(codes.Unavailable, "in use by another client") }
-	if r := s.Run("", "snapshot", "switch", "demo@one", "-y"); r.Code != cmdutil.ExitUnreachable {
-		t.Errorf("exit %d, %s", r.Code, r.Err)
-	}
 }
 
 func TestSwitchingAsksFirstAndSwitchesWhatWasConfirmed(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 
 	"pstorage/admin/image"
 	"pstorage/cli/clitest"
-	"pstorage/cli/cmd/transfer"
 	"pstorage/cli/cmdutil"
 )
 
@@ -61,6 +60,7 @@ func TestAConversionThatCannotOpenItsVolumeLeavesNone(t *testing.T) {
 // read.
 func TestFilesThatBeginAsSomethingElseAreNotTakenForDisks(t *testing.T) {
 	dir := t.TempDir()
+	t.Setenv("PATH", dir) // without qemu-img
 	for _, c := range []struct{ name, begins, why string }{
 		{"cloud.img", "QFI\xfb\x00\x00\x00\x03", "is a qcow2 image: --format qcow2 reads it as that"},
 		{"disk.raw", "KDMV", "--format vmdk"},
@@ -76,11 +76,12 @@ func TestFilesThatBeginAsSomethingElseAreNotTakenForDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := clitest.NewSession(t)
-		if r := s.Run("", "convert", file, "volume:v"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, c.why) || !strings.Contains(r.Err, "--format raw takes") {
+		if r := s.Run("", "convert", file, "volume:v"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, c.why) ||
+			!strings.Contains(r.Err, "--format raw takes") {
 			t.Errorf("%s: exit %d, %s", c.name, r.Code, r.Err)
 		}
-		if format, err := transfer.ImageFormat("raw", file, true); format.Name != "raw" || err != nil {
-			t.Errorf("%s as it is: %s, %v", c.name, format.Name, err)
+		if r := s.Run("", "convert", file, "volume:v", "--format", "raw"); strings.Contains(r.Err, "--format raw takes") {
+			t.Errorf("%s as it is: %s", c.name, r.Err)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 // set-attr -R overrides what is set below, as the folder's attributes count for nothing there
 // otherwise.
 func TestAttributesAreSetForEverythingBelow(t *testing.T) {
-	s := clitest.NewSession(t)
+	s := clitest.OnCluster(t, 0)
 	for _, line := range []string{
 		"mkdir vms", "create vms/own -s 1G --replicas 1 --chunk-size 16M", "create vms/none -s 1G", "create beside -s 1G --replicas 1",
 		"set-attr -R vms replicas=2 chunk-size=1M",
@@ -19,9 +19,15 @@ func TestAttributesAreSetForEverythingBelow(t *testing.T) {
 			t.Fatalf("%s: %s", line, r.Err)
 		}
 	}
-	own, none, beside := s.Meta.Files["/vms/own"].Own, s.Meta.Files["/vms/none"].Own, s.Meta.Files["/beside"].Own
-	if own.ReplicasNorm != 2 || own.ChunkSize != 16<<20 || none.GetReplicasNorm() != 0 || beside.ReplicasNorm != 1 {
-		t.Errorf("own %v, none %v, beside %v", own, none, beside)
+	s.Must("set-attr", "vms", "replicas=4") // reaches only the volume that has none of its own
+	for name, want := range map[string][]string{
+		"vms/own": {"replicas=2:1", "chunk-size=16MB"}, "vms/none": {"replicas=4:2"}, "beside": {"replicas=1:1"},
+	} {
+		for _, pair := range want {
+			if r := s.Must("get-attr", name); !strings.Contains(r.Out, pair) {
+				t.Errorf("no %s in %s", pair, r.Out)
+			}
+		}
 	}
 	if r := s.Run("", "set-attr", "-R", "-p", "/failure-domain=hut"); !strings.Contains(r.Err, "must be one of disk") {
 		t.Errorf("the root and its attribute in one word: %s", r.Err)

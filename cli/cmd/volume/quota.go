@@ -6,13 +6,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/metapb"
 )
 
+// QuotaCommand returns the command quota.
 func QuotaCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use: "quota FOLDER [SIZE | none]", Short: "Limit the sizes of all volumes below a folder together",
@@ -28,26 +29,36 @@ into the quotas of all folders it is in is refused; what is there already stays.
 			return nil
 		},
 		ValidArgsFunction: cmdutil.InTurn(env.CompleteNames(false, true), cobra.FixedCompletions([]string{"none"}, cobra.ShellCompDirectiveNoFileComp)),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			limit, err := parseQuota(args[1:])
-			if err != nil {
-				return err
-			}
-			path := namespacePath(args[0])
-			return env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) (err error) {
-				var f *metapb.FileInfo
-				if len(args) == 1 {
-					f, err = meta.Lookup(ctx, &metapb.LookupRequest{Path: path})
-				} else {
-					f, err = meta.SetQuota(ctx, &metapb.SetQuotaRequest{Path: path, Limit: limit})
-				}
-				if err != nil {
-					return env.Explain(path, err)
-				}
-				return showQuotas(env, path, f)
-			})
-		},
+		RunE:              func(cmd *cobra.Command, args []string) error { return runQuota(cmd.Context(), env, args) },
 	}
+}
+
+func runQuota(ctx context.Context, env *cmdutil.Env, args []string) error {
+	limit, err := parseQuota(args[1:])
+	if err != nil {
+		return err
+	}
+	var v views.Volume
+	path := admin.NamespacePath(args[0])
+	if len(args) == 1 {
+		v, err = env.Admin().Volume(ctx, path)
+	} else {
+		v, err = env.Admin().SetQuota(ctx, path, limit)
+	}
+	if err != nil {
+		return err
+	}
+	view := struct {
+		Name   string        `json:"name"`
+		Quotas []views.Quota `json:"quotas"` // the nearest first
+	}{path, append([]views.Quota{}, v.Quotas...)}
+	return env.Show(view, func(w io.Writer) error {
+		if len(view.Quotas) == 0 {
+			env.Say("no quota holds for %s", path)
+			return nil
+		}
+		return print.QuotaTable(w, view.Quotas)
+	})
 }
 
 // parseQuota parses SIZE, or none, which is 0.
@@ -57,24 +68,10 @@ func parseQuota(words []string) (uint64, error) {
 	}
 	n, err := size.Parse(words[0])
 	if err != nil {
-		return 0, cmdutil.Coded(cmdutil.ExitUsage, err)
+		return 0, cmdutil.Usagef("%w", err)
 	}
 	if n == 0 {
 		return 0, cmdutil.Usagef("a quota of 0: it has to be more, or none")
 	}
 	return n, nil
-}
-
-func showQuotas(env *cmdutil.Env, path string, f *metapb.FileInfo) error {
-	view := struct {
-		Name   string        `json:"name"`
-		Quotas []views.Quota `json:"quotas"` // the nearest first
-	}{path, append([]views.Quota{}, views.NewVolume(f).Quotas...)}
-	return env.Show(view, func(w io.Writer) error {
-		if len(view.Quotas) == 0 {
-			env.Say("no quota holds for %s", path)
-			return nil
-		}
-		return print.QuotaTable(w, view.Quotas)
-	})
 }

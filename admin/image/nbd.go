@@ -1,4 +1,4 @@
-package transfer
+package image
 
 import (
 	"context"
@@ -6,15 +6,18 @@ import (
 	"os"
 	"sync"
 	"syscall"
+	"time"
 
-	"pstorage/admin/image"
 	"pstorage/blockstore/block"
 	"pstorage/target/nbd"
 )
 
-// overNBD serves a device over NBD while f runs. f gets the other end of the connection. The socket
+// shutdownTimeout limits the wait for requests that are in flight when the tool has ended.
+const shutdownTimeout = 10 * time.Second
+
+// Serve serves a device over NBD while f runs. f gets the other end of the connection. The socket
 // has no name, so nothing is left if this process is killed.
-func overNBD(ctx context.Context, d block.Device, readOnly bool, f func(peer *os.File) error) error {
+func Serve(ctx context.Context, d block.Device, readOnly bool, f func(peer *os.File) error) error {
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -28,12 +31,12 @@ func overNBD(ctx context.Context, d block.Device, readOnly bool, f func(peer *os
 	}
 	l := &singleListener{first: make(chan net.Conn, 1), closed: make(chan struct{}), addr: conn.LocalAddr()}
 	l.first <- conn
-	server := nbd.New(nbd.Config{Catalog: singleCatalog{d, block.VolumeInfo{Name: image.Export, Size: d.Size(), ReadOnly: readOnly}}})
+	server := nbd.New(nbd.Config{Catalog: singleCatalog{d, block.VolumeInfo{Name: Export, Size: d.Size(), ReadOnly: readOnly}}})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	err = f(peer)
 	peer.Close() // so that the connection ends with the processes that f has started
-	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanTime)
+	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	if stopErr := server.Shutdown(stop); err == nil {
 		err = stopErr

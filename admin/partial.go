@@ -1,4 +1,4 @@
-package transfer
+package admin
 
 import (
 	"errors"
@@ -6,12 +6,16 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/cli/cmdutil"
+	"pstorage/meta/smallfile"
 )
+
+// partialSuffix ends the name of an incomplete file.
+const partialSuffix = ".partial"
 
 // claimByte is the byte that a process locks in the file that it is writing. qemu-img locks other
 // bytes. A lock on the whole file would block qemu-img on file systems where flock locks bytes too
@@ -29,21 +33,21 @@ func claimPartial(name string) (*os.File, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !claim(f) {
+		if !claimFile(f) {
 			f.Close()
-			return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: another command writes to it", name))
+			return nil, Errorf(Refused, "%s: another command writes to it", name)
 		}
 		if isStill(name, f) {
 			return f, nil
 		}
 		f.Close()
 	}
-	return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: others make and remove it all the time", name))
+	return nil, Errorf(Refused, "%s: others make and remove it all the time", name)
 }
 
-// claim locks the file for this process, and reports whether no other process has locked it. The
-// lock ends with the file's descriptor or the process.
-func claim(f *os.File) bool {
+// claimFile locks the file for this process, and reports whether no other process has locked it.
+// The lock ends with the file's descriptor or the process.
+func claimFile(f *os.File) bool {
 	lock := unix.Flock_t{Type: unix.F_WRLCK, Whence: io.SeekStart, Start: claimByte, Len: 1}
 	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &lock)
 	return !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EACCES) // on a file system without locks, no process can have one
@@ -72,11 +76,42 @@ func removeAbandoned(name string) error {
 		return err
 	}
 	defer f.Close()
-	if !claim(f) {
+	if !claimFile(f) {
 		return fmt.Errorf("%s: %w", name, errClaimed)
 	}
 	if !isStill(name, f) {
 		return nil
 	}
 	return os.Remove(name)
+}
+
+// completeFile makes a file durable and then gives it its name. If the sync fails, it empties the
+// file: its data may exist only in memory, and the next sync would report success.
+func completeFile(f writtenFile, name string) error {
+	if err := f.Sync(); err != nil {
+		return errors.Join(err, f.Truncate(0))
+	}
+	return publishFile(f.Name(), name)
+}
+
+// writtenFile has the methods of an *os.File that completeFile uses.
+type writtenFile interface {
+	Name() string
+	Sync() error
+	Truncate(size int64) error
+}
+
+// publishFile gives a file its final name, durably. It does not replace another file.
+func publishFile(from, to string) error {
+	if err := os.Link(from, to); err != nil {
+		if errors.Is(err, fs.ErrExist) {
+			return Errorf(Exists, "%s is there already; what was exported is in %s", to, from)
+		}
+		if err := os.Rename(from, to); err != nil { // some file systems have no links
+			return err
+		}
+	} else if err := os.Remove(from); err != nil {
+		return err
+	}
+	return smallfile.SyncDir(filepath.Dir(to))
 }

@@ -1,12 +1,10 @@
-package transfer
+package admin
 
 import (
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"pstorage/cli/cmdutil"
 )
 
 // For a raw disk, nothing else tells that its end is missing.
@@ -19,12 +17,12 @@ func TestADiskThatIsSmallerThanItsPartitionsIsWarnedOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	var said strings.Builder
-	env := &cmdutil.Env{Err: &said}
-	warnOfPartitions(env, file, 2<<20)
+	c := &conversion{transfer: &transfer{Client: New(Config{Notify: func(n Notice) { said.WriteString(n.Text) }})}}
+	c.warnOfPartitions(file, 2<<20)
 	if said.Len() > 0 {
 		t.Errorf("of a whole one: %s", said.String())
 	}
-	warnOfPartitions(env, file, 1<<20)
+	c.warnOfPartitions(file, 1<<20)
 	if !strings.Contains(said.String(), "has 1MB, and its partitions are those of a disk of 2MB") {
 		t.Errorf("%q", said.String())
 	}

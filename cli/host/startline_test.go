@@ -1,10 +1,9 @@
-package volume
+package host
 
 import (
 	"testing"
 
 	"pstorage/cli/cmdutil"
-	"pstorage/cli/host"
 )
 
 // make-mds and make-cs print the line that starts a server, even one that listens beyond loopback.
@@ -15,7 +14,7 @@ func TestTheLineThatStartsAServerIsComplete(t *testing.T) {
 		"127.0.0.1:2510":     "pstorage -c pcs1 mdsd -r /m",
 		"10.30.100.101:2510": "pstorage -c pcs1 mdsd -r /m --insecure-network",
 	} {
-		if got := host.StartLine(env, "mdsd", "/m", address); got != want {
+		if got := StartLine(env, "mdsd", "/m", address); got != want {
 			t.Errorf("at %q: %s", address, got)
 		}
 	}

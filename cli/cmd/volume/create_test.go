@@ -12,7 +12,8 @@ import (
 // Nothing else explains why a guest hangs at its first write.
 func TestWhoMakesAVolumeWhoseWritesWaitIsTold(t *testing.T) {
 	s := clitest.NewSession(t)
-	s.Meta.Servers = []*metapb.Server{{Id: 1025, Host: "a", State: metapb.Server_ACTIVE}, {Id: 1026, Host: "a", State: metapb.Server_ACTIVE}, {Id: 1027, Host: "b", State: metapb.Server_OFFLINE}}
+	s.Meta.Servers = []*metapb.Server{{Id: 1025, Host: "a", State: metapb.Server_ACTIVE},
+		{Id: 1026, Host: "a", State: metapb.Server_ACTIVE}, {Id: 1027, Host: "b", State: metapb.Server_OFFLINE}}
 	const few = "they need 2 copies, each on another host, and chunk servers are up on 1"
 	for _, step := range []struct{ line, want string }{
 		{"create v -s 1G", few}, {"create w -s 1G --failure-domain disk", ""}, {"set-attr v replicas=2:1", ""}, {"set-attr v replicas=2:2", few},
@@ -31,7 +32,8 @@ func TestWhoAddsALUNWhoseWritesWaitIsTold(t *testing.T) {
 	s := clitest.OnHost(t)
 	s.Play("create -n test1 -a 192.168.10.100")
 	s.Meta.Servers = []*metapb.Server{{Id: 1025, Host: "a", State: metapb.Server_ACTIVE}}
-	s.Meta.Files["/iscsi/test1/lun1"] = &metapb.FileInfo{Path: "/iscsi/test1/lun1", Effective: &metapb.Attributes{ReplicasNorm: 3, ReplicasMin: 2, FailureDomain: "host"}}
+	s.Meta.Files["/iscsi/test1/lun1"] = &metapb.FileInfo{Path: "/iscsi/test1/lun1",
+		Effective: &metapb.Attributes{ReplicasNorm: 3, ReplicasMin: 2, FailureDomain: "host"}}
 	if r := s.ISCSI("", "lun-add -t T1 -l 1 -s 1G"); r.Code != cmdutil.ExitOK || !strings.Contains(r.Err, "they need 2 copies, each on another host") {
 		t.Errorf("exit %d, %q", r.Code, r.Err)
 	}

@@ -1,4 +1,4 @@
-package transfer
+package admin
 
 import (
 	"bytes"
@@ -10,26 +10,25 @@ import (
 	"testing"
 
 	"pstorage/backup/stream"
-	"pstorage/cli/cmdutil"
 	"pstorage/meta/metapb"
 )
 
 func TestASignalLeavesTheSnapshotOfWhatWasBegun(t *testing.T) {
-	o := exportOptions{output: filepath.Join(t.TempDir(), "demo")}
+	o := filepath.Join(t.TempDir(), "demo")
 	mine, other := &metapb.Snapshot{Id: bytes.Repeat([]byte{1}, 16)}, &metapb.Snapshot{Id: bytes.Repeat([]byte{2}, 16)}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	if resumable(stopped, mine, o) {
 		t.Error("nothing was begun")
 	}
-	f, err := os.Create(o.output + Partial)
+	f, err := os.Create(o + partialSuffix)
 	if err == nil {
 		_, err = stream.NewWriter(f, stream.Header{Snapshot: contentsID(mine), Size: 1 << 20})
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if !resumable(stopped, mine, o) || resumable(stopped, other, o) || resumable(t.Context(), mine, o) || resumable(stopped, mine, exportOptions{}) {
+	if !resumable(stopped, mine, o) || resumable(stopped, other, o) || resumable(t.Context(), mine, o) || resumable(stopped, mine, "") {
 		t.Error("want it kept after a signal, for what is in the file alone")
 	}
 }
@@ -45,11 +44,11 @@ func TestWhatAFailedExportHasWrittenGoesWithItsSnapshot(t *testing.T) {
 	}{
 		{"a full disk", mine, syscall.ENOSPC, nil, false},
 		{"the snapshot stays", mine, syscall.ENOSPC, errors.New("no leader"), true},
-		{"a whole export without its name", mine, cmdutil.Coded(cmdutil.ExitRefused, errors.New("there already")), nil, true},
+		{"a whole export without its name", mine, Errorf(Exists, "there already"), nil, true},
 		{"another's file", other, syscall.ENOSPC, nil, true},
 	} {
 		output := filepath.Join(t.TempDir(), "demo")
-		f, err := os.Create(output + Partial)
+		f, err := os.Create(output + partialSuffix)
 		if err == nil {
 			_, err = stream.NewWriter(f, stream.Header{Snapshot: contentsID(mine), Size: 1 << 20})
 		}
@@ -59,7 +58,7 @@ func TestWhatAFailedExportHasWrittenGoesWithItsSnapshot(t *testing.T) {
 		if err := abandonExport(c.of, func() error { return c.inDrop }, output, c.err); !errors.Is(err, c.err) || !errors.Is(err, c.inDrop) && c.inDrop != nil {
 			t.Errorf("%s: %v", c.what, err)
 		}
-		if _, err := os.Stat(output + Partial); (err == nil) != c.stays {
+		if _, err := os.Stat(output + partialSuffix); (err == nil) != c.stays {
 			t.Errorf("%s: %v", c.what, err)
 		}
 	}

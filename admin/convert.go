@@ -1,0 +1,174 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+
+	"pstorage/admin/attr"
+	"pstorage/admin/image"
+	"pstorage/admin/views"
+	"pstorage/blockstore/block"
+	"pstorage/meta/metapb"
+	"pstorage/ploop"
+)
+
+// VolumePrefix marks the name of a volume where the name of a file is possible too.
+const VolumePrefix = "volume:"
+
+// ConvertOptions are the options of Convert.
+type ConvertOptions struct {
+	TransferOptions
+	Format     string      // of the image file, one of image.Names; empty: by its name
+	Attributes attr.Values // of a new volume
+	// PloopDirectory opens the directory of a ploop disk, given its absolute path. Nil: it is an
+	// ordinary directory of this host.
+	PloopDirectory func(ctx context.Context, dir string) (ploop.Files, error)
+}
+
+// conversion is one run of Convert.
+type conversion struct {
+	*transfer
+	o          ConvertOptions
+	attributes *metapb.Attributes
+}
+
+// Convert copies a disk to a new one of another kind. Each of the two is a volume (volume:NAME), a
+// ploop disk (DiskDescriptor.xml) or an image file, which needs qemu-img. The source may be a
+// snapshot (@NAME). A conversion that fails leaves nothing.
+func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions) (err error) {
+	t := &conversion{transfer: &transfer{Client: c, options: o.TransferOptions}, o: o}
+	volume, fromVolume := strings.CutPrefix(from, VolumePrefix)
+	name, toVolume := strings.CutPrefix(to, VolumePrefix)
+	if fromVolume == toVolume && !IsPloopDescriptor(from) && !IsPloopDescriptor(to) {
+		return Errorf(Invalid, "one of the two must be a volume, as volume:NAME, or a ploop disk, as DiskDescriptor.xml, and the other a file")
+	}
+	if toVolume {
+		if _, err := volumePath(name); err != nil {
+			return err
+		}
+	}
+	if t.attributes, err = protoAttributes(o.Attributes); err != nil {
+		return err
+	}
+	switch {
+	case IsPloopDescriptor(from):
+		return ploopError(t.readPloop(ctx, from, func(source block.Device) error {
+			return t.write(ctx, to, func(use func(block.Device) error) error { return use(source) })
+		}))
+	case fromVolume:
+		return t.write(ctx, to, func(use func(block.Device) error) error { return t.readVolume(ctx, volume, use) })
+	}
+	format, err := imageFormat(o.Format, from, true)
+	if err != nil {
+		return err
+	}
+	size, err := t.inspect(ctx, from, format)
+	if err != nil {
+		return err
+	}
+	return t.newDisk(ctx, to, size, func(disk block.Device) error { return readImage(ctx, from, format, disk) })
+}
+
+// write creates a disk of any kind from the source that read opens. It checks an image file first,
+// so that no snapshot is taken in vain.
+func (t *conversion) write(ctx context.Context, to string, read func(use func(block.Device) error) error) error {
+	if strings.HasPrefix(to, VolumePrefix) || IsPloopDescriptor(to) {
+		return read(func(source block.Device) error {
+			return t.newDisk(ctx, to, source.Size(), func(disk block.Device) error { return copyDisk(ctx, disk, source) })
+		})
+	}
+	format, err := imageFormat(t.o.Format, to, false)
+	if err != nil {
+		return err
+	}
+	return t.newImage(to, func(partial string) error {
+		return read(func(source block.Device) error { return t.writeImage(ctx, source, partial, to, format) })
+	})
+}
+
+// newDisk creates a volume or a ploop disk that fill fills.
+func (t *conversion) newDisk(ctx context.Context, to string, size int64, fill func(block.Device) error) error {
+	if name, isVolume := strings.CutPrefix(to, VolumePrefix); isVolume {
+		return t.newVolume(ctx, NamespacePath(name), size, fill)
+	}
+	return t.newPloop(ctx, to, size, fill)
+}
+
+// readVolume calls use with a snapshot. If none is named, it takes one.
+func (t *conversion) readVolume(ctx context.Context, name string, use func(block.Device) error) error {
+	return t.withSnapshot(ctx, "convert", name, "", func(found *metapb.Snapshot) error {
+		client, err := t.BlockClient()
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		source, err := client.OpenSnapshot(ctx, found.GetPath(), views.UUIDText(found.GetId()))
+		if err != nil {
+			return t.explainSnapshot("convert "+name, err)
+		}
+		defer source.Close()
+		return use(source)
+	})
+}
+
+func (t *conversion) directory(ctx context.Context, dir string) (ploop.Files, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil || t.o.PloopDirectory == nil {
+		return ploop.Folder(dir), err
+	}
+	return t.o.PloopDirectory(ctx, dir)
+}
+
+// imageFormat returns the given format, or else the one that the file's name stands for. Without a
+// given format, a file to be read must not begin like another format.
+func imageFormat(given, file string, read bool) (image.Format, error) {
+	if file == "-" {
+		return image.Format{}, Errorf(Invalid, "an image is no pipe: name a file (export and import take pipes)")
+	}
+	if given != "" {
+		format, err := image.Named(given)
+		if err != nil {
+			return format, Errorf(Invalid, "--format %w", err)
+		}
+		return format, nil
+	}
+	format, err := image.Of(file)
+	switch {
+	case read:
+		return format, beginsOtherwise(file, format, err)
+	case err != nil:
+		return format, Errorf(Invalid, "%w: --format says which image is to be written", err)
+	}
+	return format, nil
+}
+
+// beginsOtherwise refuses a file whose content is of another format than its name says. unnamed is
+// the error about the name, if the name says nothing.
+func beginsOtherwise(file string, format image.Format, unnamed error) error {
+	f, err := os.OpenFile(file, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	size, err := f.Seek(0, io.SeekEnd) // also works for a device
+	if err != nil {
+		return Errorf(Invalid, "%s: an image is no pipe and no folder", file)
+	}
+	kind, err := image.Identify(f, size)
+	switch {
+	case err != nil:
+		return fmt.Errorf("%s: %w", file, err)
+	case kind.Format != "" && (kind.Format != format.Name || unnamed != nil):
+		return Errorf(Invalid, "%s is %s: --format %s reads it as that, --format raw takes the file as it is", file, kind.Name, kind.Format)
+	case kind.Format == "" && kind.Name != "":
+		return Errorf(Invalid, "%s is %s: make a disk image of it first (--format raw takes the file as it is)", file, kind.Name)
+	case unnamed != nil:
+		return Errorf(Invalid, "%w: make a disk image of it first (--format raw takes the file as it is)", unnamed)
+	}
+	return nil
+}

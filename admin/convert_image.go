@@ -1,0 +1,155 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin/image"
+	"pstorage/admin/size"
+	"pstorage/backup"
+	"pstorage/backup/stream"
+	"pstorage/blockstore/block"
+	"pstorage/meta/metapb"
+)
+
+// imageError returns an error of package image with its exit code.
+func imageError(err error) error {
+	switch {
+	case errors.Is(err, image.ErrNoTool), errors.Is(err, image.ErrFormat):
+		return &Error{Invalid, err}
+	case errors.Is(err, image.ErrInUse):
+		return &Error{Refused, err}
+	}
+	return err
+}
+
+// writeImage writes a disk to an image file that will later be renamed to inTheEnd.
+func (t *conversion) writeImage(ctx context.Context, source block.Device, file, inTheEnd string, format image.Format) error {
+	return image.Serve(ctx, t.watch(source), true, func(disk *os.File) error { return imageError(image.Write(ctx, disk, file, inTheEnd, format)) })
+}
+
+// newImage has write make a file, which gets its name when it is complete.
+func (t *conversion) newImage(file string, write func(unfinished string) error) error {
+	if _, err := os.Lstat(file); err == nil {
+		return Errorf(Exists, "%s is there already", file)
+	}
+	f, err := claimPartial(file + partialSuffix)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	path, err := filepath.Abs(f.Name())
+	if err == nil {
+		err = t.track(TempResource{File: path})
+	}
+	if err == nil {
+		err = write(f.Name())
+	}
+	if err == nil {
+		err = f.Sync()
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return publishFile(f.Name(), file)
+}
+
+// conversionPrefix begins the ids of imports that cannot be resumed, because only the command that
+// began them knows their source.
+const conversionPrefix = "convert\x00"
+
+// readImage copies an image file to a disk that reads as zeros.
+func readImage(ctx context.Context, file string, format image.Format, to block.Device) error {
+	return image.Serve(ctx, to, false, func(disk *os.File) error { return imageError(image.Read(ctx, file, format, disk)) })
+}
+
+// inspect returns the size of an image's disk, and says what is special about the file.
+func (t *conversion) inspect(ctx context.Context, file string, format image.Format) (int64, error) {
+	has, names, err := image.Inspect(ctx, file, format)
+	if err != nil {
+		return 0, imageError(err)
+	}
+	if format.Name == image.Raw {
+		t.warnOfPartitions(file, has)
+	}
+	for _, name := range names {
+		t.notify(Info, "%s stands on %s, which is read too", file, name)
+	}
+	return has, nil
+}
+
+// newVolume makes a volume that fill fills, as an import whose source only this command knows. No
+// client can open the volume before the import has ended. If the import fails, the volume is
+// removed.
+func (t *conversion) newVolume(ctx context.Context, path string, has int64, fill func(block.Device) error) (err error) {
+	if err := t.connect(); err != nil {
+		return err
+	}
+	id := stream.ID(uuid.New())
+	copy(id[:], conversionPrefix)
+	has = (has + block.SectorSize - 1) / block.SectorSize * block.SectorSize
+	i := &importRun{transfer: t.transfer, path: path, attributes: t.attributes, image: true, header: stream.Header{Snapshot: id, Size: has}}
+	if i.blocks, err = t.BlockClient(); err != nil {
+		return err
+	}
+	if err := t.track(TempResource{Volume: path, Import: id[:]}); err != nil {
+		return errors.Join(err, i.blocks.Close())
+	}
+	if _, err := i.prepare(ctx); err != nil {
+		err = errors.Join(err, i.blocks.Close())
+		if i.created {
+			err = errors.Join(err, i.forget())
+		}
+		return err
+	}
+	err = fill(t.watch(i.volume))
+	var taken *metapb.Snapshot
+	if err == nil {
+		err = backup.Flush(i.volume)
+	}
+	if err == nil {
+		taken, err = i.finish()
+	}
+	err = errors.Join(err, i.blocks.Close())
+	if taken == nil {
+		return errors.Join(err, i.forget())
+	}
+	return errors.Join(err, t.dropSnapshot(taken.GetId()))
+}
+
+// forget removes the volume, which no other client has ever opened.
+func (i *importRun) forget() error {
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	_, err := i.meta.Remove(ctx, &metapb.RemoveRequest{Path: i.path})
+	return i.Explain("remove "+i.path[1:], err)
+}
+
+// warnOfPartitions warns if a raw image is smaller than its partition table says. That may be
+// intended.
+func (t *conversion) warnOfPartitions(file string, has int64) {
+	f, err := os.Open(file)
+	if err != nil {
+		return // it could be read before
+	}
+	defer f.Close()
+	if should, err := image.DiskSize(f); err == nil && should > has {
+		t.notify(Warning, "%s has %s, and its partitions are those of a disk of %s: was a copy or a download cut short?",
+			file, size.Format(uint64(has)), size.Format(uint64(should)))
+	}
+}
+
+// removeAbandoned removes a volume that a conversion was filling, if that conversion has ended.
+// While it runs, it has the volume open, and the metadata servers refuse the removal.
+func (i *importRun) removeAbandoned(ctx context.Context, f *metapb.FileInfo) (removed bool, err error) {
+	if !bytes.HasPrefix(f.GetIncoming().GetSnapshot(), []byte(conversionPrefix)) {
+		return false, nil
+	}
+	_, err = i.meta.Remove(ctx, &metapb.RemoveRequest{Path: i.path, Identity: f.GetIdentity()})
+	return err == nil, i.Explain("replace what an earlier convert has left of "+i.path[1:], err)
+}

@@ -1,0 +1,173 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin/views"
+	"pstorage/backup"
+	"pstorage/backup/stream"
+	"pstorage/meta/metapb"
+)
+
+// BackupOptions are the options of an export.
+type BackupOptions struct {
+	TransferOptions
+	Since string // export only the changes since this snapshot of the volume, a name or a UUID
+	Keep  string // name under which the snapshot that the export takes is kept
+	From  int64  // leave out the bytes before this offset, which the importing side has; not for files
+}
+
+func (o BackupOptions) check(name, file string) error {
+	switch {
+	case o.From < 0 || o.From > 0 && file != "":
+		return Errorf(Invalid, "--from %d: it is for pipes; a file is gone on with by itself", o.From)
+	case o.Keep != "" && strings.ContainsRune(name, '@'):
+		return Errorf(Invalid, "--keep is for the snapshot that is taken when none is named")
+	}
+	return nil
+}
+
+// Export writes a snapshot, VOLUME@NAME, to a stream. Given a volume, it takes a snapshot and
+// deletes it afterwards.
+func (c *Client) Export(ctx context.Context, name string, w io.Writer, o BackupOptions) error {
+	t := &transfer{Client: c, options: o.TransferOptions}
+	if err := o.check(name, ""); err != nil {
+		return err
+	}
+	return t.withSnapshot(ctx, "export", name, o.Keep, func(found *metapb.Snapshot) error {
+		return t.export(ctx, found, o, func(s backup.Source, h stream.Header) error {
+			out, err := stream.NewWriter(w, h)
+			if err != nil {
+				return err
+			}
+			return backup.Export(ctx, s, out)
+		})
+	})
+}
+
+// withSnapshot calls f with the named snapshot, or with one that it takes of the named volume.
+func (t *transfer) withSnapshot(ctx context.Context, command, name, keep string, f func(*metapb.Snapshot) error) error {
+	if err := t.connect(); err != nil {
+		return err
+	}
+	found, temporary, err := t.sourceSnapshot(ctx, command, name, keep, "")
+	if err != nil {
+		return err
+	}
+	if err = f(found); temporary {
+		err = errors.Join(err, t.dropSnapshot(found.GetId()))
+	}
+	return err
+}
+
+// sourceSnapshot finds the named snapshot, or takes one. That is temporary unless keep names it.
+// file is where it is exported to, if the export can be resumed.
+func (t *transfer) sourceSnapshot(ctx context.Context, command, name, keep, file string) (_ *metapb.Snapshot, temporary bool, err error) {
+	if strings.ContainsRune(name, '@') {
+		found, err := t.findSnapshot(ctx, name)
+		return found, false, err
+	}
+	path, err := volumePath(name)
+	if err != nil {
+		return nil, false, err
+	}
+	ctx = context.WithoutCancel(ctx) // nobody would know whether an interrupted request has succeeded
+	id, temporary := uuid.New(), keep == ""
+	request := &metapb.SnapshotRequest{Paths: []string{path}, Ids: [][]byte{id[:]}, Name: keep, Description: takenByExport}
+	if file != "" {
+		file, _ = filepath.Abs(file) // without a working directory, opening the file fails as well
+	} else if temporary {
+		request.Description = t.takenNow(command)
+		t.dropAbandoned(ctx, path)
+	}
+	if temporary {
+		if err := t.track(TempResource{Snapshot: id[:], Export: file}); err != nil {
+			return nil, false, err
+		}
+	}
+	taken, err := t.takeSnapshots(ctx, request)
+	if err != nil {
+		if temporary {
+			t.dropUntaken(request, err)
+		}
+		return nil, false, err
+	}
+	return taken[0], temporary, nil
+}
+
+// contentsID returns the id that stands for a snapshot's contents in exports.
+func contentsID(s *metapb.Snapshot) (id stream.ID) {
+	if copy(id[:], s.GetOrigin()) == 0 {
+		copy(id[:], s.GetId())
+	}
+	return id
+}
+
+// export opens a snapshot, and the base of an incremental export, and passes them to write.
+func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupOptions, write func(backup.Source, stream.Header) error) error {
+	client, err := t.BlockClient()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	view := views.NewSnapshot(found)
+	h := stream.Header{Snapshot: contentsID(found), Size: int64(view.Size), From: o.From, Created: view.Created, Name: view.At()}
+	if len(h.Name) > stream.MaxName {
+		h.Name = ""
+	}
+	source, err := client.OpenSnapshot(ctx, found.GetPath(), view.UUID)
+	if err != nil {
+		return t.explainSnapshot("export "+view.At(), err)
+	}
+	defer source.Close()
+	s := backup.Source{Device: t.watch(source)}
+	if o.Since != "" {
+		base, err := t.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true})
+		if err != nil {
+			return t.explainSnapshot("since "+o.Since, err)
+		}
+		since, err := client.OpenSnapshot(ctx, found.GetPath(), views.UUIDText(base.GetSnapshot().GetId()))
+		if err != nil {
+			return t.explainSnapshot("since "+o.Since, err)
+		}
+		defer since.Close()
+		h.Base, h.BaseSize, s.Changed = contentsID(base.GetSnapshot()), since.Size(), changedSince(source, since)
+	}
+	return write(s, h)
+}
+
+// CheckExport reads and verifies a whole export, and describes it. With an error, the view has what
+// was read before it. name is the subject of errors.
+func CheckExport(name string, in io.Reader) (view views.ExportFile, err error) {
+	r, err := stream.NewReader(in)
+	if err != nil {
+		return view, explainExport(name, err)
+	}
+	h := r.Header()
+	view = views.NewExportFile(&h)
+	for buffer := make([]byte, stream.MaxData); ; {
+		rec, err := r.Next(buffer)
+		switch {
+		case errors.Is(err, io.EOF):
+			view.Complete = true
+			return view, nil
+		case err != nil:
+			return view, explainExport(name, err)
+		}
+		view.Add(rec)
+	}
+}
+
+// explainExport explains an error of a stream.
+func explainExport(name string, err error) error {
+	if errors.Is(err, stream.ErrFormat) || errors.Is(err, stream.ErrTruncated) {
+		return Errorf(Damaged, "%s: %w", name, err)
+	}
+	return err
+}

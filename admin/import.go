@@ -1,0 +1,316 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/attr"
+	"pstorage/admin/views"
+	"pstorage/backup"
+	"pstorage/backup/stream"
+	"pstorage/blockstore"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// importOpenTimeout limits the opening of a volume. An import that was killed keeps the volume's
+// lease for some seconds.
+const importOpenTimeout = 30 * time.Second
+
+// toCompare is the description of the snapshot that an import takes to find out whether the volume
+// has changed.
+const toCompare = "taken by import, to compare"
+
+// ImportOptions are the options of Import.
+type ImportOptions struct {
+	TransferOptions
+	Name       string      // of the snapshot; empty: that of the exported one, if it is free
+	Attributes attr.Values // of a new volume
+}
+
+// Imported is the result of Import.
+type Imported struct {
+	Source   string         // name of the exported snapshot
+	Snapshot views.Snapshot // the equal snapshot of the volume
+	Existed  bool           // it was imported before, and nothing was done
+}
+
+// Import creates a volume from an export, or applies an incremental export to one. Until it has
+// ended, no client can open the volume. If it is interrupted, the same call resumes it.
+func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o ImportOptions) (_ *Imported, err error) {
+	i := &importRun{transfer: &transfer{Client: c, options: o.TransferOptions}, name: o.Name}
+	if i.path, err = volumePath(volume); err != nil {
+		return nil, err
+	}
+	if i.attributes, err = protoAttributes(o.Attributes); err != nil {
+		return nil, err
+	}
+	r, err := stream.NewReader(in)
+	if errors.Is(err, stream.ErrFormat) {
+		err = fmt.Errorf("%w (convert takes images of disks)", err)
+	}
+	if err != nil {
+		return nil, explainExport(i.path[1:], err)
+	}
+	i.header = r.Header()
+	if err := i.connect(); err != nil {
+		return nil, err
+	}
+	if i.blocks, err = c.BlockClient(); err != nil {
+		return nil, err
+	}
+	taken, err := i.prepare(ctx)
+	if err != nil {
+		return nil, errors.Join(err, i.blocks.Close())
+	}
+	if taken != nil {
+		return &Imported{i.header.Name, views.NewSnapshot(taken), true}, i.blocks.Close()
+	}
+	if err = backup.Import(ctx, backup.Sink{Device: i.watch(i.volume), Upto: int64(i.upto), Note: i.note}, r); err == nil {
+		taken, err = i.finish()
+	}
+	if err = errors.Join(err, i.blocks.Close()); err != nil {
+		return nil, fmt.Errorf("%w\nthe import into %s has not ended: give the same command again to go on, from byte %d on",
+			explainExport("import", err), i.path[1:], i.upto)
+	}
+	return &Imported{i.header.Name, views.NewSnapshot(taken), false}, nil
+}
+
+// importRun is one run of an import. From before its first write until there is a snapshot of the
+// imported data, the metadata servers let no other client open the volume. One entry of their log
+// takes that snapshot and opens the volume again (package fsm).
+type importRun struct {
+	*transfer
+	path, name string
+	attributes *metapb.Attributes
+
+	header  stream.Header
+	blocks  *blockstore.Client
+	volume  *blockstore.Volume
+	upto    uint64
+	created bool // this run has made the volume
+	image   bool // it is an image, not an export: its snapshot does not stay
+}
+
+// subject is the subject of errors.
+func (i *importRun) subject() string {
+	if i.image {
+		return "convert to " + i.path[1:]
+	}
+	return "import " + i.path[1:]
+}
+
+func (i *importRun) incoming(upto uint64) *metapb.Incoming {
+	in := &metapb.Incoming{Snapshot: i.header.Snapshot[:], Size: uint64(i.header.Size), Upto: upto}
+	if !i.header.Full() {
+		in.Base = i.header.Base[:]
+	}
+	return in
+}
+
+// prepare opens the volume for the import: a new one, one on which the same import was interrupted,
+// or one with the base of the increment. there is the snapshot of the same data, if it was imported
+// before.
+func (i *importRun) prepare(ctx context.Context) (there *metapb.Snapshot, err error) {
+	f, err := i.lookup(ctx, i.path)
+	var gone bool
+	if err == nil {
+		if gone, err = i.removeAbandoned(ctx, f); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case gone || status.Code(err) == codes.NotFound:
+		if !i.header.Full() {
+			return nil, Errorf(NotFound, "%s: the export is what has changed since another; import that first", i.subject())
+		}
+		f, err = i.meta.Create(ctx, &metapb.CreateRequest{Path: i.path, Size: uint64(i.header.Size), Attributes: i.attributes, Incoming: i.incoming(0)})
+		if i.created = err == nil; !i.created {
+			return nil, i.explainCreate(i.path, err)
+		}
+	case err == nil && f.GetDirectory():
+		return nil, Errorf(Refused, "%s: it is a folder", i.subject())
+	case err == nil && f.GetIncoming() == nil:
+		return i.begin(ctx)
+	}
+	if err != nil {
+		return nil, i.Explain(i.subject(), err)
+	}
+	return nil, i.resume(ctx, f)
+}
+
+// resume opens a volume on which the same import was interrupted.
+func (i *importRun) resume(ctx context.Context, f *metapb.FileInfo) (err error) {
+	was := f.GetIncoming()
+	if now := i.incoming(0); !bytes.Equal(was.GetSnapshot(), now.Snapshot) || !bytes.Equal(was.GetBase(), now.Base) || was.GetSize() != now.Size {
+		return Errorf(Refused, "%s: another import has not ended, of snapshot %s; go on with that, or remove the volume", i.subject(),
+			views.UUIDText(was.GetSnapshot()))
+	}
+	if err := i.open(ctx, i.header.Snapshot[:]); err != nil {
+		return err
+	}
+	f, err = i.meta.Lookup(ctx, &metapb.LookupRequest{Path: i.path}) // the client that had it open until now may have imported more
+	i.upto = f.GetIncoming().GetUpto()
+	return i.Explain(i.subject(), err)
+}
+
+func (i *importRun) open(ctx context.Context, incoming []byte) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, importOpenTimeout)
+	defer cancel()
+	i.volume, err = i.blocks.Open(ctx, i.path, blockstore.OpenOptions{Incoming: incoming})
+	return i.Explain(i.subject(), err)
+}
+
+// begin checks that an existing volume has the state on which the increment is based. Then it
+// closes the volume to all other clients.
+func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err error) {
+	reply, err := i.meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: i.path})
+	if err != nil {
+		return nil, i.explainSnapshot(i.subject(), err)
+	}
+	for _, s := range reply.GetSnapshots() {
+		if contentsID(s) == i.header.Snapshot {
+			return s, nil
+		}
+	}
+	base, left := beganWith(reply.GetSnapshots())
+	switch {
+	case i.header.Full():
+		return nil, Errorf(Exists, "%s: it is there already: choose another name", i.subject())
+	case base == nil || contentsID(base) != i.header.Base:
+		return nil, Errorf(Refused, "%s: what it has now did not begin with what the export is since, %s", i.subject(), uuid.UUID(i.header.Base))
+	}
+	if err := i.open(ctx, nil); err != nil {
+		return nil, err
+	}
+	file, epoch, id := i.volume.Lease()
+	if base.GetFile() == file { // otherwise it must be as empty as after a switch, which the metadata servers check
+		if err := i.unchanged(ctx, base); err != nil {
+			return nil, err
+		}
+	}
+	for _, s := range left { // no import compares any more, since the volume is open here
+		if err := i.dropSnapshot(s.GetId()); err != nil {
+			return nil, err
+		}
+	}
+	_, err = i.meta.SetIncoming(ctx, &metapb.SetIncomingRequest{Client: &metapb.Client{Id: id[:], Incarnation: 1},
+		File: file, Epoch: epoch, Incoming: i.incoming(0)})
+	if err != nil {
+		return nil, i.Explain(i.subject(), err)
+	}
+	if err := i.volume.Close(); err != nil { // its size has changed
+		return nil, err
+	}
+	return nil, i.open(ctx, i.header.Snapshot[:])
+}
+
+// beganWith is currentOf, but it ignores the snapshots, left, of imports that were killed while
+// they compared.
+func beganWith(all []*metapb.Snapshot) (base *metapb.Snapshot, left []*metapb.Snapshot) {
+	for base = currentOf(all); base.GetDescription() == toCompare && base.GetName() == ""; {
+		left = append(left, base)
+		if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return bytes.Equal(s.Id, base.Parent) }); i >= 0 {
+			base = all[i]
+		} else {
+			base = nil
+		}
+	}
+	return base, left
+}
+
+// currentOf returns the snapshot from which the volume's current state started.
+func currentOf(all []*metapb.Snapshot) *metapb.Snapshot {
+	for _, s := range all {
+		if s.GetCurrent() {
+			return s
+		}
+	}
+	return nil
+}
+
+// unchanged reports an error if the volume has changed since its newest snapshot. It takes a
+// snapshot of its own to compare with. No other client writes meanwhile, since the volume is open
+// here.
+func (i *importRun) unchanged(ctx context.Context, base *metapb.Snapshot) (err error) {
+	request := &metapb.SnapshotRequest{Description: toCompare}
+	now, err := i.take(request)
+	if err != nil {
+		i.dropUntaken(request, err)
+		return err
+	}
+	defer func() { err = errors.Join(err, i.dropSnapshot(now.GetId())) }()
+	newer, err := i.blocks.OpenSnapshot(ctx, i.path, views.UUIDText(now.GetId()))
+	if err != nil {
+		return err
+	}
+	defer newer.Close()
+	older, err := i.blocks.OpenSnapshot(ctx, i.path, views.UUIDText(base.GetId()))
+	if err != nil {
+		return err
+	}
+	defer older.Close()
+	switch at, err := backup.FirstChange(ctx, changedSince(newer, older), newer.Size()); {
+	case err != nil:
+		return err
+	case at >= 0:
+		return Errorf(Refused, "%s: it was written to, at byte %d among others, since %s: switch back to that snapshot first",
+			i.subject(), at, cmp.Or(base.GetName(), views.UUIDText(base.GetId())))
+	}
+	return nil
+}
+
+// take takes a snapshot of the volume, which is open here.
+func (i *importRun) take(request *metapb.SnapshotRequest) (*metapb.Snapshot, error) {
+	id := uuid.New()
+	request.Paths, request.Ids = []string{i.path}, [][]byte{id[:]}
+	if i.image || request.Description == toCompare {
+		if err := i.track(TempResource{Snapshot: id[:]}); err != nil {
+			return nil, err
+		}
+	}
+	taken, err := i.requestSnapshots(context.Background(), request) // even if the import was cancelled
+	if err != nil {
+		return nil, i.explainSnapshot("take a snapshot of "+i.path[1:], err)
+	}
+	return taken[0], nil
+}
+
+// note saves how far the import has come.
+func (i *importRun) note(upto int64) error {
+	ctx, cancel := context.WithTimeout(context.Background(), i.config.Timeout) // even if the command was stopped
+	defer cancel()
+	file, epoch, id := i.volume.Lease()
+	_, err := i.meta.SetIncoming(ctx, &metapb.SetIncomingRequest{Client: &metapb.Client{Id: id[:], Incarnation: 1},
+		File: file, Epoch: epoch, Incoming: i.incoming(uint64(upto))})
+	if err == nil {
+		i.upto = uint64(upto)
+	}
+	return err
+}
+
+// finish ends the import with a snapshot of the imported data. It gets the name of the exported
+// snapshot, if that is free.
+func (i *importRun) finish() (*metapb.Snapshot, error) {
+	request := &metapb.SnapshotRequest{Name: i.name, Description: "imported", Origin: i.header.Snapshot[:]}
+	if _, name, named := strings.Cut(i.header.Name, "@"); named && i.name == "" && fsm.CheckSnapshotName(name) == nil {
+		request.Name = name
+	}
+	taken, err := i.take(request)
+	if isConflict(err) && i.name == "" && request.Name != "" {
+		request.Name = ""
+		taken, err = i.take(request)
+	}
+	return taken, err
+}

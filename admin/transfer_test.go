@@ -1,0 +1,124 @@
+package admin_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"pstorage/admin"
+	"pstorage/meta/metapb"
+)
+
+func exportStream(t *testing.T, c *admin.Client, name string, o admin.BackupOptions) *bytes.Buffer {
+	var out bytes.Buffer
+	check(c.Export(t.Context(), name, &out, o))
+	return &out
+}
+
+var importSmall = admin.ImportOptions{Attributes: smallVolume.Attributes}
+
+func TestAVolumeIsCopiedWholeAndIncrementally(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx, file := t.Context(), filepath.Join(t.TempDir(), "demo")
+	writeBlock(t, c, "demo", 0, 1)
+	full := exportStream(t, c, "demo", admin.BackupOptions{Keep: "a"}).Bytes()
+	for _, existed := range []bool{false, true} {
+		if r := ok(c.Import(ctx, "copy", bytes.NewReader(full), importSmall)); r.Snapshot.At() != "copy@a" || r.Existed != existed {
+			t.Errorf("%+v", r)
+		}
+	}
+	writeBlock(t, c, "demo", 1<<20, 2)
+	var reached int64
+	o := admin.BackupOptions{Since: "a"}
+	o.Progress = func(position, _ int64) { reached = position }
+	r := ok(c.ExportToFile(ctx, "demo", file, o))
+	increment := ok(os.ReadFile(file))
+	if left := ok(c.ListSnapshots(ctx, "demo")); r.Length != int64(len(increment)) || reached <= 1<<20 || len(left) != 1 {
+		t.Errorf("%+v, reached %d, snapshots %+v", r, reached, left)
+	}
+	_, err := c.Import(ctx, "copy", bytes.NewReader(increment[:len(increment)-1]), importSmall)
+	wantError(t, err, admin.Damaged, "has not ended")
+	ok(c.Import(ctx, "copy", bytes.NewReader(increment), importSmall))
+	wantBlock(t, c, "copy", 0, 1)
+	wantBlock(t, c, "copy", 1<<20, 2)
+}
+
+// staleMeta answers the first lookup with the position of an import before another host advanced
+// it.
+type staleMeta struct {
+	metapb.MetaClient
+	asked bool
+}
+
+func (m *staleMeta) Lookup(ctx context.Context, r *metapb.LookupRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
+	f, err := m.MetaClient.Lookup(ctx, r)
+	if err == nil && m.asked {
+		f.Incoming.Upto = 1 << 20
+	}
+	m.asked = true
+	return f, err
+}
+
+// Another host may continue the same import until its lease ends. The progress that it has saved
+// meanwhile counts: the metadata servers accept no earlier position.
+func TestAnImportResumesWhereAnotherHostHasLeftIt(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	header := exportStream(t, c, "demo", admin.BackupOptions{}).Bytes()[:512]
+	_, err := c.Import(t.Context(), "copy", bytes.NewReader(header), importSmall)
+	wantError(t, err, admin.Damaged, "from byte 0 on")
+	c = cluster.NewClient(func(conn *admin.Conn) { conn.Meta = &staleMeta{MetaClient: conn.Meta} })
+	_, err = c.Import(t.Context(), "copy", bytes.NewReader(header), importSmall)
+	wantError(t, err, admin.Damaged, "from byte 1048576 on")
+}
+
+func TestSnapshotsOfKilledTransfersGoWithTheNextOne(t *testing.T) {
+	_, c := withVolume(t, 1)
+	const nobody = 1 << 30 // no process has this id
+	host := ok(c.ThisHost()).ID
+	by := func(process int, host string) string {
+		return fmt.Sprintf("taken by convert, process %d of %s", process, host)
+	}
+	for _, o := range []admin.SnapshotOptions{
+		{Description: by(nobody, host)}, {Description: by(nobody, host), Name: "mine"}, {Description: by(os.Getpid(), host)},
+		{Description: by(nobody, host+"2")}, {Description: "taken by export"},
+	} {
+		ok(c.TakeSnapshots(t.Context(), []string{"demo"}, o))
+	}
+	var during []string
+	o := admin.BackupOptions{}
+	o.Progress = func(int64, int64) {
+		for _, s := range ok(c.ListSnapshots(t.Context(), "demo")) {
+			during = append(during, s.Description)
+		}
+	}
+	writeBlock(t, c, "demo", 0, 1)
+	exportStream(t, c, "demo", o)
+	if own := fmt.Sprintf("taken by export, process %d of %s", os.Getpid(), host); len(during) < 5 || during[4] != own {
+		t.Errorf("during the export: %q", during)
+	}
+	if left := ok(c.ListSnapshots(t.Context(), "demo")); len(left) != 4 || left[0].Name != "mine" {
+		t.Errorf("%+v", left)
+	}
+}
+
+func TestAConversionReplacesOneThatWasKilledAndNoOtherImport(t *testing.T) {
+	_, c := withVolume(t, 1)
+	ctx, disk := t.Context(), filepath.Join(t.TempDir(), "DiskDescriptor.xml")
+	o := admin.ConvertOptions{Attributes: smallVolume.Attributes}
+	writeBlock(t, c, "demo", 4096, 1)
+	check(c.Convert(ctx, "volume:demo", disk, o))
+	for name, id := range map[string]string{"/killed": "convert\x0012345678", "/import": "0123456789abcdef"} {
+		ok(ok(c.Conn()).Meta.Create(ctx, &metapb.CreateRequest{Path: name, Size: 1 << 20, Incoming: &metapb.Incoming{Snapshot: []byte(id), Size: 1 << 20}}))
+	}
+	wantError(t, c.Convert(ctx, disk, "volume:import", o), admin.Refused, "another import has not ended")
+	check(c.Convert(ctx, disk, "volume:killed", o))
+	wantBlock(t, c, "killed", 4096, 1)
+	if left := ok(c.AllSnapshots(ctx)); len(left) != 0 {
+		t.Errorf("%+v", left)
+	}
+}
