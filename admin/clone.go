@@ -71,7 +71,8 @@ type FlattenOptions struct {
 }
 
 // Flatten copies into a clone what it still reads from its snapshot, and waits until it is
-// independent. The client that has the volume open copies the data; if there is none, this one does.
+// independent. The client that has the volume open copies the data; if there is none, this one
+// does.
 func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (views.Volume, error) {
 	path, err := volumePath(volume)
 	if err != nil {

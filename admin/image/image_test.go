@@ -48,7 +48,8 @@ func TestWhatIsNoPlainDiskIsKnownByItsBeginning(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, packed := range []struct{ with, is string }{
-		{"gzip -c disk", "gzip"}, {"bzip2 -c disk", "bzip2"}, {"xz -c disk", "xz"}, {"tar -cf - disk", "tar archive"}, {"cat disk", ""}, {"echo '  <!DOCTYPE HTML><p>404'", "a text"}, {"true", ""},
+		{"gzip -c disk", "gzip"}, {"bzip2 -c disk", "bzip2"}, {"xz -c disk", "xz"}, {"tar -cf - disk", "tar archive"},
+		{"cat disk", ""}, {"echo '  <!DOCTYPE HTML><p>404'", "a text"}, {"true", ""},
 	} {
 		cmd := exec.Command("sh", "-c", packed.with)
 		cmd.Dir = dir
@@ -97,7 +98,8 @@ func TestImagesThatAreCutOffAreNoticed(t *testing.T) {
 	raw := filepath.Join(dir, "disk")
 	disk := sample(t, raw)
 	for _, made := range []struct{ format, options string }{
-		{"qcow2", ""}, {"qcow2", "cluster_size=4096"}, {"qcow2", "extended_l2=on,cluster_size=64k"}, {"qcow2", "packed"}, {"ploop", ""}, {"vdi", ""}, {"vdi", "static=on"},
+		{"qcow2", ""}, {"qcow2", "cluster_size=4096"}, {"qcow2", "extended_l2=on,cluster_size=64k"},
+		{"qcow2", "packed"}, {"ploop", ""}, {"vdi", ""}, {"vdi", "static=on"},
 		{"vmdk", ""}, {"vmdk", "subformat=streamOptimized"}, {"vhd", "force_size=on"}, {"vhd", "force_size=on,subformat=fixed"}, {"vhdx", ""},
 	} {
 		format, err := Named(made.format)

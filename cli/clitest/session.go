@@ -123,7 +123,8 @@ func (f *FakeMeta) Create(_ context.Context, r *metapb.CreateRequest, _ ...grpc.
 	}
 	effective := &metapb.Attributes{ReplicasNorm: 3, ReplicasMin: 2, FailureDomain: "host", ChunkSize: 64 << 20}
 	merge(effective, r.Attributes)
-	f.Files[r.Path] = &metapb.FileInfo{Path: r.Path, Id: uint64(len(f.Files) + 1), Size: r.Size, Directory: r.Directory, Own: r.Attributes, Effective: effective, Clean: true,
+	f.Files[r.Path] = &metapb.FileInfo{Path: r.Path, Id: uint64(len(f.Files) + 1), Size: r.Size,
+		Directory: r.Directory, Own: r.Attributes, Effective: effective, Clean: true,
 		Incoming: r.Incoming}
 	return f.Files[r.Path], f.Err
 }

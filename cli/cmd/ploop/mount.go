@@ -204,7 +204,8 @@ func (c *command) find(device, dir, file string) (*record, error) {
 		return all[i], nil
 	}
 	for _, r := range all {
-		if device != "" && (device == r.Device || strings.HasPrefix(device, r.Device+"p")) || file != "" && (file == r.Descriptor || file == r.Image || slices.Contains(r.Images, file)) {
+		if device != "" && (device == r.Device || strings.HasPrefix(device, r.Device+"p")) ||
+			file != "" && (file == r.Descriptor || file == r.Image || slices.Contains(r.Images, file)) {
 			return r, nil
 		}
 		if dir == "" {
