@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"syscall"
 	"time"
 
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/stream"
+	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 )
 
@@ -68,7 +68,7 @@ func writeExport(ctx context.Context, s backup.Source, h stream.Header, name str
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if err := lockfile.TryLock(f); err != nil {
 		return 0, Errorf(Refused, "%s: another export writes to it: %w", f.Name(), err)
 	}
 	w, done, err := stream.Resume(f, h)

@@ -32,15 +32,15 @@ type TempResource struct {
 }
 
 const (
-	// cleanUpPatience is how long CleanUp tries: a volume's lease lasts for some more seconds, and a
+	// abandonedTimeout is how long CleanUp tries: a volume's lease lasts for some more seconds, and a
 	// requested snapshot may still appear.
-	cleanUpPatience = 30 * time.Second
-	cleanUpInterval = time.Second
+	abandonedTimeout  = 30 * time.Second
+	abandonedInterval = time.Second
 )
 
 // CleanUp removes the temporary resources of a transfer that was killed.
 func (c *Client) CleanUp(ctx context.Context, resources []TempResource) error {
-	ctx, cancel := context.WithTimeout(ctx, cleanUpPatience)
+	ctx, cancel := context.WithTimeout(ctx, abandonedTimeout)
 	defer cancel()
 	conn, err := c.Conn()
 	if err != nil {
@@ -49,7 +49,7 @@ func (c *Client) CleanUp(ctx context.Context, resources []TempResource) error {
 	var errs []error
 	for _, r := range slices.Backward(resources) { // a file comes first in the list, and may be claimed for long
 		err := r.remove(ctx, conn.Meta)
-		for err != nil && retry.Sleep(ctx, cleanUpInterval) == nil {
+		for err != nil && retry.Sleep(ctx, abandonedInterval) == nil {
 			err = r.remove(ctx, conn.Meta)
 		}
 		if status.Code(err) != codes.NotFound {

@@ -61,7 +61,7 @@ func parseDescriptor(text string) (d descriptor) {
 const (
 	streamVMDK      = 1 << 16   // the data is compressed in pieces, each with its length
 	tablesLast      = 1<<64 - 1 // the position of the tables is at the end, where qemu-img looks for it
-	mostPerTable    = 512
+	maxPerTable     = 512
 	descriptionMost = 1 << 20
 )
 
@@ -87,7 +87,7 @@ func checkVMDK(c imageFile) error {
 	}
 	word := func(at int) uint64 { return binary.LittleEndian.Uint64(h[at:]) }
 	disk, grain, perTable, tables := word(12), word(20), uint64(binary.LittleEndian.Uint32(h[44:])), word(56)
-	if tables == tablesLast || disk == 0 || grain == 0 || perTable == 0 || perTable > mostPerTable {
+	if tables == tablesLast || disk == 0 || grain == 0 || perTable == 0 || perTable > maxPerTable {
 		return nil // the tool finds the tables, or refuses the image
 	}
 	compressed := binary.LittleEndian.Uint32(h[8:])&streamVMDK != 0
@@ -141,8 +141,8 @@ func describe(file string) (d descriptor, err error) {
 	return d, nil
 }
 
-// mostParents limits the length of a chain of images.
-const mostParents = 64
+// maxParents limits the length of a chain of images.
+const maxParents = 64
 
 // checkExtents checks that the files to which a VMDK refers, and those on which it is based, lie in
 // its folder, and that its extents are complete. Otherwise it could refer to any file of the host,
@@ -166,7 +166,7 @@ func checkExtents(file string, depth int) error {
 	switch {
 	case !d.differs:
 		return nil
-	case d.parent == "" || depth >= mostParents:
+	case d.parent == "" || depth >= maxParents:
 		return fmt.Errorf("%s: %w", file, ErrParent)
 	case elsewhere(d.parent):
 		return fmt.Errorf("%s: %s: %w", file, d.parent, ErrElsewhere)

@@ -19,8 +19,8 @@ import (
 // one order and one answer, both in JSON.
 const controlSocket = "control"
 
-// orderTime is how long a client may take to say what it wants.
-const orderTime = 10 * time.Second
+// orderTimeout is how long a client may take to say what it wants.
+const orderTimeout = 10 * time.Second
 
 // order is what a disk's server is asked for: a snapshot, its deletion, or another size.
 type order struct {
@@ -71,7 +71,7 @@ func listen(folder string, obey func(order) error) (stop func(), err error) {
 
 func serveOrder(connection net.Conn, obey func(order) error) {
 	defer connection.Close()
-	_ = connection.SetDeadline(time.Now().Add(orderTime))
+	_ = connection.SetDeadline(time.Now().Add(orderTimeout))
 	var o order
 	if json.NewDecoder(connection).Decode(&o) != nil {
 		return
@@ -80,7 +80,7 @@ func serveOrder(connection net.Conn, obey func(order) error) {
 	if err := obey(o); err != nil {
 		a = answer{exitCode(err), err.Error()}
 	}
-	_ = connection.SetDeadline(time.Now().Add(orderTime))
+	_ = connection.SetDeadline(time.Now().Add(orderTimeout))
 	_ = json.NewEncoder(connection).Encode(a) // without an answer the client knows that something is wrong
 }
 

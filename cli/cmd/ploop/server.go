@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"pstorage/meta/lockfile"
 	"pstorage/meta/smallfile"
 	"pstorage/target/loop"
 	"pstorage/target/nbd/attach"
@@ -69,7 +70,7 @@ func (c *command) serve(s source, folder string, overNBD bool) error {
 		return err
 	}
 	defer lock.Close()
-	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+	if err := lockfile.TryLock(lock); err != nil {
 		return err
 	}
 	disk, err := c.openSource(s)
@@ -201,7 +202,7 @@ func (r *record) alive() bool {
 		return false
 	}
 	defer lock.Close()
-	return unix.Flock(int(lock.Fd()), unix.LOCK_SH|unix.LOCK_NB) != nil
+	return lockfile.TryRLock(lock) != nil
 }
 
 // records returns the mounted disks, and removes what is left of others.
