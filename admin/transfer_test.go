@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
 
 	"pstorage/admin"
+	"pstorage/blockstore"
 	"pstorage/meta/metapb"
 )
 
@@ -52,15 +54,14 @@ func TestAVolumeIsCopiedWholeAndIncrementally(t *testing.T) {
 // it.
 type staleMeta struct {
 	metapb.MetaClient
-	asked bool
+	asked atomic.Bool
 }
 
 func (m *staleMeta) Lookup(ctx context.Context, r *metapb.LookupRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
 	f, err := m.MetaClient.Lookup(ctx, r)
-	if err == nil && m.asked {
+	if m.asked.Swap(true) && err == nil {
 		f.Incoming.Upto = 1 << 20
 	}
-	m.asked = true
 	return f, err
 }
 
@@ -116,6 +117,10 @@ func TestAConversionReplacesOneThatWasKilledAndNoOtherImport(t *testing.T) {
 		ok(ok(c.Conn()).Meta.Create(ctx, &metapb.CreateRequest{Path: name, Size: 1 << 20, Incoming: &metapb.Incoming{Snapshot: []byte(id), Size: 1 << 20}}))
 	}
 	wantError(t, c.Convert(ctx, disk, "volume:import", o), admin.Refused, "another import has not ended")
+	running := ok(c.BlockClient())
+	ok(running.Open(ctx, "/killed", blockstore.OpenOptions{Incoming: []byte("convert\x0012345678")}))
+	wantError(t, c.Convert(ctx, disk, "volume:killed", o), admin.Refused, "an earlier convert")
+	check(running.Close())
 	check(c.Convert(ctx, disk, "volume:killed", o))
 	wantBlock(t, c, "killed", 4096, 1)
 	if left := ok(c.AllSnapshots(ctx)); len(left) != 0 {

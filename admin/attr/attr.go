@@ -1,8 +1,10 @@
 // Package attr has the table of volume attributes. Flags, NAME=VALUE arguments, help, completion,
 // the console's forms, validation and the output of get-attr all come from it.
 //
-// To add an attribute, add a field to Attributes in meta.proto, have meta/fsm check and inherit it,
-// and add a field of View and a row of Table here.
+// To add an attribute, add a field to the messages Attributes of meta/metapb and meta/fsm/fsmpb,
+// convert it in meta/leader/convert.go, check and inherit it in meta/fsm/attributes.go, and add a
+// field of View and a row of Table here. AddLunRequest has fields of its own: unless the attribute
+// is Fixed, pass it on in admin/lunadd.go and meta/targets/luns.go too.
 package attr
 
 import (

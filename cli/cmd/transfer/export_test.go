@@ -2,17 +2,23 @@ package transfer_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin"
 	"pstorage/backup/stream"
+	"pstorage/blockstore"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
+	metaclient "pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -96,5 +102,31 @@ func TestADashIsStandardOutput(t *testing.T) {
 	}
 	if r := s.Run("", "export", "nowhere@x", "-o", "-", "--from", "512"); r.Code != cmdutil.ExitNotFound {
 		t.Errorf("to a pipe from a byte on: exit %d, %s", r.Code, r.Err)
+	}
+}
+
+// closeFails returns errors when a volume is closed.
+type closeFails struct{ metapb.MetaClient }
+
+func (closeFails) CloseFile(context.Context, *metapb.CloseFileRequest, ...grpc.CallOption) (*metapb.CloseFileReply, error) {
+	return nil, status.Error(codes.Internal, "out of order")
+}
+
+// Otherwise a command that waits for a server would be silent for all that time.
+func TestACommandSaysWhatItsVolumesWarnOf(t *testing.T) {
+	s := clitest.OnCluster(t, 0)
+	s.Must("create", "demo", "-s", "1M")
+	var said bytes.Buffer
+	env := &cmdutil.Env{Err: &said, Getenv: func(string) string { return s.Root }, Dial: func(...metaclient.Option) (*admin.Conn, error) {
+		conn, err := s.Cluster.Admin.Conn()
+		return &admin.Conn{Meta: closeFails{conn.Meta}}, err
+	}}
+	client, err := env.Admin().BlockClient()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = client.Open(t.Context(), "/demo", blockstore.OpenOptions{})
+	if err = errors.Join(err, client.Close()); !strings.Contains(said.String(), "out of order") {
+		t.Errorf("%q, %v", said.String(), err)
 	}
 }
