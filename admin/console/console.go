@@ -2,10 +2,11 @@
 //
 // # DESIGN
 //
-// Pages are rendered here, by html/template, from the views of package print that the commands show
-// (package view). They work without a script; the one script (assets/console.js) asks for the same
-// page again every two seconds, and merges it into the document. Whatever changes the cluster is a
-// real command, run in this process (package action). Package signin decides who is let in.
+// Pages are rendered here, by html/template, from the views that package admin returns (package
+// view). They work without a script; the one script (assets/console.js) asks for the same page
+// again every two seconds, and merges it into the document. Each change of the cluster is an
+// operation of package admin, which a job performs for its user (package action). Package signin
+// decides who is let in.
 //
 // Invariants:
 //   - Only POST changes anything, and only if it comes from one of the console's own pages.
@@ -22,13 +23,11 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"regexp"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +35,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
+	"pstorage/admin"
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/signin"
 	"pstorage/admin/console/view"
@@ -62,6 +62,7 @@ type Server interface {
 	Certificate(hosts []string) (*tls.Certificate, error)
 	Connect(user string, options ...client.Option) (*client.Client, error)
 	HasLeader() bool
+	Networks() networks.Texts
 }
 
 // Config configures a console.
@@ -69,13 +70,29 @@ type Config struct {
 	Addresses []string // HOST:PORT, at least one
 	Server    Server
 	Site      action.Site
-	Run       action.Runner
-	// Diagnose says, as commands do, why the metadata servers do not answer; empty: they do.
-	Diagnose func(context.Context) string
+	// Admin describes the cluster and this host. The console connects through Server.
+	Admin admin.Config
 	// FrontEnds are those in this process, which the cluster does not list.
 	FrontEnds []view.FrontEnd
 	Version   string
 	Logger    *slog.Logger
+}
+
+// adminFor returns the configuration of a client whose requests name a user in the events.
+func (c Config) adminFor(user string) admin.Config {
+	config := c.Admin
+	config.Networks = c.Server.Networks
+	config.Dial = func(options ...client.Option) (*admin.Conn, error) {
+		return admin.NewConn(c.Server.Connect(user, options...))
+	}
+	return config
+}
+
+// pageClient returns the client that pages read through. It does not track unreachable servers,
+// since it would name them in its errors long after they are back.
+func (c Config) pageClient() *admin.Client {
+	dial := func(...client.Option) (*admin.Conn, error) { return admin.NewConn(c.Server.Connect("")) }
+	return admin.New(admin.Config{Servers: c.Admin.Servers, Root: c.Admin.Root, Timeout: callTimeout, Dial: dial})
 }
 
 // Console is a running console.
@@ -83,7 +100,7 @@ type Console struct {
 	config    Config
 	listeners []net.Listener
 	http      *http.Server
-	cluster   *client.Client
+	cluster   *admin.Client // of the pages
 	gate      *signin.Gate
 	jobs      *action.Jobs
 	watcher   *watcher
@@ -93,17 +110,15 @@ type Console struct {
 
 // Start serves a console until Close.
 func Start(config Config) (_ *Console, err error) {
-	c := &Console{config: config, gate: signin.New(config.Server.Account)}
+	c := &Console{config: config, cluster: config.pageClient(), gate: signin.New(config.Server.Account)}
 	if c.listeners, err = listen(config.Addresses); err != nil {
 		return nil, err
-	}
-	if c.cluster, err = config.Server.Connect(""); err != nil {
-		return nil, errors.Join(err, closeAll(c.listeners))
 	}
 	var alive context.Context
 	alive, c.stop = context.WithCancel(context.Background())
 	c.watcher = newWatcher(c.cluster, config)
-	c.jobs = action.NewJobs(alive, c.run)
+	c.jobs = action.NewJobs(alive, action.Backend{Admin: config.adminFor, Logger: config.Logger,
+		Changed: func(ctx context.Context) { c.watcher.refresh(ctx, true) }}) // so that pages show the result at once
 	hosts := c.hosts()
 	c.http = &http.Server{Handler: c.handler(), MaxHeaderBytes: maxHeader, ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout,
 		BaseContext: func(net.Listener) context.Context { return alive },
@@ -137,21 +152,6 @@ func closeAll(listeners []net.Listener) (err error) {
 		err = errors.Join(err, l.Close())
 	}
 	return err
-}
-
-// run runs a command. Pages show its result as soon as it has ended.
-func (c *Console) run(ctx context.Context, command action.Command) (exit int) {
-	defer func() {
-		if r := recover(); r != nil { // a command must not take the metadata server with it
-			c.config.Logger.Error("a command of the console has failed an assertion", "args", command.Args, "panic", r, "stack", string(debug.Stack()))
-			fmt.Fprintln(command.Err, "The command has failed. The metadata server's log says why.")
-			exit = 1
-		}
-	}()
-	if exit = c.config.Run(ctx, command); exit == 0 {
-		c.watcher.refresh(ctx, true)
-	}
-	return exit
 }
 
 var hostName = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$`)

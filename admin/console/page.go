@@ -124,6 +124,7 @@ var functions = template.FuncMap{
 	"capital": view.Capital, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
 	"number":  func(n any) string { return view.Number(whole(n)) },
 	"count":   func(n any, noun string) string { return view.Count(whole(n), noun) },
+	"amount":  func(n int64) string { return view.Bytes(uint64(n)) },
 	"percent": func(part, all uint64) string { return fmt.Sprintf("%.1f%%", view.Percent(part, all)) },
 	"join":    func(texts []string) string { return strings.Join(texts, ", ") },
 	"list":    func(items ...any) []any { return items },

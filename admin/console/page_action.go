@@ -6,14 +6,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
-	"pstorage/admin/views"
 )
 
 // quickJobTimeout is how long a request waits for its job. Longer work gets a page with its
@@ -116,38 +114,37 @@ func (c *Console) do(p *page) {
 		showForm(p, http.StatusUnprocessableEntity, a, values, view.Capital(err.Error())+".")
 		return
 	}
-	order := action.Order{Args: a.Args(values), Secrets: a.Secrets(values), Description: action.Description{User: p.User.Name, Title: a.Heading(values),
-		Line: a.Line(p.site(), values), Next: a.NextPage(values), Action: a.ID, Subject: values.Get(a.Fields[0].Name), Report: a.Report}}
+	order := action.Order{Action: a, Values: values, Site: p.site(), User: p.User.Name}
 	switch {
 	case a.Script != nil:
 		showForm(p, http.StatusOK, a, values, "")
 	case a.Download != "":
-		c.download(p, a, order)
+		c.download(p, order)
 	default:
-		c.begin(p, a, order)
+		c.begin(p, order)
 	}
 }
 
 // start begins a job. If it cannot, it answers and returns nil.
-func (c *Console) start(p *page, a *action.Action, order action.Order) *action.Job {
+func (c *Console) start(p *page, order action.Order) *action.Job {
 	job, err := c.jobs.Start(order)
 	if err != nil {
-		showForm(p, http.StatusTooManyRequests, a, p.request.PostForm, view.Capital(err.Error())+".")
+		showForm(p, http.StatusTooManyRequests, order.Action, order.Values, view.Capital(err.Error())+".")
 		return nil
 	}
-	p.log.Info("the console runs a command", "user", order.User, "command", order.Line)
+	p.log.Info("the console runs a command", "user", order.User, "command", job.State().Line)
 	return job
 }
 
-func (c *Console) begin(p *page, a *action.Action, order action.Order) {
-	job := c.start(p, a, order)
+func (c *Console) begin(p *page, order action.Order) {
+	job := c.start(p, order)
 	if job == nil {
 		return
 	}
 	if state := job.Await(quickJobTimeout); state.Running() || state.Succeeded() {
 		p.follow(state)
 	} else {
-		showForm(p, http.StatusUnprocessableEntity, a, p.request.PostForm, complaint(state))
+		showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
 	}
 }
 
@@ -160,22 +157,11 @@ func (p *page) follow(s action.State) {
 	p.redirect(s.Result())
 }
 
-// complaint returns what a command has said, without what only helps on a terminal.
-func complaint(s action.State) string {
-	lines := slices.DeleteFunc(strings.Split(s.Output, "\n"), func(line string) bool { return strings.HasPrefix(line, "See '") })
-	for i, line := range lines {
-		if command, rest, found := strings.Cut(line, ": "); found && strings.HasPrefix(command, "pstorage") {
-			lines[i] = rest
-		}
-	}
-	return strings.Join(lines, "\n")
-}
-
-// download answers with a command's output, as a file.
-func (c *Console) download(p *page, a *action.Action, order action.Order) {
-	file := &attachment{to: p.writer, name: a.FileName(p.request.PostForm)}
+// download streams an action's result to the browser, as a file.
+func (c *Console) download(p *page, order action.Order) {
+	file := &attachment{to: p.writer, name: order.Action.FileName(order.Values)}
 	order.Download = file
-	job := c.start(p, a, order)
+	job := c.start(p, order)
 	if job == nil {
 		return
 	}
@@ -186,7 +172,7 @@ func (c *Console) download(p *page, a *action.Action, order action.Order) {
 	case file.begun:
 		panic(http.ErrAbortHandler) // so that the browser does not take a part for the whole
 	default:
-		showForm(p, http.StatusUnprocessableEntity, a, p.request.PostForm, complaint(state))
+		showForm(p, http.StatusUnprocessableEntity, order.Action, order.Values, state.Output)
 	}
 }
 
@@ -208,7 +194,7 @@ func (a *attachment) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := a.to.Write(p)
-	return n, cmp.Or(err, control.SetWriteDeadline(time.Time{})) // the command may wait long for its next piece
+	return n, cmp.Or(err, control.SetWriteDeadline(time.Time{})) // the action may wait long for its next piece
 }
 
 func (c *Console) tasks(p *page) {
@@ -228,29 +214,18 @@ func (c *Console) job(p *page) *action.Job {
 	return job
 }
 
-// Progress says how far a running job has come. For commands that say nothing, the picture tells.
+// Progress says how far a running job has come.
 func (p *page) Progress(s action.State) string {
-	node := slices.IndexFunc(p.Picture.HA.Nodes, func(n views.HANode) bool { return n.Name == s.Subject })
-	switch volume := p.Picture.volume(s.Subject); {
-	case s.Sent > 0:
+	if s.Sent > 0 {
 		return view.Bytes(s.Sent) + " sent"
-	case s.Action == "drain" && node >= 0:
-		return view.Count(p.Picture.HA.Nodes[node].Resources, "resource") + " left on the host"
-	case s.Action == "flatten" && volume != nil:
-		return "The volume has " + view.Bytes(volume.Taken()) + " of its own by now"
 	}
-	return cmp.Or(s.LastLine(), "Working…")
-}
-
-type taskData struct {
-	action.State
-	Complaint string
+	return cmp.Or(s.Progress, s.LastLine(), "Working…")
 }
 
 func (c *Console) task(p *page) {
 	if job := c.job(p); job != nil {
 		state := job.State()
-		p.show("tasks", "task", state.Title, taskData{state, complaint(state)})
+		p.show("tasks", "task", state.Title, state)
 	}
 }
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )
 
@@ -96,18 +96,16 @@ func (p *page) ask(call func(context.Context) error) (problem string) {
 	case ctx.Err() != nil:
 		return "The metadata servers have not answered in time."
 	default:
-		return view.Capital(messageOf(err)) + "."
+		return view.Capital(err.Error()) + "."
 	}
 }
 
 func (c *Console) events(p *page) {
-	minimum := metapb.Event_Severity(metapb.Event_Severity_value[strings.ToUpper(p.Query.Get("severity"))])
-	var reply *metapb.ListEventsReply
+	var all []views.Event
 	problem := p.ask(func(ctx context.Context) (err error) {
-		reply, err = c.cluster.ListEvents(ctx, &metapb.ListEventsRequest{Least: minimum, Limit: searchedEvents})
+		all, err = c.cluster.Events(ctx, admin.EventFilter{Severity: p.Query.Get("severity"), Last: searchedEvents})
 		return err
 	})
-	all := views.NewEvents(reply.GetEvents())
 	if problem != "" && p.Picture.Status != nil {
 		all = p.Picture.Status.Events
 	}
@@ -231,10 +229,10 @@ func (c *Console) target(p *page) {
 }
 
 func (c *Console) accounts(p *page) {
-	var data listing[*metapb.ConsoleAccount]
+	var data listing[admin.ConsoleAccount]
 	problem := p.ask(func(ctx context.Context) error {
-		reply, err := metapb.NewConsoleClient(c.cluster).ListConsoleAccounts(ctx, &metapb.ListConsoleAccountsRequest{})
-		data = paged(p, reply.GetAccounts(), pageRows, "page")
+		accounts, err := c.cluster.ConsoleAccounts(ctx)
+		data = paged(p, accounts, pageRows, "page")
 		return err
 	})
 	data.Problem = problem

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
@@ -96,8 +97,8 @@ func (c *Console) findVolume(p *page, name string) (found *view.Volume) {
 		return found
 	}
 	p.ask(func(ctx context.Context) error {
-		f, err := c.cluster.Lookup(ctx, &metapb.LookupRequest{Path: "/" + name})
-		if volumes := view.NewVolumes([]*metapb.FileInfo{f}, p.Picture.Status); err == nil && len(volumes) > 0 {
+		v, err := c.cluster.Volume(ctx, name)
+		if volumes := view.NewVolumes([]views.Volume{v}, p.Picture.Status); err == nil && len(volumes) > 0 {
 			found = volumes[0]
 		}
 		return err
@@ -114,9 +115,12 @@ func (p *picture) volume(name string) *view.Volume {
 
 func (c *Console) addDetails(p *page, data *volumeData) {
 	data.Problem = p.ask(func(ctx context.Context) error {
-		reply, err := c.cluster.GetChunks(ctx, &metapb.GetChunksRequest{File: data.ID, Limit: countedChunks})
-		data.Holdings, data.Counted = paged(p, view.Holdings(reply.GetChunks(), p.Picture.Status.CS), pageRows/5, "page"), uint64(len(reply.GetChunks()))
-		return err
+		return c.cluster.Call(ctx, func(ctx context.Context, conn *admin.Conn) error {
+			reply, err := conn.Meta.GetChunks(ctx, &metapb.GetChunksRequest{File: data.ID, Limit: countedChunks})
+			data.Holdings = paged(p, view.Holdings(reply.GetChunks(), p.Picture.Status.CS), pageRows/5, "page")
+			data.Counted = uint64(len(reply.GetChunks()))
+			return c.cluster.Explain(data.Name, err)
+		})
 	})
 	data.Events = first(slices.DeleteFunc(newestFirst(p.Picture.Status.Events), func(e views.Event) bool {
 		return e.Kind != "volume" || !slices.Contains(e.Objects, data.Name)
@@ -125,8 +129,8 @@ func (c *Console) addDetails(p *page, data *volumeData) {
 
 func (c *Console) addSnapshots(p *page, data *volumeData) {
 	data.Problem = p.ask(func(ctx context.Context) error {
-		reply, err := c.cluster.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: "/" + data.Name})
-		data.Tree = paged(p, view.Tree(views.NewSnapshots(reply.GetSnapshots())), pageRows, "page")
+		snapshots, err := c.cluster.ListSnapshots(ctx, data.Name)
+		data.Tree = paged(p, view.Tree(snapshots), pageRows, "page")
 		return err
 	})
 }

@@ -3,17 +3,13 @@ package console
 import (
 	"context"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc/status"
-
+	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/client"
-	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
@@ -30,6 +26,8 @@ const (
 	quietShare = 100
 	// callTimeout is how long the leader may take to answer. It outlasts an election.
 	callTimeout = 4 * time.Second
+	// diagnoseTimeout is enough for a client to find out which metadata servers are unreachable.
+	diagnoseTimeout = 3 * time.Second
 	// pageTimeout is how long a page waits for the cluster.
 	pageTimeout = 2 * time.Second
 
@@ -54,7 +52,7 @@ type picture struct {
 
 // watcher keeps the picture fresh.
 type watcher struct {
-	cluster *client.Client
+	cluster *admin.Client
 	config  Config
 	now     atomic.Pointer[picture]
 	looked  chan struct{} // gets one when a page is asked for
@@ -74,7 +72,7 @@ type lastList struct {
 // totals are figures of the cluster's status that change when the list of volumes changes much.
 type totals struct {
 	files, size, degraded, clients uint64
-	health                         metapb.Condition_Severity
+	health                         string
 }
 
 // due reports whether the list should be fetched again.
@@ -86,7 +84,7 @@ func (l lastList) due(now totals) bool {
 	return time.Since(l.ended) >= min(share*l.took, max(staleAfter, pauseShare*l.took))
 }
 
-func newWatcher(cluster *client.Client, config Config) *watcher {
+func newWatcher(cluster *admin.Client, config Config) *watcher {
 	w := &watcher{cluster: cluster, config: config, looked: make(chan struct{}, 1)}
 	w.now.Store(&picture{})
 	w.news.Store(new(make(chan struct{})))
@@ -136,7 +134,7 @@ func (w *watcher) refresh(ctx context.Context, changed bool) {
 	defer w.fetching.Unlock()
 	next := *w.now.Load()
 	if err := w.fetchStatus(ctx, &next); err != nil {
-		next.Trouble = w.config.Diagnose(ctx)
+		next.Trouble = w.diagnose(ctx)
 	} else {
 		w.fetchServing(ctx, &next)
 		if changed || w.listed.due(next.totals) {
@@ -151,16 +149,35 @@ func (w *watcher) refresh(ctx context.Context, changed bool) {
 func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	reply, err := w.cluster.Status(ctx, &metapb.StatusRequest{Clients: true, Events: pictureEvents})
+	s, err := w.cluster.Status(ctx, pictureEvents)
 	if err != nil {
 		return err
 	}
-	p.Taken, p.Status, p.Trouble = time.Now(), new(views.NewStatus(reply)), ""
-	p.totals = totals{reply.Files, reply.Size, reply.Degraded, reply.Clients, reply.Health}
-	if history, err := w.cluster.GetHistory(ctx, &metapb.GetHistoryRequest{MostSamples: historySamples}); err == nil {
-		p.History = views.NewHistory(history)
+	p.Taken, p.Status, p.Trouble = time.Now(), &s, ""
+	p.totals = totals{s.Files, s.Size, s.Chunks.Degraded, s.Clients, s.Health}
+	if history, err := w.cluster.History(ctx, admin.HistoryOptions{MaxSamples: historySamples}); err == nil {
+		p.History = history
 	}
 	return nil
+}
+
+// diagnose returns why the metadata servers do not answer; empty if they do. It needs a new client,
+// since each reports unreachable servers only once.
+func (w *watcher) diagnose(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
+	defer cancel()
+	config, unreachable := w.config.adminFor(""), make(chan string, 1)
+	config.Hint, config.Notify = nil, func(n admin.Notice) { unreachable <- n.Text; cancel() }
+	cluster := admin.New(config)
+	defer cluster.Close()
+	_, err := cluster.Volume(ctx, "/")
+	switch {
+	case len(unreachable) > 0:
+		return <-unreachable
+	case err != nil:
+		return "none of the metadata servers leads"
+	}
+	return ""
 }
 
 // fetchServing keeps the parts as they are that it gets no answer about: the leader may be of an
@@ -168,21 +185,27 @@ func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
 func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if reply, err := w.cluster.ListTargets(ctx, &targetpb.ListTargetsRequest{Sessions: true}); err == nil {
+	if exports, err := w.cluster.NBDExports(ctx); err == nil {
+		p.Exports = exports
+	}
+	if ha, err := w.cluster.HAStatus(ctx, admin.HANodeRef{}); err == nil {
+		p.HA = ha
+	}
+	conn, err := w.cluster.Conn() // no operation lists daemons, or all targets with their sessions
+	if err != nil {
+		return
+	}
+	if reply, err := conn.Targets.ListTargets(ctx, &targetpb.ListTargetsRequest{Sessions: true}); err == nil {
 		p.Targets = views.NewTargets(reply.GetTargets(), (*targetpb.Target).GetHost)
 	}
-	if reply, err := w.cluster.ListExports(ctx, &metapb.ListExportsRequest{}); err == nil {
-		p.Exports = views.NewNBDExports(reply.GetExports())
+	reply, err := metapb.NewDaemonsClient(conn.Client).ListDaemons(ctx, &metapb.ListDaemonsRequest{})
+	if err != nil {
+		return
 	}
-	if reply, err := hapb.NewHAClient(w.cluster).Status(ctx, &hapb.StatusRequest{}); err == nil {
-		p.HA = views.NewHA(reply, p.Status.Cluster, "")
-	}
-	if reply, err := metapb.NewDaemonsClient(w.cluster).ListDaemons(ctx, &metapb.ListDaemonsRequest{}); err == nil {
-		p.FrontEnds = slices.Clone(w.config.FrontEnds)
-		for _, d := range reply.GetDaemons() {
-			if len(d.GetFrontEnds()) > 0 && d.GetSilentUnix() == 0 {
-				p.FrontEnds = append(p.FrontEnds, view.FrontEnd{Host: d.GetHost(), URLs: d.GetFrontEnds(), OnlyExports: d.GetOnlyExports()})
-			}
+	p.FrontEnds = slices.Clone(w.config.FrontEnds)
+	for _, d := range reply.GetDaemons() {
+		if len(d.GetFrontEnds()) > 0 && d.GetSilentUnix() == 0 {
+			p.FrontEnds = append(p.FrontEnds, view.FrontEnd{Host: d.GetHost(), URLs: d.GetFrontEnds(), OnlyExports: d.GetOnlyExports()})
 		}
 	}
 }
@@ -191,14 +214,11 @@ func (w *watcher) fetchVolumes(ctx context.Context, p *picture) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	began := time.Now()
-	reply, err := w.cluster.List(ctx, &metapb.ListRequest{Path: "/", Recursive: true, Volumes: true})
+	volumes, err := w.cluster.ListVolumes(ctx, "/", admin.ListOptions{Recursive: true, VolumesOnly: true, OneReply: true})
 	w.listed = lastList{time.Now(), time.Since(began), p.totals}
-	if p.Unlisted = messageOf(err); err == nil {
-		p.Volumes = view.NewVolumes(reply.GetFiles(), p.Status)
+	if err != nil {
+		p.Unlisted = err.Error()
+		return
 	}
-}
-
-// messageOf returns what the metadata servers have said; empty if there is no error.
-func messageOf(err error) string {
-	return strings.TrimSuffix(status.Convert(err).Message(), ": invalid")
+	p.Volumes, p.Unlisted = view.NewVolumes(volumes, p.Status), ""
 }

@@ -1,13 +1,10 @@
 package daemon
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"net"
 	"strconv"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,10 +13,10 @@ import (
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 )
 
@@ -28,8 +25,6 @@ const (
 	// ConsoleAuto, the default of --console, is the front networks; in a cluster without networks,
 	// the metadata server's own address; and else loopback.
 	ConsoleAuto = "auto"
-	// diagnoseTime is enough for a client to find out which metadata servers are silent.
-	diagnoseTime = 3 * time.Second
 )
 
 // ConsoleFlag is --console.
@@ -99,13 +94,18 @@ func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) 
 	if len(w.at) == 0 {
 		return
 	}
-	part := w.server.Console()
-	commands := &consoleCommands{env: env, part: part, flags: w.flags}
+	part, mds := w.server.Console(), discovery.ServerAddress(w.server.ClientAddr())
+	hint := func(s client.Silence) string {
+		return host.UnreachableHint(&cmdutil.Env{Getenv: env.Getenv, Cluster: w.cluster}, s)
+	}
 	addresses, err := w.at.Addresses(part.Networks(), w.server.ClientAddr())
 	var served *console.Console
 	if err == nil {
-		served, err = console.Start(console.Config{Addresses: addresses, Server: part, Run: commands.run, Diagnose: commands.diagnose, FrontEnds: w.frontEnds,
-			Site: action.Site{Flags: w.flags, Cluster: w.cluster, MDS: discovery.ServerAddress(w.server.ClientAddr())}, Version: cmdutil.Version, Logger: log})
+		served, err = console.Start(console.Config{
+			Addresses: addresses, Server: part, FrontEnds: w.frontEnds, Version: cmdutil.Version, Logger: log,
+			Admin: admin.Config{Servers: []string{mds}, Root: env.Root(), Hint: hint},
+			Site:  action.Site{Flags: w.flags, Cluster: w.cluster, MDS: mds},
+		})
 	}
 	if err != nil {
 		log.Warn("there is no web console; everything else runs. --console ADDR gives it another address", "error", err)
@@ -117,52 +117,4 @@ func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) 
 	}
 	closeRest := r.Close
 	r.Close = func() error { return errors.Join(served.Close(), closeRest()) }
-}
-
-// consoleCommands runs commands for a console, in this process.
-type consoleCommands struct {
-	env   *cmdutil.Env
-	part  *meta.Console
-	flags []string
-}
-
-// run implements action.Runner. The command has a terminal, behind which is the browser.
-func (c *consoleCommands) run(ctx context.Context, command action.Command) int {
-	env := &cmdutil.Env{In: strings.NewReader(""), Out: command.Out, Err: command.Err, Getenv: c.env.Getenv, Interactive: true, Ask: command.Ask, Answers: cmdutil.Answers}
-	env.AskPassword = func() []byte {
-		if len(command.Secrets) == 0 {
-			return nil
-		}
-		next := command.Secrets[0]
-		command.Secrets = command.Secrets[1:]
-		return []byte(next)
-	}
-	env.Dial = func(options ...client.Option) (*admin.Conn, error) {
-		return admin.NewConn(c.part.Connect(command.User, options...))
-	}
-	env.Networks = c.part.Networks
-	return c.env.Execute(ctx, env, append(c.flags[:len(c.flags):len(c.flags)], command.Args...))
-}
-
-// diagnose returns, in the words of commands, why the metadata servers do not answer; empty if they
-// do.
-func (c *consoleCommands) diagnose(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, diagnoseTime)
-	defer cancel()
-	silence := make(chan client.Silence, 1)
-	meta, err := c.part.Connect("", client.WithSilence(func(s client.Silence) { silence <- s; cancel() }))
-	if err != nil {
-		return err.Error()
-	}
-	defer meta.Close()
-	_, err = meta.Lookup(ctx, &metapb.LookupRequest{Path: "/"})
-	select {
-	case s := <-silence:
-		return admin.UnreachableText(s)
-	default:
-	}
-	if err != nil {
-		return "none of the metadata servers leads"
-	}
-	return ""
 }

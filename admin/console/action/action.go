@@ -1,15 +1,15 @@
-// Package action has what the web console can do. Each action is a form that fills in a command
-// line, and a job is one run of such a command.
+// Package action has what the web console can do. Each action is a form and a function that calls
+// package admin, and a job is one run of an action.
 //
 // # DESIGN
 //
-// The console has no checks and no questions of its own: it runs the commands of package cli in its
-// process, and shows the line that it runs. So it cannot differ from them.
+// The checks, questions and error messages are those of package admin, which the commands call too.
+// Each form also fills in the equivalent command line, which the console shows and never runs.
 //
 // Invariants:
-//   - What a user types is one argument, and never a flag (Action.Args).
+//   - What a user types is one argument of that line, and never a flag (Action.Args).
 //   - No field becomes the name of a file on the server.
-//   - Passwords are not arguments: the command asks for them.
+//   - Passwords appear neither in the line nor in a job's state.
 //
 // Goroutines: one for each job. Jobs.mu guards the list and Job.mu one job; nothing blocks under
 // them, and neither is taken under the other.
@@ -17,6 +17,7 @@ package action
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -60,10 +61,13 @@ type Action struct {
 	Fields        []Field
 	Otherwise     string // the last argument if no optional field is filled in
 	Destroys      bool
-	Report        bool   // its output is what the user wants
-	Download      string // the name of the file that its output is sent as
-	// Script returns commands that have to be run on another machine. Such an action has no Words.
+	Report        bool   // its result is a table
+	Download      string // the name of the file that its result is sent as
+	// Script returns commands that have to be run on another machine. Such an action has neither
+	// Words nor run.
 	Script func(Site, url.Values) string
+
+	run func(context.Context, *task) error
 }
 
 // Site is how commands reach the cluster.
@@ -93,7 +97,7 @@ func (f Field) value(values url.Values) string {
 	return strings.TrimSpace(values.Get(f.Name))
 }
 
-// Check fails if a field is empty that must not be. Many commands take a missing name for this
+// Check fails if a field is empty that must not be. Many operations take a missing name for this
 // host, or for everything.
 func (a *Action) Check(values url.Values) error {
 	for _, f := range a.Fields {
@@ -133,16 +137,6 @@ func (a *Action) Args(values url.Values) []string {
 		return slices.Concat(a.Words, flags, []string{"--"}, plain)
 	}
 	return slices.Concat(a.Words, plain, flags)
-}
-
-// Secrets returns the passwords, in the order in which the command asks for them.
-func (a *Action) Secrets(values url.Values) (secrets []string) {
-	for _, f := range a.Fields {
-		if f.Kind == Secret {
-			secrets = append(secrets, f.value(values))
-		}
-	}
-	return secrets
 }
 
 // Line returns what has to be typed in a shell to do the same.

@@ -3,7 +3,7 @@ package action
 import (
 	"context"
 	"errors"
-	"fmt"
+	"log/slog"
 	"net/url"
 	"os/exec"
 	"slices"
@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/admin"
 )
 
 func TestFormsBecomeTheLinesThatPeopleType(t *testing.T) {
@@ -49,19 +51,33 @@ func TestAShellGetsEachWordAsItIs(t *testing.T) {
 	}
 }
 
+// question is a plan.
+type question string
+
+func (q question) Question() string { return string(q) }
+
 // askTwice succeeds if both of its questions are answered with yes.
-func askTwice(_ context.Context, c Command) int {
-	if c.Ask("first?") && c.Ask("second?") {
-		fmt.Fprintln(c.Out, "done")
-		return 0
+var askTwice = &Action{run: func(ctx context.Context, t *task) error {
+	if err := t.confirm(ctx, question("first?")); err != nil {
+		return err
 	}
-	return 5
+	return t.result(t.confirm(ctx, question("second?")), "done")
+}}
+
+func newJobs(t *testing.T, config func(user string) admin.Config) *Jobs {
+	ctx, cancel := context.WithCancel(t.Context())
+	jobs := NewJobs(ctx, Backend{Admin: config, Changed: func(context.Context) {}, Logger: slog.New(slog.DiscardHandler)})
+	t.Cleanup(func() { cancel(); jobs.Wait() })
+	return jobs
 }
+
+// noCluster is for actions that never use their client.
+func noCluster(string) admin.Config { return admin.Config{} }
 
 func TestAnAnswerIsForTheQuestionThatWasRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		jobs := NewJobs(t.Context(), askTwice)
-		job, _ := jobs.Start(Order{Description: Description{User: "anna"}})
+		jobs := newJobs(t, noCluster)
+		job, _ := jobs.Start(Order{Action: askTwice, User: "anna"})
 		first := job.Await(time.Minute)
 		job.Answer(first.Asked, true)
 		second := job.Await(time.Minute)
@@ -78,19 +94,19 @@ func TestAnAnswerIsForTheQuestionThatWasRead(t *testing.T) {
 
 func TestNoAnswerMeansNo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		jobs := NewJobs(t.Context(), askTwice)
+		jobs := newJobs(t, noCluster)
 		var all []*Job
 		for range maxRunning {
-			job, _ := jobs.Start(Order{})
+			job, _ := jobs.Start(Order{Action: askTwice})
 			all = append(all, job)
 		}
-		if _, err := jobs.Start(Order{}); !errors.Is(err, ErrBusy) {
+		if _, err := jobs.Start(Order{Action: askTwice}); !errors.Is(err, ErrBusy) {
 			t.Error(err)
 		}
 		all[0].Stop()
 		jobs.Wait()
 		for _, job := range all {
-			if s := job.State(); s.Exit != 5 || s.Question != "" {
+			if s := job.State(); s.Code != admin.Refused || s.Question != "" {
 				t.Errorf("%+v", s)
 			}
 		}
@@ -98,16 +114,34 @@ func TestNoAnswerMeansNo(t *testing.T) {
 }
 
 func TestJobsAndTheirOutputAreBounded(t *testing.T) {
-	jobs := NewJobs(t.Context(), func(_ context.Context, c Command) int {
-		fmt.Fprint(c.Err, strings.Repeat("x", maxOutput), "\nthe end\n")
-		return 0
-	})
+	jobs := newJobs(t, noCluster)
+	verbose := &Action{run: func(_ context.Context, t *task) error {
+		t.say("%s", strings.Repeat("x", maxOutput))
+		return t.result(nil, "the end")
+	}}
 	for range maxKept + 5 {
-		job, _ := jobs.Start(Order{})
+		job, _ := jobs.Start(Order{Action: verbose})
 		<-job.Done()
 	}
 	kept := jobs.Of("")
 	if s := kept[0].State(); len(kept) != maxKept || len(s.Output) > maxOutput || s.LastLine() != "the end" {
 		t.Error(len(kept), len(s.Output))
+	}
+}
+
+func TestAPanicFailsOnlyItsJob(t *testing.T) {
+	job, _ := newJobs(t, noCluster).Start(Order{Action: &Action{run: func(context.Context, *task) error { panic("a bug") }}})
+	if <-job.Done(); job.State().Code != admin.Failed {
+		t.Errorf("%+v", job.State())
+	}
+}
+
+func TestANameCannotForgeALineOfTheOutput(t *testing.T) {
+	job, _ := newJobs(t, noCluster).Start(Order{Action: &Action{run: func(_ context.Context, t *task) error {
+		t.say("created %s", "a\nb")
+		return errors.New("c\u202ed has 1073741824 bytes")
+	}}})
+	if <-job.Done(); job.State().Output != "created a b\nc d has 1GB" {
+		t.Errorf("%q", job.State().Output)
 	}
 }

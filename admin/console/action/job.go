@@ -5,17 +5,25 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
+	"log/slog"
+	"net/url"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"pstorage/admin"
+	"pstorage/admin/size"
+	"pstorage/admin/views"
 )
 
 const (
 	maxRunning = 16
 	maxKept    = 100
-	// maxOutput is how many bytes of the end of a command's output are kept.
+	// maxOutput is how many bytes of a job's last messages are kept.
 	maxOutput = 128 << 10
 	// answerTimeout is how long a question waits. Then the answer is no.
 	answerTimeout = 10 * time.Minute
@@ -24,50 +32,48 @@ const (
 // ErrBusy means that too many jobs run.
 var ErrBusy = errors.New("too many tasks are running: wait until one has ended")
 
-// Command is a command line with its terminal.
-type Command struct {
-	Args     []string
-	User     string // for the log of events
-	Secrets  []string
-	Out, Err io.Writer
-	Ask      func(question string) (yes bool)
-}
-
-// Runner runs a command, and returns its exit code.
-type Runner func(context.Context, Command) int
-
-// Description is what pages say about a job.
-type Description struct {
-	User, Title, Line, Next string
-	Action, Subject         string // its ID, and the value of its first field
-	Report                  bool   // as in Action
+// Backend is what jobs need of their console.
+type Backend struct {
+	// Admin returns the configuration of a client that acts for a user.
+	Admin func(user string) admin.Config
+	// Changed is called after an action has succeeded, before its job ends.
+	Changed func(context.Context)
+	Logger  *slog.Logger
 }
 
 // Order says what a job is to do.
 type Order struct {
-	Description
-	Args, Secrets []string
-	Download      io.Writer // gets standard output; nil: it is kept with the messages
+	Action   *Action
+	Values   url.Values // of its form
+	Site     Site
+	User     string
+	Download io.Writer // receives the file, if the action has one
 }
 
 // State is how far a job has come.
 type State struct {
-	Description
-	ID           string
-	Began, Ended time.Time
-	Output       string
-	Sent         uint64 // bytes of the download
-	Question     string // that waits for an answer
-	Asked        int    // the number of that question
-	Stopped      bool   // by its user
-	Exit         int
+	ID, User          string
+	Title, Line, Next string // as Action returns them
+	Report            bool   // as in Action
+	Began, Ended      time.Time
+	Progress          string
+	Output            string     // notices, and then the result or the error
+	Sent              uint64     // bytes of the download
+	Question          string     // that waits for an answer
+	Asked             int        // the number of that question
+	Stopped           bool       // by its user
+	Code              admin.Code // of the error; empty: there is none
+
+	// A report has one of these.
+	Volumes   []views.Survey
+	Snapshots []views.Usage
 }
 
-// Running tells whether the command has not ended yet.
+// Running tells whether the job has not ended yet.
 func (s State) Running() bool { return s.Ended.IsZero() }
 
-// Succeeded tells whether the command has done what it was asked.
-func (s State) Succeeded() bool { return !s.Running() && s.Exit == 0 }
+// Succeeded tells whether the job has done what it was asked.
+func (s State) Succeeded() bool { return !s.Running() && s.Code == "" }
 
 // Result returns the address of the page to go on with. After a success, that page says so.
 func (s State) Result() string {
@@ -80,10 +86,10 @@ func (s State) Result() string {
 	return s.Next + "?done=" + s.ID
 }
 
-// LastLine returns what the command has said last.
+// LastLine returns the last message.
 func (s State) LastLine() string { return s.Output[strings.LastIndexByte(s.Output, '\n')+1:] }
 
-// Job is one run of a command.
+// Job is one run of an action.
 type Job struct {
 	stop    context.CancelFunc
 	answers chan bool
@@ -98,7 +104,7 @@ type Job struct {
 // Jobs has the jobs of a console. It may be used from any goroutine.
 type Jobs struct {
 	alive   context.Context
-	run     Runner
+	backend Backend
 	running sync.WaitGroup
 	places  chan struct{}
 
@@ -107,8 +113,8 @@ type Jobs struct {
 }
 
 // NewJobs returns an empty list. Its jobs are stopped when the context ends.
-func NewJobs(ctx context.Context, run Runner) *Jobs {
-	return &Jobs{alive: ctx, run: run, places: make(chan struct{}, maxRunning)}
+func NewJobs(ctx context.Context, backend Backend) *Jobs {
+	return &Jobs{alive: ctx, backend: backend, places: make(chan struct{}, maxRunning)}
 }
 
 // Start begins a job. It fails with ErrBusy.
@@ -120,20 +126,39 @@ func (l *Jobs) Start(o Order) (*Job, error) {
 	}
 	ctx, stop := context.WithCancel(l.alive)
 	j := &Job{stop: stop, answers: make(chan bool, 1), asking: make(chan struct{}, 1), done: make(chan struct{}),
-		state: State{ID: rand.Text(), Description: o.Description, Began: time.Now()}}
-	c := Command{Args: o.Args, User: o.User, Secrets: o.Secrets, Out: messages{j}, Err: messages{j}, Ask: func(q string) bool { return j.ask(ctx, q) }}
-	if o.Download != nil {
-		c.Out = download{j, o.Download}
-	}
+		state: State{ID: rand.Text(), User: o.User, Began: time.Now(), Report: o.Action.Report,
+			Title: o.Action.Heading(o.Values), Line: o.Action.Line(o.Site, o.Values), Next: o.Action.NextPage(o.Values)}}
 	l.add(j)
 	l.running.Go(func() {
 		defer stop()
-		exit := l.run(ctx, c)
-		j.change(func(s *State) { s.Exit, s.Ended = exit, time.Now() })
+		err := l.run(ctx, j, o)
+		if err != nil {
+			j.log(size.InText(err.Error()))
+		}
+		j.change(func(s *State) { s.Code, s.Ended = admin.CodeOf(err), time.Now() })
 		<-l.places
 		close(j.done)
 	})
 	return j, nil
+}
+
+// run performs an action with a client of its own, whose notices and warnings go to the job.
+func (l *Jobs) run(ctx context.Context, j *Job, o Order) (err error) {
+	defer func() {
+		if r := recover(); r != nil { // an action must not take the metadata server with it
+			l.backend.Logger.Error("an action of the console has panicked", "action", o.Action.ID, "panic", r, "stack", string(debug.Stack()))
+			err = errors.New("the task has failed; the metadata server's log says why")
+		}
+	}()
+	config := l.backend.Admin(o.User)
+	config.Notify = func(n admin.Notice) { j.log(n.String()) }
+	config.Logger = slog.New(slog.NewTextHandler(messages{j}, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	t := &task{Order: o, job: j, admin: admin.New(config)}
+	defer t.admin.Close()
+	if err = o.Action.run(ctx, t); err == nil {
+		l.backend.Changed(ctx)
+	}
+	return err
 }
 
 func (l *Jobs) add(j *Job) {
@@ -207,7 +232,7 @@ func (j *Job) Await(limit time.Duration) State {
 	return j.State()
 }
 
-// Stop ends the command as ctrl-C does.
+// Stop cancels the action. What the cluster has begun continues.
 func (j *Job) Stop() {
 	j.change(func(s *State) { s.Stopped = s.Running() })
 	j.stop()
@@ -237,7 +262,15 @@ func (j *Job) ask(ctx context.Context, question string) bool {
 	return <-j.answers
 }
 
-// messages keeps the end of what a command says.
+// log adds a message. It may have several lines, but no other control characters.
+func (j *Job) log(message string) {
+	for line := range strings.SplitSeq(message, "\n") {
+		fmt.Fprintln(messages{j}, views.Printable(line))
+	}
+	j.change(func(s *State) { s.Progress = "" }) // the page shows whichever is newer
+}
+
+// messages keeps the end of a job's output.
 type messages struct{ *Job }
 
 func (m messages) Write(p []byte) (int, error) {
@@ -248,7 +281,7 @@ func (m messages) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// download counts what a command sends.
+// download counts what an action sends.
 type download struct {
 	job *Job
 	to  io.Writer

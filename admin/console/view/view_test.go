@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/metapb"
 )
 
 var clock = Clock{time.Date(2026, 5, 4, 14, 5, 0, 0, time.FixedZone("", 2*3600))}
@@ -97,7 +96,7 @@ func TestAVolumeIsOfferedOnlyWhereItIsServed(t *testing.T) {
 		"a/b":  "192.0.2.9:10809 moves; 192.0.2.3:10809 other; ",
 		"lun":  "192.0.2.7:3260, [2001:db8::7]:3260 iqn.t; ",
 	} {
-		nbd, iscsi := s.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/" + volume}}, &views.Status{})[0])
+		nbd, iscsi := s.Ways(NewVolumes([]views.Volume{{Name: volume}}, &views.Status{})[0])
 		got := ""
 		for _, way := range append(nbd, iscsi...) {
 			got += way.Label() + "; "
@@ -123,7 +122,7 @@ func TestISCSIIsNotOfferedForARestrictedVolume(t *testing.T) {
 		"name taken": {Serving{Targets: []views.Target{{IQN: "iqn.2014-04.com.pstorage:db"}}}, ""},
 	} {
 		c.FrontEnds = front
-		_, ways := c.Ways(NewVolumes([]*metapb.FileInfo{{Path: "/db"}}, &views.Status{})[0])
+		_, ways := c.Ways(NewVolumes([]views.Volume{{Name: "db"}}, &views.Status{})[0])
 		got := ""
 		for _, way := range ways {
 			got += way.Host

@@ -63,7 +63,7 @@ func (v Volume) Timetable() string {
 }
 
 // NewVolumes returns the volumes among files, by name.
-func NewVolumes(files []*metapb.FileInfo, s *views.Status) (all []*Volume) {
+func NewVolumes(files []views.Volume, s *views.Status) (all []*Volume) {
 	busy := map[string]views.IO{}
 	for _, client := range s.InUse {
 		for _, v := range client.Volumes {
@@ -73,8 +73,7 @@ func NewVolumes(files []*metapb.FileInfo, s *views.Status) (all []*Volume) {
 		}
 	}
 	var outside []string // of folders
-	for _, f := range files {
-		v := views.NewVolume(f)
+	for _, v := range files {
 		if v.Directory || v.Link != "" {
 			continue
 		}

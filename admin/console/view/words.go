@@ -3,8 +3,8 @@
 //
 // # DESIGN
 //
-// Everything here is a pure function of the views of package print, which stat and the other
-// commands are made of. So the console judges nothing by itself.
+// Everything here is a pure function of admin/views, which stat and the other commands
+// are made of too. So the console judges nothing by itself.
 package view
 
 import (

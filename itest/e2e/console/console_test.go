@@ -34,7 +34,7 @@ func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	has(t, anonymous.post(s.url).Text(), "This link was used already")
 	for _, address := range pages {
 		if page := anonymous.get(address); page.URL.Path != "/signin" {
-			t.Errorf("a stranger gets %s", address)
+			t.Errorf("an anonymous visitor gets %s", address)
 		}
 		page := viewer.get(address)
 		if page.Status != http.StatusOK || strings.Contains(page.Body, `href="/do/`) {
@@ -63,6 +63,7 @@ func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	if page := anonymous.post("/signin", "name", "viewer", "password", password, "next", "//127.0.0.1:1/"); page.URL.Path != "/" {
 		t.Error("led to", page.URL)
 	}
+	has(t, admin.get("/accounts").Text(), "viewer viewer")
 	s.command("console", "account-delete", "viewer")
 	has(t, viewer.get("/").Text(), "Your session has ended")
 	has(t, viewer.post("/signin", "name", "viewer", "password", password).Text(), "The name or the password is wrong")
@@ -108,7 +109,8 @@ func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
 	v.done("schedule", "volume", "db", "weekly", "4")
 	v.done("place", "volume", "db", "replicas", "2:1")
 	has(t, s.command("get-attr", "db"), "size=2GB", "weekly=4", "replicas=2:1")
-	has(t, v.done("growth", "volume", "db").Text(), "4KB")
+	has(t, v.done("growth", "volume", "db").Text(), "Snapshot Size Data Written Space one 1 GB 4 KB 4 KB 8 KB")
+	has(t, v.done("usage", "volume", "old/copy").Text(), "Volume Size Data Unique Shared Snapshots Space old/copy 1 GB 4 KB")
 	export := v.post("/do/export", "snapshot", "db@one")
 	has(t, export.Header.Get("Content-Disposition"), "db-one.export")
 	_, err := c.RunWith(s.ctx, export.Body, "import", "imported")
@@ -141,6 +143,12 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 	session, err := iscsi.Login(s.ctx, portal, iscsi.Options{Initiator: "iqn.2026-01.example:" + markup, Target: "iqn.2014-04.com.pstorage:t"})
 	must(t, err)
 	defer session.Close()
+	has(t, v.do("yes", "stop-target", "target", "t").Text(), "initiator iqn.2026-01.example:"+markup, "initiators are still connected")
+	for _, page := range []browser.Page{v.done("usage", "volume", markup), v.do("no", "remove", "volume", markup)} {
+		if has(t, page.Text(), markup); strings.Contains(page.Body, "<x-y=") {
+			t.Error(page.Body)
+		}
+	}
 	name := url.QueryEscape(markup)
 	for _, address := range []string{"/volumes?q=" + name, "/volume?name=" + name, "/volume?tab=snapshots&name=" + name,
 		"/volume?tab=connect&client=nbd&name=" + name,

@@ -1,0 +1,257 @@
+package action
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"pstorage/admin"
+	"pstorage/admin/admintest"
+	"pstorage/blockstore"
+	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/eventually"
+	"pstorage/meta/client"
+	"pstorage/meta/hapb"
+	"pstorage/meta/networks"
+	"pstorage/meta/targetpb"
+)
+
+// step submits a form, as ID?QUERY.
+type step struct {
+	form   string
+	asks   string // a part of its only question
+	refuse bool   // the answer is no
+	code   admin.Code
+	says   string // a part of its output
+}
+
+var volumeSteps = []step{
+	{form: "create?name=bad&size=much", code: admin.Invalid, says: `"much" is not a size`},
+	{form: "create?name=bad&size=1G&replicas=0", code: admin.Invalid, says: "replicas=0"},
+	{form: "create?name=db&size=1G", code: admin.Exists, says: "db: it is there already"},
+	{form: "create?name=wide&size=1G&replicas=9", says: "warning: writes wait"},
+	{form: "mkdir?name=old&tier=1", says: "created old/"},
+	{form: "create?name=+old/a+&size=1G&failure-domain=disk", says: "created old/a, 1GB"},
+	{form: "rename?volume=old/a&name=old/b", says: "old/a is called old/b now"},
+	{form: "place?volume=old/b", code: admin.Invalid, says: "nothing to change"},
+	{form: "place?volume=old/b&replicas=2:1&chunk-size=1M", says: "old/b has replicas=2:1 failure-domain=disk chunk-size=64MB tier=1"},
+	{form: "resize?volume=old/b&size=2G", says: "old/b is 2GB now"},
+	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", refuse: true, code: admin.Refused, says: "nothing was done"},
+	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", says: "removed old/b"},
+	{form: "remove?volume=old/b", code: admin.NotFound, says: "no such volume"},
+}
+
+var snapshotSteps = []step{
+	{form: "snapshot?volume=db&name=one&protected=on", says: "created db@one, "},
+	{form: "delete-snapshot?snapshot=db@one", asks: "Delete db@one?", code: admin.Refused, says: "protected"},
+	{form: "unprotect?snapshot=db@one", says: "unprotected db@one"},
+	{form: "schedule?volume=db&daily=7&weekly=4", says: "snapshots of db: daily=7 weekly=4"},
+	{form: "schedule?volume=db&daily=-1", code: admin.Invalid, says: "from 0 to 65535"},
+	{form: "schedule?volume=db", says: "snapshots of db: none"},
+	{form: "resize?volume=db&size=2G"},
+	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GB to 1GB", says: "db is as it was at db@one"},
+	{form: "clone?snapshot=db@one&name=copy&replicas=1", says: "created copy, a clone of db@one"},
+	{form: "flatten?volume=copy", says: "copy needs no other volume"},
+	{form: "snapshot?volume=copy&name=two"},
+	{form: "delete-snapshot?snapshot=copy@two", asks: "Delete copy@two?", says: "deleted copy@two"},
+	{form: "protect?snapshot=db@one", says: "protected db@one"},
+	{form: "export?snapshot=db@one&since=none", code: admin.NotFound},
+}
+
+var servingSteps = []step{
+	{form: "nbd-export?volume=db&as=disk&address=192.0.2.9", says: "warning: everybody who reaches 192.0.2.9"},
+	{form: "nbd-unexport?export=disk", says: "No other export is of db"},
+	{form: "nbd-export?volume=db&to=10.0.0.1,+unix&on=h1&readonly=on", says: "exported db as db"},
+	{form: "create-target?name=t", code: admin.Invalid, says: "a target needs an address"},
+	{form: "create-target?name=t&address=127.0.0.1&second=127.0.0.2", says: "IQN: iqn.2014-04.com.pstorage:t"},
+	{form: "add-lun?target=t&lun=x&size=1G", code: admin.Invalid, says: `lun "x"`},
+	{form: "add-lun?target=t&lun=1&size=1G&replicas=9", says: "warning: writes wait"},
+	{form: "grow-lun?target=t&lun=1&size=2G"},
+	{form: "stop-target?target=t"},
+	{form: "start-target?target=t"},
+	{form: "stop-target?target=t", code: admin.Refused, says: "initiator iqn.guest is connected from 192.0.2.1:5"},
+	{form: "drain?host=nobody", code: admin.NotFound},
+	{form: "drain?host={node}", says: "is drained"},
+	{form: "undrain?host={node}", says: "accepts resources again"},
+	{form: "move?resource=r&node=h2", says: "r is on host h2"},
+	{form: "retry?resource=r", says: "r is tried again"},
+}
+
+// serverSteps need empty chunk servers, of which 1028 is down.
+var serverSteps = []step{
+	{form: "keep?server=1025", says: "chunk server 1025 stays"},
+	{form: "release?server=7", code: admin.NotFound},
+	{form: "release?server=1026", asks: "dropped at once", refuse: true, code: admin.Refused, says: "nothing was done"},
+	{form: "release?server=1026", asks: "dropped at once", says: "chunk server 1026 is dropped"},
+	{form: "drop?server=1027", says: "chunk server 1027 is releasing"},
+	{form: "drop?server=1028", asks: "Drop for good?", refuse: true, code: admin.Refused, says: "nothing was done"},
+	{form: "drop?server=1028", asks: "Drop for good?", says: "chunk server 1028 is dropped"},
+	{form: "remove-mds?server=1", asks: "Remove metadata server 1", code: admin.Refused},
+}
+
+var accountSteps = []step{
+	{form: "create-account?name=anna&role=viewer&password=long+enough&again=another", code: admin.Invalid, says: "differ"},
+	{form: "create-account?name=anna&role=viewer&password=long+enough&again=long+enough", says: "anna can sign in as viewer"},
+	{form: "set-password?account=anna&password=long+enough&again=another", code: admin.Invalid, says: "differ"},
+	{form: "set-password?account=anna&password=another+one&again=another+one", says: "anna can sign in as viewer"},
+	{form: "set-role?account=anna&role=admin", says: "anna can sign in as admin"},
+	{form: "delete-account?account=anna", says: "deleted account anna"},
+	{form: "delete-account?account=anna", code: admin.NotFound},
+}
+
+// servedTargets and movingHA supply the replies that need a target daemon.
+type servedTargets struct{ targetpb.TargetsClient }
+
+func (s servedTargets) StartTarget(ctx context.Context, r *targetpb.StartTargetRequest, _ ...grpc.CallOption) (*targetpb.Target, error) {
+	t, err := s.TargetsClient.StartTarget(ctx, r)
+	return &targetpb.Target{Name: t.GetName(), Status: targetpb.Target_RUNNING}, err
+}
+
+// StopTarget reports an initiator for each target that was started.
+func (s servedTargets) StopTarget(ctx context.Context, r *targetpb.StopTargetRequest, _ ...grpc.CallOption) (*targetpb.StopTargetReply, error) {
+	list, err := s.ListTargets(ctx, &targetpb.ListTargetsRequest{Name: r.Name})
+	if err != nil || list.Targets[0].Status == targetpb.Target_STOPPED {
+		return s.TargetsClient.StopTarget(ctx, r)
+	}
+	sessions := []*targetpb.Session{{Initiator: "iqn.guest", Address: "192.0.2.1:5"}}
+	return &targetpb.StopTargetReply{Connected: !r.Force, Target: &targetpb.Target{Sessions: sessions}}, nil
+}
+
+type movingHA struct{ hapb.HAClient }
+
+func (movingHA) Move(_ context.Context, r *hapb.MoveRequest, _ ...grpc.CallOption) (*hapb.Resource, error) {
+	return &hapb.Resource{Name: r.Name, NodeName: r.Node}, nil
+}
+
+func (movingHA) CleanupBroken(_ context.Context, r *hapb.CleanupBrokenRequest, _ ...grpc.CallOption) (*hapb.CleanupBrokenReply, error) {
+	return &hapb.CleanupBrokenReply{Names: []string{r.Name}}, nil
+}
+
+// session is a user of a console.
+type session struct {
+	*testing.T
+	cluster  *admintest.Cluster
+	jobs     *Jobs
+	node     string // replaces {node} in forms
+	download bytes.Buffer
+	done     map[string]bool // IDs of actions
+}
+
+func (s *session) must(err error) {
+	s.Helper()
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+func newSession(t *testing.T) *session {
+	s, root := &session{T: t, cluster: admintest.Start(t, 4), done: map[string]bool{}}, t.TempDir()
+	s.jobs = newJobs(t, func(user string) admin.Config {
+		dial := func(options ...client.Option) (*admin.Conn, error) {
+			conn, err := s.cluster.Dial(append(options, client.WithUser(user))...)
+			if err == nil {
+				conn.Targets, conn.HA = servedTargets{conn.Targets}, movingHA{conn.HA}
+			}
+			return conn, err
+		}
+		return admin.Config{Root: root, Dial: dial, Networks: func() (none networks.Texts) { return none }}
+	})
+	node, err := s.cluster.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})
+	s.must(err)
+	s.node = node.ID
+	return s
+}
+
+// removeServers leaves one chunk server.
+func (s *session) removeServers() {
+	s.must(s.cluster.StopServer(s.cluster.ServerOf(1028)))
+	eventually.Succeeds(s, time.Minute, func() error {
+		plan, err := s.cluster.Admin.PlanRelease(s.Context(), []uint32{1028}, true)
+		if err == nil && plan.Servers[0].Active() {
+			err = errors.New("it is still active")
+		}
+		return err
+	})
+	for _, step := range serverSteps {
+		s.do(step)
+	}
+	for _, id := range []uint32{1026, 1027} {
+		_ = s.cluster.StopServer(s.cluster.ServerOf(id)) // it may report that it was removed
+	}
+}
+
+// createData creates the volume db, with one block of data.
+func (s *session) createData() {
+	s.do(step{form: "create?name=db&size=1G&replicas=1"})
+	blocks, err := s.cluster.Admin.BlockClient()
+	s.must(err)
+	volume, err := blocks.Open(s.Context(), "/db", blockstore.OpenOptions{})
+	s.must(err)
+	blocktest.Must(s, volume, blocktest.Write(0, bytes.Repeat([]byte{1}, 4096)))
+	s.must(blocks.Close())
+}
+
+// do submits a form, answers its question, and checks the outcome.
+func (s *session) do(step step) State {
+	s.Helper()
+	id, query, _ := strings.Cut(step.form, "?")
+	values, err := url.ParseQuery(strings.ReplaceAll(query, "{node}", s.node))
+	s.must(errors.Join(err, Find(id).Check(values)))
+	job, err := s.jobs.Start(Order{Action: Find(id), Values: values, User: "anna", Download: &s.download})
+	s.must(err)
+	state := job.Await(time.Minute)
+	asked := state.Question
+	if asked != "" {
+		job.Answer(state.Asked, !step.refuse)
+		state = job.Await(time.Minute)
+	}
+	if state.Running() || state.Code != step.code || !strings.Contains(state.Output, step.says) ||
+		!strings.Contains(asked, step.asks) || (asked == "") != (step.asks == "") {
+		s.Errorf("%+v\nasks %q, and ends with %+v", step, asked, state)
+	}
+	s.done[id] = true
+	return state
+}
+
+func (s *session) checkReportsAndExport() {
+	if got := s.do(step{form: "usage?volume=copy"}).Volumes; len(got) != 1 || got[0].Data != 4096 {
+		s.Errorf("usage of a volume: %+v", got)
+	}
+	if got := s.do(step{form: "growth?volume=db"}).Snapshots; len(got) != 1 || got[0].Name != "one" || got[0].Data != 4096 {
+		s.Errorf("usage of snapshots: %+v", got)
+	}
+	if sent := s.do(step{form: "export?snapshot=db@one"}).Sent; sent <= 4096 || sent != uint64(s.download.Len()) {
+		s.Errorf("sent %d of %d bytes", sent, s.download.Len())
+	}
+}
+
+func TestEveryActionAgainstACluster(t *testing.T) {
+	s := newSession(t)
+	s.removeServers()
+	s.createData()
+	for _, step := range slices.Concat(volumeSteps, snapshotSteps, servingSteps, accountSteps) {
+		s.do(step)
+	}
+	s.checkReportsAndExport()
+	for _, a := range catalog {
+		if a.Script == nil && !s.done[a.ID] {
+			t.Errorf("no step for %s", a.ID)
+		}
+	}
+	ctx, c := t.Context(), s.cluster.Admin
+	exports, err := c.NBDExports(ctx)
+	if len(exports) != 1 || fmt.Sprint(exports[0].Clients, exports[0].Hosts, exports[0].ReadOnly) != "[10.0.0.1 unix] [h1] true" {
+		t.Errorf("exports: %+v, %v", exports, err)
+	}
+	if target, err := c.Target(ctx, "t"); len(target.Portals) != 2 || len(target.LUNs) != 1 || target.LUNs[0].Size != 2<<30 {
+		t.Errorf("target: %+v, %v", target, err)
+	}
+}

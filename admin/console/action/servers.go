@@ -1,0 +1,129 @@
+package action
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/url"
+	"slices"
+
+	"pstorage/admin"
+	"pstorage/admin/attr"
+)
+
+var directory = Field{Name: "folder", Label: "Folder for its data", Hint: "On a disk of its own, with XFS or ext4."}
+
+var serverActions = []*Action{
+	{ID: "add-cs", Title: "Add a chunk server", Next: "/hosts", Script: addChunkServer,
+		About: "A server is made on the machine that has its disk. Run these commands there, as root: " +
+			"it appears under Hosts within seconds, and the cluster begins to fill it.",
+		Fields: []Field{withDefault(directory, "/pstorage/disk1/cs"), tierField(),
+			{Name: "location", Label: "Location", Example: "0.0.1", Hint: "ROOM.ROW.RACK, as numbers.", Optional: true}}},
+	{ID: "add-mds", Title: "Add a metadata server", Next: "/hosts", Script: addMetadataServer,
+		About: "Three metadata servers go on without any one of them, five without any two. Run these commands on the new machine, as root.",
+		Fields: []Field{withDefault(directory, "/pstorage/disk1/mds"), {Name: "address", Label: "Address",
+			Hint: "The new machine's. Empty: the one that it has in the back network.", Optional: true}}},
+	{ID: "release", run: releaseServer, Title: "Release chunk server {server}", Button: "Release",
+		Words: words("rm-cs --wait"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
+		About: "Its data are copied to the other servers first, so no copy is ever missing. Then it leaves the cluster for good."},
+	{ID: "keep", run: cancelRelease, Title: "Keep chunk server {server}", Button: "Keep it",
+		Words: words("rm-cs --cancel"), Next: "/hosts", Fields: []Field{server},
+		About: "Ends its release. What has been moved stays where it is."},
+	{ID: "drop", run: releaseServer, Title: "Drop chunk server {server}", Button: "Drop",
+		Words: words("rm-cs -f"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
+		About: "For a server whose disk is lost for good. You are told what would be lost with it before anything is done."},
+	{ID: "remove-mds", run: removeMetadataServer, Title: "Remove metadata server {server}", Button: "Remove",
+		Words: words("rm-mds"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
+		About: "It leaves the cluster for good. Refused if too few of the others are up."},
+}
+
+// onNewMachine returns the line of a command for a machine that may not know the cluster yet, after
+// the line by which it joins. flags are pairs; those without a value are left out.
+func onNewMachine(site Site, command string, flags ...string) string {
+	reach := []string{"pstorage", "-c", site.Cluster, "-b", site.MDS}
+	line := append(slices.Clone(reach), command)
+	for pair := range slices.Chunk(flags, 2) {
+		if pair[1] != "" {
+			line = append(line, pair...)
+		}
+	}
+	if site.Closed {
+		return Shell(append(reach, "auth-node")...) + "\n" + Shell(line...)
+	}
+	return Shell(line...)
+}
+
+func addChunkServer(site Site, v url.Values) string {
+	return onNewMachine(site, "make-cs", "-r", cmp.Or(v.Get("folder"), "FOLDER"), "-t", v.Get("tier"),
+		"--location", v.Get("location")) + "\nsystemctl enable --now pstorage-csd"
+}
+
+func addMetadataServer(site Site, v url.Values) string {
+	return onNewMachine(site, "make-mds", "-r", cmp.Or(v.Get("folder"), "FOLDER"), "-a", v.Get("address")) + "\nsystemctl enable --now pstorage-mdsd"
+}
+
+// tierField returns the field for the tier of a chunk server.
+func tierField() Field {
+	tier, _ := attr.Find("tier") // it is in the table
+	return attributeField(tier)
+}
+
+func chunkServerIDs(t *task) ([]uint32, error) {
+	id, err := t.number("server", 32)
+	return []uint32{uint32(id)}, err
+}
+
+// releaseServer releases or drops a chunk server. It asks again whenever more would be lost than
+// was confirmed.
+func releaseServer(ctx context.Context, t *task) error {
+	ids, err := chunkServerIDs(t)
+	if err != nil {
+		return err
+	}
+	force := t.Action.ID == "drop"
+	plan, err := t.admin.PlanRelease(ctx, ids, force)
+	if err != nil {
+		return err
+	}
+	if err := t.confirm(ctx, plan); err != nil {
+		return err
+	}
+	servers, err := t.admin.ReleaseChunkServers(ctx, ids, admin.ReleaseOptions{Force: force, Plan: plan})
+	switch {
+	case errors.Is(err, admin.ErrPlanOutdated):
+		return releaseServer(ctx, t)
+	case err != nil:
+		return err
+	case !force:
+		err = t.admin.AwaitRelease(ctx, ids, func(p admin.ReleaseProgress) { t.progress("%s", p) })
+		return t.result(err, "chunk server %d is dropped; its folder can be removed", ids[0])
+	case len(servers) > 0 && servers[0].Active():
+		t.say("chunk server %d is releasing: %d chunks to be moved", ids[0], servers[0].Chunks)
+	default:
+		t.say("chunk server %d is dropped", ids[0])
+	}
+	return nil
+}
+
+func cancelRelease(ctx context.Context, t *task) error {
+	ids, err := chunkServerIDs(t)
+	if err == nil {
+		_, err = t.admin.CancelRelease(ctx, ids)
+	}
+	return t.result(err, "chunk server %d stays", ids[0])
+}
+
+func removeMetadataServer(ctx context.Context, t *task) error {
+	id, err := t.number("server", 64)
+	if err != nil {
+		return err
+	}
+	plan, err := t.admin.PlanRemoveMetadataServer(ctx, id)
+	if err != nil {
+		return err
+	}
+	if err := t.confirm(ctx, plan); err != nil {
+		return err
+	}
+	return t.result(t.admin.RemoveMetadataServer(ctx, id, false), "metadata server %d is no longer part of the cluster; its folder can be removed", id)
+}

@@ -1,0 +1,121 @@
+package action
+
+import (
+	"context"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+)
+
+func keep(name, label, example string) Field {
+	return Field{Name: name, Label: label, Flag: name + "=", Kind: Number, Example: example, Optional: true}
+}
+
+var snapshotActions = []*Action{
+	{ID: "snapshot", run: takeSnapshot, Title: "Take a snapshot of {volume}", Button: "Take snapshot",
+		Words: words("snapshot create"), Next: snapshotsPage,
+		About: "It keeps what the volume holds now. The volume may be in use: writes wait for some milliseconds.",
+		Fields: []Field{volume, {Name: "name", Label: "Name", Flag: "--name", Example: "before-upgrade", Optional: true},
+			{Name: "description", Label: "Description", Flag: "--description", Optional: true},
+			{Name: "protected", Label: "Protect it from being deleted", Flag: "--protected", Kind: Check, Optional: true}}},
+	{ID: "schedule", run: scheduleSnapshots, Title: "Schedule snapshots of {volume}", Button: "Save schedule",
+		Words: words("snapshot schedule"), Next: snapshotsPage, Otherwise: "none",
+		About: "The cluster takes them by itself, and keeps the newest ones. Leave everything empty to end that.",
+		Fields: []Field{volume, keep("hourly", "Hourly snapshots to keep", "24"),
+			keep("daily", "Daily snapshots to keep", "7"), keep("weekly", "Weekly snapshots to keep", "4")}},
+	{ID: "switch", run: rollBack, Title: "Restore {snapshot}", Button: "Restore",
+		Words: words("snapshot switch"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
+		About: "Switches the volume to the snapshot, at once: it holds again what it held then. " +
+			"All snapshots stay. Nobody may be using the volume, so shut its guest down first."},
+	{ID: "clone", run: cloneSnapshot, Title: "Clone {snapshot}", Button: "Clone",
+		Words: words("clone"), Next: "/volume?name={name}",
+		About:  "A clone is a new volume that begins as the snapshot. It is there at once, and takes no space until it is written to.",
+		Fields: append([]Field{snapshot, {Name: "name", Label: "Name of the new volume"}}, placement...)},
+	{ID: "export", run: exportSnapshot, Title: "Export {snapshot}", Button: "Download",
+		Words: words("export"), Next: snapshotsPage, Download: "{snapshot}.export",
+		About: "Your browser saves a backup without holes and with checksums. The command import makes a volume of it, in any cluster.",
+		Fields: []Field{snapshot, {Name: "since", Label: "Only what has changed since", Flag: "--since",
+			Hint: "The name of an older snapshot. Empty: everything.", Optional: true}}},
+	{ID: "growth", run: measureSnapshots, Title: "Measure the snapshots of {volume}", Button: "Measure",
+		Words: words("snapshot usage"), Next: snapshotsPage, Fields: []Field{volume}, Report: true,
+		About: "Counts block by block how much was written from each snapshot to the next, and what that takes."},
+	{ID: "protect", run: protectSnapshot, Title: "Protect {snapshot}", Button: "Protect",
+		Words: words("snapshot protect"), Next: snapshotsPage, Fields: []Field{snapshot},
+		About: "A protected snapshot cannot be deleted, nor can its volume."},
+	{ID: "unprotect", run: protectSnapshot, Title: "Unprotect {snapshot}", Button: "Unprotect",
+		Words: words("snapshot unprotect"), Next: snapshotsPage, Fields: []Field{snapshot},
+		About: "The snapshot can be deleted again, also by its schedule."},
+	{ID: "delete-snapshot", run: deleteSnapshot, Title: "Delete {snapshot}", Button: "Delete",
+		Words: words("snapshot delete"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
+		About: "The volume and its other snapshots stay as they are. The space comes back in the background."},
+}
+
+func takeSnapshot(ctx context.Context, t *task) error {
+	options := admin.SnapshotOptions{Name: t.text("name"), Description: t.text("description"), Protected: t.text("protected") != ""}
+	taken, err := t.admin.TakeSnapshots(ctx, []string{t.text("volume")}, options)
+	for _, s := range taken {
+		text := s.At()
+		if s.Name != "" {
+			text += ", " + s.UUID
+		}
+		t.say("created %s", text)
+	}
+	return err
+}
+
+func scheduleSnapshots(ctx context.Context, t *task) error {
+	var s views.Schedule
+	for period, count := range map[string]*uint32{"hourly": &s.Hourly, "daily": &s.Daily, "weekly": &s.Weekly} {
+		n, err := t.number(period, 16)
+		if err != nil {
+			return err
+		}
+		*count = uint32(n)
+	}
+	v, err := t.admin.ScheduleSnapshots(ctx, t.text("volume"), &s)
+	return t.result(err, "snapshots of %s: %s", v.Name, v.Schedule)
+}
+
+func rollBack(ctx context.Context, t *task) error {
+	plan, err := t.admin.PlanRollback(ctx, t.text("snapshot"))
+	if err != nil {
+		return err
+	}
+	if err := t.confirm(ctx, plan); err != nil {
+		return err
+	}
+	_, err = t.admin.Rollback(ctx, plan)
+	return t.result(err, "%s is as it was at %s", plan.Snapshot.Volume, plan.Snapshot.At())
+}
+
+func cloneSnapshot(ctx context.Context, t *task) error {
+	_, err := t.admin.Clone(ctx, t.text("snapshot"), []string{t.text("name")}, t.attributes())
+	return t.result(err, "created %s, a clone of %s", t.text("name"), t.text("snapshot"))
+}
+
+func exportSnapshot(ctx context.Context, t *task) error {
+	return t.admin.Export(ctx, t.text("snapshot"), download{t.job, t.Download}, admin.BackupOptions{Since: t.text("since")})
+}
+
+func measureSnapshots(ctx context.Context, t *task) error {
+	usage, err := t.admin.SnapshotUsage(ctx, t.text("volume"))
+	t.job.change(func(s *State) { s.Snapshots = usage })
+	return err
+}
+
+// protectSnapshot protects or unprotects.
+func protectSnapshot(ctx context.Context, t *task) error {
+	s, err := t.admin.ProtectSnapshot(ctx, t.text("snapshot"), t.Action.ID == "protect")
+	return t.result(err, "%sed %s", t.Action.ID, s.At())
+}
+
+func deleteSnapshot(ctx context.Context, t *task) error {
+	plan, err := t.admin.PlanDeleteSnapshots(ctx, t.text("snapshot"))
+	if err != nil {
+		return err
+	}
+	if err := t.confirm(ctx, plan); err != nil {
+		return err
+	}
+	return t.result(t.admin.DeleteSnapshots(ctx, plan), "deleted %s", plan.Names())
+}
