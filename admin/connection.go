@@ -103,7 +103,7 @@ func (c *Client) Follow() func() ([]string, error) {
 // reportUnreachable tells the user what the operation is waiting for, and records it for the final
 // error message.
 func (c *Client) reportUnreachable(s client.Silence) {
-	text := UnreachableText(s)
+	text := unreachableText(s)
 	if c.config.Hint != nil {
 		text += c.config.Hint(s)
 	}
@@ -112,9 +112,9 @@ func (c *Client) reportUnreachable(s client.Silence) {
 	}
 }
 
-// UnreachableText lists the metadata servers that do not answer, by the addresses that make-mds was
+// unreachableText lists the metadata servers that do not answer, by the addresses that make-mds was
 // given.
-func UnreachableText(s client.Silence) string {
+func unreachableText(s client.Silence) string {
 	names := make([]string, len(s.Silent))
 	for i, address := range s.Silent {
 		names[i] = discovery.ServerAddress(address)

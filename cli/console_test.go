@@ -12,7 +12,7 @@ import (
 	"pstorage/meta/networks"
 )
 
-// Whatever is typed into a form of the console, the command gets it as a value.
+// Whatever is typed into a form of the console, the equivalent command takes it as a value.
 func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 	for _, act := range action.All() {
 		for _, typed := range []string{"1", "--help", "-y"} {

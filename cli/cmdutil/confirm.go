@@ -27,9 +27,6 @@ const MaxAnswer = 4096
 
 // answer asks the user a question.
 func (env *Env) answer(question string) (yes bool, err error) {
-	if env.Ask != nil {
-		return env.Ask(question), nil
-	}
 	fmt.Fprintf(env.Err, "%s [y/N] ", question)
 	answer, err := bufio.NewReader(io.LimitReader(env.In, MaxAnswer)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -28,9 +28,6 @@ type Env struct {
 	Getenv       func(string) string
 	Interactive  bool
 	ReadPassword func() ([]byte, error)
-	// Ask and askPassword take the place of the terminal when the web console runs a command.
-	Ask         func(question string) (yes bool)
-	AskPassword func() []byte
 	// Dial replaces the connection to the metadata servers that the flags describe.
 	Dial func(...client.Option) (*admin.Conn, error)
 	// Networks replaces the request for the cluster's networks.

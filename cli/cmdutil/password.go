@@ -75,9 +75,6 @@ func (env *Env) typedPassword(isNew bool) (Passwords, error) {
 
 // Prompt asks for a password on the terminal.
 func (env *Env) Prompt(text string) ([]byte, error) {
-	if env.AskPassword != nil {
-		return env.AskPassword(), nil
-	}
 	fmt.Fprint(env.Err, text)
 	defer fmt.Fprintln(env.Err)
 	return env.ReadPassword()
