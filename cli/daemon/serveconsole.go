@@ -32,7 +32,8 @@ type ConsoleFlag []string
 
 func (f *ConsoleFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar((*[]string)(f), "console", []string{ConsoleAuto},
-		"`ADDR` of the web console: IP[:PORT], or the name of a front network; several apart by commas; empty: none; auto: port 2580 in the front networks, or on loopback")
+		"`ADDR` of the web console: IP[:PORT], or the name of a front network; several apart by commas; "+
+			"empty: none; auto: port 2580 in the front networks, or on loopback")
 }
 
 // Check refuses what can never be an address. Names of networks are known only later.
