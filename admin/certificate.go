@@ -40,7 +40,8 @@ func (c *Client) MachineIn(cluster string) func() []byte {
 	}
 }
 
-// renewTimeout is how long a command or a daemon waits, when it starts, for a certificate that is due.
+// renewTimeout is how long a command or a daemon waits, when it starts, for a certificate that is
+// due.
 const renewTimeout = 5 * time.Second
 
 // Renew renews the certificate if it is due: the machine may have been off until it had expired. If

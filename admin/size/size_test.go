@@ -40,7 +40,8 @@ func TestFormatIsShort(t *testing.T) {
 
 func TestPartsOfUnitsAreWholeSectors(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		text := fmt.Sprintf("%d.%d%c", rapid.IntRange(0, 1023).Draw(t, "number"), rapid.IntRange(1, 99).Draw(t, "part"), rapid.SampledFrom([]rune("MGTP")).Draw(t, "unit"))
+		text := fmt.Sprintf("%d.%d%c", rapid.IntRange(0, 1023).Draw(t, "number"), rapid.IntRange(1, 99).Draw(t, "part"),
+			rapid.SampledFrom([]rune("MGTP")).Draw(t, "unit"))
 		if n, err := Parse(text); err != nil || n == 0 || n%4096 != 0 {
 			t.Fatalf("Parse(%q) = %d, %v", text, n, err)
 		}

@@ -38,7 +38,7 @@ const (
 // after six seconds.
 const GuideTime = 1397222211
 
-// fakeSnapshots are the snapshots of a fakeMeta, the oldest first.
+// fakeSnapshots are the snapshots of a FakeMeta, the oldest first.
 type fakeSnapshots struct {
 	All      []*metapb.Snapshot
 	Requests []*metapb.SnapshotRequest

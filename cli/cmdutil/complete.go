@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 )
@@ -39,8 +40,8 @@ func InTurn(words ...completion) completion {
 // CompleteParameters completes the cluster's parameters, with their current values.
 func (env *Env) CompleteParameters(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 	env.Timeout = CompleteTime
-	_ = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-		reply, err := meta.SetConfig(ctx, &metapb.SetConfigRequest{}) // sets none
+	_ = env.Admin().Call(cmd.Context(), func(ctx context.Context, conn *admin.Conn) error {
+		reply, err := conn.Meta.SetConfig(ctx, &metapb.SetConfigRequest{}) // sets none
 		for name, value := range reply.GetConfig() {
 			names = append(names, name+"=\t"+value)
 		}
@@ -54,8 +55,8 @@ func (env *Env) CompleteParameters(cmd *cobra.Command, _ []string, _ string) (na
 func (env *Env) CompleteServers(list func(*metapb.StatusReply) []string) completion {
 	return func(cmd *cobra.Command, _ []string, _ string) (ids []string, _ cobra.ShellCompDirective) {
 		env.Timeout = CompleteTime
-		_ = env.WithMeta(cmd, func(ctx context.Context, meta metapb.MetaClient) error {
-			reply, err := meta.Status(ctx, &metapb.StatusRequest{})
+		_ = env.Admin().Call(cmd.Context(), func(ctx context.Context, conn *admin.Conn) error {
+			reply, err := conn.Meta.Status(ctx, &metapb.StatusRequest{})
 			ids = list(reply)
 			return err
 		})

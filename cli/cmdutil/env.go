@@ -143,8 +143,8 @@ func (env *Env) DataHome() (string, error) {
 	return "", Usagef("where to keep the data? Name a folder with --data DIR")
 }
 
-// MakeFolder makes a folder that only its owner can read.
-func MakeFolder(dir string) error { return os.MkdirAll(dir, 0o700) }
+// MakeDir makes a folder that only its owner can read.
+func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 
 // IsDir reports whether a path is a directory.
 func IsDir(dir string) bool {

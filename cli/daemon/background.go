@@ -70,5 +70,5 @@ func notStarted(env *cmdutil.Env, started *exec.Cmd, log string, begun int64) er
 	return cmdutil.Coded(ended.ExitCode(), cmdutil.ErrPrinted)
 }
 
-// LeaveFolder has a process that stays keep no file system in use.
-func LeaveFolder() error { return os.Chdir("/") }
+// LeaveDir has a process that stays keep no file system in use.
+func LeaveDir() error { return os.Chdir("/") }

@@ -23,6 +23,7 @@ type csOptions struct {
 	removed               removedExit
 }
 
+// CSCommand returns `pstorage csd`.
 func CSCommand(env *cmdutil.Env) *cobra.Command {
 	var o csOptions
 	cmd := &cobra.Command{

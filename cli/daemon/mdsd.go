@@ -54,6 +54,7 @@ type mdsOptions struct {
 	removed               removedExit
 }
 
+// MDSCommand returns `pstorage mdsd`.
 func MDSCommand(env *cmdutil.Env) *cobra.Command {
 	var o mdsOptions
 	cmd := &cobra.Command{

@@ -170,7 +170,7 @@ func whileSyncing(failed <-chan struct{}) func() bool {
 // PrintURLs prints the addresses of the service, and then that it is ready.
 func PrintURLs(env *cmdutil.Env, ways []string) { printReady(env, ways, "") }
 
-// printReady is printURLs for a service that may have a web console. Its address comes last, since
+// printReady is PrintURLs for a service that may have a web console. Its address comes last, since
 // scripts take all lines before "ready" for ways to volumes.
 func printReady(env *cmdutil.Env, ways []string, console string) {
 	view, lines := map[string]any{"ready": true, "ways": ways}, append(ways[:len(ways):len(ways)], "ready")

@@ -83,7 +83,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 	if o.state == "" {
 		o.state = filepath.Join(env.Layout().Lib, "targetd")
 	}
-	if err := cmdutil.MakeFolder(o.state); err != nil {
+	if err := cmdutil.MakeDir(o.state); err != nil {
 		return err
 	}
 	me, err := env.Admin().ThisHost()

@@ -32,6 +32,7 @@ type upFlags struct {
 // firstVolume is made in a new folder if no other volume was requested.
 var firstVolume = embedded.Volume{Name: "demo", Size: 10 << 30}
 
+// UpCommand returns `pstorage up`.
 func UpCommand(env *cmdutil.Env) *cobra.Command {
 	var flags upFlags
 	cmd := &cobra.Command{
@@ -69,7 +70,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 	if err = cmp.Or(err, flags.console.Check()); err != nil {
 		return err
 	}
-	if err := cmdutil.MakeFolder(config.Dir); err != nil {
+	if err := cmdutil.MakeDir(config.Dir); err != nil {
 		return err
 	}
 	d := Process{Env: env, Lock: filepath.Join(config.Dir, "lock"), Services: config.Servers + 2, Metrics: flags.metrics}

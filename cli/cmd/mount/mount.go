@@ -204,11 +204,11 @@ func serveMount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, dir 
 	if err := daemon.SurvivePressure(); err != nil {
 		logger.Info("when memory is short, this mount may hang: the process lacks a privilege", "error", err)
 	}
-	if err := errors.Join(clearDir(cmd.Context(), dir), daemon.LeaveFolder()); err != nil {
+	if err := errors.Join(clearDir(cmd.Context(), dir), daemon.LeaveDir()); err != nil {
 		return err
 	}
 	state := host.MountState(env, dir)
-	if err := cmdutil.MakeFolder(state); err != nil {
+	if err := cmdutil.MakeDir(state); err != nil {
 		return err
 	}
 	lock, err := awaitLock(cmd.Context(), filepath.Join(state, host.LockName))

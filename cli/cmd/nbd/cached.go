@@ -31,7 +31,7 @@ func serveMapped(env *cmdutil.Env, cmd *cobra.Command, kernel *attach.Host, m at
 		m.Log.Info("when memory is short, this disk may hang: the process lacks a privilege", "error", err)
 	}
 	state := filepath.Join(env.Layout().Lib, "maps", url.PathEscape(m.Volume))
-	if err := errors.Join(cmdutil.MakeFolder(state), cmdutil.MakeFolder(kernel.Folder), daemon.LeaveFolder()); err != nil {
+	if err := errors.Join(cmdutil.MakeDir(state), cmdutil.MakeDir(kernel.Folder), daemon.LeaveDir()); err != nil {
 		return err
 	}
 	env.JSON = false // the first line is the device, as without a cache

@@ -101,7 +101,7 @@ func (o *mapOptions) supervise(cmd *cobra.Command, env *cmdutil.Env, name string
 	if o.cache.Path != "" {
 		return serveMapped(env, cmd, h, m, o.cache)
 	}
-	if err := daemon.LeaveFolder(); err != nil {
+	if err := daemon.LeaveDir(); err != nil {
 		return err
 	}
 	ctx, stop := daemon.UntilSignal(cmd.Context())
