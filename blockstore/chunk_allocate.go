@@ -27,10 +27,7 @@ func (a *allocator) want(index uint32) {
 	a.mu.Lock()
 	a.list = append(a.list, index)
 	a.mu.Unlock()
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	retry.Wake(a.wake)
 }
 
 func (a *allocator) take() []uint32 {

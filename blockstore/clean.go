@@ -3,11 +3,11 @@ package blockstore
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -20,18 +20,11 @@ const (
 // clean (R5open). The servers take them out of their activity logs, so that they need not be
 // compared after a crash.
 func (v *Volume) cleanLoop() {
-	tick := time.NewTicker(cleanInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-v.ctx.Done():
-			return
-		case <-tick.C:
-			if v.leaseValid() {
-				v.cleanIdle(false)
-			}
+	retry.Every(v.ctx.Done(), cleanInterval, nil, func() {
+		if v.leaseValid() {
+			v.cleanIdle(false)
 		}
-	}
+	})
 }
 
 // cleanIdle marks the idle chunks clean, or with all every chunk. It reports whether no unclean one

@@ -11,6 +11,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -50,26 +51,12 @@ func (v *Volume) leaseValidAt(now int64) bool {
 
 // renewSoon makes renewLoop renew all leases now.
 func (c *Client) renewSoon() {
-	select {
-	case c.renewNow <- struct{}{}:
-	default:
-	}
+	retry.Wake(c.renewNow)
 }
 
 // renewLoop renews all leases, once a second.
 func (c *Client) renewLoop() {
-	tick := time.NewTicker(renewInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-c.ctx.Done():
-			return
-		case <-tick.C:
-			c.renew()
-		case <-c.renewNow:
-			c.renew()
-		}
-	}
+	retry.Every(c.ctx.Done(), renewInterval, c.renewNow, c.renew)
 }
 
 // renew renews all leases with one call, and hears how connections to chunk servers are protected.

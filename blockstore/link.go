@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/cs/wire"
+	"pstorage/meta/retry"
 )
 
 type linkState int32
@@ -97,10 +98,7 @@ func (l *link) hasAddress() bool {
 
 // retry has a dead server dialled now.
 func (l *link) retry() {
-	select {
-	case l.redial <- struct{}{}:
-	default:
-	}
+	retry.Wake(l.redial)
 }
 
 // run keeps the link connected until the client closes.

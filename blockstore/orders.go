@@ -112,11 +112,6 @@ func (c *Client) awaitVolume(file uint64) *Volume {
 		if c.now() >= end || c.ctx.Err() != nil {
 			return nil
 		}
-		t := time.NewTimer(pollLinks)
-		select {
-		case <-t.C:
-		case <-c.ctx.Done():
-		}
-		t.Stop()
+		retry.Wait(c.ctx.Done(), pollLinks)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // ErrSmallFile: the file has its content with the metadata, and nothing in chunks.
@@ -45,20 +46,11 @@ func (c *Client) ReadBeside(ctx context.Context, file uint64, data []byte, offse
 		case c.ctx.Err() != nil:
 			return 0, ErrClientClosed
 		case readErr != nil:
-			pause(ctx, besidePause)
+			retry.Wait(ctx.Done(), besidePause)
 		}
 		before = after
 	}
 	return 0, fmt.Errorf("read file %d: %w", file, err)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 // lookBeside asks where a range is at the moment. chunkSize is the file's; 0: not known.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 )
 
 // Writes that find no space wait for it, for up to OpenOptions.RoomWait. If too few replicas have
@@ -110,10 +111,7 @@ func (s *spaceWaits) done(q *request) {
 
 // retryNow has the waiting fragments sent again now.
 func (s *spaceWaits) retryNow() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	retry.Wake(s.wake)
 }
 
 // startLoop starts the goroutine that sends waiting fragments again, if it is not running. It ends

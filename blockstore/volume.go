@@ -273,10 +273,7 @@ func (v *Volume) startRepair(ch *chunkState) {
 // wakeRepair wakes the repair goroutine. If that is in a pause between rounds, it goes on only for
 // chunks that no round has tried.
 func (v *Volume) wakeRepair() {
-	select {
-	case v.repairWork <- struct{}{}:
-	default:
-	}
+	retry.Wake(v.repairWork)
 }
 
 // retryRepairs has the repair goroutine try all chunks again, as a link or the lease has changed.

@@ -3,6 +3,7 @@ package cs
 import (
 	"pstorage/cs/chunk"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // badReplica tells why a replica is bad, as this server found out.
@@ -27,10 +28,7 @@ func (s *Server) onBadReplica(id chunk.ID, what string, corrupt bool) {
 
 // tell wakes the sender; mu is held.
 func (s *Server) tell() {
-	select {
-	case s.news <- struct{}{}:
-	default:
-	}
+	retry.Wake(s.news)
 }
 
 // repeatReports queues the reports of all bad replicas again, for a new attachment.

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -77,16 +78,9 @@ func (s *Server) checkCommitted(m *metapb.ToServer, first bool) error {
 
 // syncCommitted makes the recorded position durable from time to time, until ctx ends.
 func (s *Server) syncCommitted(ctx context.Context) {
-	tick := time.NewTicker(syncCommittedInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	retry.Every(ctx.Done(), syncCommittedInterval, nil, func() {
 		if err := s.committed.Sync(); err != nil {
 			s.log.Warn("how far the metadata have come cannot be kept", "error", err)
 		}
-	}
+	})
 }

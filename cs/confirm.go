@@ -1,6 +1,10 @@
 package cs
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"pstorage/meta/retry"
+)
 
 // A virtual machine can be set back to an earlier state together with its memory. Its processes
 // then go on as if nothing had happened, and nothing in their memory shows it. But their
@@ -25,9 +29,6 @@ func (q *questions) next() uint64 { return q.last.Add(1) }
 // questions before it.
 func (q *questions) ask() uint64 {
 	n := q.next()
-	select {
-	case q.news <- struct{}{}:
-	default:
-	}
+	retry.Wake(q.news)
 	return n
 }

@@ -28,10 +28,7 @@ type merger struct {
 func (m *merger) init() { m.kick = make(chan struct{}, 1) }
 
 func (m *merger) wanted() {
-	select {
-	case m.kick <- struct{}{}:
-	default:
-	}
+	retry.Wake(m.kick)
 }
 
 // merge merges layers until ctx ends. It works without commands, because the store records which

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -180,21 +181,12 @@ func (a *attachment) startPull(cmd uint64, m *metapb.Pull) {
 // while the stream is slow.
 func (a *attachment) reportProgress(cmd uint64, blocks, bytes *atomic.Uint64) (stop func()) {
 	done := make(chan struct{})
-	go func() {
-		tick := time.NewTicker(progressInterval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-			}
-			select {
-			case a.send <- &metapb.FromServer{Message: &metapb.FromServer_Progress{Progress: &metapb.Progress{
-				Id: cmd, DoneBlocks: blocks.Load(), MovedBytes: bytes.Load()}}}:
-			default:
-			}
+	go retry.Every(done, progressInterval, nil, func() {
+		select {
+		case a.send <- &metapb.FromServer{Message: &metapb.FromServer_Progress{Progress: &metapb.Progress{
+			Id: cmd, DoneBlocks: blocks.Load(), MovedBytes: bytes.Load()}}}:
+		default:
 		}
-	}()
+	})
 	return func() { close(done) }
 }

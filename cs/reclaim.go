@@ -18,16 +18,7 @@ const (
 
 // reclaim returns the space of discarded blocks to the file system, one replica at a time.
 func (s *Server) reclaim(ctx context.Context) {
-	tick := time.NewTicker(reclaimInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			s.reclaimAll(ctx)
-		}
-	}
+	retry.Every(ctx.Done(), reclaimInterval, nil, func() { s.reclaimAll(ctx) })
 }
 
 func (s *Server) reclaimAll(ctx context.Context) {

@@ -80,10 +80,7 @@ func newMembership(alive context.Context, t *term) *membership {
 }
 
 func (m *membership) kicked() {
-	select {
-	case m.kick <- struct{}{}:
-	default:
-	}
+	retry.Wake(m.kick)
 }
 
 // present takes what a server says of itself, and tells it whether it is still a member.

@@ -9,6 +9,7 @@ import (
 
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
+	"pstorage/meta/retry"
 )
 
 // reconcileInterval is how often the leader compares Raft's configuration with the members, if no
@@ -149,22 +150,14 @@ func (m *membership) probe(ctx context.Context, peers []peer) []peer {
 
 // run makes Raft's configuration follow the list of members, until the term ends.
 func (m *membership) run() {
-	tick := time.NewTicker(reconcileInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-m.alive.Done():
-			return
-		case <-m.kick:
-		case <-tick.C:
-		}
+	retry.Every(m.alive.Done(), reconcileInterval, m.kick, func() {
 		for m.alive.Err() == nil && m.step() {
 		}
 		m.raise()
 		m.certify()
 		m.place()
 		m.goOn()
-	}
+	})
 }
 
 // step makes the next change, and tells whether there may be more to do.

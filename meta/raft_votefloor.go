@@ -13,6 +13,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/position"
+	"pstorage/meta/retry"
 )
 
 // voteFloor keeps a member from voting, and from being elected, until it is known to have every
@@ -95,10 +96,7 @@ func (f *voteFloor) committed() uint64 {
 }
 
 func (f *voteFloor) signal() {
-	select {
-	case f.changed <- struct{}{}:
-	default:
-	}
+	retry.Wake(f.changed)
 }
 
 // receive records another server's claim of what it has seen committed. It tells whether this

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // spaceInterval is how often the space of all watched volumes is looked up. A cluster fills no
@@ -62,10 +63,7 @@ func (s *spaceMonitor) watch(file uint64, f func(block.Space)) (stop func()) {
 }
 
 func (s *spaceMonitor) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	retry.Wake(s.wake)
 }
 
 // run calls look at once, and then at intervals until there are no watchers.

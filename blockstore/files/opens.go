@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -59,10 +60,7 @@ func (o *opens) set(id ID, mode metapb.OpenState_Mode, urgent bool) {
 }
 
 func (o *opens) wakeLoop() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	retry.Wake(o.wake)
 }
 
 // reading returns a state that registers a file as open, and does not supersede a claim to write

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"pstorage/meta/retry"
 )
 
 // kernelEvents is the multicast group of the kernel's own uevents, which need no udev.
@@ -36,10 +38,7 @@ func watchUevents(ctx context.Context) (<-chan struct{}, error) {
 				return
 			}
 			if missed || bytes.Contains(event[:n], []byte("\x00SUBSYSTEM=block\x00")) {
-				select {
-				case changed <- struct{}{}:
-				default:
-				}
+				retry.Wake(changed)
 			}
 		}
 	}()

@@ -18,6 +18,7 @@ import (
 
 	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -110,44 +111,22 @@ func (m *Monitor) add(f folder) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.folders = append(m.folders, f)
-	signal(m.changed)
+	retry.Wake(m.changed)
 }
 
 // ReportTo has the reports sent on a connection to the metadata servers.
 func (m *Monitor) ReportTo(meta grpc.ClientConnInterface) {
 	client := metapb.NewDisksClient(meta)
 	m.meta.Store(&client)
-	signal(m.changed)
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	retry.Wake(m.changed)
 }
 
 // Run checks and reports until the context ends.
 func (m *Monitor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { repeat(ctx, m.found, m.checkDue) })
-	repeat(ctx, m.changed, m.report)
+	wg.Go(func() { retry.Every(ctx.Done(), reportInterval, m.found, func() { m.checkDue(ctx) }) })
+	retry.Every(ctx.Done(), reportInterval, m.changed, func() { m.report(ctx) })
 	wg.Wait()
-}
-
-// repeat calls f every reportInterval, and when it is woken, until the context ends.
-func repeat(ctx context.Context, wake <-chan struct{}, f func(context.Context)) {
-	tick := time.NewTicker(reportInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-wake:
-		case <-tick.C:
-		}
-		f(ctx)
-	}
 }
 
 // report tells the leader of the disks. If that fails, the next report makes up for it.
@@ -179,7 +158,7 @@ func (m *Monitor) survey() {
 		d := before[id.name]
 		if d == nil || d.identity != id {
 			d = &disk{identity: id}
-			signal(m.found)
+			retry.Wake(m.found)
 		}
 		d.uses, m.disks[id.name] = uses[id.name], d
 	}
@@ -266,5 +245,5 @@ func (m *Monitor) note(d *disk, began time.Time, r result, err error) {
 	}
 	d.result = result{cmp.Or(r.model, d.result.model), cmp.Or(r.serial, d.result.serial), r.smart}
 	d.due = began.Add(CheckEvery - reportInterval) // the next look at the clock may be so much later
-	signal(m.changed)
+	retry.Wake(m.changed)
 }

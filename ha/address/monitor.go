@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 const (
@@ -87,13 +89,8 @@ func (m *monitor) isolated(own netip.Prefix) bool {
 
 // run sends probes until stop is called.
 func (m *monitor) run() {
-	for {
-		select {
-		case <-m.done:
-			return
-		case <-time.After(probeInterval):
-			m.round()
-		}
+	for retry.Wait(m.done, probeInterval) {
+		m.round()
 	}
 }
 

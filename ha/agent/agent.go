@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 
@@ -116,14 +117,7 @@ func (a *Agent) Stop(ctx context.Context) {
 func (a *Agent) Look() { a.tell() }
 
 // tell has a report sent soon.
-func (a *Agent) tell() { signal(a.news) }
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (a *Agent) tell() { retry.Wake(a.news) }
 
 // take follows a message of the leader: sent is when the message was sent that it confirms.
 func (a *Agent) take(m *hapb.ToNode, sent time.Duration) {
@@ -217,7 +211,7 @@ func (r *runner) give(order *hapb.Order) {
 	}
 	r.order = order
 	r.cancel()
-	signal(r.wake)
+	retry.Wake(r.wake)
 }
 
 // sameOrder reports whether two orders say the same. What the resource went through does not count.
@@ -233,7 +227,7 @@ func (r *runner) enable() {
 	if !r.live {
 		r.live = true
 		r.cancel()
-		signal(r.wake)
+		retry.Wake(r.wake)
 	}
 }
 
@@ -243,20 +237,13 @@ const leaseLook = 200 * time.Millisecond
 
 // watchLease suspends everything when the lease ends.
 func (a *Agent) watchLease() {
-	timer := time.NewTimer(leaseLook)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-a.ctx.Done():
-			return
-		}
+	for wait := leaseLook; retry.Wait(a.ctx.Done(), wait); {
 		left := a.cfg.Lease.Until() - a.cfg.Lease.Now()
 		if left <= 0 || !a.cfg.Lease.Valid() {
 			a.suspend()
 			left = leaseLook
 		}
-		timer.Reset(min(leaseLook, left))
+		wait = min(leaseLook, left)
 	}
 }
 
@@ -279,7 +266,7 @@ func (a *Agent) suspend() {
 		if r.state == hapb.Serving_SERVING || r.state == hapb.Serving_KEPT {
 			r.state = hapb.Serving_STARTING
 		}
-		signal(r.wake)
+		retry.Wake(r.wake)
 	}
 	a.end(errEnded)
 }

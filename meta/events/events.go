@@ -54,6 +54,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // Severity is how grave an event is.
@@ -184,10 +185,7 @@ func (l *Log) Observe(now health.List, servers Servers) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.holding, l.servers, l.looked = now, servers, true
-	select {
-	case l.observed <- struct{}{}:
-	default:
-	}
+	retry.Wake(l.observed)
 }
 
 // Run writes the log until the context ends.

@@ -17,6 +17,7 @@ import (
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
+	"pstorage/meta/retry"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )
@@ -36,7 +37,7 @@ func (s *Service) commit(ctx context.Context, c *fsmpb.Command) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pushAll()
-	signal(s.wake)
+	retry.Wake(s.wake)
 	return nil
 }
 
@@ -235,7 +236,7 @@ func (s *Service) begin(name, to string, force bool) (*move, error) {
 	m := &move{from: r.Node, to: node, why: "by request", kind: fsm.Planned, force: force, began: time.Now(), done: make(chan struct{})}
 	s.moves[name] = m
 	s.pushAll()
-	signal(s.wake)
+	retry.Wake(s.wake)
 	return m, nil
 }
 

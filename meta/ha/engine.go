@@ -112,7 +112,7 @@ func (s *Service) pushAll() {
 				continue
 			}
 		}
-		signal(x.push)
+		retry.Wake(x.push)
 	}
 }
 
@@ -191,7 +191,7 @@ func (s *Service) place(ctx context.Context, entries []*fsmpb.PlaceResource) {
 		left -= len(some)
 		s.takeOver(some)
 	}
-	signal(s.wake)
+	retry.Wake(s.wake)
 }
 
 // commitOne commits one decision. It returns when the outcome is known, or this leader has ended.

@@ -16,6 +16,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
+	"pstorage/meta/retry"
 )
 
 // Limits of what a node sends.
@@ -98,7 +99,7 @@ func (s *Service) open(ctx context.Context, first *hapb.FromNode) (*session, err
 			s.noteRestart(x.node)
 		}
 		old.ended = true
-		signal(old.push)
+		retry.Wake(old.push)
 	}
 	s.sessions[x.node] = x
 	return x, s.take(x, first)
@@ -127,7 +128,7 @@ func (s *Service) close(x *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	x.ended = true
-	signal(s.wake)
+	retry.Wake(s.wake)
 }
 
 func (s *Service) receive(stream grpc.BidiStreamingServer[hapb.FromNode, hapb.ToNode], x *session) error {
@@ -170,9 +171,9 @@ func (s *Service) take(x *session, m *hapb.FromNode) error {
 		s.proveAddresses(x)
 	}
 	if m.Links != nil || m.Report != nil {
-		signal(s.wake)
+		retry.Wake(s.wake)
 	}
-	signal(x.push)
+	retry.Wake(x.push)
 	return nil
 }
 

@@ -57,6 +57,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 // Leader is what the service uses of the leading metadata server.
@@ -121,14 +122,7 @@ func New(l Leader, moved func(), log *slog.Logger) *Service {
 func (s *Service) Wait() { <-s.done }
 
 // Look has the engine look again soon.
-func (s *Service) Look() { signal(s.wake) }
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (s *Service) Look() { retry.Wake(s.wake) }
 
 // read reads the log's state. One call comes after the other, so that nobody brings back an older
 // state.

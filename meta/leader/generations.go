@@ -9,6 +9,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 
@@ -20,18 +21,11 @@ const noteInterval = 2 * time.Second
 // noteChanges keeps that record, so that every later leader notices a folder or a process that was
 // set back in time.
 func (l *Leader) noteChanges(ctx context.Context) {
-	t := time.NewTicker(noteInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-		}
+	retry.Every(ctx.Done(), noteInterval, nil, func() {
 		if err := l.noteChanged(ctx); err != nil && ctx.Err() == nil {
 			l.log.Warn("how far the chunk servers' folders are cannot be put on record", "error", err)
 		}
-	}
+	})
 }
 
 // noteChanged commits what has changed since the last record. A process that writes also changes

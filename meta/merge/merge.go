@@ -36,6 +36,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 
@@ -108,10 +109,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 
 // Kick makes the engine look for work, for example after a snapshot was deleted. It does not block.
 func (e *Engine) Kick() {
-	select {
-	case e.kicked <- struct{}{}:
-	default:
-	}
+	retry.Wake(e.kicked)
 }
 
 // Done is closed when Run has returned and all its goroutines have ended.

@@ -186,10 +186,7 @@ func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
 
 // Kick makes Run begin a pass soon. It does not block.
 func (e *Engine) Kick() {
-	select {
-	case e.kicked <- struct{}{}:
-	default:
-	}
+	retry.Wake(e.kicked)
 }
 
 // Done is closed when Run has returned and all its goroutines have ended.

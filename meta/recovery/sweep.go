@@ -7,6 +7,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 
@@ -34,18 +35,11 @@ type sweeper struct {
 
 func (e *Engine) sweepLoop(ctx context.Context) {
 	s := &sweeper{Engine: e, graces: map[replica]time.Time{}}
-	timer := time.NewTicker(sweepInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-			if !e.leader.Verifying() {
-				s.sweep(ctx)
-			}
+	retry.Every(ctx.Done(), sweepInterval, nil, func() {
+		if !e.leader.Verifying() {
+			s.sweep(ctx)
 		}
-	}
+	})
 }
 
 func (s *sweeper) sweep(ctx context.Context) {

@@ -1,5 +1,5 @@
-// Package retry has the delays of loops that retry or poll: exponential backoff, and a sleep that
-// can be interrupted. Both work in virtual time (testing/synctest).
+// Package retry has the delays of loops that retry or poll: exponential backoff, a sleep that can
+// be interrupted, and a periodic loop. All work in virtual time (testing/synctest).
 package retry
 
 import (
@@ -28,5 +28,30 @@ func Wait(stop <-chan struct{}, d time.Duration) bool {
 		return false
 	case <-time.After(d):
 		return true
+	}
+}
+
+// Every calls f after each interval and after each Wake of wake, until stop is closed. wake may be
+// nil.
+func Every(stop <-chan struct{}, interval time.Duration, wake <-chan struct{}, f func()) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-stop:
+			return
+		case <-wake:
+		case <-tick.C:
+		}
+		f()
+	}
+}
+
+// Wake signals the loop that receives from c, without blocking. c needs a buffer of one, so that a
+// signal is kept while the loop is busy; further signals merge with it.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -3,6 +3,7 @@ package retry
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +29,22 @@ func TestSleepEndsWithTheContext(t *testing.T) {
 		first, second := Sleep(ctx, 2*time.Second), Sleep(ctx, 2*time.Second)
 		if took := time.Since(start); first != nil || !errors.Is(second, context.DeadlineExceeded) || took != 3*time.Second {
 			t.Errorf("%v, then %v, after %v", first, second, took)
+		}
+	})
+}
+
+func TestEveryRunsOnTicksAndMergedWakes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		wake := make(chan struct{}, 1)
+		Wake(wake)
+		Wake(wake)
+		start := time.Now()
+		var calls []time.Duration
+		Every(ctx.Done(), 2*time.Second, wake, func() { calls = append(calls, time.Since(start)) })
+		if want := []time.Duration{0, 2 * time.Second, 4 * time.Second}; !slices.Equal(calls, want) {
+			t.Errorf("calls at %v, want %v", calls, want)
 		}
 	})
 }

@@ -37,6 +37,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -44,9 +45,9 @@ const (
 	tick = 20 * time.Second
 	// maxJobs is how many files are under way at once.
 	maxJobs = 8
-	// limit is how long the work on one file may take; retry, the pause after a failure.
-	limit = 2 * time.Minute
-	retry = time.Minute
+	// limit is how long the work on one file may take; retryInterval, the pause after a failure.
+	limit         = 2 * time.Minute
+	retryInterval = time.Minute
 	// nameForm is the form of a snapshot's name, from the time in UTC, if that name is free.
 	nameForm    = "scheduled-20060102-1504"
 	description = "taken by schedule"
@@ -103,16 +104,7 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 func (e *Engine) Run(ctx context.Context) {
 	defer close(e.done)
 	defer e.work.Wait()
-	timer := time.NewTicker(tick)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-			e.pass(ctx)
-		}
-	}
+	retry.Every(ctx.Done(), tick, nil, func() { e.pass(ctx) })
 }
 
 // pass begins due jobs, as many as there are slots.
@@ -219,7 +211,7 @@ func (e *Engine) run(ctx context.Context, j *job) {
 			What: "its schedule was not kept, and is tried again: " + err.Error()})
 	}
 	if err != nil {
-		e.again[j.file.ID] = time.Now().Add(retry)
+		e.again[j.file.ID] = time.Now().Add(retryInterval)
 	}
 }
 

@@ -42,6 +42,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 	"pstorage/meta/sessions"
 )
@@ -105,16 +106,7 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 func (e *Engine) Run(ctx context.Context) {
 	defer close(e.done)
 	defer e.work.Wait()
-	timer := time.NewTicker(tick)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-			e.pass(ctx)
-		}
-	}
+	retry.Every(ctx.Done(), tick, nil, func() { e.pass(ctx) })
 }
 
 func (e *Engine) pass(ctx context.Context) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // pending is a command that waits for its result.
@@ -61,10 +62,7 @@ func (s *Session) progress(p *metapb.Progress) {
 	if p.Pulled && w.pulled != nil {
 		w.pulled()
 	}
-	select {
-	case w.progress <- struct{}{}:
-	default:
-	}
+	retry.Wake(w.progress)
 }
 
 // Do sends a command for one chunk beside the queue (ClearUnverified, CancelPull) and waits for its

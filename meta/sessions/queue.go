@@ -7,6 +7,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 type kind int
@@ -83,10 +84,7 @@ func (s *Session) enqueue(c *queuedCall) Pending {
 		close(c.done)
 	default:
 		s.queue = slices.Insert(s.queue, s.placeOf(c), c)
-		select {
-		case s.queueWake <- struct{}{}:
-		default:
-		}
+		retry.Wake(s.queueWake)
 	}
 	return Pending{c}
 }

@@ -10,6 +10,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // stream carries orders to a holder.
@@ -162,10 +163,7 @@ func (e *Engine) wake(r *request) {
 
 func (e *Engine) wakeOne(client []byte) {
 	for _, s := range e.streams[string(client)] {
-		select {
-		case s.wake <- struct{}{}:
-		default:
-		}
+		retry.Wake(s.wake)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 // pressureInterval is how often stuck connections are looked for while a connection waits for
@@ -224,16 +226,7 @@ func (a *account) wakeWithinShare() {
 
 // watchPressure looks for stuck connections at intervals, until done is closed.
 func (m *memory) watchPressure(done <-chan struct{}) {
-	again := time.NewTicker(pressureInterval)
-	defer again.Stop()
-	for {
-		select {
-		case <-again.C:
-			m.pressure()
-		case <-done:
-			return
-		}
-	}
+	retry.Every(done, pressureInterval, nil, m.pressure)
 }
 
 func (a *account) grant(class int, charged bool) *buffer {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
 )
@@ -104,10 +105,7 @@ func (a *Agent) Watch(string) { a.wakeUp() }
 
 // wakeUp makes the goroutine that follows the registry look again.
 func (a *Agent) wakeUp() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	retry.Wake(a.wake)
 }
 
 // Stop stops following the registry and closes the listeners. Next, the caller shuts the server

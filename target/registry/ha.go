@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"pstorage/meta/retry"
 )
 
 // ErrElsewhere is the error of a login to a target that another node is about to serve, or that
@@ -35,10 +37,7 @@ func (a *Agent) tellChanged() {
 
 // actSoon has the served targets and the listeners updated at once: initiators wait for that.
 func (a *Agent) actSoon() {
-	select {
-	case a.urgent <- struct{}{}:
-	default:
-	}
+	retry.Wake(a.urgent)
 }
 
 // SetJoined says whether the node takes part in high availability. Then it serves only the targets
