@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -77,10 +79,7 @@ func New(cfg Config) (*Client, error) {
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
-	open := make([]*Volume, 0, len(c.volumes))
-	for v := range c.volumes {
-		open = append(open, v)
-	}
+	open := slices.Collect(maps.Keys(c.volumes))
 	c.mu.Unlock()
 	var first error
 	for _, v := range open {
@@ -114,11 +113,7 @@ func (c *Client) Resize(ctx context.Context, path string, size int64) error {
 func (c *Client) open() []*Volume {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := make([]*Volume, 0, len(c.volumes))
-	for v := range c.volumes {
-		out = append(out, v)
-	}
-	return out
+	return slices.Collect(maps.Keys(c.volumes))
 }
 
 // Requests returns how many requests to the volumes that are open were completed, and the bytes

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -197,7 +198,7 @@ func roundUp(n int64) int64 { return (n + block.Size - 1) &^ (block.Size - 1) }
 func (f *flattener) copyUnit(at, n int64) (copied int64, err error) {
 	v := f.v
 	codes, err := v.codes(v.filler.ctx, at, n, false)
-	if err != nil || !contain(codes, chunk.Absent) {
+	if err != nil || !slices.Contains(codes, chunk.Absent) {
 		return 0, err
 	}
 	if !v.beginInternal() {
@@ -227,15 +228,6 @@ func (f *flattener) copyUnit(at, n int64) (copied int64, err error) {
 		i += run
 	}
 	return copied, nil
-}
-
-func contain(codes []uint32, code uint32) bool {
-	for _, c := range codes {
-		if c == code {
-			return true
-		}
-	}
-	return false
 }
 
 // copyBlocks copies blocks within a locked range. Blocks that are lost in the parent become lost in

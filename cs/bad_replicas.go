@@ -1,6 +1,9 @@
 package cs
 
 import (
+	"maps"
+	"slices"
+
 	"pstorage/cs/chunk"
 	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
@@ -35,10 +38,7 @@ func (s *Server) tell() {
 func (s *Server) repeatReports() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.unreported = s.unreported[:0]
-	for id := range s.badReplicas {
-		s.unreported = append(s.unreported, id)
-	}
+	s.unreported = slices.AppendSeq(s.unreported[:0], maps.Keys(s.badReplicas))
 	if len(s.unreported) > 0 {
 		s.tell()
 	}

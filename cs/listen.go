@@ -1,6 +1,7 @@
 package cs
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"os"
@@ -13,9 +14,7 @@ const defaultAddress = "127.0.0.1:0"
 
 // listenAt opens a listener at HOST:PORT or unix:/path.
 func (s *Server) listenAt(addr string) (net.Listener, error) {
-	if addr == "" {
-		addr = defaultAddress
-	}
+	addr = cmp.Or(addr, defaultAddress)
 	network, address := wire.Network(addr)
 	if network == "unix" {
 		return listenUnix(address)

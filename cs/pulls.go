@@ -1,6 +1,7 @@
 package cs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -49,9 +50,7 @@ type pullRun struct {
 }
 
 func newPulls(streams int) *pulls {
-	if streams == 0 {
-		streams = DefaultPullStreams
-	}
+	streams = cmp.Or(streams, DefaultPullStreams)
 	return &pulls{slots: make(slots, streams), syncs: make(slots, (streams+1)/2), urgent: make(slots, streams),
 		running: make(map[chunk.ID]*pullRun), syncing: make(map[chunk.ID]uint64)}
 }

@@ -128,9 +128,7 @@ func (d disk) watch(n *node, failed func(*node, error)) *raftstore.Watched {
 	if d.wrap != nil {
 		backend = d.wrap(backend)
 	}
-	if d.hang == 0 {
-		d.hang = hangLimit
-	}
+	d.hang = cmp.Or(d.hang, hangLimit)
 	return raftstore.Watch(backend, d.hang, func(err error) { failed(n, err) })
 }
 

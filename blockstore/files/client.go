@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -94,10 +96,7 @@ func (c *Client) Close() error {
 	defer time.AfterFunc(closeLimit, c.end).Stop()
 	defer c.opens.closeAll()
 	c.mu.Lock()
-	var all []*inode
-	for _, n := range c.inodes {
-		all = append(all, n)
-	}
+	all := slices.Collect(maps.Values(c.inodes))
 	c.mu.Unlock()
 	var errs []error
 	for _, n := range all {

@@ -46,8 +46,7 @@ func Errno(err error) syscall.Errno {
 	if err == nil {
 		return 0
 	}
-	var number syscall.Errno
-	if errors.As(err, &number) {
+	if number, ok := errors.AsType[syscall.Errno](err); ok {
 		return number
 	}
 	for _, d := range byDevice {

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -79,10 +81,7 @@ func (n *Network) openIPv6() (err error) {
 // Close removes the addresses that are still held.
 func (n *Network) Close() error {
 	n.mu.Lock()
-	all := make([]*Held, 0, len(n.held))
-	for _, h := range n.held {
-		all = append(all, h)
-	}
+	all := slices.Collect(maps.Values(n.held))
 	n.mu.Unlock()
 	var errs []error
 	for _, h := range all {

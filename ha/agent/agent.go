@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -95,10 +96,7 @@ func (a *Agent) Stop(ctx context.Context) {
 	a.cancel()
 	a.wg.Wait()
 	a.mu.Lock()
-	runners := make([]*runner, 0, len(a.runners))
-	for _, r := range a.runners {
-		runners = append(runners, r)
-	}
+	runners := slices.Collect(maps.Values(a.runners))
 	a.mu.Unlock()
 	var all sync.WaitGroup
 	for _, r := range runners {

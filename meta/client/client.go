@@ -293,10 +293,8 @@ func (c *Client) lookAgain() {
 
 // learn adds a server to the list, unless the list is full.
 func (c *Client) learn(address string) bool {
-	for _, a := range c.list {
-		if a == address {
-			return true
-		}
+	if slices.Contains(c.list, address) {
+		return true
 	}
 	if len(c.list) >= maxLearned {
 		return false

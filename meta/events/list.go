@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"slices"
 
 	"pstorage/meta/fsm"
@@ -35,10 +36,7 @@ func activeEvents(v *fsm.View) map[uint64]bool {
 }
 
 func message(e *fsmpb.Event, stands bool) *metapb.Event {
-	count, first := max(e.Count, 1), e.First
-	if first == 0 {
-		first = e.Time
-	}
+	count, first := max(e.Count, 1), cmp.Or(e.First, e.Time)
 	return &metapb.Event{Number: e.Number, TimeUnixMs: e.Time, Severity: Severity(e.Severity), System: e.System, Message: e.Message, Code: e.Code,
 		Kind: e.Kind, Objects: e.Objects, Count: count, FirstUnixMs: first, Ended: e.Ended, Stands: stands}
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -64,10 +65,8 @@ func (v *View) checkRetired(id uint64, n *fsmpb.Node) error {
 	if n.Holder != nil || !n.Clean || n.Target != "" || n.Flattening || n.Identity != 0 || n.Incoming != nil || v.reserved(id).Revision != 0 {
 		return fmt.Errorf("retired state %d is in use: %v: %w", id, n, ErrCorrupt)
 	}
-	for _, s := range v.snapshotsOf(id) {
-		if v.needed(s) {
-			return nil
-		}
+	if slices.ContainsFunc(v.snapshotsOf(id), v.needed) {
+		return nil
 	}
 	return fmt.Errorf("retired state %d is kept for nothing: %w", id, ErrCorrupt)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -170,12 +171,8 @@ func (a *allocation) pick() map[uint32][]uint32 {
 	return picks
 }
 
-func (a *allocation) indices() (out []uint32) {
-	for i := range a.missing {
-		out = append(out, i)
-	}
-	slices.Sort(out)
-	return out
+func (a *allocation) indices() []uint32 {
+	return slices.Sorted(maps.Keys(a.missing))
 }
 
 // prepare asks all chosen servers at once to create replicas, and waits for them.

@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"pstorage/meta/fsm"
@@ -22,10 +23,7 @@ func Room(candidates []Candidate, domain string, replicas int) uint64 {
 		free[c.Domain(domain)] += c.Free
 		rest += c.Free
 	}
-	sizes := make([]uint64, 0, len(free))
-	for _, n := range free {
-		sizes = append(sizes, n)
-	}
+	sizes := slices.Collect(maps.Values(free))
 	slices.SortFunc(sizes, func(a, b uint64) int { return cmp.Compare(b, a) })
 	room := rest / uint64(replicas)
 	for k := 1; k < replicas; k++ {

@@ -8,6 +8,7 @@
 package topology
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -60,10 +61,7 @@ type Place struct {
 
 // Domain returns the name of the place's failure domain of a kind.
 func (p Place) Domain(kind string) string {
-	location := p.Location
-	if location == "" {
-		location = Unknown
-	}
+	location := cmp.Or(p.Location, Unknown)
 	room, rest, _ := strings.Cut(location, ".")
 	row, _, _ := strings.Cut(rest, ".")
 	switch kind {

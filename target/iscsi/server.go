@@ -1,6 +1,7 @@
 package iscsi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -65,9 +66,7 @@ func (c *Config) setDefaults() {
 	put(&c.Connections, defaultConnections)
 	put(&c.Logins, defaultLogins)
 	put(&c.Queue, defaultQueue)
-	if c.TargetPrefix == "" {
-		c.TargetPrefix = DefaultPrefix
-	}
+	c.TargetPrefix = cmp.Or(c.TargetPrefix, DefaultPrefix)
 	if c.SessionBytes <= 0 {
 		c.SessionBytes = defaultSessionBytes
 	}
