@@ -8,15 +8,6 @@ import (
 	"pstorage/ploop/image"
 )
 
-// Resize changes the size of the disk. Snapshots keep theirs.
-func (t *Tree) Resize(size int64) error {
-	d, err := t.Disk(descriptor.Top, true)
-	if err != nil {
-		return err
-	}
-	return errors.Join(t.ResizeLive(d, size), d.Close())
-}
-
 // SetVersion converts all images to version 1 or 2 of the format. If it is interrupted, some are
 // converted: the disk can be used, and SetVersion can be called again.
 func (t *Tree) SetVersion(version int) error {

@@ -28,15 +28,6 @@ func (g *chanMutex) Lock() {
 	}
 }
 
-// TryLock does not wait.
-func (g *chanMutex) TryLock() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	free := !g.held
-	g.held = true
-	return free
-}
-
 func (g *chanMutex) Unlock() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

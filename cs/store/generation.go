@@ -28,11 +28,6 @@ type Generation struct {
 // are kept.
 const maxOffered = 64
 
-// Knows tells whether the start with this token may have been the last one of this very store.
-func (g Generation) Knows(token uint64) bool {
-	return token != 0 && (token == g.Admitted || slices.Contains(g.Offered, token))
-}
-
 // Offer adds the token of a start that is about to be reported to the metadata servers. found is
 // the time of the store's last change when it started.
 func (g Generation) Offer(token uint64, found int64) Generation {

@@ -159,9 +159,6 @@ func (v *View) KnowsMachines() bool { return v.level() >= machineLevel }
 // KnowsFiles tells whether all members know files of mounts.
 func (v *View) KnowsFiles() bool { return v.level() >= fileLevel }
 
-// KnowsServing tells whether all members know nodes that serve resources in turn.
-func (v *View) KnowsServing() bool { return v.level() >= servingLevel }
-
 // KnowsEvents tells whether all members know the log of events.
 func (v *View) KnowsEvents() bool { return v.level() >= eventLevel }
 

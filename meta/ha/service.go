@@ -57,7 +57,6 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
-	"pstorage/meta/retry"
 )
 
 // Leader is what the service uses of the leading metadata server.
@@ -120,9 +119,6 @@ func New(l Leader, moved func(), log *slog.Logger) *Service {
 
 // Wait waits until the engine has ended, which it does with the leader.
 func (s *Service) Wait() { <-s.done }
-
-// Look has the engine look again soon.
-func (s *Service) Look() { retry.Wake(s.wake) }
 
 // read reads the log's state. One call comes after the other, so that nobody brings back an older
 // state.

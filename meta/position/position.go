@@ -45,9 +45,6 @@ func (p Position) After(other Position) bool {
 	return p.Index > other.Index
 }
 
-// IsZero tells whether nothing is known.
-func (p Position) IsZero() bool { return p == Position{} }
-
 func (p Position) String() string { return fmt.Sprintf("entry %d of term %d", p.Index, p.Term) }
 
 // Header is the header of a call that has a Claim.

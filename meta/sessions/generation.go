@@ -269,6 +269,3 @@ func (r *Registry) Generations() map[uint32]*fsmpb.Generation {
 	}
 	return all
 }
-
-// Generation returns the present generation of the server's folder; nil: it has none.
-func (s *Session) Generation() *fsmpb.Generation { return s.folder.generation() }

@@ -34,9 +34,6 @@ const (
 	LeastLoaded Mode = "least-loaded" // the one with the smallest share of all resources and their I/O
 )
 
-// Modes returns all modes, the default first.
-func Modes() []Mode { return []Mode{RoundRobin, Spare, LeastLoaded} }
-
 const (
 	// togetherTime is how far apart nodes may fall silent that seem to be cut off together.
 	togetherTime = 5 * time.Second
