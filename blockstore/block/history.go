@@ -14,8 +14,8 @@ type Change struct {
 // once.
 type Changes interface {
 	// Changed describes a range from offset on as changes in order and without gaps, no more than
-	// limit. They may end before the range does.
-	Changed(ctx context.Context, offset, length int64, limit int) ([]Change, error)
+	// most. They may end before the range does.
+	Changed(ctx context.Context, offset, length int64, most int) ([]Change, error)
 	Close() error
 }
 
