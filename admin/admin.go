@@ -14,7 +14,8 @@
 //   - A long operation reports to the Progress function of its options.
 //   - Warnings go to Config.Notify.
 //
-// Config.Timeout limits each call to the metadata servers; the context limits the operation.
+// Config.Timeout limits each call to the metadata servers, except those that wait for a resource to
+// move or stop. The context limits the operation.
 package admin
 
 import (
@@ -26,7 +27,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"pstorage/meta/client"
+	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 )
 
@@ -123,16 +127,16 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, *Conn) error)
 	return f(ctx, conn)
 }
 
-// call is Call for one request. It explains the request's error, whose subject is what.
-func call[T any](ctx context.Context, c *Client, what string, f func(context.Context, *Conn) (T, error)) (reply T, err error) {
+// callMeta sends one request within Config.Timeout. It leaves the error to the caller to explain.
+func callMeta[R, T any](ctx context.Context, c *Client, method rpc[metapb.MetaClient, R, T], request R) (reply T, err error) {
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
-		reply, err = f(ctx, conn)
-		return c.Explain(what, err)
+		reply, err = method(conn.Meta, ctx, request)
+		return err
 	})
 	return reply, err
 }
 
-// do is call for a request without a result.
+// do is Call for a request to another service. It explains the error, whose subject is what.
 func (c *Client) do(ctx context.Context, what string, f func(context.Context, *Conn) error) error {
 	return c.Call(ctx, func(ctx context.Context, conn *Conn) error { return c.Explain(what, f(ctx, conn)) })
 }
@@ -142,3 +146,6 @@ func (c *Client) notify(kind NoticeKind, format string, args ...any) {
 		c.config.Notify(Notice{kind, fmt.Sprintf(format, args...)})
 	}
 }
+
+// rpc is a method of service S, such as metapb.MetaClient.Lookup.
+type rpc[S, Request, Reply any] = func(S, context.Context, Request, ...grpc.CallOption) (Reply, error)

@@ -27,9 +27,8 @@ func (c *Client) Status(ctx context.Context, events uint32) (views.Status, error
 }
 
 func (c *Client) status(ctx context.Context, what string, request *metapb.StatusRequest) (*metapb.StatusReply, error) {
-	return call(ctx, c, what, func(ctx context.Context, conn *Conn) (*metapb.StatusReply, error) {
-		return conn.Meta.Status(ctx, request)
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.Status, request)
+	return reply, c.Explain(what, err)
 }
 
 // Parameters returns all parameters of the cluster. It warns of values that have no effect.
@@ -39,11 +38,9 @@ func (c *Client) Parameters(ctx context.Context) (map[string]string, error) {
 
 // SetParameters sets parameters and returns their values. An empty value restores the default.
 func (c *Client) SetParameters(ctx context.Context, set map[string]string) (map[string]string, error) {
-	reply, err := call(ctx, c, "parameters", func(ctx context.Context, conn *Conn) (*metapb.SetConfigReply, error) {
-		return conn.Meta.SetConfig(ctx, &metapb.SetConfigRequest{Set: set})
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.SetConfig, &metapb.SetConfigRequest{Set: set})
 	if err != nil {
-		return nil, err
+		return nil, c.Explain("parameters", err)
 	}
 	values := reply.GetConfig()
 	maps.DeleteFunc(values, func(name, _ string) bool { _, given := set[name]; return len(set) > 0 && !given })
@@ -63,7 +60,7 @@ type HistoryOptions struct {
 }
 
 // History returns the load, latency, space and state of the last day, and a forecast.
-func (c *Client) History(ctx context.Context, o HistoryOptions) (*views.History, error) {
+func (c *Client) History(ctx context.Context, o HistoryOptions) (view *views.History, err error) {
 	request := &metapb.GetHistoryRequest{MostSamples: o.MaxSamples, StepSeconds: uint32(o.Step / time.Second)}
 	if o.Step != 0 && history.CheckStep(o.Step) != nil {
 		return nil, Errorf(Invalid, "step %v: %w", o.Step, history.ErrStep)
@@ -71,13 +68,14 @@ func (c *Client) History(ctx context.Context, o HistoryOptions) (*views.History,
 	if !o.Since.IsZero() {
 		request.SinceUnix = o.Since.Unix()
 	}
-	return call(ctx, c, "history", func(ctx context.Context, conn *Conn) (*views.History, error) {
+	err = c.do(ctx, "history", func(ctx context.Context, conn *Conn) error {
 		reply, err := conn.Client.GetHistory(ctx, request)
-		if err != nil {
-			return nil, err
+		if err == nil {
+			view = views.NewHistory(reply)
 		}
-		return views.NewHistory(reply), nil
+		return err
 	})
+	return view, err
 }
 
 // EventFilter selects events. The zero value selects all.
@@ -144,8 +142,10 @@ func (c *Client) FollowEvents(ctx context.Context, filter EventFilter, use func(
 	return nil
 }
 
-func (c *Client) listEvents(ctx context.Context, request *metapb.ListEventsRequest) (*metapb.ListEventsReply, error) {
-	return call(ctx, c, "events", func(ctx context.Context, conn *Conn) (*metapb.ListEventsReply, error) {
-		return conn.Events.ListEvents(ctx, request)
+func (c *Client) listEvents(ctx context.Context, request *metapb.ListEventsRequest) (reply *metapb.ListEventsReply, err error) {
+	err = c.do(ctx, "events", func(ctx context.Context, conn *Conn) (err error) {
+		reply, err = conn.Events.ListEvents(ctx, request)
+		return err
 	})
+	return reply, err
 }

@@ -106,22 +106,24 @@ func (c *Client) withConsole(ctx context.Context, what string, f func(context.Co
 
 // ConsoleLink returns a URL that signs one browser in as an admin. It asks the metadata servers in
 // turn, and needs no leader.
-func (c *Client) ConsoleLink(ctx context.Context) (string, error) {
-	return call(ctx, c, "link", func(ctx context.Context, conn *Conn) (string, error) {
+func (c *Client) ConsoleLink(ctx context.Context) (url string, err error) {
+	err = c.do(ctx, "link", func(ctx context.Context, conn *Conn) error {
 		members, err := conn.Client.Members(ctx, &metapb.MembersRequest{})
 		if err != nil {
-			return "", err
+			return err
 		}
 		for _, address := range slices.Concat([]string{conn.Client.Leader()}, members.GetClientAddresses()) {
 			asking, cancel := context.WithTimeout(ctx, ProbeTimeout)
 			reply, err := metapb.NewConsoleClient(conn.Client.At(address)).MakeLink(asking, &metapb.MakeLinkRequest{})
 			cancel()
 			if err == nil || status.Code(err) == codes.PermissionDenied {
-				return reply.GetUrl(), err
+				url = reply.GetUrl()
+				return err
 			}
 		}
-		return "", Errorf(Refused, "no metadata server serves a console: their logs say why, and --console gives them an address for it")
+		return Errorf(Refused, "no metadata server serves a console: their logs say why, and --console gives them an address for it")
 	})
+	return url, err
 }
 
 // RefuseBlank fails if a new secret has no visible character.

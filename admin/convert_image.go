@@ -17,7 +17,7 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// imageError returns an error of package image with its exit code.
+// imageError gives an error of package image its code.
 func imageError(err error) error {
 	switch {
 	case errors.Is(err, image.ErrNoTool), errors.Is(err, image.ErrFormat):
@@ -87,9 +87,6 @@ func (t *conversion) inspect(ctx context.Context, file string, format image.Form
 // client can open the volume before the import has ended. If the import fails, the volume is
 // removed.
 func (t *conversion) newVolume(ctx context.Context, path string, has int64, fill func(block.Device) error) (err error) {
-	if err := t.connect(); err != nil {
-		return err
-	}
 	id := stream.ID(uuid.New())
 	copy(id[:], conversionPrefix)
 	has = (has + block.SectorSize - 1) / block.SectorSize * block.SectorSize
@@ -126,7 +123,7 @@ func (t *conversion) newVolume(ctx context.Context, path string, has int64, fill
 func (i *importRun) forget() error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
-	_, err := i.meta.Remove(ctx, &metapb.RemoveRequest{Path: i.path})
+	_, err := callMeta(ctx, i.Client, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: i.path})
 	return i.Explain("remove "+i.path[1:], err)
 }
 
@@ -150,6 +147,6 @@ func (i *importRun) removeAbandoned(ctx context.Context, f *metapb.FileInfo) (re
 	if !bytes.HasPrefix(f.GetIncoming().GetSnapshot(), []byte(conversionPrefix)) {
 		return false, nil
 	}
-	_, err = i.meta.Remove(ctx, &metapb.RemoveRequest{Path: i.path, Identity: f.GetIdentity()})
+	_, err = callMeta(ctx, i.Client, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: i.path, Identity: f.GetIdentity()})
 	return err == nil, i.Explain("replace what an earlier convert has left of "+i.path[1:], err)
 }

@@ -53,9 +53,6 @@ func (c *Client) Export(ctx context.Context, name string, w io.Writer, o BackupO
 
 // withSnapshot calls f with the named snapshot, or with one that it takes of the named volume.
 func (t *transfer) withSnapshot(ctx context.Context, command, name, keep string, f func(*metapb.Snapshot) error) error {
-	if err := t.connect(); err != nil {
-		return err
-	}
 	found, temporary, err := t.sourceSnapshot(ctx, command, name, keep, "")
 	if err != nil {
 		return err
@@ -128,7 +125,7 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 	defer source.Close()
 	s := backup.Source{Device: t.watch(source)}
 	if o.Since != "" {
-		base, err := t.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true})
+		base, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot, &metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true})
 		if err != nil {
 			return t.explainSnapshot("since "+o.Since, err)
 		}

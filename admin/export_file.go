@@ -35,9 +35,6 @@ func (c *Client) ExportToFile(ctx context.Context, name, file string, o BackupOp
 	if _, err := os.Lstat(file); err == nil {
 		return nil, Errorf(Exists, "%s is there already", file)
 	}
-	if err := t.connect(); err != nil {
-		return nil, err
-	}
 	found, temporary := t.interruptedSnapshot(ctx, name, file, o.Keep), o.Keep == ""
 	resumed := found != nil
 	if !resumed {

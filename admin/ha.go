@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -22,34 +21,25 @@ const HAPrefix = "ha."
 // AnyRole stands for a node without roles of its own: it takes resources of all kinds.
 const AnyRole = "all"
 
-// callHA calls f with the service of high availability, and explains its error. A timeout of zero
-// leaves the limit to ctx.
-func callHA[T any](ctx context.Context, c *Client, timeout time.Duration, f func(context.Context, hapb.HAClient) (T, error)) (reply T, err error) {
-	conn, err := c.Conn()
-	if err != nil {
-		return reply, err
-	}
-	if timeout != 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
-	reply, err = f(ctx, conn.HA)
-	switch status.Code(err) {
-	case codes.Aborted:
-		return reply, Errorf(Refused, "%s", status.Convert(err).Message())
-	case codes.InvalidArgument:
-		return reply, Errorf(Invalid, "%s", status.Convert(err).Message())
-	case codes.Unimplemented:
-		return reply, Errorf(Failed, "the metadata servers are of a version without high availability")
-	}
-	return reply, c.explainNamed("high availability", err)
+// callHA sends one request to the service of high availability, and explains its error.
+func callHA[R, T any](ctx context.Context, c *Client, method rpc[hapb.HAClient, R, T], request R) (reply T, err error) {
+	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
+		reply, err = method(conn.HA, ctx, request)
+		return c.explainHA(err)
+	})
+	return reply, err
 }
 
-func (c *Client) haStatus(ctx context.Context, request *hapb.StatusRequest) (*hapb.StatusReply, error) {
-	return callHA(ctx, c, c.config.Timeout, func(ctx context.Context, ha hapb.HAClient) (*hapb.StatusReply, error) {
-		return ha.Status(ctx, request)
-	})
+func (c *Client) explainHA(err error) error {
+	switch status.Code(err) {
+	case codes.Aborted:
+		return Errorf(Refused, "%s", status.Convert(err).Message())
+	case codes.InvalidArgument:
+		return Errorf(Invalid, "%s", status.Convert(err).Message())
+	case codes.Unimplemented:
+		return Errorf(Failed, "the metadata servers are of a version without high availability")
+	}
+	return c.explainNamed("high availability", err)
 }
 
 // HANodeRef selects a host that takes part in high availability, by one of its fields. The zero
@@ -72,7 +62,7 @@ func (c *Client) haNodeName(ctx context.Context, node HANodeRef) (string, error)
 		host, err := c.ThisHost()
 		return cmp.Or(host.ID, host.Name), err
 	}
-	reply, err := c.haStatus(ctx, &hapb.StatusRequest{})
+	reply, err := callHA(ctx, c, hapb.HAClient.Status, &hapb.StatusRequest{})
 	if err != nil {
 		return "", err
 	}
@@ -90,7 +80,7 @@ func (c *Client) haNode(ctx context.Context, node HANodeRef, events bool) (*hapb
 	if err != nil {
 		return nil, nil, err
 	}
-	reply, err := c.haStatus(ctx, &hapb.StatusRequest{Events: events})
+	reply, err := callHA(ctx, c, hapb.HAClient.Status, &hapb.StatusRequest{Events: events})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,7 +98,7 @@ func (c *Client) HAStatus(ctx context.Context, only HANodeRef) (view views.HA, e
 	if err != nil {
 		return view, err
 	}
-	reply, err := c.haStatus(ctx, &hapb.StatusRequest{})
+	reply, err := callHA(ctx, c, hapb.HAClient.Status, &hapb.StatusRequest{})
 	if err != nil {
 		return view, err
 	}
@@ -125,7 +115,7 @@ func (c *Client) HAStatus(ctx context.Context, only HANodeRef) (view views.HA, e
 
 // HARoles returns the roles that resources need or nodes have.
 func (c *Client) HARoles(ctx context.Context) ([]views.HARole, error) {
-	reply, err := c.haStatus(ctx, &hapb.StatusRequest{})
+	reply, err := callHA(ctx, c, hapb.HAClient.Status, &hapb.StatusRequest{})
 	return views.NewHARoles(reply), err
 }
 
@@ -136,9 +126,7 @@ func (c *Client) HAConfig(ctx context.Context, set map[string]string) (map[strin
 	for name, value := range set {
 		request.Set[HAPrefix+strings.TrimPrefix(name, HAPrefix)] = value
 	}
-	reply, err := call(ctx, c, "parameters", func(ctx context.Context, conn *Conn) (*metapb.SetConfigReply, error) {
-		return conn.Meta.SetConfig(ctx, request)
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.SetConfig, request)
 	maps.DeleteFunc(reply.GetConfig(), func(name, _ string) bool { return !strings.HasPrefix(name, HAPrefix) })
-	return reply.GetConfig(), err
+	return reply.GetConfig(), c.Explain("parameters", err)
 }

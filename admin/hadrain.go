@@ -66,10 +66,8 @@ func (c *Client) setDrained(ctx context.Context, node HANodeRef, drained bool) (
 	if err != nil {
 		return views.HANode{}, err
 	}
-	return callHA(ctx, c, c.config.Timeout, func(ctx context.Context, ha hapb.HAClient) (views.HANode, error) {
-		n, err := ha.Drain(ctx, &hapb.DrainRequest{Node: name, Undo: !drained})
-		return views.NewHANode(n), err
-	})
+	n, err := callHA(ctx, c, hapb.HAClient.Drain, &hapb.DrainRequest{Node: name, Undo: !drained})
+	return views.NewHANode(n), err
 }
 
 // firstDown returns a resource that has left a node and is not served; nil: there is none. had
@@ -100,10 +98,12 @@ func cameFrom(r *hapb.Resource) string {
 // MoveResource moves a resource to the named node, or else to the best other one. Only ctx limits
 // the wait until it is served there. With force it moves even if clients may get errors.
 func (c *Client) MoveResource(ctx context.Context, name, node string, force bool) (views.HAResource, error) {
-	return callHA(ctx, c, 0, func(ctx context.Context, ha hapb.HAClient) (views.HAResource, error) {
-		r, err := ha.Move(ctx, &hapb.MoveRequest{Name: name, Node: node, Force: force})
-		return views.NewHAResource(r), err
-	})
+	conn, err := c.Conn()
+	if err != nil {
+		return views.HAResource{}, err
+	}
+	r, err := conn.HA.Move(ctx, &hapb.MoveRequest{Name: name, Node: node, Force: force})
+	return views.NewHAResource(r), c.explainHA(err)
 }
 
 // EvacuateOptions control Evacuate.

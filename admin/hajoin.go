@@ -27,13 +27,12 @@ func (c *Client) JoinHA(ctx context.Context, o JoinHAOptions) (view views.HANode
 	if o.Roles, err = parseHARoles(o.Roles); err != nil {
 		return view, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout) // an unreachable cluster is waited for once
+	defer cancel()
 	if o.PinTargets {
-		switch _, _, err := c.haNode(ctx, HANodeRef{}, false); CodeOf(err) {
-		case "":
+		if _, _, err := c.haNode(ctx, HANodeRef{}, false); err == nil {
 			return view, Errorf(Refused, "this host takes part already, and -r is for the first time: "+
 				"to keep one resource here, run shaman set RESOURCE --nodes %s", host.Shown)
-		case Unavailable:
-			return view, err
 		}
 	}
 	view, err = c.joinHA(ctx, &hapb.JoinRequest{HostId: host.ID, Name: host.Shown, Roles: o.Roles, Priority: o.Priority, Boot: host.Boot})
@@ -51,10 +50,8 @@ func (c *Client) JoinHA(ctx context.Context, o JoinHAOptions) (view views.HANode
 }
 
 func (c *Client) joinHA(ctx context.Context, request *hapb.JoinRequest) (views.HANode, error) {
-	return callHA(ctx, c, c.config.Timeout, func(ctx context.Context, ha hapb.HAClient) (views.HANode, error) {
-		node, err := ha.Join(ctx, request)
-		return views.NewHANode(node), err
-	})
+	node, err := callHA(ctx, c, hapb.HAClient.Join, request)
+	return views.NewHANode(node), err
 }
 
 // ownTargetResources returns this host's node, and its iSCSI targets.
@@ -92,10 +89,8 @@ func (c *Client) LeaveHA(ctx context.Context, node HANodeRef, force bool) (strin
 	if err != nil {
 		return "", err
 	}
-	return callHA(ctx, c, c.config.Timeout, func(ctx context.Context, ha hapb.HAClient) (string, error) {
-		_, err := ha.Leave(ctx, &hapb.LeaveRequest{Node: name, Force: force})
-		return name, err
-	})
+	_, err = callHA(ctx, c, hapb.HAClient.Leave, &hapb.LeaveRequest{Node: name, Force: force})
+	return name, err
 }
 
 // SetHARoles replaces the roles of a node. Its current resources stay on it.

@@ -72,7 +72,7 @@ func (c *Client) Resource(ctx context.Context, name string) (views.HAResource, e
 }
 
 func (c *Client) findResource(ctx context.Context, name string) (*hapb.Resource, error) {
-	reply, err := c.haStatus(ctx, &hapb.StatusRequest{Resource: name, Events: true})
+	reply, err := callHA(ctx, c, hapb.HAClient.Status, &hapb.StatusRequest{Resource: name, Events: true})
 	if err != nil {
 		return nil, err
 	}
@@ -100,10 +100,8 @@ func (c *Client) SetResource(ctx context.Context, name string, o ResourceOptions
 }
 
 func (c *Client) putResource(ctx context.Context, r *hapb.Resource, create bool) (views.HAResource, error) {
-	return callHA(ctx, c, c.config.Timeout, func(ctx context.Context, ha hapb.HAClient) (views.HAResource, error) {
-		r, err := ha.SetResource(ctx, &hapb.SetResourceRequest{Resource: r, Create: create})
-		return views.NewHAResource(r), err
-	})
+	r, err := callHA(ctx, c, hapb.HAClient.SetResource, &hapb.SetResourceRequest{Resource: r, Create: create})
+	return views.NewHAResource(r), err
 }
 
 // DeleteResource stops a resource, and deletes it once nothing of it is left on any host. An iSCSI
@@ -114,22 +112,23 @@ func (c *Client) DeleteResource(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	_, err := callHA(ctx, c, c.config.Timeout+resourceStopTimeout, func(ctx context.Context, ha hapb.HAClient) (any, error) {
-		for {
-			_, err := ha.DeleteResource(ctx, &hapb.DeleteResourceRequest{Name: name})
-			if status.Code(err) != codes.FailedPrecondition || retry.Sleep(ctx, targetPollInterval) != nil {
-				return nil, err
-			}
+	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout+resourceStopTimeout)
+	defer cancel()
+	conn, err := c.Conn()
+	if err != nil {
+		return err
+	}
+	for {
+		_, err := conn.HA.DeleteResource(ctx, &hapb.DeleteResourceRequest{Name: name})
+		if status.Code(err) != codes.FailedPrecondition || retry.Sleep(ctx, targetPollInterval) != nil {
+			return c.explainHA(err)
 		}
-	})
-	return err
+	}
 }
 
 // RetryResources starts a broken resource again, or all of them if name is empty. It returns their
 // names.
 func (c *Client) RetryResources(ctx context.Context, name string) ([]string, error) {
-	return callHA(ctx, c, c.config.Timeout, func(ctx context.Context, ha hapb.HAClient) ([]string, error) {
-		reply, err := ha.CleanupBroken(ctx, &hapb.CleanupBrokenRequest{Name: name})
-		return append([]string{}, reply.GetNames()...), err
-	})
+	reply, err := callHA(ctx, c, hapb.HAClient.CleanupBroken, &hapb.CleanupBrokenRequest{Name: name})
+	return append([]string{}, reply.GetNames()...), err
 }

@@ -64,9 +64,6 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 		return nil, explainExport(i.path[1:], err)
 	}
 	i.header = r.Header()
-	if err := i.connect(); err != nil {
-		return nil, err
-	}
 	if i.blocks, err = c.BlockClient(); err != nil {
 		return nil, err
 	}
@@ -135,7 +132,8 @@ func (i *importRun) prepare(ctx context.Context) (there *metapb.Snapshot, err er
 		if !i.header.Full() {
 			return nil, Errorf(NotFound, "%s: the export is what has changed since another; import that first", i.subject())
 		}
-		f, err = i.meta.Create(ctx, &metapb.CreateRequest{Path: i.path, Size: uint64(i.header.Size), Attributes: i.attributes, Incoming: i.incoming(0)})
+		request := &metapb.CreateRequest{Path: i.path, Size: uint64(i.header.Size), Attributes: i.attributes, Incoming: i.incoming(0)}
+		f, err = callMeta(ctx, i.Client, metapb.MetaClient.Create, request)
 		if i.created = err == nil; !i.created {
 			return nil, i.explainCreate(i.path, err)
 		}
@@ -160,7 +158,7 @@ func (i *importRun) resume(ctx context.Context, f *metapb.FileInfo) (err error) 
 	if err := i.open(ctx, i.header.Snapshot[:]); err != nil {
 		return err
 	}
-	f, err = i.meta.Lookup(ctx, &metapb.LookupRequest{Path: i.path}) // the client that had it open until now may have imported more
+	f, err = i.lookup(ctx, i.path) // the client that had it open until now may have imported more
 	i.upto = f.GetIncoming().GetUpto()
 	return i.Explain(i.subject(), err)
 }
@@ -175,7 +173,7 @@ func (i *importRun) open(ctx context.Context, incoming []byte) (err error) {
 // begin checks that an existing volume has the state on which the increment is based. Then it
 // closes the volume to all other clients.
 func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err error) {
-	reply, err := i.meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: i.path})
+	reply, err := callMeta(ctx, i.Client, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: i.path})
 	if err != nil {
 		return nil, i.explainSnapshot(i.subject(), err)
 	}
@@ -194,7 +192,7 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 	if err := i.open(ctx, nil); err != nil {
 		return nil, err
 	}
-	file, epoch, id := i.volume.Lease()
+	file, _, _ := i.volume.Lease()
 	if base.GetFile() == file { // otherwise it must be as empty as after a switch, which the metadata servers check
 		if err := i.unchanged(ctx, base); err != nil {
 			return nil, err
@@ -205,9 +203,7 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 			return nil, err
 		}
 	}
-	_, err = i.meta.SetIncoming(ctx, &metapb.SetIncomingRequest{Client: &metapb.Client{Id: id[:], Incarnation: 1},
-		File: file, Epoch: epoch, Incoming: i.incoming(0)})
-	if err != nil {
+	if err := i.note(0); err != nil {
 		return nil, i.Explain(i.subject(), err)
 	}
 	if err := i.volume.Close(); err != nil { // its size has changed
@@ -289,10 +285,9 @@ func (i *importRun) take(request *metapb.SnapshotRequest) (*metapb.Snapshot, err
 
 // note saves how far the import has come.
 func (i *importRun) note(upto int64) error {
-	ctx, cancel := context.WithTimeout(context.Background(), i.config.Timeout) // even if the command was stopped
-	defer cancel()
+	ctx := context.Background() // even if the import was cancelled
 	file, epoch, id := i.volume.Lease()
-	_, err := i.meta.SetIncoming(ctx, &metapb.SetIncomingRequest{Client: &metapb.Client{Id: id[:], Incarnation: 1},
+	_, err := callMeta(ctx, i.Client, metapb.MetaClient.SetIncoming, &metapb.SetIncomingRequest{Client: &metapb.Client{Id: id[:], Incarnation: 1},
 		File: file, Epoch: epoch, Incoming: i.incoming(uint64(upto))})
 	if err == nil {
 		i.upto = uint64(upto)

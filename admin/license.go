@@ -81,7 +81,8 @@ func (c *Client) RemoveLicense(ctx context.Context) (Licensing, error) {
 
 // license sets the license, or only reads it if set is nil.
 func (c *Client) license(ctx context.Context, set *metapb.SetLicenseRequest) (Licensing, error) {
-	reply, err := call(ctx, c, "license", func(ctx context.Context, conn *Conn) (reply *metapb.License, err error) {
+	var reply *metapb.License
+	err := c.do(ctx, "license", func(ctx context.Context, conn *Conn) (err error) {
 		if licenses := metapb.NewLicensesClient(conn.Client); set == nil {
 			reply, err = licenses.GetLicense(ctx, &metapb.GetLicenseRequest{})
 		} else {
@@ -90,7 +91,7 @@ func (c *Client) license(ctx context.Context, set *metapb.SetLicenseRequest) (Li
 		if status.Code(err) == codes.Unimplemented {
 			err = Errorf(Failed, "the metadata servers are of a version that knows no licenses")
 		}
-		return reply, err
+		return err
 	})
 	return newLicensing(reply), err
 }

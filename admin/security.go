@@ -21,9 +21,8 @@ func (c *Client) Nodes(ctx context.Context) (views.Nodes, error) {
 }
 
 func (c *Client) listNodes(ctx context.Context, what string) (*metapb.ListNodesReply, error) {
-	return call(ctx, c, what, func(ctx context.Context, conn *Conn) (*metapb.ListNodesReply, error) {
-		return conn.Meta.ListNodes(ctx, &metapb.ListNodesRequest{})
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListNodes, &metapb.ListNodesRequest{})
+	return reply, c.Explain(what, err)
 }
 
 // Revocation is the result of RevokeNode.
@@ -45,11 +44,9 @@ func (c *Client) RevokeNode(ctx context.Context, which string, force bool) (*Rev
 		return nil, err
 	}
 	id := uuid.MustParse(node.ID)
-	reply, err := call(ctx, c, "node "+which, func(ctx context.Context, conn *Conn) (*metapb.RevokeNodeReply, error) {
-		return conn.Meta.RevokeNode(ctx, &metapb.RevokeNodeRequest{Id: id[:], Force: force})
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.RevokeNode, &metapb.RevokeNodeRequest{Id: id[:], Force: force})
 	if err != nil {
-		return nil, err
+		return nil, c.Explain("node "+which, err)
 	}
 	if reply.GetRemainingTokens() > 0 {
 		c.notify(Warning, "unused tokens stay valid, and this machine may have issued them: upgrade all metadata servers, then run list-tokens and revoke-token")
@@ -93,18 +90,15 @@ func (c *Client) CreateToken(ctx context.Context, roles string, valid time.Durat
 		return "", "", err
 	}
 	hash := join.Hash(token.Secret[:])
-	return token.String(), join.TokenID(token.ID[:]), c.do(ctx, "token", func(ctx context.Context, conn *Conn) error {
-		_, err := conn.Meta.CreateToken(ctx, &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second)})
-		return err
-	})
+	request := &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second)}
+	_, err = callMeta(ctx, c, metapb.MetaClient.CreateToken, request)
+	return token.String(), join.TokenID(token.ID[:]), c.Explain("token", err)
 }
 
 // Tokens returns the tokens that are unused and have not expired.
 func (c *Client) Tokens(ctx context.Context) ([]views.Token, error) {
-	return call(ctx, c, "tokens", func(ctx context.Context, conn *Conn) ([]views.Token, error) {
-		reply, err := conn.Meta.ListTokens(ctx, &metapb.ListTokensRequest{})
-		return views.NewTokens(reply), err
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.ListTokens, &metapb.ListTokensRequest{})
+	return views.NewTokens(reply), c.Explain("tokens", err)
 }
 
 // RevokeToken revokes an unused token, given its ID or the token itself. It returns the ID.
@@ -117,13 +111,11 @@ func (c *Client) RevokeToken(ctx context.Context, which string) (string, error) 
 			return "", Errorf(Invalid, "the argument is neither a token nor a token's ID: list-tokens shows the IDs")
 		}
 	}
-	return join.TokenID(id), c.do(ctx, "token "+join.TokenID(id), func(ctx context.Context, conn *Conn) error {
-		_, err := conn.Meta.RevokeToken(ctx, &metapb.RevokeTokenRequest{Id: id})
-		if status.Code(err) == codes.NotFound {
-			return Errorf(NotFound, "token %s is unknown, used or already revoked: list-tokens shows the unused ones", join.TokenID(id))
-		}
-		return err
-	})
+	_, err = callMeta(ctx, c, metapb.MetaClient.RevokeToken, &metapb.RevokeTokenRequest{Id: id})
+	if status.Code(err) == codes.NotFound {
+		return join.TokenID(id), Errorf(NotFound, "token %s is unknown, used or already revoked: list-tokens shows the unused ones", join.TokenID(id))
+	}
+	return join.TokenID(id), c.Explain("token "+join.TokenID(id), err)
 }
 
 // AuthRequired reports whether the cluster answers only machines that have joined.
@@ -148,10 +140,8 @@ func (c *Client) EncryptData(ctx context.Context, on bool) error {
 }
 
 func (c *Client) setProtection(ctx context.Context, request *metapb.SetProtectionRequest) error {
-	return c.do(ctx, "cluster "+c.config.Cluster, func(ctx context.Context, conn *Conn) error {
-		_, err := conn.Meta.SetProtection(ctx, request)
-		return err
-	})
+	_, err := callMeta(ctx, c, metapb.MetaClient.SetProtection, request)
+	return c.Explain("cluster "+c.config.Cluster, err)
 }
 
 // Authority returns the certificate of the cluster's authority, in DER.
@@ -165,8 +155,6 @@ func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 
 // RotateAuthority starts the change to a new certificate authority. Status shows its progress.
 func (c *Client) RotateAuthority(ctx context.Context) error {
-	return c.do(ctx, "certificate authority", func(ctx context.Context, conn *Conn) error {
-		_, err := conn.Meta.RotateAuthority(ctx, &metapb.RotateAuthorityRequest{})
-		return err
-	})
+	_, err := callMeta(ctx, c, metapb.MetaClient.RotateAuthority, &metapb.RotateAuthorityRequest{})
+	return c.Explain("certificate authority", err)
 }

@@ -104,13 +104,11 @@ func (c *Client) CancelRelease(ctx context.Context, ids []uint32) ([]views.Remov
 
 func (c *Client) removeServers(ctx context.Context, ids []uint32, action metapb.RemoveServersRequest_Action) ([]views.Removal, error) {
 	const what = "remove chunk servers"
-	return call(ctx, c, what, func(ctx context.Context, conn *Conn) ([]views.Removal, error) {
-		reply, err := conn.Meta.RemoveServers(ctx, &metapb.RemoveServersRequest{Ids: ids, Action: action})
-		if status.Code(err) == codes.NotFound {
-			err = Errorf(NotFound, "%s: %s: stat shows them", what, status.Convert(err).Message())
-		}
-		return views.NewRemovals(reply), err
-	})
+	reply, err := callMeta(ctx, c, metapb.MetaClient.RemoveServers, &metapb.RemoveServersRequest{Ids: ids, Action: action})
+	if status.Code(err) == codes.NotFound {
+		err = Errorf(NotFound, "%s: %s: stat shows them", what, status.Convert(err).Message())
+	}
+	return views.NewRemovals(reply), c.Explain(what, err)
 }
 
 // ReleaseProgress is the state of a release.
@@ -215,11 +213,9 @@ func (c *Client) PlanRemoveMetadataServer(ctx context.Context, id uint64) (*Remo
 // RemoveMetadataServer removes a metadata server from the cluster. IDs are never reused, so the ID
 // identifies the planned server. force removes it even if the others have no quorum.
 func (c *Client) RemoveMetadataServer(ctx context.Context, id uint64, force bool) error {
-	return c.do(ctx, fmt.Sprintf("metadata server %d", id), func(ctx context.Context, conn *Conn) error {
-		_, err := conn.Meta.RemoveMds(ctx, &metapb.RemoveMdsRequest{Id: id, Force: force})
-		if status.Code(err) == codes.NotFound {
-			return Errorf(NotFound, "%s: list-services -M shows them", status.Convert(err).Message())
-		}
-		return err
-	})
+	_, err := callMeta(ctx, c, metapb.MetaClient.RemoveMds, &metapb.RemoveMdsRequest{Id: id, Force: force})
+	if status.Code(err) == codes.NotFound {
+		return Errorf(NotFound, "%s: list-services -M shows them", status.Convert(err).Message())
+	}
+	return c.Explain(fmt.Sprintf("metadata server %d", id), err)
 }

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -36,9 +35,7 @@ func (c *Client) explainNamed(what string, err error) error {
 }
 
 // callTargets sends one request to the registry of targets, and explains its error.
-func callTargets[Request, Reply any](ctx context.Context, c *Client, what string,
-	method func(targetpb.TargetsClient, context.Context, Request, ...grpc.CallOption) (Reply, error), request Request,
-) (reply Reply, err error) {
+func callTargets[R, T any](ctx context.Context, c *Client, what string, method rpc[targetpb.TargetsClient, R, T], request R) (reply T, err error) {
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		reply, err = method(conn.Targets, ctx, request)
 		switch status.Code(err) {

@@ -85,7 +85,7 @@ func (r TempResource) remove(ctx context.Context, meta metapb.MetaClient) error 
 func (t *transfer) dropSnapshot(id []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
-	_, err := t.meta.DeleteSnapshot(ctx, &metapb.DeleteSnapshotRequest{Id: id})
+	_, err := callMeta(ctx, t.Client, metapb.MetaClient.DeleteSnapshot, &metapb.DeleteSnapshotRequest{Id: id})
 	return t.explainSnapshot("delete the snapshot that was taken", err)
 }
 

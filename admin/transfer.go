@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/metapb"
 )
 
 // cleanupTimeout is how long a cancelled transfer may take to remove its temporary resources.
@@ -25,15 +24,6 @@ type TransferOptions struct {
 type transfer struct {
 	*Client
 	options TransferOptions
-	meta    metapb.MetaClient // set by connect
-}
-
-func (t *transfer) connect() error {
-	conn, err := t.Conn()
-	if err == nil {
-		t.meta = conn.Meta
-	}
-	return err
 }
 
 func (t *transfer) track(r TempResource) error {

@@ -6,7 +6,6 @@ import (
 	"path"
 	"strings"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -20,16 +19,6 @@ import (
 
 // listPage is how many entries one call lists.
 const listPage = 2000
-
-// callMeta sends one request within Config.Timeout. It leaves the error to the caller to explain.
-func callMeta[R, T any](ctx context.Context, c *Client, method func(metapb.MetaClient, context.Context, R, ...grpc.CallOption) (T, error),
-	request R) (reply T, err error) {
-	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
-		reply, err = method(conn.Meta, ctx, request)
-		return err
-	})
-	return reply, err
-}
 
 // NamespacePath returns the path of a volume or directory. The root is allowed.
 func NamespacePath(name string) string { return "/" + strings.Trim(name, "/") }
