@@ -18,7 +18,7 @@ import (
 // Layout returns the cluster's folders on this machine.
 func (env *Env) Layout() discovery.Layout { return discovery.Paths(env.Root(), env.Cluster) }
 
-// Answers implements app.answers. A server that refuses this machine counts as running.
+// Answers implements Env.Answers. A server that refuses this machine counts as running.
 func Answers(ctx context.Context, address string) bool {
 	_, err := client.Ask(ctx, address)
 	return err == nil || status.Code(err) == codes.Unauthenticated
@@ -44,8 +44,10 @@ const Forever = 100 * 365 * 24 * time.Hour
 // Closers closes what a service consists of, the last first.
 type Closers []func() error
 
+// Add adds a function for Close to call.
 func (c *Closers) Add(f func() error) { *c = append(*c, f) }
 
+// Close calls all functions, and joins their errors.
 func (c *Closers) Close() error {
 	var errs []error
 	for i := len(*c) - 1; i >= 0; i-- {
@@ -70,7 +72,9 @@ func (env *Env) Admin() *admin.Client {
 	config := admin.Config{
 		Cluster: env.Cluster, Servers: env.Servers, Root: env.Root(), Timeout: env.Timeout, Dial: env.Dial, Networks: env.Networks,
 		Notify: func(n admin.Notice) {
-			if !env.Quiet {
+			if env.WarnLast && n.Kind == admin.Warning {
+				env.warnings = append(env.warnings, n.Text)
+			} else if !env.Quiet {
 				fmt.Fprintln(env.Err, n)
 			}
 		},
@@ -87,8 +91,9 @@ func (env *Env) Admin() *admin.Client {
 	return env.clients[key]
 }
 
-// Close closes the connections to the metadata servers.
+// Close prints the warnings that were held back, and closes the connections.
 func (env *Env) Close() {
+	env.Warn(env.warnings)
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	for _, c := range env.clients {

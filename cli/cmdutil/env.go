@@ -51,9 +51,11 @@ type Env struct {
 	Closed   func() (bool, error) // whether the cluster protects the connections that the command makes others reach; nil: it does not
 	LogLevel string
 	Quiet    bool // notices are not printed
+	WarnLast bool // warnings are printed by Close, below the result
 
-	mu      sync.Mutex
-	clients map[string]*admin.Client
+	mu       sync.Mutex
+	clients  map[string]*admin.Client
+	warnings []string // held back by WarnLast
 }
 
 // Root returns the folder below which all absolute paths of configuration and state lie.
@@ -72,8 +74,34 @@ func (env *Env) Show(view any, text func(io.Writer) error) error {
 	return text(env.Out)
 }
 
-// ShowJSON writes a view if --json was given, and otherwise nothing.
-func (env *Env) ShowJSON(view any) error { return env.Show(view, func(io.Writer) error { return nil }) }
+// Show is Env.Show for the result of an operation. If that has failed, it returns err instead.
+func Show[T any](env *Env, view T, err error, text func(io.Writer, T) error) error {
+	if err != nil {
+		return err
+	}
+	return env.Show(view, func(w io.Writer) error { return text(w, view) })
+}
+
+// ShowJSON is Show for a result that has no text.
+func (env *Env) ShowJSON(view any, err error) error {
+	return Show(env, view, err, func(io.Writer, any) error { return nil })
+}
+
+// Result is Print for the result of an operation. If that has failed, it returns err instead.
+func (env *Env) Result(view any, err error, format string, args ...any) error {
+	if err != nil {
+		return err
+	}
+	return env.Print(view, format, args...)
+}
+
+// Done returns the error of an operation. If there is none, it says what was done.
+func (env *Env) Done(err error, format string, args ...any) error {
+	if err == nil {
+		env.Say(format, args...)
+	}
+	return err
+}
 
 // Print writes a view as JSON if --json was given, and otherwise a line of text.
 func (env *Env) Print(view any, format string, args ...any) error {

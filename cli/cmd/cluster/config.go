@@ -38,10 +38,7 @@ func runSetConfig(ctx context.Context, env *cmdutil.Env, args []string) error {
 		set[name] = value
 	}
 	values, err := env.Admin().SetParameters(ctx, set)
-	if err != nil {
-		return err
-	}
-	return showParameters(env, values)
+	return cmdutil.Show(env, values, err, parameterTable)
 }
 
 // GetConfigCommand returns `pstorage get-config`.
@@ -57,16 +54,13 @@ func GetConfigCommand(env *cmdutil.Env) *cobra.Command {
 
 func runGetConfig(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	values, err := env.Admin().Parameters(ctx)
-	if err != nil {
-		return err
-	}
-	return showParameters(env, values)
+	return cmdutil.Show(env, values, err, parameterTable)
 }
 
-func showParameters(env *cmdutil.Env, values map[string]string) error {
+func parameterTable(w io.Writer, values map[string]string) error {
 	var rows [][]string
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		rows = append(rows, []string{name, values[name]})
 	}
-	return env.Show(values, func(w io.Writer) error { return print.Table(w, []string{"PARAMETER", "VALUE"}, rows) })
+	return print.Table(w, []string{"PARAMETER", "VALUE"}, rows)
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,10 +42,7 @@ func (o *historyOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) 
 		return err
 	}
 	view, err := env.Admin().History(ctx, options)
-	if err != nil {
-		return err
-	}
-	return env.Show(view, func(w io.Writer) error { return print.HistoryText(w, view) })
+	return cmdutil.Show(env, view, err, print.HistoryText)
 }
 
 func (o *historyOptions) parse(now time.Time) (options admin.HistoryOptions, err error) {

@@ -77,8 +77,5 @@ func showStatus(ctx context.Context, env *cmdutil.Env) error {
 
 func showHWID(ctx context.Context, env *cmdutil.Env) error {
 	l, err := env.Admin().License(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Print(map[string]string{"hwid": l.HWID}, "%s", l.HWID)
+	return env.Result(map[string]string{"hwid": l.HWID}, err, "%s", l.HWID)
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -14,9 +13,6 @@ import (
 func statVolumes(env *cmdutil.Env, cmd *cobra.Command, names []string) error {
 	return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
 		surveys, err := env.Admin().VolumeUsage(ctx, names...)
-		if err != nil {
-			return err
-		}
-		return env.Show(surveys, func(w io.Writer) error { return print.SurveyTable(w, surveys) })
+		return cmdutil.Show(env, surveys, err, print.SurveyTable)
 	})
 }

@@ -237,8 +237,5 @@ func writeRound(ctx context.Context, env *cmdutil.Env, client *flushcheck.Client
 		}
 		env.Say("writing with %d threads: after 15 s or more, cut this machine's power, and then repeat this command", o.threads)
 	})
-	if err == nil {
-		env.Say("ended without a power cut, after %d flushes (%.0f a second)", client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
-	}
-	return err
+	return env.Done(err, "ended without a power cut, after %d flushes (%.0f a second)", client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
 }

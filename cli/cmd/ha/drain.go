@@ -25,13 +25,10 @@ The host gets no resources until undrain. Clients notice a pause of less than a 
 
 func runDrain(ctx context.Context, env *cmdutil.Env, args []string, o admin.DrainOptions) error {
 	node, err := env.Admin().Drain(ctx, nodeArg(args), o)
-	if err != nil {
-		return err
-	}
 	if node.Resources > 0 {
-		return showNode(env, node, "is being drained")
+		return env.Result(node, err, "host %s is being drained", node.Name)
 	}
-	return showNode(env, node, "is drained")
+	return env.Result(node, err, "host %s is drained", node.Name)
 }
 
 func undrainCommand(env *cmdutil.Env) *cobra.Command {
@@ -46,8 +43,5 @@ func undrainCommand(env *cmdutil.Env) *cobra.Command {
 
 func runUndrain(ctx context.Context, env *cmdutil.Env, args []string) error {
 	node, err := env.Admin().Undrain(ctx, nodeArg(args))
-	if err != nil {
-		return err
-	}
-	return showNode(env, node, "can have something again")
+	return env.Result(node, err, "host %s can have something again", node.Name)
 }

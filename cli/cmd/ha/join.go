@@ -37,10 +37,7 @@ func (o *joinOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) err
 		o.Priority = -1
 	}
 	node, err := env.Admin().JoinHA(ctx, o.JoinHAOptions)
-	if err != nil {
-		return err
-	}
-	return showNode(env, node, "takes part in high availability")
+	return env.Result(node, err, "host %s takes part in high availability", node.Name)
 }
 
 type leaveOptions struct {
@@ -65,10 +62,7 @@ func leaveCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *leaveOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	name, err := env.Admin().LeaveHA(ctx, o.node, o.force)
-	if err == nil {
-		env.Say("host %s takes no part in high availability any more", name)
-	}
-	return err
+	return env.Done(err, "host %s takes no part in high availability any more", name)
 }
 
 func syncCommand(env *cmdutil.Env) *cobra.Command {
@@ -86,8 +80,5 @@ func syncCommand(env *cmdutil.Env) *cobra.Command {
 
 func runSync(ctx context.Context, env *cmdutil.Env, dryRun bool) error {
 	names, err := env.Admin().UnpinTargets(ctx, dryRun)
-	if err != nil {
-		return err
-	}
-	return showNames(env, "resources", names, "%s may go to other hosts")
+	return showNames(env, "resources", names, err, "%s may go to other hosts")
 }

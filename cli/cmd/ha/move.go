@@ -43,11 +43,7 @@ func (o *moveOptions) moveTo(ctx context.Context, env *cmdutil.Env, args []strin
 	ctx, cancel := context.WithTimeout(ctx, o.wait)
 	defer cancel()
 	r, err := env.Admin().MoveResource(ctx, args[0], nodeArg(args[1:]).Name, o.force)
-	if err != nil {
-		return err
-	}
-	env.Say("%s is on host %s", r.Name, r.Node)
-	return env.ShowJSON(r)
+	return env.ShowJSON(r, env.Done(err, "%s is on host %s", r.Name, r.Node))
 }
 
 func moveFromCommand(env *cmdutil.Env) *cobra.Command {
@@ -78,5 +74,5 @@ func (o *moveOptions) moveFrom(ctx context.Context, env *cmdutil.Env, args []str
 	if moves == nil {
 		return err
 	}
-	return cmp.Or(env.ShowJSON(moves), err)
+	return cmp.Or(env.ShowJSON(moves, nil), err)
 }

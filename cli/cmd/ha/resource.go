@@ -2,13 +2,11 @@ package ha
 
 import (
 	"context"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
 	"pstorage/meta/hapb"
@@ -68,7 +66,7 @@ own: each that runs on a host that takes part is one.`,
 
 func (o *resourceOptions) add(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, name string) error {
 	r, err := env.Admin().AddResource(ctx, name, o.given(cmd))
-	return showResource(env, r, err)
+	return cmdutil.Show(env, r, err, print.HADetails)
 }
 
 func setCommand(env *cmdutil.Env) *cobra.Command {
@@ -91,7 +89,7 @@ func (o *resourceOptions) set(ctx context.Context, env *cmdutil.Env, cmd *cobra.
 		return cmdutil.Usagef("nothing to set")
 	}
 	r, err := env.Admin().SetResource(ctx, name, o.given(cmd))
-	return showResource(env, r, err)
+	return cmdutil.Show(env, r, err, print.HADetails)
 }
 
 func infoCommand(env *cmdutil.Env) *cobra.Command {
@@ -106,15 +104,7 @@ func infoCommand(env *cmdutil.Env) *cobra.Command {
 
 func runInfo(ctx context.Context, env *cmdutil.Env, name string) error {
 	r, err := env.Admin().Resource(ctx, name)
-	return showResource(env, r, err)
-}
-
-// showResource prints the result of an operation, unless that has failed.
-func showResource(env *cmdutil.Env, r views.HAResource, err error) error {
-	if err != nil {
-		return err
-	}
-	return env.Show(r, func(w io.Writer) error { return print.HADetails(w, r) })
+	return cmdutil.Show(env, r, err, print.HADetails)
 }
 
 func delCommand(env *cmdutil.Env) *cobra.Command {
@@ -142,8 +132,5 @@ func cleanupCommand(env *cmdutil.Env) *cobra.Command {
 
 func runCleanup(ctx context.Context, env *cmdutil.Env, args []string) error {
 	names, err := env.Admin().RetryResources(ctx, strings.Join(args, ""))
-	if err != nil {
-		return err
-	}
-	return showNames(env, "tried_again", names, "%s is tried again")
+	return showNames(env, "tried_again", names, err, "%s is tried again")
 }

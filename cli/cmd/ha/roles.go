@@ -30,10 +30,7 @@ and that of other resources other, unless they were added with a role of their o
 
 func runGetRoles(ctx context.Context, env *cmdutil.Env, node admin.HANodeRef) error {
 	state, err := env.Admin().HAStatus(ctx, node)
-	if err != nil {
-		return err
-	}
-	return env.Show(state.Nodes, func(w io.Writer) error { return print.HARoles(w, state.Nodes) })
+	return cmdutil.Show(env, state.Nodes, err, print.HARoles)
 }
 
 func setRolesCommand(env *cmdutil.Env) *cobra.Command {
@@ -52,10 +49,7 @@ func setRolesCommand(env *cmdutil.Env) *cobra.Command {
 
 func runSetRoles(ctx context.Context, env *cmdutil.Env, which admin.HANodeRef, roles []string) error {
 	node, err := env.Admin().SetHARoles(ctx, which, roles)
-	if err != nil {
-		return err
-	}
-	return showNode(env, node, "has the roles: "+cmp.Or(strings.Join(node.Roles, ","), admin.AnyRole))
+	return env.Result(node, err, "host %s has the roles: %s", node.Name, cmp.Or(strings.Join(node.Roles, ","), admin.AnyRole))
 }
 
 func listRolesCommand(env *cmdutil.Env) *cobra.Command {

@@ -41,16 +41,15 @@ func nodeFlags(cmd *cobra.Command, node *admin.HANodeRef) {
 // nodeArg returns the node that an optional argument names.
 func nodeArg(args []string) admin.HANodeRef { return admin.HANodeRef{Name: strings.Join(args, "")} }
 
-func showNode(env *cmdutil.Env, node views.HANode, what string) error {
-	return env.Print(node, "host %s %s", node.Name, what)
-}
-
 // showNames prints names as a JSON field, or each in a sentence.
-func showNames(env *cmdutil.Env, field string, names []string, format string) error {
+func showNames(env *cmdutil.Env, field string, names []string, err error, format string) error {
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		env.Say(format, name)
 	}
-	return env.ShowJSON(map[string][]string{field: names})
+	return env.ShowJSON(map[string][]string{field: names}, nil)
 }
 
 func completeResources(env *cmdutil.Env) cobra.CompletionFunc {

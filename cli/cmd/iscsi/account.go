@@ -54,7 +54,7 @@ func runAccount(ctx context.Context, env *cmdutil.Env, user string, create bool)
 		return err
 	}
 	account, err := env.Admin().PutCHAPAccount(ctx, user, []byte(secret), create)
-	return done(env, account, err)
+	return env.ShowJSON(account, err)
 }
 
 func accountListCommand(env *cmdutil.Env) *cobra.Command {
@@ -71,9 +71,6 @@ func accountListCommand(env *cmdutil.Env) *cobra.Command {
 
 func runAccountList(ctx context.Context, env *cmdutil.Env, user string) error {
 	accounts, err := env.Admin().CHAPAccounts(ctx, user)
-	if err != nil {
-		return err
-	}
 	for _, a := range accounts {
 		lines := []string{a.User}
 		if user != "" {
@@ -83,7 +80,7 @@ func runAccountList(ctx context.Context, env *cmdutil.Env, user string) error {
 			env.Say("%s", line)
 		}
 	}
-	return env.ShowJSON(accounts)
+	return env.ShowJSON(accounts, err)
 }
 
 func accountDeleteCommand(env *cmdutil.Env) *cobra.Command {

@@ -20,8 +20,9 @@ another host.`,
   pstorage-iscsi -c pcs1 lun-add -t iqn.2014-04.com.pstorage:test1 -l 1 -s 100G
   pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1
   pstorage-iscsi -c pcs1 list`,
-		Args: env.UnknownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		PersistentPreRun: func(*cobra.Command, []string) { env.WarnLast = true },
+		Args:             env.UnknownCommand,
+		RunE:             func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(
 		targetCreateCommand(env), targetSetCommand(env), targetDeleteCommand(env), targetListCommand(env), targetSessionsCommand(env),
@@ -39,12 +40,4 @@ func targetFlag(env *cmdutil.Env, cmd *cobra.Command, name *string) {
 	cmd.Flags().StringVarP(name, "target", "t", "", "`IQN` of the target; what precedes its name can be left out")
 	_ = cmd.RegisterFlagCompletionFunc("target",
 		cmdutil.CompleteFrom(env, (*admin.Client).Targets, func(t views.Target) string { return t.IQN }))
-}
-
-// done ends a command that prints its result only with --json.
-func done(env *cmdutil.Env, result any, err error) error {
-	if err != nil {
-		return err
-	}
-	return env.ShowJSON(result)
 }

@@ -2,7 +2,6 @@ package iscsi
 
 import (
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -27,16 +26,10 @@ the daemon of its host does not serve it (FAILURE says why), or is not heard fro
 func runList(ctx context.Context, env *cmdutil.Env, target string) error {
 	if target != "" {
 		t, err := env.Admin().Target(ctx, target)
-		if err != nil {
-			return err
-		}
-		return env.Show(t, func(w io.Writer) error { return print.TargetText(w, t) })
+		return cmdutil.Show(env, t, err, print.TargetText)
 	}
 	all, err := env.Admin().Targets(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Show(all, func(w io.Writer) error { return print.TargetTable(w, all) })
+	return cmdutil.Show(env, all, err, print.TargetTable)
 }
 
 func targetSessionsCommand(env *cmdutil.Env) *cobra.Command {
@@ -53,8 +46,5 @@ func targetSessionsCommand(env *cmdutil.Env) *cobra.Command {
 
 func runSessions(ctx context.Context, env *cmdutil.Env, target string) error {
 	sessions, err := env.Admin().TargetSessions(ctx, target)
-	if err != nil {
-		return err
-	}
-	return env.Show(sessions, func(w io.Writer) error { return print.SessionTable(w, sessions) })
+	return cmdutil.Show(env, sessions, err, print.SessionTable)
 }

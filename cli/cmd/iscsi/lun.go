@@ -83,7 +83,7 @@ func (o *lunAddOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) (
 		}
 	}
 	t, err := env.Admin().AddLUN(ctx, o.target, uint32(o.number), o.AddLUNOptions)
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 func lunGrowCommand(env *cmdutil.Env) *cobra.Command {
@@ -105,7 +105,7 @@ func (o *lunOptions) grow(ctx context.Context, env *cmdutil.Env, _ []string) err
 		return err
 	}
 	t, err := env.Admin().GrowLUN(ctx, o.target, uint32(o.number), bytes)
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 type lunDelOptions struct {
@@ -141,7 +141,7 @@ func (o *lunDelOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) e
 	if connected, ok := errors.AsType[*admin.ConnectedError](err); ok {
 		return cmp.Or(print.InUse(env.Err, plan.Number, connected.Target), err)
 	}
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 // confirm lists the initiators that may use the LUN, and asks.

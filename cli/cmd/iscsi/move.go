@@ -27,7 +27,7 @@ they are there.`,
 
 func (o *stateOptions) move(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	t, err := env.Admin().MoveTarget(ctx, o.target, o.wait(env))
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 func targetRegisterCommand(env *cmdutil.Env) *cobra.Command {
@@ -46,7 +46,7 @@ func targetRegisterCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *stateOptions) register(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	t, err := env.Admin().RegisterTarget(ctx, o.target)
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
@@ -65,5 +65,5 @@ func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *stateOptions) unregister(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	t, err := env.Admin().UnregisterTarget(ctx, o.target, o.force)
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }

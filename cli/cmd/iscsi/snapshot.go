@@ -52,7 +52,7 @@ func (o *lunSnapshotOptions) create(ctx context.Context, env *cmdutil.Env, cmd *
 	for _, s := range taken {
 		env.Say("Snapshot %s successfully created.", s.UUID)
 	}
-	return done(env, taken, err)
+	return env.ShowJSON(taken, err)
 }
 
 func lunSnapshotListCommand(env *cmdutil.Env) *cobra.Command {
@@ -112,7 +112,7 @@ func (o *lunSnapshotOptions) schedule(ctx context.Context, env *cmdutil.Env, cmd
 		}
 		env.Say("snapshots of LUN %d: %s", l.Number, volumes[i].Schedule.String())
 	}
-	return env.ShowJSON(volumes)
+	return env.ShowJSON(volumes, nil)
 }
 
 // oneSnapshotOptions are the flags of the commands about one snapshot.
@@ -142,10 +142,7 @@ func lunSnapshotInfoCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *oneSnapshotOptions) info(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	s, err := env.Admin().LUNSnapshot(ctx, o.uuid)
-	if err != nil {
-		return err
-	}
-	return env.Show(s, func(w io.Writer) error { return print.LUNSnapshotText(w, s) })
+	return cmdutil.Show(env, s, err, print.LUNSnapshotText)
 }
 
 func lunSnapshotDeleteCommand(env *cmdutil.Env) *cobra.Command {

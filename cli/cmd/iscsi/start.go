@@ -47,7 +47,7 @@ func targetStartCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *stateOptions) start(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	t, err := env.Admin().StartTarget(ctx, o.target, o.wait(env))
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 func targetStopCommand(env *cmdutil.Env) *cobra.Command {
@@ -70,7 +70,7 @@ func (o *stateOptions) stop(ctx context.Context, env *cmdutil.Env, _ []string) e
 	t, err := env.Admin().StopTarget(ctx, o.target, o.force, o.wait(env))
 	connected, ok := errors.AsType[*admin.ConnectedError](err)
 	if !ok {
-		return done(env, t, err)
+		return env.ShowJSON(t, err)
 	}
 	err = env.Show(map[string]any{"stopped": false, "connected": connected.Target.Sessions},
 		func(io.Writer) error { return print.Connected(env.Err, connected.Target) })

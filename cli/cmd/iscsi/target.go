@@ -49,10 +49,7 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *targetOptions) create(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	t, err := env.Admin().CreateTarget(ctx, o.name, o.CreateTargetOptions)
-	if err == nil {
-		env.Say("IQN: %s", t.IQN)
-	}
-	return done(env, t, err)
+	return env.ShowJSON(t, env.Done(err, "IQN: %s", t.IQN))
 }
 
 func targetSetCommand(env *cmdutil.Env) *cobra.Command {
@@ -81,7 +78,7 @@ func (o *targetOptions) set(ctx context.Context, env *cmdutil.Env, cmd *cobra.Co
 		Account: cmdutil.IfGiven(cmd, "user", o.Account), Mutual: cmdutil.IfGiven(cmd, "mutual", o.Mutual),
 		Comment: cmdutil.IfGiven(cmd, "comment", o.Comment),
 	})
-	return done(env, t, err)
+	return env.ShowJSON(t, err)
 }
 
 type deleteOptions struct {

@@ -46,10 +46,7 @@ func (o *loadOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) err
 		return err
 	}
 	installed, err := env.Admin().InstallLicense(ctx, l, o.force)
-	if err != nil {
-		return err
-	}
-	return showLine(env, installed)
+	return showLine(env, installed, err)
 }
 
 func (o *loadOptions) license(ctx context.Context) (*license.License, error) {
@@ -87,13 +84,10 @@ func UpdateCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *updateOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	l, renewed, err := env.Admin().UpdateLicense(ctx, o.server)
-	if err != nil {
-		return err
-	}
-	if !renewed {
+	if err == nil && !renewed {
 		env.Say("the provider has no newer license")
 	}
-	return showLine(env, l)
+	return showLine(env, l, err)
 }
 
 type viewOptions struct {
@@ -146,17 +140,14 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 
 func runRemove(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	l, err := env.Admin().RemoveLicense(ctx)
-	if err != nil {
-		return err
-	}
-	return showLine(env, l)
+	return showLine(env, l, err)
 }
 
-func showLine(env *cmdutil.Env, l admin.Licensing) error {
+func showLine(env *cmdutil.Env, l admin.Licensing, err error) error {
 	if l.License == nil {
-		return env.Print(l, "the cluster has no license: nothing is limited")
+		return env.Result(l, err, "the cluster has no license: nothing is limited")
 	}
-	return env.Print(l, "%s", l.License.Line())
+	return env.Result(l, err, "%s", l.License.Line())
 }
 
 func readLicense(path string) (*license.License, error) {

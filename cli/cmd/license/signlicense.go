@@ -3,8 +3,6 @@ package license
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"io/fs"
 	"strings"
 	"time"
@@ -68,10 +66,7 @@ func (o *signOptions) run(_ context.Context, env *cmdutil.Env, args []string) er
 	if err != nil {
 		return err
 	}
-	return env.Show(map[string]string{"text": l.Text, "provider_fingerprint": l.Fingerprint()}, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, l.Text)
-		return err
-	})
+	return env.Print(map[string]string{"text": l.Text, "provider_fingerprint": l.Fingerprint()}, "%s", l.Text)
 }
 
 func (f *licenseFlags) terms(keyNumber string, now time.Time) (t license.Terms, err error) {

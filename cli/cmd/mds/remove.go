@@ -46,9 +46,6 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, args []string
 			return err
 		}
 	}
-	if err := env.Admin().RemoveMetadataServer(ctx, id, o.force); err != nil {
-		return err
-	}
-	env.Say("metadata server %d is no longer part of the cluster; its folder can be removed", id)
-	return nil
+	err = env.Admin().RemoveMetadataServer(ctx, id, o.force)
+	return env.Done(err, "metadata server %d is no longer part of the cluster; its folder can be removed", id)
 }

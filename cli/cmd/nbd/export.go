@@ -2,7 +2,6 @@ package nbd
 
 import (
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -47,10 +46,7 @@ A CLIENT is cert:NAME, who has shown a certificate of that name; an address, or 
 
 func (o *exportOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {
 	e, err := env.Admin().ExportNBD(ctx, args[0], o.NBDExportOptions)
-	if err != nil {
-		return err
-	}
-	return env.Print(e, "exported %s as %s", e.Of(), e.Name)
+	return env.Result(e, err, "exported %s as %s", e.Of(), e.Name)
 }
 
 func unexportCommand(env *cmdutil.Env) *cobra.Command {
@@ -90,8 +86,5 @@ func exportsCommand(env *cmdutil.Env) *cobra.Command {
 
 func runExports(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	all, err := env.Admin().NBDExports(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Show(all, func(w io.Writer) error { return print.NBDExportTable(w, all) })
+	return cmdutil.Show(env, all, err, print.NBDExportTable)
 }

@@ -119,8 +119,5 @@ func mapInBackground(ctx context.Context, env *cmdutil.Env, name string) error {
 	log := filepath.Join(attach.DefaultFolder, url.PathEscape(name)+".log")
 	defer daemon.RepeatNoCache(env, log)()
 	device, supervisor, err := daemon.StartInBackground(ctx, env, log, "--foreground")
-	if err != nil {
-		return err
-	}
-	return env.Print(map[string]any{"device": device, "keeper": supervisor}, "%s", device)
+	return env.Result(map[string]any{"device": device, "keeper": supervisor}, err, "%s", device)
 }

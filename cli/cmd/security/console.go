@@ -43,10 +43,7 @@ It is for the console of one metadata server, and works even if that has no lead
 
 func runConsoleLink(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	link, err := env.Admin().ConsoleLink(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Print(map[string]string{"url": link}, "%s", link)
+	return env.Result(map[string]string{"url": link}, err, "%s", link)
 }
 
 func consoleAuthorityCommand(env *cmdutil.Env) *cobra.Command {
@@ -116,10 +113,7 @@ func (o *accountOptions) addRole(cmd *cobra.Command, standard string) {
 
 func (o *accountOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {
 	account, err := o.set(ctx, env, args[0])
-	if err != nil {
-		return err
-	}
-	return env.Print(account, "%s can sign in as %s", args[0], account.Role)
+	return env.Result(account, err, "%s can sign in as %s", args[0], account.Role)
 }
 
 func (o *accountOptions) set(ctx context.Context, env *cmdutil.Env, name string) (none admin.ConsoleAccount, err error) {
@@ -177,9 +171,6 @@ func consoleDeleteCommand(env *cmdutil.Env) *cobra.Command {
 }
 
 func runDeleteAccount(ctx context.Context, env *cmdutil.Env, args []string) error {
-	if err := env.Admin().DeleteConsoleAccount(ctx, args[0]); err != nil {
-		return err
-	}
-	env.Say("deleted account %s", args[0])
-	return nil
+	err := env.Admin().DeleteConsoleAccount(ctx, args[0])
+	return env.Done(err, "deleted account %s", args[0])
 }

@@ -3,7 +3,6 @@ package security
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -24,10 +23,7 @@ func ListNodesCommand(env *cmdutil.Env) *cobra.Command {
 
 func runListNodes(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	nodes, err := env.Admin().Nodes(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Show(nodes, func(w io.Writer) error { return print.NodeTable(w, nodes) })
+	return cmdutil.Show(env, nodes, err, print.NodeTable)
 }
 
 type revokeNodeOptions struct {

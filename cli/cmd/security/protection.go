@@ -66,10 +66,7 @@ func runEncryptData(ctx context.Context, env *cmdutil.Env, args []string) error 
 	if err == nil {
 		err = env.Admin().EncryptData(ctx, on)
 	}
-	if err != nil {
-		return err
-	}
-	return env.Print(map[string]bool{"data_encrypted": on}, "%s", views.DataProtection(!on))
+	return env.Result(map[string]bool{"data_encrypted": on}, err, "%s", views.DataProtection(!on))
 }
 
 // RotateCACommand returns `pstorage rotate-ca`.
@@ -87,8 +84,6 @@ metadata servers; that takes some minutes, and stat shows it. Machines that are 
 }
 
 func runRotateCA(ctx context.Context, env *cmdutil.Env, _ []string) error {
-	if err := env.Admin().RotateAuthority(ctx); err != nil {
-		return err
-	}
-	return env.Print(map[string]bool{"begun": true}, "the cluster changes to a new certificate authority: stat shows how far it is")
+	err := env.Admin().RotateAuthority(ctx)
+	return env.Result(map[string]bool{"begun": true}, err, "the cluster changes to a new certificate authority: stat shows how far it is")
 }

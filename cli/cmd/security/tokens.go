@@ -2,7 +2,6 @@ package security
 
 import (
 	"context"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,10 +33,7 @@ Whoever has it can join: hand it on like a password.`,
 
 func (o *makeTokenOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	token, id, err := env.Admin().CreateToken(ctx, o.roles, o.valid)
-	if err != nil {
-		return err
-	}
-	return env.Print(map[string]string{"token": token, "id": id}, "%s", token)
+	return env.Result(map[string]string{"token": token, "id": id}, err, "%s", token)
 }
 
 // ListTokensCommand returns `pstorage list-tokens`.
@@ -53,10 +49,7 @@ func ListTokensCommand(env *cmdutil.Env) *cobra.Command {
 
 func runListTokens(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	all, err := env.Admin().Tokens(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Show(all, func(w io.Writer) error { return print.TokenTable(w, all) })
+	return cmdutil.Show(env, all, err, print.TokenTable)
 }
 
 // RevokeTokenCommand returns `pstorage revoke-token`.
@@ -73,8 +66,5 @@ func RevokeTokenCommand(env *cmdutil.Env) *cobra.Command {
 
 func runRevokeToken(ctx context.Context, env *cmdutil.Env, args []string) error {
 	id, err := env.Admin().RevokeToken(ctx, args[0])
-	if err != nil {
-		return err
-	}
-	return env.Print(map[string]string{"id": id}, "token %s is revoked", id)
+	return env.Result(map[string]string{"id": id}, err, "token %s is revoked", id)
 }

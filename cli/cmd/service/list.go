@@ -64,10 +64,7 @@ func (o *listServicesOptions) run(ctx context.Context, env *cmdutil.Env, _ []str
 
 func listMetadataServers(ctx context.Context, env *cmdutil.Env) error {
 	all, err := env.Admin().MetadataServers(ctx)
-	if err != nil {
-		return err
-	}
-	return env.Show(all, func(w io.Writer) error { return print.MDSTable(w, all) })
+	return cmdutil.Show(env, all, err, print.MDSTable)
 }
 
 // addStates adds the states of chunk servers, if their cluster answers.

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 )
 
@@ -28,10 +29,7 @@ after a write of another that is not in the other's.`,
 
 func runCreate(ctx context.Context, env *cmdutil.Env, volumes []string, o admin.SnapshotOptions) error {
 	taken, err := env.Admin().TakeSnapshots(ctx, volumes, o)
-	if err != nil {
-		return err
-	}
-	return env.Show(taken, func(w io.Writer) (err error) {
+	return cmdutil.Show(env, taken, err, func(w io.Writer, taken []views.Snapshot) (err error) {
 		for _, s := range taken {
 			text := "created " + s.At()
 			if s.Name != "" {

@@ -28,11 +28,8 @@ func runDelete(ctx context.Context, env *cmdutil.Env, names []string, yes bool) 
 	if err == nil && !yes {
 		err = env.Confirm(plan.Question(), "--yes")
 	}
-	if err == nil {
-		err = env.Admin().DeleteSnapshots(ctx, plan)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		env.Say("deleted %s", plan.Names())
-	}
-	return err
+	return env.Done(env.Admin().DeleteSnapshots(ctx, plan), "deleted %s", plan.Names())
 }

@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -22,8 +21,5 @@ func infoCommand(env *cmdutil.Env) *cobra.Command {
 
 func runInfo(ctx context.Context, env *cmdutil.Env, name string) error {
 	s, err := env.Admin().Snapshot(ctx, name)
-	if err != nil {
-		return err
-	}
-	return env.Show(s, func(w io.Writer) error { return print.SnapshotText(w, s) })
+	return cmdutil.Show(env, s, err, print.SnapshotText)
 }

@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -30,8 +29,5 @@ func runList(ctx context.Context, env *cmdutil.Env, args []string) (err error) {
 	} else {
 		list, err = env.Admin().ListSnapshots(ctx, args[0])
 	}
-	if err != nil {
-		return err
-	}
-	return env.Show(list, func(w io.Writer) error { return print.SnapshotTable(w, list) })
+	return cmdutil.Show(env, list, err, print.SnapshotTable)
 }

@@ -22,8 +22,5 @@ func protectCommand(env *cmdutil.Env, name, short string, protected bool) *cobra
 
 func runProtect(ctx context.Context, env *cmdutil.Env, verb, name string, protected bool) error {
 	s, err := env.Admin().ProtectSnapshot(ctx, name, protected)
-	if err != nil {
-		return err
-	}
-	return env.Print(s, "%sed %s", verb, s.At())
+	return env.Result(s, err, "%sed %s", verb, s.At())
 }

@@ -29,8 +29,5 @@ func runSchedule(ctx context.Context, env *cmdutil.Env, volume string, words []s
 		return err
 	}
 	v, err := env.Admin().ScheduleSnapshots(ctx, volume, schedule)
-	if err != nil {
-		return err
-	}
-	return env.Print(v, "snapshots of %s: %s", v.Name, v.Schedule)
+	return env.Result(v, err, "snapshots of %s: %s", v.Name, v.Schedule)
 }

@@ -30,8 +30,5 @@ func runSwitch(ctx context.Context, env *cmdutil.Env, snapshot string, yes bool)
 		return err
 	}
 	v, err := env.Admin().Rollback(ctx, plan)
-	if err != nil {
-		return err
-	}
-	return env.Print(v, "%s is as it was at %s", v.Name, plan.Snapshot.At())
+	return env.Result(v, err, "%s is as it was at %s", v.Name, plan.Snapshot.At())
 }

@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -25,8 +24,5 @@ the volume has since its newest snapshot is not among it: pstorage stat VOLUME.`
 
 func runUsage(ctx context.Context, env *cmdutil.Env, volume string) error {
 	usage, err := env.Admin().SnapshotUsage(ctx, volume)
-	if err != nil {
-		return err
-	}
-	return env.Show(usage, func(w io.Writer) error { return print.UsageTable(w, usage) })
+	return cmdutil.Show(env, usage, err, print.UsageTable)
 }

@@ -40,10 +40,7 @@ func (o *createOptions) run(ctx context.Context, env *cmdutil.Env, name string) 
 		return err
 	}
 	v, err := env.Admin().CreateVolume(ctx, name, admin.VolumeOptions{Size: bytes, Attributes: o.attributes})
-	if err != nil {
-		return err
-	}
-	return env.Print(v, "created %s, %s", v.Name, size.Format(v.Size))
+	return env.Result(v, err, "created %s, %s", v.Name, size.Format(v.Size))
 }
 
 // nameAndSize requires the name of one volume. Its error mentions the flag for the size, which is

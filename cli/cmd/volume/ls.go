@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,8 +28,5 @@ func ListCommand(env *cmdutil.Env) *cobra.Command {
 
 func runList(ctx context.Context, env *cmdutil.Env, directory string, o admin.ListOptions) error {
 	volumes, err := env.Admin().ListVolumes(ctx, directory, o)
-	if err != nil {
-		return err
-	}
-	return env.Show(volumes, func(w io.Writer) error { return print.VolumeTable(w, volumes) })
+	return cmdutil.Show(env, volumes, err, print.VolumeTable)
 }

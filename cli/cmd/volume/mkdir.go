@@ -27,8 +27,5 @@ func MkdirCommand(env *cmdutil.Env) *cobra.Command {
 
 func runMkdir(ctx context.Context, env *cmdutil.Env, name string, attributes attr.Values) error {
 	v, err := env.Admin().CreateDirectory(ctx, name, attributes)
-	if err != nil {
-		return err
-	}
-	return env.Print(v, "created %s/", v.Name)
+	return env.Result(v, err, "created %s/", v.Name)
 }

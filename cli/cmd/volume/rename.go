@@ -22,9 +22,6 @@ In another folder it inherits that folder's attributes.`,
 }
 
 func runRename(ctx context.Context, env *cmdutil.Env, from, to string) error {
-	if err := env.Admin().RenameVolume(ctx, from, to); err != nil {
-		return err
-	}
-	env.Say("%s is called %s now", strings.Trim(from, "/"), strings.Trim(to, "/"))
-	return nil
+	err := env.Admin().RenameVolume(ctx, from, to)
+	return env.Done(err, "%s is called %s now", strings.Trim(from, "/"), strings.Trim(to, "/"))
 }

@@ -29,8 +29,5 @@ func runResize(ctx context.Context, env *cmdutil.Env, name, sizeText string) err
 		return err
 	}
 	v, err := env.Admin().ResizeVolume(ctx, name, bytes)
-	if err != nil {
-		return err
-	}
-	return env.Print(v, "%s is %s now", v.Name, size.Format(v.Size))
+	return env.Result(v, err, "%s is %s now", v.Name, size.Format(v.Size))
 }

@@ -36,9 +36,5 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, name string) 
 		return err
 	}
 	plan.Force = o.force
-	if err := env.Admin().RemoveVolume(ctx, plan); err != nil {
-		return err
-	}
-	env.Say("removed %s", plan.Volume.Name)
-	return nil
+	return env.Done(env.Admin().RemoveVolume(ctx, plan), "removed %s", plan.Volume.Name)
 }
