@@ -18,11 +18,22 @@ func TestSilentMetadataServersAreNamedOnce(t *testing.T) {
 	if got := said.String(); got != want+"; waiting\n" {
 		t.Errorf("%q", got)
 	}
-	if got := c.UnavailableReason("connection error: desc = transport: refused; gave up: context deadline exceeded"); !strings.HasPrefix(got, want+" (is mdsd") {
+	if got := c.unavailableReason("connection error: desc = transport: refused; gave up: context deadline exceeded"); !strings.HasPrefix(got, want+" (is mdsd") {
 		t.Errorf("%q", got)
 	}
-	if got := New(Config{}).UnavailableReason(`connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,
+	if got := New(Config{}).unavailableReason(`connection error: desc = "transport: Error while dialing"; gave up: deadline`); strings.Contains(got,
 		"transport") || !strings.Contains(got, "no metadata server answered") {
 		t.Errorf("%q", got)
+	}
+}
+
+func TestASubjectIsStrippedFromMessages(t *testing.T) {
+	for message, want := range map[string]string{
+		"/my vol has 1GB and cannot shrink: invalid": "it has 1GB and cannot shrink", "/my vol: in use": "in use",
+		"/my volume: in use": "/my volume: in use", "no leader": "no leader",
+	} {
+		if got := stripSubject("my vol", message); got != want {
+			t.Errorf("%q became %q, want %q", message, got, want)
+		}
 	}
 }

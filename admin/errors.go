@@ -49,9 +49,9 @@ func CodeOf(err error) Code {
 	return Failed
 }
 
-// UnavailableReason explains why a call got no result in time. It prefers what is known about the
+// unavailableReason explains why a call got no result in time. It prefers what is known about the
 // metadata servers to their own message, said.
-func (c *Client) UnavailableReason(said string) string {
+func (c *Client) unavailableReason(said string) string {
 	look := "(is mdsd running, and is -b right?)"
 	if c.config.Cluster == "" && len(c.config.Servers) == 0 {
 		look = `(is mdsd running, or "pstorage up"? -c names another cluster)`
@@ -66,8 +66,8 @@ func (c *Client) UnavailableReason(said string) string {
 	return fmt.Sprintf("the cluster cannot do it now: %s %s", said, look)
 }
 
-// StripSubject removes from a server's message its subject, and the remark that a value is invalid.
-func StripSubject(what, message string) string {
+// stripSubject removes from a server's message its subject, and the remark that a value is invalid.
+func stripSubject(what, message string) string {
 	message = strings.TrimSuffix(message, ": invalid")
 	if rest, found := strings.CutPrefix(message, what+": "); found {
 		return rest
@@ -88,7 +88,7 @@ func (c *Client) Explain(what string, err error) error {
 	if _, explained := errors.AsType[*Error](err); err == nil || explained {
 		return err
 	}
-	message := StripSubject(what, status.Convert(err).Message())
+	message := stripSubject(what, status.Convert(err).Message())
 	switch status.Code(err) {
 	case codes.NotFound:
 		return Errorf(NotFound, "%s: no such volume or folder (%q lists them)", what, "pstorage ls -R")
@@ -99,12 +99,10 @@ func (c *Client) Explain(what string, err error) error {
 	case codes.InvalidArgument:
 		return Errorf(Invalid, "%s: %s", what, message)
 	case codes.Unavailable:
-		return Errorf(Unavailable, "%s: %s", what, c.UnavailableReason(message))
-	case codes.DeadlineExceeded:
-		return Errorf(Unavailable, "%s: %s", what, c.UnavailableReason(""))
+		return Errorf(Unavailable, "%s: %s", what, c.unavailableReason(message))
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return Errorf(Unavailable, "%s: %s", what, c.UnavailableReason(""))
+	if status.Code(err) == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded) {
+		return Errorf(Unavailable, "%s: %s", what, c.unavailableReason(""))
 	}
 	return fmt.Errorf("%s: %w", what, err)
 }

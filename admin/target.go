@@ -40,7 +40,7 @@ func callTargets[R, T any](ctx context.Context, c *Client, what string, method r
 		reply, err = method(conn.Targets, ctx, request)
 		switch status.Code(err) {
 		case codes.InvalidArgument:
-			return Errorf(Invalid, "%s", StripSubject("", status.Convert(err).Message()))
+			return Errorf(Invalid, "%s", stripSubject("", status.Convert(err).Message()))
 		case codes.Aborted:
 			return Errorf(Refused, "%s: it was changed meanwhile: look at it, and try again", what)
 		case codes.Unimplemented:

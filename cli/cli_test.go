@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/admin"
 	"pstorage/cli"
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
@@ -336,13 +335,5 @@ func TestMessagesSayOnceWhatTheyAreAbout(t *testing.T) {
 	}
 	if r := s.Run("", "create", "demo ", "-s", "1G"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "ends with a space") {
 		t.Error(r)
-	}
-	for message, want := range map[string]string{
-		"/my vol has 1GB and cannot shrink: invalid": "it has 1GB and cannot shrink", "/my vol: in use": "in use",
-		"/my volume: in use": "/my volume: in use", "no leader": "no leader",
-	} {
-		if got := admin.StripSubject("my vol", message); got != want {
-			t.Errorf("%q became %q, want %q", message, got, want)
-		}
 	}
 }

@@ -61,6 +61,7 @@ func newReplay(r *metapb.Replay) *Replay {
 	return &Replay{r.GetDone(), r.GetTotal()}
 }
 
+// String returns the progress as text.
 func (r Replay) String() string {
 	if r.Total == 0 {
 		return "replaying"

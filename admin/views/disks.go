@@ -64,6 +64,7 @@ func newDisks(all []*metapb.Disk) (out []Disk) {
 	return out
 }
 
+// Warns reports whether SMART predicts a failure, or warns of one.
 func (d Disk) Warns() bool { return d.Smart.State == "warn" || d.Smart.State == "failing" }
 
 // State returns the word for the whole cluster: its health, or "SMART warning" if nothing graver is

@@ -49,6 +49,7 @@ func newMDS(m *metapb.Mds) MDS {
 	return view
 }
 
+// MDSUp counts the metadata servers that are up.
 func (s Status) MDSUp() (n int) {
 	for _, m := range s.MDS {
 		if m.Status == "avail" {

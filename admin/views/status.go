@@ -144,8 +144,10 @@ func (s Status) health() string {
 // the cluster.
 func (s Status) Avail() int { return s.Count("active") + s.Count("releasing") }
 
+// Present counts the chunk servers that are not dropped.
 func (s Status) Present() int { return len(s.CS) - s.Count("dropped") }
 
+// Count counts the chunk servers with a status.
 func (s Status) Count(status string) (n int) {
 	for _, c := range s.CS {
 		if c.Status == status {

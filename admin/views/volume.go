@@ -23,6 +23,7 @@ func newQuotas(quotas []*metapb.Quota) (views []Quota) {
 	return views
 }
 
+// String returns the quota as text.
 func (q Quota) String() string {
 	return fmt.Sprintf("%s of %s used, of %s", size.Format(q.Used), size.Format(q.Limit), q.Folder)
 }
@@ -116,15 +117,6 @@ type Import struct {
 	Snapshot string `json:"snapshot_uuid"`
 	Base     string `json:"base_uuid"` // zeros: a full import
 	Upto     uint64 `json:"upto"`      // everything before this offset is imported and durable
-}
-
-// NewVolumes converts files to their views.
-func NewVolumes(files []*metapb.FileInfo) []Volume {
-	views := make([]Volume, 0, len(files))
-	for _, f := range files {
-		views = append(views, NewVolume(f))
-	}
-	return views
 }
 
 // State returns one word for the volume's gravest problem.

@@ -29,14 +29,6 @@ func CheckAddress(address string, insecure bool) error {
 // LocalMDS is the address of a metadata server that only this machine uses.
 const LocalMDS = "127.0.0.1:2510"
 
-// CodedUsage returns an error about the command line with its exit code.
-func CodedUsage(err error) error {
-	if err == nil {
-		return nil
-	}
-	return Coded(ExitUsage, err)
-}
-
 // CheckAddresses checks the addresses that are to be served. Others may reach them if the cluster
 // protects such connections.
 func (env *Env) CheckAddresses(addresses ...string) error {

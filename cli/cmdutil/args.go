@@ -114,3 +114,11 @@ func RoomFlag(cmd *cobra.Command, wait *time.Duration) {
 func MetricsFlag(cmd *cobra.Command, address *string) {
 	cmd.Flags().StringVar(address, "metrics", "", "serve Prometheus /metrics and /debug/pprof at `ADDR`, HOST:PORT")
 }
+
+// IfGiven returns value if the named flag is on the command line, and nil otherwise.
+func IfGiven[T any](cmd *cobra.Command, flag string, value T) *T {
+	if !cmd.Flags().Changed(flag) {
+		return nil
+	}
+	return &value
+}

@@ -11,10 +11,10 @@ import (
 	"pstorage/admin/views"
 )
 
-// namespace lists all volumes and directories, as far as that is possible within CompleteTime.
+// namespace lists all volumes and directories, as far as that is possible within completeTimeout.
 func (env *Env) namespace(cmd *cobra.Command, volumesOnly bool) []views.Volume {
-	env.Timeout = CompleteTime
-	ctx, cancel := context.WithTimeout(cmd.Context(), CompleteTime)
+	env.Timeout = completeTimeout
+	ctx, cancel := context.WithTimeout(cmd.Context(), completeTimeout)
 	defer cancel()
 	list, _ := env.Admin().ListVolumes(ctx, "/", admin.ListOptions{Recursive: true, VolumesOnly: volumesOnly})
 	return list
@@ -46,14 +46,8 @@ func (env *Env) CompleteNames(volumes, directories bool) completion {
 }
 
 // CompleteSnapshots completes the names of snapshots, as the first argument.
-func (env *Env) CompleteSnapshots(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-	if env.Timeout = CompleteTime; len(args) == 0 {
-		all, _ := env.Admin().AllSnapshots(cmd.Context())
-		for _, s := range all {
-			names = append(names, s.At())
-		}
-	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+func (env *Env) CompleteSnapshots(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	return First(CompleteFrom(env, (*admin.Client).AllSnapshots, views.Snapshot.At))(cmd, args, typed)
 }
 
 // CompleteSources completes volumes and, after an "@", their snapshots.

@@ -56,11 +56,6 @@ func (c *Closers) Close() error {
 	return errors.Join(errs...)
 }
 
-// Busy reports whether another client has the lease by now.
-func Busy(err error) bool {
-	return status.Code(err) == codes.Unavailable || errors.Is(err, context.DeadlineExceeded)
-}
-
 // Admin returns the client of the cluster that the flags name now. Close closes it.
 func (env *Env) Admin() *admin.Client {
 	env.mu.Lock()

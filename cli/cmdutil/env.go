@@ -136,11 +136,11 @@ func (env *Env) Logger() (*slog.Logger, error) { return env.LoggerTo(env.Err) }
 
 // LoggerTo returns a logger that writes to w, at the level of --log-level.
 func (env *Env) LoggerTo(w io.Writer) (*slog.Logger, error) {
-	logger, err := newLogger(w, env.LogLevel)
-	if err != nil {
+	var level slog.Level
+	if level.UnmarshalText([]byte(env.LogLevel)) != nil {
 		return nil, Usagef("--log-level %q: must be debug, info, warn or error", env.LogLevel)
 	}
-	return logger, nil
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level})), nil
 }
 
 // NeedCluster fails if no cluster was named. It is for commands that store or look up something
@@ -178,15 +178,6 @@ func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 func IsDir(dir string) bool {
 	info, err := os.Stat(dir)
 	return err == nil && info.IsDir()
-}
-
-// newLogger returns a logger that writes text lines from a level on: debug, info, warn or error.
-func newLogger(w io.Writer, level string) (*slog.Logger, error) {
-	var l slog.Level
-	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, err
-	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: l})), nil
 }
 
 // OutIsTerminal reports whether standard output is a terminal.

@@ -45,8 +45,13 @@ func (e *codedError) Unwrap() error { return e.err }
 // ErrPrinted is an error whose message was printed already, in another form.
 var ErrPrinted = errors.New("see above")
 
-// Coded gives an error an exit code.
-func Coded(code int, err error) error { return &codedError{code, err} }
+// Coded gives an error an exit code. Nil stays nil.
+func Coded(code int, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &codedError{code, err}
+}
 
 // Usagef formats an error about the command line.
 func Usagef(format string, args ...any) error {

@@ -14,10 +14,10 @@ import (
 )
 
 const (
-	// MaxPassword is the length of the longest password, in bytes.
-	MaxPassword = 1024
-	// MaxPasswordFile allows for UTF-16 and trailing blank lines.
-	MaxPasswordFile = 4 * MaxPassword
+	// maxPassword is the length of the longest password, in bytes.
+	maxPassword = 1024
+	// maxPasswordFile allows for UTF-16 and trailing blank lines.
+	maxPasswordFile = 4 * maxPassword
 )
 
 // Passwords are the readings of one password that a user gave. The first is for a new cluster.
@@ -57,36 +57,35 @@ func (env *Env) typedPassword(isNew bool) (Passwords, error) {
 	if !env.Interactive {
 		return nil, Usagef("-p asks for the password, but there is no terminal: give --password-file")
 	}
-	first, err := env.Prompt("Please enter password for cluster: ")
+	password, err := env.prompt("Please enter password for cluster: ", isNew)
 	if err != nil {
 		return nil, err
 	}
-	if isNew {
-		second, err := env.Prompt("Verify password: ")
-		if err != nil {
-			return nil, err
-		}
-		if !bytes.Equal(first, second) {
-			return nil, Usagef("the two passwords differ")
-		}
-	}
-	return checkPasswords(string(first))
+	return checkPasswords(password)
 }
 
-// Prompt asks for a password on the terminal.
-func (env *Env) Prompt(text string) ([]byte, error) {
+// prompt asks for a password on the terminal. With verify, it has to be typed a second time.
+func (env *Env) prompt(text string, verify bool) (string, error) {
 	fmt.Fprint(env.Err, text)
-	defer fmt.Fprintln(env.Err)
-	return env.ReadPassword()
+	password, err := env.ReadPassword()
+	fmt.Fprintln(env.Err)
+	if err != nil || !verify {
+		return string(password), err
+	}
+	again, err := env.prompt("Verify password: ", false)
+	if err == nil && again != string(password) {
+		err = Usagef("the two passwords differ")
+	}
+	return again, err
 }
 
 // ReadPasswordFile returns the file's text without a byte order mark and trailing white space. The
 // other readings keep them: a typed password may end in a space, and clusters created by older
 // versions have the file's bytes as their password.
 func ReadPasswordFile(path string) (Passwords, error) {
-	data, err := smallfile.Read(path, MaxPasswordFile)
+	data, err := smallfile.Read(path, maxPasswordFile)
 	if errors.Is(err, smallfile.ErrTooLarge) {
-		return nil, Usagef("%s: a password has 1 to %d bytes", path, MaxPassword)
+		return nil, Usagef("%s: a password has 1 to %d bytes", path, maxPassword)
 	}
 	if err != nil {
 		return nil, err
@@ -96,32 +95,24 @@ func ReadPasswordFile(path string) (Passwords, error) {
 }
 
 func checkPasswords(readings ...string) (Passwords, error) {
-	valid := slices.DeleteFunc(slices.Compact(readings), func(p string) bool { return p == "" || len(p) > MaxPassword })
+	valid := slices.DeleteFunc(slices.Compact(readings), func(p string) bool { return p == "" || len(p) > maxPassword })
 	if len(valid) == 0 {
-		return nil, Usagef("a password has 1 to %d bytes", MaxPassword)
+		return nil, Usagef("a password has 1 to %d bytes", maxPassword)
 	}
 	return valid, nil
 }
 
-// NewSecret asks twice for a new secret. Without a terminal it calls SecretLine.
+// NewSecret asks twice for a new secret. Without a terminal it calls secretLine.
 func (env *Env) NewSecret(limit int64) (string, error) {
 	if !env.Interactive {
-		return env.SecretLine(limit)
+		return env.secretLine(limit)
 	}
-	first, err := env.Prompt("Enter password: ")
-	if err != nil {
-		return "", err
-	}
-	second, err := env.Prompt("Verify password: ")
-	if err == nil && !bytes.Equal(first, second) {
-		err = Usagef("the two passwords differ")
-	}
-	return string(first), err
+	return env.prompt("Enter password: ", true)
 }
 
-// SecretLine reads a new secret of up to limit bytes from a line of standard input. Trailing spaces
+// secretLine reads a new secret of up to limit bytes from a line of standard input. Trailing spaces
 // are kept, since the secret has to match what browsers and initiators send.
-func (env *Env) SecretLine(limit int64) (string, error) {
+func (env *Env) secretLine(limit int64) (string, error) {
 	line, err := bufio.NewReader(io.LimitReader(smallfile.NewDecoder(env.In), limit+3)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err

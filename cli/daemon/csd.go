@@ -98,11 +98,11 @@ func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config)
 	told := false
 	config.Replaying = func(done, total int64) {
 		told = true
-		h.notify(Starting(views.Replay{Done: uint64(done), Total: uint64(total)}.String()))
+		h.notify(startingState(views.Replay{Done: uint64(done), Total: uint64(total)}.String()))
 	}
 	server, err := cs.Start(ctx, config)
 	if told {
-		h.notify(Started)
+		h.notify(startedState)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("chunk server in %s: %w", config.Dir, ExplainJournal(config.Dir, err))

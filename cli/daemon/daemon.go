@@ -29,9 +29,9 @@ const (
 	memoryLimit = 768 << 20
 )
 
-// LimitMemory applies these limits. services is how many daemons the process runs. env looks up
+// limitMemory applies these limits. services is how many daemons the process runs. env looks up
 // environment variables.
-func LimitMemory(services int, env func(string) string) {
+func limitMemory(services int, env func(string) string) {
 	if env("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
@@ -40,8 +40,8 @@ func LimitMemory(services int, env func(string) string) {
 	}
 }
 
-// AllowMemory raises the limit of LimitMemory by some bytes.
-func AllowMemory(bytes int64, env func(string) string) {
+// allowMemory raises the limit of limitMemory by some bytes.
+func allowMemory(bytes int64, env func(string) string) {
 	if env("GOMEMLIMIT") == "" {
 		limit := debug.SetMemoryLimit(-1)
 		debug.SetMemoryLimit(max(limit, limit+bytes)) // without a limit, the sum overflows

@@ -73,9 +73,9 @@ func TestDeadSocketIsReplacedAndALivingOneIsNot(t *testing.T) {
 }
 
 func TestMetricsPageShowsTheRegistry(t *testing.T) {
-	registry := NewRegistry()
+	registry := newRegistry()
 	registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "pstorage_test_total", Help: "A test's."}, func() float64 { return 7 }))
-	metrics, err := ServeMetrics("127.0.0.1:0", false, registry, slog.New(slog.DiscardHandler))
+	metrics, err := serveMetrics("127.0.0.1:0", false, registry, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +107,7 @@ func TestServiceManagerIsToldWhereItAsked(t *testing.T) {
 	if n, _ := socket.Read(got[:]); string(got[:n]) != "READY=1" {
 		t.Errorf("told %q", got[:n])
 	}
-	if got := Starting("waiting"); got != "EXTEND_TIMEOUT_USEC=300000000\nSTATUS=waiting" {
+	if got := startingState("waiting"); got != "EXTEND_TIMEOUT_USEC=300000000\nSTATUS=waiting" {
 		t.Errorf("of a start that takes long: %q", got)
 	}
 	if err := Notify("", Ready); err != nil {

@@ -10,8 +10,8 @@ import (
 // Kernel is a version of Linux.
 type Kernel struct{ Major, Minor int }
 
-// OldestKernel is the oldest supported version. The tests run on it.
-var OldestKernel = Kernel{5, 10}
+// oldestKernel is the oldest supported version. The tests run on it.
+var oldestKernel = Kernel{5, 10}
 
 // Before reports whether the version is older than another.
 func (k Kernel) Before(other Kernel) bool {
@@ -21,8 +21,8 @@ func (k Kernel) Before(other Kernel) bool {
 // String returns MAJOR.MINOR.
 func (k Kernel) String() string { return fmt.Sprintf("%d.%d", k.Major, k.Minor) }
 
-// ThisKernel returns the running version. ok is false if it cannot be determined.
-func ThisKernel() (k Kernel, ok bool) {
+// thisKernel returns the running version. ok is false if it cannot be determined.
+func thisKernel() (k Kernel, ok bool) {
 	var name unix.Utsname
 	if unix.Uname(&name) != nil {
 		return k, false
@@ -35,9 +35,9 @@ func parseKernel(release string) (k Kernel, ok bool) {
 	return k, n == 2
 }
 
-// WarnOfKernel logs a warning if the kernel is older than the supported versions.
-func WarnOfKernel(log *slog.Logger) {
-	if k, ok := ThisKernel(); ok && k.Before(OldestKernel) {
-		log.Warn("this kernel is older than what is supported: nothing here was tested with it", "kernel", k, "oldest", OldestKernel)
+// warnOfKernel logs a warning if the kernel is older than the supported versions.
+func warnOfKernel(log *slog.Logger) {
+	if k, ok := thisKernel(); ok && k.Before(oldestKernel) {
+		log.Warn("this kernel is older than what is supported: nothing here was tested with it", "kernel", k, "oldest", oldestKernel)
 	}
 }

@@ -50,7 +50,7 @@ func receivers(env *cmdutil.Env, cluster string) events.Receivers {
 type mdsOptions struct {
 	dir, address, metrics string
 	announced             bool
-	console               ConsoleFlag
+	console               consoleFlag
 	removed               removedExit
 }
 

@@ -22,8 +22,8 @@ const (
 	metricsCloseTimeout  = time.Second
 )
 
-// NewRegistry returns a registry with the metrics of the process itself.
-func NewRegistry() *prometheus.Registry {
+// newRegistry returns a registry with the metrics of the process itself.
+func newRegistry() *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return registry
@@ -36,8 +36,8 @@ type Metrics struct {
 	done     chan struct{}
 }
 
-// ServeMetrics serves the page at an address.
-func ServeMetrics(address string, insecure bool, registry *prometheus.Registry, logger *slog.Logger) (*Metrics, error) {
+// serveMetrics serves the page at an address.
+func serveMetrics(address string, insecure bool, registry *prometheus.Registry, logger *slog.Logger) (*Metrics, error) {
 	listener, err := Listen(address, insecure)
 	if err != nil {
 		return nil, err

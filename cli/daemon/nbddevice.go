@@ -30,7 +30,7 @@ func KernelHost() (*attach.Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	running, known := ThisKernel()
+	running, known := thisKernel()
 	return &attach.Host{Kernel: kernel, Sysfs: attach.DefaultSysfs, Dev: attach.DefaultDev, Folder: attach.DefaultFolder, Links: attach.DefaultLinks,
 		NoBackendName: known && running.Before(backendKernel)}, nil
 }

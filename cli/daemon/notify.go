@@ -18,14 +18,14 @@ const (
 // startTimeout is how long the service manager waits for the next message of a long start.
 const startTimeout = 5 * time.Minute
 
-// Starting returns the state of a start that continues, however long it takes. what describes the
+// startingState returns the state of a start that continues, however long it takes. what describes the
 // current step.
-func Starting(what string) string {
+func startingState(what string) string {
 	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=%s", startTimeout.Microseconds(), what)
 }
 
-// Started ends the status that Starting has set.
-const Started = "STATUS="
+// startedState ends the status that startingState has set.
+const startedState = "STATUS="
 
 // Notify tells the service manager the state of the process. socket is the value of NOTIFY_SOCKET;
 // if it is empty, no service manager wants to know.

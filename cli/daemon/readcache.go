@@ -104,7 +104,7 @@ func openCache(ctx context.Context, env *cmdutil.Env, h Runtime, o CacheOptions)
 	if r.cache, err = cache.Open(ctx, o.Path, cache.Options{Size: o.size, NoChecksums: o.NoChecksums, Logger: r.log}); err != nil {
 		r.log.Error(noCache, "error", err)
 	} else {
-		AllowMemory(r.cache.Memory(), env.Getenv)
+		allowMemory(r.cache.Memory(), env.Getenv)
 		s := r.stats()
 		r.log.Info("read cache open", "size", s.MainSize+s.BootSize, "kept", s.Used)
 	}

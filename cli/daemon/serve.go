@@ -64,8 +64,8 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	if err != nil {
 		return err
 	}
-	WarnOfKernel(logger)
-	LimitMemory(d.Services, d.Env.Getenv)
+	warnOfKernel(logger)
+	limitMemory(d.Services, d.Env.Getenv)
 	if d.Lock != "" {
 		lock, err := lockfile.Take(d.Lock)
 		if err != nil {
@@ -78,14 +78,14 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	}
 	ctx, stop := d.Until(cmd.Context())
 	defer stop()
-	registry := NewRegistry()
+	registry := newRegistry()
 	h := Runtime{logger, registry, func(state string) {
 		if err := Notify(d.Env.Getenv("NOTIFY_SOCKET"), state); err != nil {
 			logger.Warn("service manager", "error", err)
 		}
 	}, report.NewProcess(cmd.Name(), d.Name, cmdutil.Version, recent, registry), d.diskMonitor(cmd.Name(), logger)}
 	if d.Metrics != "" {
-		metrics, err := ServeMetrics(d.Metrics, d.Env.Insecure, h.Registry, logger)
+		metrics, err := serveMetrics(d.Metrics, d.Env.Insecure, h.Registry, logger)
 		if err != nil {
 			return fmt.Errorf("metrics: %w", err)
 		}

@@ -22,22 +22,22 @@ import (
 
 const (
 	consolePort = 2580
-	// ConsoleAuto, the default of --console, is the front networks; in a cluster without networks,
+	// consoleAuto, the default of --console, is the front networks; in a cluster without networks,
 	// the metadata server's own address; and else loopback.
-	ConsoleAuto = "auto"
+	consoleAuto = "auto"
 )
 
-// ConsoleFlag is --console.
-type ConsoleFlag []string
+// consoleFlag is --console.
+type consoleFlag []string
 
-func (f *ConsoleFlag) add(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar((*[]string)(f), "console", []string{ConsoleAuto},
+func (f *consoleFlag) add(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar((*[]string)(f), "console", []string{consoleAuto},
 		"`ADDR` of the web console: IP[:PORT], or the name of a front network; several apart by commas; "+
 			"empty: none; auto: port 2580 in the front networks, or on loopback")
 }
 
 // Check refuses what can never be an address. Names of networks are known only later.
-func (f ConsoleFlag) Check() error {
+func (f consoleFlag) Check() error {
 	for _, entry := range f {
 		host, port, err := net.SplitHostPort(entry)
 		if err != nil {
@@ -51,13 +51,13 @@ func (f ConsoleFlag) Check() error {
 }
 
 // Addresses returns where the console of a metadata server listens.
-func (f ConsoleFlag) Addresses(texts networks.Texts, mds string) (addresses []string, err error) {
+func (f consoleFlag) Addresses(texts networks.Texts, mds string) (addresses []string, err error) {
 	here, err := admin.ParseNetworks(texts)
 	if err != nil {
 		return nil, err
 	}
 	entries := []string(f)
-	if len(f) == 1 && f[0] == ConsoleAuto {
+	if len(f) == 1 && f[0] == consoleAuto {
 		own, _, _ := net.SplitHostPort(mds) // it is listened at
 		switch {
 		case texts.Front != "":
@@ -81,7 +81,7 @@ func (f ConsoleFlag) Addresses(texts networks.Texts, mds string) (addresses []st
 
 // webConsole describes the console of a metadata server in this process.
 type webConsole struct {
-	at        ConsoleFlag
+	at        consoleFlag
 	server    *meta.Server
 	cluster   string
 	flags     []string // by which commands on this machine find the cluster

@@ -25,7 +25,7 @@ type upFlags struct {
 	mds, iscsi, metrics       string
 	nbd                       NBDFlags
 	lun                       []string
-	console                   ConsoleFlag
+	console                   consoleFlag
 	roomWait                  time.Duration
 }
 
@@ -93,7 +93,7 @@ func up(env *cmdutil.Env, cmd *cobra.Command, flags upFlags) error {
 }
 
 // upConsole describes the console of a cluster in this process.
-func upConsole(at ConsoleFlag, config embedded.Config, cluster *embedded.Cluster) webConsole {
+func upConsole(at consoleFlag, config embedded.Config, cluster *embedded.Cluster) webConsole {
 	nbd, iscsi := cluster.FrontEnds()
 	w := webConsole{at: at, server: cluster.MetadataServer(), cluster: embedded.ClusterName, link: true,
 		frontEnds: []view.FrontEnd{{Host: config.Host, URLs: frontEnds(nbd, iscsi, config.NBDTLS), OnlyExports: config.OnlyExports}}}

@@ -38,7 +38,7 @@ func (c *ClusterDisks) Disks(path string) (*admin.PloopDisks, string, error) {
 		return nil, "", nil
 	}
 	if c.source == "" {
-		if UseMount(c.Env, all, m) {
+		if useMount(c.Env, all, m) {
 			c.opened, err = c.Env.Admin().OpenPloopDisks()
 		}
 		c.source = m.Source

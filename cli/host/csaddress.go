@@ -96,7 +96,7 @@ func NewCSAddress(ctx context.Context, env *cmdutil.Env, given string, mds []str
 	}
 	r := SavedAddress{chosen: true}
 	if !here.Back.IsSet() {
-		r.Address, err = AddressTowards(env, mds)
+		r.Address, err = addressTowards(env, mds)
 		return r, err
 	}
 	if r.Address, err = here.OnBack("0"); err == nil {
@@ -179,10 +179,10 @@ func outgoing(mds []string) string {
 	return ""
 }
 
-// AddressTowards returns the address at which other machines reach this one, judging by the
+// addressTowards returns the address at which other machines reach this one, judging by the
 // connection to a metadata server, with any port. It is empty if all metadata servers are on this
 // machine, or cannot be reached.
-func AddressTowards(env *cmdutil.Env, mds []string) (string, error) {
+func addressTowards(env *cmdutil.Env, mds []string) (string, error) {
 	from := outgoing(mds)
 	if from == "" {
 		return "", nil

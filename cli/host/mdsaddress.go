@@ -39,7 +39,7 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 	defer cancel()
 	if err := meta.Move(ctx, dir, address); err != nil {
 		if errors.Is(err, unix.EADDRNOTAVAIL) {
-			return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("this machine has no address %s: %w", address, err))
+			return cmdutil.Usagef("this machine has no address %s: %w", address, err)
 		}
 		return env.Admin().Explain("move the metadata server", fmt.Errorf("%w (if others have moved, too: configure-mds)", err))
 	}

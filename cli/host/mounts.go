@@ -51,7 +51,7 @@ func InMount(env *cmdutil.Env, name string) (path string, ok bool) {
 			absolute, m = target, MountAt(all, target)
 		}
 	}
-	if m.FSType != fuse.TypeName || !UseMount(env, all, m) {
+	if m.FSType != fuse.TypeName || !useMount(env, all, m) {
 		return "", false
 	}
 	return filepath.Join(m.Root, strings.TrimPrefix(absolute, m.Mountpoint)), true

@@ -38,9 +38,9 @@ func RecordMountServers(env *cmdutil.Env, state string) error {
 	return nil
 }
 
-// UseMount has the command use the cluster of mount m, at the addresses that the mount was given
+// useMount has the command use the cluster of mount m, at the addresses that the mount was given
 // unless the command has its own. It fails if another cluster was named.
-func UseMount(env *cmdutil.Env, all []*mountinfo.Info, m mountinfo.Info) bool {
+func useMount(env *cmdutil.Env, all []*mountinfo.Info, m mountinfo.Info) bool {
 	if !Use(env, strings.TrimPrefix(m.Source, SourcePrefix)) {
 		return false
 	}

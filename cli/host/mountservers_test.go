@@ -32,7 +32,7 @@ func TestAPathInAMountUsesTheMountsServers(t *testing.T) {
 	}
 	expect := func(env *cmdutil.Env, want ...string) {
 		t.Helper()
-		if !UseMount(env, mounts, *mounts[1]) || env.Cluster != "pcs1" || !slices.Equal(env.Servers, want) {
+		if !useMount(env, mounts, *mounts[1]) || env.Cluster != "pcs1" || !slices.Equal(env.Servers, want) {
 			t.Errorf("cluster %q at %q, want pcs1 at %q", env.Cluster, env.Servers, want)
 		}
 	}

@@ -46,12 +46,11 @@ var kindNames = map[string]string{"cs": "chunk server", "mds": "metadata server"
 // Almost always its disk is not mounted.
 func explainMissing(env *cmdutil.Env, dir, kind string, why error) error {
 	if s, cluster := recordedService(env, dir); s != nil && s.Kind == kind {
-		return cmdutil.Coded(cmdutil.ExitUsage,
-			fmt.Errorf("%s %d of cluster %s was made in %s, and its data are not there: "+
-				"is its disk mounted? Mount it, and start the server again. make-%s would make another, empty one",
-				kindNames[kind], s.ID, cluster, dir, kind))
+		return cmdutil.Usagef("%s %d of cluster %s was made in %s, and its data are not there: "+
+			"is its disk mounted? Mount it, and start the server again. make-%s would make another, empty one",
+			kindNames[kind], s.ID, cluster, dir, kind)
 	}
-	return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("%w; make-%s creates one", why, kind))
+	return cmdutil.Usagef("%w; make-%s creates one", why, kind)
 }
 
 // CheckUnregistered refuses a folder in which another chunk server was made that is still part of

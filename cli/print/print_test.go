@@ -109,8 +109,8 @@ func TestPrintedFormIsStable(t *testing.T) {
 	for name, write := range map[string]func(*bytes.Buffer) error{
 		"mds.txt":      func(b *bytes.Buffer) error { return MDSTable(b, views.NewMDS(status())) },
 		"mds.json":     func(b *bytes.Buffer) error { return JSON(b, views.NewMDS(status())) },
-		"volumes.txt":  func(b *bytes.Buffer) error { return VolumeTable(b, views.NewVolumes(files())) },
-		"volumes.json": func(b *bytes.Buffer) error { return JSON(b, views.NewVolumes(files())) },
+		"volumes.txt":  func(b *bytes.Buffer) error { return VolumeTable(b, volumes()) },
+		"volumes.json": func(b *bytes.Buffer) error { return JSON(b, volumes()) },
 		"attr.txt":     func(b *bytes.Buffer) error { return VolumeAttributes(b, views.NewVolume(files()[1])) },
 		"attr-dir.txt": func(b *bytes.Buffer) error { return VolumeAttributes(b, views.NewVolume(files()[0])) },
 		"status.txt":   func(b *bytes.Buffer) error { return StatusText(b, views.NewStatus(status()), 0) },
@@ -124,7 +124,7 @@ func TestPrintedFormIsStable(t *testing.T) {
 		"empty.txt": func(b *bytes.Buffer) error {
 			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "new"}), 0)
 		},
-		"empty.json": func(b *bytes.Buffer) error { return JSON(b, views.NewVolumes(nil)) },
+		"empty.json": func(b *bytes.Buffer) error { return JSON(b, []views.Volume(nil)) },
 	} {
 		var b bytes.Buffer
 		if err := write(&b); err != nil {
@@ -241,4 +241,11 @@ func TestAServerIsShownToReplayItsJournal(t *testing.T) {
 			t.Errorf("%v: shown as %s, %s", c.replay, got.State(), got.Status)
 		}
 	}
+}
+
+func volumes() (all []views.Volume) {
+	for _, f := range files() {
+		all = append(all, views.NewVolume(f))
+	}
+	return all
 }

@@ -182,6 +182,9 @@ func mayImport(from, imported string, besides []string) bool {
 	if !ours {
 		return true
 	}
+	if family(from) != "" && family(to) != "" && family(from) != family(to) {
+		return false
+	}
 	rule, known := ruleOf(from)
 	if !known {
 		return false
@@ -192,6 +195,16 @@ func mayImport(from, imported string, besides []string) bool {
 		}
 	}
 	return false
+}
+
+// family returns the family of commands that a package belongs to, or "". Families share code only
+// through admin and cli/cmdutil.
+func family(path string) string {
+	if rest, found := strings.CutPrefix(path, "cli/cmd/"); found {
+		name, _, _ := strings.Cut(rest, "/")
+		return name
+	}
+	return ""
 }
 
 // ruleOf returns the longest key of allowed that is a prefix of the package's path.

@@ -25,8 +25,9 @@ func TestAnUpwardImportIsSeen(t *testing.T) {
 		{ImportPath: "pstorage/meta", TestImports: []string{"pstorage/cli", "pstorage/meta/metapb"}},
 		{ImportPath: "pstorage/brandnew", Imports: []string{"pstorage/meta"}},
 		{ImportPath: "pstorage/cs/wire", Imports: []string{"pstorage/cs/wirelike"}},
+		{ImportPath: "pstorage/cli/cmd/nbd", Imports: []string{"pstorage/cli/cmd/volume", "pstorage/cli/cmdutil"}},
 	})
-	if len(wrong) != 4 {
+	if len(wrong) != 5 {
 		t.Errorf("found %d: %q; want one per package", len(wrong), wrong)
 	}
 }

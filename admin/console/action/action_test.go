@@ -58,10 +58,10 @@ func (q question) Question() string { return string(q) }
 
 // askTwice succeeds if both of its questions are answered with yes.
 var askTwice = &Action{run: func(ctx context.Context, t *task) error {
-	if err := t.confirm(ctx, question("first?")); err != nil {
+	if err := t.confirm(ctx, question("first?"), nil); err != nil {
 		return err
 	}
-	return t.result(t.confirm(ctx, question("second?")), "done")
+	return t.result(t.confirm(ctx, question("second?"), nil), "done")
 }}
 
 func newJobs(t *testing.T, config func(user string) admin.Config) *Jobs {

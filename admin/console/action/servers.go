@@ -82,10 +82,7 @@ func releaseServer(ctx context.Context, t *task) error {
 	}
 	force := t.Action.ID == "drop"
 	plan, err := t.admin.PlanRelease(ctx, ids, force)
-	if err != nil {
-		return err
-	}
-	if err := t.confirm(ctx, plan); err != nil {
+	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
 	servers, err := t.admin.ReleaseChunkServers(ctx, ids, admin.ReleaseOptions{Force: force, Plan: plan})
@@ -119,10 +116,7 @@ func removeMetadataServer(ctx context.Context, t *task) error {
 		return err
 	}
 	plan, err := t.admin.PlanRemoveMetadataServer(ctx, id)
-	if err != nil {
-		return err
-	}
-	if err := t.confirm(ctx, plan); err != nil {
+	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
 	return t.result(t.admin.RemoveMetadataServer(ctx, id, false), "metadata server %d is no longer part of the cluster; its folder can be removed", id)

@@ -78,10 +78,7 @@ func scheduleSnapshots(ctx context.Context, t *task) error {
 
 func rollBack(ctx context.Context, t *task) error {
 	plan, err := t.admin.PlanRollback(ctx, t.text("snapshot"))
-	if err != nil {
-		return err
-	}
-	if err := t.confirm(ctx, plan); err != nil {
+	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
 	_, err = t.admin.Rollback(ctx, plan)
@@ -111,10 +108,7 @@ func protectSnapshot(ctx context.Context, t *task) error {
 
 func deleteSnapshot(ctx context.Context, t *task) error {
 	plan, err := t.admin.PlanDeleteSnapshots(ctx, t.text("snapshot"))
-	if err != nil {
-		return err
-	}
-	if err := t.confirm(ctx, plan); err != nil {
+	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
 	return t.result(t.admin.DeleteSnapshots(ctx, plan), "deleted %s", plan.Names())

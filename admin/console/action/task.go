@@ -58,8 +58,12 @@ func (t *task) attributes() attr.Values {
 	return values
 }
 
-// confirm asks a plan's question, if it has one. It fails unless the answer is yes.
-func (t *task) confirm(ctx context.Context, plan interface{ Question() string }) error {
+// confirm asks a plan's question, if it has one. It fails unless the answer is yes, or with err,
+// the error of the planning.
+func (t *task) confirm(ctx context.Context, plan interface{ Question() string }, err error) error {
+	if err != nil {
+		return err
+	}
 	if question := plan.Question(); question != "" && !t.job.ask(ctx, question) {
 		return admin.Errorf(admin.Refused, "not confirmed; nothing was done")
 	}

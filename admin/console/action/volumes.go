@@ -92,10 +92,7 @@ func measureVolume(ctx context.Context, t *task) error {
 
 func removeVolume(ctx context.Context, t *task) error {
 	plan, err := t.admin.PlanRemoveVolume(ctx, t.text("volume"))
-	if err != nil {
-		return err
-	}
-	if err := t.confirm(ctx, plan); err != nil {
+	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
 	return t.result(t.admin.RemoveVolume(ctx, plan), "removed %s", plan.Volume.Name)

@@ -1,6 +1,7 @@
 package cs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ the rest of their volumes goes on.`,
 		Example: `  pstorage -c pcs1 rm-cs --wait 1028
   pstorage -c pcs1 rm-cs --cancel 1028
   pstorage -c pcs1 rm-cs -f 1027`,
-		ValidArgsFunction: env.CompleteServers(cmdutil.ChunkServerIDs),
+		ValidArgsFunction: cmdutil.CompleteFrom(env, (*admin.Client).ChunkServers, describeID),
 		RunE:              env.RunE(o.run),
 	}
 	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until they are empty and dropped, and show how far that is")
@@ -133,4 +134,12 @@ func serverIDs(args []string) (ids []uint32, err error) {
 		ids = append(ids, uint32(id))
 	}
 	return ids, nil
+}
+
+// describeID returns a server's ID for the shell, with its state and host.
+func describeID(s views.CS) string {
+	if s.Status == "releasing" || s.Status == "failing" {
+		s.Status = "active"
+	}
+	return fmt.Sprintf("%d\t%s, %s", s.ID, s.Status, cmp.Or(s.Host, s.Address))
 }

@@ -137,7 +137,7 @@ func checkMoved(t networks.Texts, to map[uint64]string) error {
 	}
 	for _, n := range slices.Sorted(maps.Keys(to)) {
 		if err := here.CheckBack(to[n]); err != nil {
-			return cmdutil.Coded(cmdutil.ExitUsage, fmt.Errorf("-n %d@%s: %w (--net-back changes the network)", n, to[n], err))
+			return cmdutil.Usagef("-n %d@%s: %w (--net-back changes the network)", n, to[n], err)
 		}
 	}
 	return nil

@@ -160,7 +160,7 @@ func warnOfSmallDisk(env *cmdutil.Env, dir string) {
 func protects(env *cmdutil.Env, m makeOptions) (closed bool, err error) {
 	err = cmdutil.CheckAddress(m.address, env.Insecure)
 	if !errors.Is(err, cmdutil.ErrNotLoopback) {
-		return false, cmdutil.CodedUsage(err)
+		return false, cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
 	if m.first && (m.ask || m.passwordFile != "") {
 		return true, nil
@@ -170,8 +170,7 @@ func protects(env *cmdutil.Env, m makeOptions) (closed bool, err error) {
 			"or let everybody use it (--insecure-network)", m.address)
 	}
 	if _, err := trust.NewFile(env.Layout(), slog.Default()).Credentials(); err != nil {
-		return false, cmdutil.Coded(cmdutil.ExitUsage,
-			fmt.Errorf("others can reach %s: %w (--insecure-network does without, unless the cluster wants it)", m.address, err))
+		return false, cmdutil.Usagef("others can reach %s: %w (--insecure-network does without, unless the cluster wants it)", m.address, err)
 	}
 	return true, nil
 }

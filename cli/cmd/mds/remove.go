@@ -2,10 +2,13 @@ package mds
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 )
 
@@ -16,6 +19,9 @@ type removeOptions struct {
 // RemoveCommand returns `pstorage rm-mds`.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 	var o removeOptions
+	ids := cmdutil.CompleteFrom(env, (*admin.Client).MetadataServers, func(m views.MDS) string {
+		return fmt.Sprintf("%d\t%s, %s", m.ID, m.Status, m.Address)
+	})
 	cmd := &cobra.Command{
 		Use: "rm-mds ID", Short: "Take a metadata server out of the cluster",
 		Long: `Take a metadata server out of the cluster. list-services -M shows the ids. If it runs, its daemon ends and says why; it never comes
@@ -24,7 +30,7 @@ back: its folder can be removed, and make-mds makes a new server. The one that l
 This is refused for the last one, and if too few of the others are up: a cluster goes on only while more than half of its metadata
 servers do. -f removes it all the same: then nothing can be changed in the cluster until enough of the others are up.`,
 		Example: "  pstorage -c pcs1 list-services -M\n  pstorage -c pcs1 rm-mds 3",
-		Args:    cmdutil.Exactly("ID"), ValidArgsFunction: cmdutil.First(env.CompleteServers(cmdutil.MetadataServerIDs)),
+		Args:    cmdutil.Exactly("ID"), ValidArgsFunction: cmdutil.First(ids),
 		RunE: env.RunE(o.run),
 	}
 	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although too few of the others are up")

@@ -9,6 +9,9 @@ import (
 	"os/signal"
 	"syscall"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"pstorage/blockstore/files"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
@@ -38,7 +41,7 @@ func startMount(ctx context.Context, env *cmdutil.Env, h daemon.Runtime, f *moun
 	c.Add(names.Close)
 	server, err := fuse.Mount(dir, names, fuse.Options{Source: f.source, Flags: f.flags, Logger: h.Logger,
 		Snapshots: target.MountSnapshots(volumes, s.Meta), Texts: mountTexts(env, s.Cached), Registry: h.Registry})
-	if cmdutil.Busy(err) {
+	if status.Code(err) == codes.Unavailable || errors.Is(err, context.DeadlineExceeded) {
 		return nil, env.Admin().Explain(dir, err)
 	}
 	if err != nil {

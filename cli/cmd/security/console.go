@@ -123,7 +123,7 @@ func (o *accountOptions) set(ctx context.Context, env *cmdutil.Env, name string)
 	if err := admin.CheckConsoleRole(o.role); err != nil && o.create { // before it asks for a password
 		return none, err
 	}
-	password, err := ConsolePassword(env)
+	password, err := consolePassword(env)
 	switch {
 	case err != nil:
 		return none, err
@@ -133,9 +133,9 @@ func (o *accountOptions) set(ctx context.Context, env *cmdutil.Env, name string)
 	return env.Admin().SetConsolePassword(ctx, name, password)
 }
 
-// ConsolePassword asks twice for a new password. Without a terminal it reads a line of standard
+// consolePassword asks twice for a new password. Without a terminal it reads a line of standard
 // input.
-func ConsolePassword(env *cmdutil.Env) (string, error) {
+func consolePassword(env *cmdutil.Env) (string, error) {
 	password, err := env.NewSecret(signin.MaxPassword)
 	if err != nil {
 		return "", err

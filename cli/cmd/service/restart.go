@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
@@ -104,7 +103,7 @@ func restartServices(ctx context.Context, env *cmdutil.Env, r restartOptions) er
 	if len(all) == 0 {
 		env.Say("no daemon on this host runs an old program")
 	}
-	return env.Show(all, func(io.Writer) error { return nil })
+	return env.ShowJSON(all, nil)
 }
 
 // spares returns why a daemon is not to be restarted, or "".
