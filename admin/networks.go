@@ -1,12 +1,19 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
+	"net"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"pstorage/meta/client"
+	"pstorage/meta/config"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 )
@@ -105,4 +112,125 @@ func (f *FollowNetworks) Allowed(address string) error {
 		return now.checkFront(address)
 	}
 	return nil
+}
+
+// Ports of front ends, where none is given.
+const (
+	nbdPort   = 10809
+	iscsiPort = 3260
+)
+
+// OnBack returns this host's own address in the back network, with a port.
+func (n Networks) OnBack(port string) (string, error) {
+	chosen, err := n.host.Choose(n.Back)
+	if err != nil {
+		if errors.Is(err, networks.ErrSeveral) {
+			err = fmt.Errorf("%w: say which one with -a", err)
+		}
+		return "", &Error{Invalid, err}
+	}
+	return net.JoinHostPort(chosen.IP.String(), port), nil
+}
+
+// CheckBack refuses an address outside the back network.
+func (n Networks) CheckBack(address string) error { return checkIn(n.Back, address) }
+
+func checkIn(n networks.Network, address string) error {
+	host := address
+	if h, _, err := net.SplitHostPort(address); err == nil {
+		host = cmp.Or(h, "::") // without a host it is every address of this machine
+	}
+	if !n.IsSet() || address == "" || host == "localhost" || strings.HasPrefix(address, "unix:") {
+		return nil
+	}
+	ip, err := networks.IPOf(host)
+	if err == nil {
+		err = n.Check(ip)
+	}
+	if err != nil {
+		return &Error{Invalid, err}
+	}
+	return nil
+}
+
+// needBack refuses to run a front end on a host without an address in the back network, where the
+// chunk servers are.
+func (n Networks) needBack() error {
+	if !n.Back.IsSet() {
+		return nil
+	}
+	if _, err := n.host.Choose(n.Back); errors.Is(err, networks.ErrNone) {
+		return Errorf(Invalid, "%w: a host that serves volumes reaches metadata and chunk servers there", err)
+	}
+	return nil
+}
+
+// FrontEnds returns the addresses for NBD and iSCSI on this host.
+func (n Networks) FrontEnds(nbd, iscsi []string) (atNBD, atISCSI []string, err error) {
+	if err := n.needBack(); err != nil {
+		return nil, nil, err
+	}
+	if atNBD, err = n.OnFront(nbd, nbdPort); err == nil {
+		atISCSI, err = n.OnFront(iscsi, iscsiPort)
+	}
+	return atNBD, atISCSI, err
+}
+
+// OnFront replaces names of front networks in a list of addresses by this host's own addresses
+// there. It refuses addresses outside them.
+func (n Networks) OnFront(entries []string, port int) (addresses []string, err error) {
+	for _, entry := range entries {
+		ips, at, err := n.named(entry)
+		if err == nil && len(ips) == 0 {
+			addresses, err = append(addresses, entry), n.checkFront(entry)
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, ip := range ips {
+			addresses = append(addresses, net.JoinHostPort(ip, cmp.Or(at, strconv.Itoa(port))))
+		}
+	}
+	return addresses, nil
+}
+
+// named returns this host's own address in each front network that an entry, NAME[:PORT], stands
+// for: "front" stands for all. It returns none if the entry is no such name.
+func (n Networks) named(entry string) (ips []string, port string, err error) {
+	name := entry
+	if word, at, found := strings.Cut(entry, ":"); found && (word == networks.All || len(n.Named(word)) > 0) {
+		name, port = word, at
+	}
+	if name == networks.All && len(n.Front) == 0 {
+		return nil, "", Errorf(Invalid, "the cluster has no front network: set-config %s=CIDR makes one", config.Front)
+	}
+	for _, network := range n.Named(name) {
+		chosen, err := n.host.Choose(network)
+		switch {
+		case errors.Is(err, networks.ErrSeveral):
+			return nil, "", Errorf(Invalid, "%w: give one of them in the place of %s", err, name)
+		case errors.Is(err, networks.ErrNone) && name == networks.All && len(n.Front) > 1:
+			return nil, "", Errorf(Invalid, "%w: name those that this host is to serve: %s", err, strings.Join(n.frontNames(), ", "))
+		case err != nil:
+			return nil, "", &Error{Invalid, err}
+		}
+		ips = append(ips, chosen.IP.String())
+	}
+	return ips, port, nil
+}
+
+// checkFront refuses an address outside the front networks.
+func (n Networks) checkFront(address string) error {
+	all := networks.Network{Name: strings.Join(n.frontNames(), ", ")}
+	for _, f := range n.Front {
+		all.Prefixes = append(all.Prefixes, f.Prefixes...)
+	}
+	return checkIn(all, address)
+}
+
+func (n Networks) frontNames() (names []string) {
+	for _, f := range n.Front {
+		names = append(names, f.Name)
+	}
+	return names
 }

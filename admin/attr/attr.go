@@ -4,7 +4,7 @@
 // To add an attribute, add a field to the messages Attributes of meta/metapb and meta/fsm/fsmpb,
 // convert it in meta/leader/convert.go, check and inherit it in meta/fsm/attributes.go, and add a
 // field of View and a row of Table here. AddLunRequest has fields of its own: unless the attribute
-// is Fixed, pass it on in admin/lunadd.go and meta/targets/luns.go too.
+// is Fixed, pass it on in admin/lun.go and meta/targets/luns.go too.
 package attr
 
 import (

@@ -6,18 +6,22 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
 
 	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
 	"pstorage/cs/smart"
+	"pstorage/meta/discovery"
 	"pstorage/meta/lockfile"
 	"pstorage/target"
 )
@@ -198,4 +202,31 @@ func closeWithin(limit time.Duration, closeAll func() error, busy func() bool) e
 	case <-ctx.Done():
 		return fmt.Errorf("not everything had stopped after %v; it will recover at the next start", time.Since(began).Round(100*time.Millisecond))
 	}
+}
+
+// diskMonitor returns the monitor for the disks of a daemon. Of the servers on a host, the one that
+// holds a lock also watches the disks that no daemon uses; it keeps the lock until its process
+// ends.
+func (d Process) diskMonitor(kind string, log *slog.Logger) *smart.Monitor {
+	host, _ := os.Hostname()
+	config := smart.Config{Host: host, Daemon: kind + " " + d.Name, Program: d.Env.Getenv("PSTORAGE_SMARTCTL"), Logger: log}
+	if kind == "csd" || kind == "mdsd" {
+		path := filepath.Join(discovery.Paths(d.Env.Root(), d.Cluster).Run, "disks.lock")
+		var lock *lockfile.Lock
+		config.WholeHost = func() bool {
+			if lock == nil {
+				if _, held := lockfile.Held(path); !held {
+					lock, _ = lockfile.Take(path) // another server has been faster, or does so later
+				}
+			}
+			return lock != nil
+		}
+	}
+	return smart.New(config)
+}
+
+// attend keeps the leading metadata server informed about the process and its disks.
+func (h Runtime) attend(meta grpc.ClientConnInterface) {
+	h.self.Attend(meta, h.Logger)
+	h.disks.ReportTo(meta)
 }

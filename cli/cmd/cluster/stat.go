@@ -79,3 +79,11 @@ func showHWID(ctx context.Context, env *cmdutil.Env) error {
 	l, err := env.Admin().License(ctx)
 	return env.Result(map[string]string{"hwid": l.HWID}, err, "%s", l.HWID)
 }
+
+// statVolumes shows how much space volumes use.
+func statVolumes(env *cmdutil.Env, cmd *cobra.Command, names []string) error {
+	return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
+		surveys, err := env.Admin().VolumeUsage(ctx, names...)
+		return cmdutil.Show(env, surveys, err, print.SurveyTable)
+	})
+}

@@ -1,6 +1,8 @@
 package service
 
 import (
+	"context"
+	"errors"
 	"path"
 	"strconv"
 	"time"
@@ -9,8 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/cli/host"
 	"pstorage/cli/manual"
 	"pstorage/cli/packaging"
+	"pstorage/cli/systemd"
 )
 
 // InstallFilesCommand is for the Makefile and the packages' scripts.
@@ -69,4 +73,19 @@ func program(env *cmdutil.Env, root *cobra.Command, prefix, helpers string) pack
 	}
 	return packaging.Program{Commands: root, Names: names, Prefix: prefix, Helpers: helpers,
 		Edition: manual.Edition{Version: cmdutil.Version, Date: date.UTC()}}
+}
+
+// GeneratorCommand is what systemd runs at boot and at each daemon-reload: systemd.generator(7).
+func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
+	return &cobra.Command{
+		Use: "generator DIR [EARLY-DIR LATE-DIR]", Short: "Tell systemd of this machine's chunk servers", Hidden: true,
+		Example: "  pstorage generator /run/systemd/generator",
+		Args:    cmdutil.AtLeast("DIR"),
+		RunE:    env.RunE(runGenerator),
+	}
+}
+
+func runGenerator(_ context.Context, env *cmdutil.Env, args []string) error {
+	servers, err := host.ChunkServerUnits(env)
+	return errors.Join(err, systemd.Generate(args[0], servers))
 }
