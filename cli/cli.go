@@ -29,8 +29,8 @@ import (
 	"pstorage/cli/cmdutil"
 )
 
-// defaultPath is where other programs are looked for if the caller names no folders, as mount(8)
-// does when it calls its helpers.
+// defaultPath is where other programs are looked for if the caller names no directories, as
+// mount(8) does when it calls its helpers.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 // Main runs the command that the process's arguments name, and returns its exit code. If the linker

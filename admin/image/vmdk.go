@@ -16,7 +16,7 @@ import (
 // descriptorMark begins the text that describes a VMDK, in a file of its own or within the image.
 const descriptorMark = "# Disk DescriptorFile"
 
-// ErrElsewhere means that an image refers to files in other folders.
+// ErrElsewhere means that an image refers to files in other directories.
 var ErrElsewhere = errors.New("names a file in another folder: put it beside the image")
 
 // descriptor is the description of a VMDK.
@@ -145,8 +145,8 @@ func describe(file string) (d descriptor, err error) {
 const maxParents = 64
 
 // checkExtents checks that the files to which a VMDK refers, and those on which it is based, lie in
-// its folder, and that its extents are complete. Otherwise it could refer to any file of the host,
-// and the missing part of an extent would read as zeros.
+// its directory, and that its extents are complete. Otherwise it could refer to any file of the
+// host, and the missing part of an extent would read as zeros.
 func checkExtents(file string, depth int) error {
 	d, err := describe(file)
 	if err != nil {

@@ -51,7 +51,7 @@ type Gathering struct {
 	errs  []error
 }
 
-// Begin begins a report. All of its files are in a folder of the archive.
+// Begin begins a report. All of its files are in a directory of the archive.
 func Begin(w io.Writer, dir string, each time.Duration) *Gathering {
 	zipped := gzip.NewWriter(w)
 	return &Gathering{Each: each, dir: dir, zip: zipped, out: archive{tar.NewWriter(zipped)}, have: map[string]bool{}, hosts: map[string]bool{}}
@@ -100,7 +100,7 @@ type source struct {
 	fetch func(context.Context) ([]byte, error)
 }
 
-// Local adds the daemons that have their sockets in a folder of this machine.
+// Local adds the daemons that have their sockets in a directory of this machine.
 func (g *Gathering) Local(ctx context.Context, dir string) {
 	var all []source
 	for _, socket := range sockets(dir) {

@@ -20,7 +20,7 @@ const (
 	socketEnd  = ".sock"
 )
 
-// Listen makes reports for whoever connects to this process's socket in a folder that only its
+// Listen makes reports for whoever connects to this process's socket in a directory that only its
 // owner can enter, until the context ends.
 func (p *Process) Listen(ctx context.Context, dir string, log *slog.Logger) error {
 	listener, err := p.listen(dir)
@@ -69,7 +69,7 @@ func (p *Process) listen(dir string) (net.Listener, error) {
 }
 
 // withShortName calls f with another path of a socket, which is short enough for the kernel
-// wherever its folder is.
+// wherever its directory is.
 func withShortName(path string, f func(short string) error) error {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
@@ -79,7 +79,7 @@ func withShortName(path string, f func(short string) error) error {
 	return f(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
 }
 
-// sockets returns the sockets in a folder.
+// sockets returns the sockets in a directory.
 func sockets(dir string) []string {
 	found, _ := filepath.Glob(filepath.Join(dir, "*"+socketEnd)) // the pattern is good
 	return found

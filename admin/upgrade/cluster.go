@@ -66,8 +66,8 @@ func (c Cluster) silent(ctx context.Context, servers []*metapb.Mds) []uint64 {
 // Volumes returns all volumes, and perhaps directories and small files. Errors are those of gRPC.
 func (c Cluster) Volumes(ctx context.Context) ([]*metapb.FileInfo, error) { return c.below(ctx, "/") }
 
-// below lists a folder and all that is below it. If that is too much for one reply, it asks for
-// each of its folders separately.
+// below lists a directory and all that is below it. If that is too much for one reply, it asks for
+// each of its directories separately.
 func (c Cluster) below(ctx context.Context, folder string) ([]*metapb.FileInfo, error) {
 	all, err := c.list(ctx, folder, true)
 	if status.Code(err) != codes.InvalidArgument {
@@ -86,7 +86,7 @@ func (c Cluster) below(ctx context.Context, folder string) ([]*metapb.FileInfo, 
 	return all, err
 }
 
-// list lists a folder. One that does not exist is empty.
+// list lists a directory. One that does not exist is empty.
 func (c Cluster) list(ctx context.Context, folder string, recursive bool) ([]*metapb.FileInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.CallTime)
 	defer cancel()

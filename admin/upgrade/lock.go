@@ -16,9 +16,9 @@ import (
 
 // # The upgrade lock
 //
-// A host asks for the lock by making the folder /.upgrade/HOST.RANDOM in the cluster's namespace,
-// and then lists /.upgrade. It has the lock if it finds no other entry. Raft orders the entries, so
-// of two hosts at least the later one sees the other. Both may, and then both withdraw.
+// A host asks for the lock by making the directory /.upgrade/HOST.RANDOM in the cluster's
+// namespace, and then lists /.upgrade. It has the lock if it finds no other entry. Raft orders the
+// entries, so of two hosts at least the later one sees the other. Both may, and then both withdraw.
 //
 // An entry outlives elections, which every upgrade causes. If its host dies, the next host that
 // asks removes it when it is lockTime older than that host's own. Both times are those of leaders,

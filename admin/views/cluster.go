@@ -30,7 +30,8 @@ func newChunkStates(n *metapb.ChunkStates) *ChunkStates {
 		n.GetUrgent(), n.GetDegraded(), n.GetOvercommitted(), n.GetDeleting(), n.GetHealthy()}
 }
 
-// Duplicate is a copy of a chunk server's folder that a process uses, and that the cluster refuses.
+// Duplicate is a copy of a chunk server's directory that a process uses, and that the cluster
+// refuses.
 type Duplicate struct {
 	Host    string    `json:"host"`
 	Folder  string    `json:"path"`

@@ -9,7 +9,7 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// Quota limits the total size of all volumes below a folder.
+// Quota limits the total size of all volumes below a directory.
 type Quota struct {
 	Folder string `json:"folder"` // "/" is the whole cluster
 	Limit  uint64 `json:"limit"`
@@ -28,7 +28,7 @@ func (q Quota) String() string {
 	return fmt.Sprintf("%s of %s used, of %s", size.Format(q.Used), size.Format(q.Limit), q.Folder)
 }
 
-// Volume is the view of a file or a folder of the cluster.
+// Volume is the view of a file or a directory of the cluster.
 type Volume struct {
 	Name       string    `json:"name"`
 	Directory  bool      `json:"directory,omitempty"`

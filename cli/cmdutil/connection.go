@@ -15,7 +15,7 @@ import (
 	"pstorage/meta/discovery"
 )
 
-// Layout returns the cluster's folders on this machine.
+// Layout returns the cluster's directories on this machine.
 func (env *Env) Layout() discovery.Layout { return discovery.Paths(env.Root(), env.Cluster) }
 
 // Answers implements Env.Answers. A server that refuses this machine counts as running.

@@ -58,7 +58,7 @@ type Env struct {
 	warnings []string // held back by WarnLast
 }
 
-// Root returns the folder below which all absolute paths of configuration and state lie.
+// Root returns the directory below which all absolute paths of configuration and state lie.
 func (env *Env) Root() string {
 	if env.Getenv == nil {
 		return ""
@@ -152,7 +152,8 @@ func (env *Env) NeedCluster() error {
 	return nil
 }
 
-// Absolute returns the absolute path of a folder, which stays valid wherever a daemon is started.
+// Absolute returns the absolute path of a directory, which stays valid wherever a daemon is
+// started.
 func Absolute(dir string) (string, error) {
 	if dir == "" {
 		return "", Usagef("which folder? Name it with -r DIR")
@@ -160,7 +161,7 @@ func Absolute(dir string) (string, error) {
 	return filepath.Abs(dir)
 }
 
-// DataHome returns the folder for a user's own data.
+// DataHome returns the directory for a user's own data.
 func (env *Env) DataHome() (string, error) {
 	if dir := env.Getenv("XDG_DATA_HOME"); dir != "" {
 		return filepath.Join(dir, "pstorage"), nil
@@ -171,7 +172,7 @@ func (env *Env) DataHome() (string, error) {
 	return "", Usagef("where to keep the data? Name a folder with --data DIR")
 }
 
-// MakeDir makes a folder that only its owner can read.
+// MakeDir makes a directory that only its owner can read.
 func MakeDir(dir string) error { return os.MkdirAll(dir, 0o700) }
 
 // IsDir reports whether a path is a directory.

@@ -18,7 +18,7 @@ import (
 // StartInBackground starts this program again with the same arguments and further ones, in a
 // session of its own, and leaves it behind. It returns the first line that the new process prints,
 // when it has begun its work, and its number. What the process has to say later is in the log. It
-// begins in this folder, for the sake of relative paths, and has to leave it (LeaveDir).
+// begins in this directory, for the sake of relative paths, and has to leave it (LeaveDir).
 func StartInBackground(ctx context.Context, env *cmdutil.Env, log string, further ...string) (line string, process int, err error) {
 	if err := os.MkdirAll(filepath.Dir(log), 0o755); err != nil {
 		return "", 0, err

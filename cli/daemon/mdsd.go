@@ -23,8 +23,8 @@ import (
 	"pstorage/meta/events"
 )
 
-// announceMDS announces the metadata server in a folder on its network, so that other machines find
-// it. The function that it returns ends the announcement and closes the server. A server that
+// announceMDS announces the metadata server in a directory on its network, so that other machines
+// find it. The function that it returns ends the announcement and closes the server. A server that
 // cannot be announced still runs.
 func announceMDS(dir string, log *slog.Logger, closeServer func() error) func() error {
 	cluster, nameErr := meta.ClusterOf(dir)

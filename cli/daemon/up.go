@@ -29,7 +29,7 @@ type upFlags struct {
 	roomWait                  time.Duration
 }
 
-// firstVolume is made in a new folder if no other volume was requested.
+// firstVolume is made in a new directory if no other volume was requested.
 var firstVolume = embedded.Volume{Name: "demo", Size: 10 << 30}
 
 // UpCommand returns `pstorage up`.

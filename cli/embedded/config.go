@@ -1,7 +1,7 @@
-// Package embedded runs a whole cluster in one process, with its data in one folder: a metadata
+// Package embedded runs a whole cluster in one process, with its data in one directory: a metadata
 // server, chunk servers and the front ends. `pstorage up` runs it.
 //
-// # Format of the folder
+// # Format of the directory
 //
 //	lock        locked while a process serves the folder
 //	mds/        the metadata server
@@ -11,7 +11,7 @@
 //
 // # DESIGN
 //
-// Invariant: the folder is complete whenever a start is interrupted. A part that takes several
+// Invariant: the directory is complete whenever a start is interrupted. A part that takes several
 // steps is made under a name that ends in .new, and renamed when it is complete. A start removes
 // whatever has such a name. `volumes` is made last. So the first volumes are always made
 // completely, if necessary by the next start.
@@ -43,11 +43,12 @@ type Config struct {
 	Dir     string // created if it does not exist; the caller has locked it
 	Servers int    // number of chunk servers; a folder with more keeps them
 	// Replicas sets the number of copies for all volumes without a setting of their own. If Norm is 0
-	// the setting stays as it is; a new folder gets one copy per chunk server, and at most three.
+	// the setting stays as it is; a new directory gets one copy per chunk server, and at most
+	// three.
 	Replicas  Replicas
 	ChunkSize uint64 // of new volumes; 0: as it is
 	Volumes   []Volume
-	// DefaultVolumes are made in a new folder if Volumes is empty.
+	// DefaultVolumes are made in a new directory if Volumes is empty.
 	DefaultVolumes []Volume
 
 	// Host is this machine's name. The iSCSI targets that are registered for it are served, in

@@ -82,9 +82,9 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 	return nil
 }
 
-// committedPositions returns the committed positions that the chunk servers on this folder have
-// seen, so that the metadata server need not wait for them. If a folder cannot be read, its chunk
-// server reports the reason when it starts.
+// committedPositions returns the committed positions that the chunk servers on this directory have
+// seen, so that the metadata server need not wait for them. If a directory cannot be read, its
+// chunk server reports the reason when it starts.
 func (c *Cluster) committedPositions() (claims []position.Claim) {
 	for _, name := range c.serverFolders() {
 		if claim, err := cs.CommittedPosition(c.path(name)); err == nil {
@@ -136,7 +136,7 @@ func (c *Cluster) makeServer(ctx context.Context, name string) error {
 	})
 }
 
-// serverFolders returns the names of the chunk servers' folders: all that exist, even if some
+// serverFolders returns the names of the chunk servers' directories: all that exist, even if some
 // between them were removed, and new ones up to the configured number.
 func (c *Cluster) serverFolders() (names []string) {
 	missing := c.config.Servers
@@ -157,7 +157,7 @@ func (c *Cluster) serverFolders() (names []string) {
 	return names
 }
 
-// folderOf returns the folder of the n-th server, counted from 0.
+// folderOf returns the directory of the n-th server, counted from 0.
 func folderOf(n int) string { return "cs" + strconv.Itoa(n+1) }
 
 func (c *Cluster) closeServers() error {

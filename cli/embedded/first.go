@@ -22,8 +22,8 @@ import (
 // volumesMark is the file that exists once the first volumes were made.
 const volumesMark = "volumes"
 
-// makeAtomically makes a folder with f if it does not exist. After a crash, the folder either does
-// not exist or is complete.
+// makeAtomically makes a directory with f if it does not exist. After a crash, the directory either
+// does not exist or is complete.
 func makeAtomically(dir string, f func(dir string) error) error {
 	if exists(dir) {
 		return nil

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// AddressName is the file in a chunk server's folder with the address that it listens at. A second
-	// line says whether make-cs has chosen the address.
+	// AddressName is the file in a chunk server's directory with the address that it listens at. A
+	// second line says whether make-cs has chosen the address.
 	AddressName = "address"
 	// addressChosen is the second line if make-cs has chosen the address itself.
 	addressChosen = "chosen"

@@ -19,7 +19,7 @@ import (
 	"pstorage/meta/networks"
 )
 
-// moveMDS changes the address of the metadata server in a folder permanently, to the one that it
+// moveMDS changes the address of the metadata server in a directory permanently, to the one that it
 // was started with. With an empty address it changes nothing.
 func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 	before, err := meta.AddressOf(dir)

@@ -30,14 +30,15 @@ func MountAt(all []*mountinfo.Info, path string) (found mountinfo.Info) {
 	return found
 }
 
-// within reports whether a path is a folder or lies below it.
+// within reports whether a path is a directory or lies below it.
 func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// InMount returns the cluster's own path of a file or folder that was named by its path in a mount,
-// and has the command use that cluster unless another one was named. ok is false if the name is no
-// such path. With -c or -b, a relative name is one of the cluster, wherever the command is run.
+// InMount returns the cluster's own path of a file or directory that was named by its path in a
+// mount, and has the command use that cluster unless another one was named. ok is false if the name
+// is no such path. With -c or -b, a relative name is one of the cluster, wherever the command is
+// run.
 func InMount(env *cmdutil.Env, name string) (path string, ok bool) {
 	if !filepath.IsAbs(name) && (env.Cluster != "" || len(env.Servers) > 0) {
 		return "", false

@@ -22,7 +22,7 @@ func ClusterName(dir string) string {
 }
 
 // NewServer does the checks that make-mds and make-cs share, and returns the absolute path of the
-// folder.
+// directory.
 func NewServer(env *cmdutil.Env, dir string) (string, error) {
 	if err := env.NeedCluster(); err != nil {
 		return "", err
@@ -33,9 +33,9 @@ func NewServer(env *cmdutil.Env, dir string) (string, error) {
 	return cmdutil.Absolute(dir)
 }
 
-// OwnDir returns the given folder, or else the folder of the only server of this kind that was
-// made on this machine for the cluster. If there are several, it ignores those whose folders were
-// deleted, which happens after a server was removed from the cluster.
+// OwnDir returns the given directory, or else the directory of the only server of this kind that
+// was made on this machine for the cluster. If there are several, it ignores those whose
+// directories were deleted, which happens after a server was removed from the cluster.
 func OwnDir(env *cmdutil.Env, dir, kind string) (string, error) {
 	if dir != "" {
 		return checkDir(env, dir, kind)
@@ -59,8 +59,8 @@ func OwnDir(env *cmdutil.Env, dir, kind string) (string, error) {
 
 var errNoServer = errors.New("there is no such folder")
 
-// checkDir checks that the folder holds a server of the cluster. So a mistyped path is not
-// created, no lock file is left where make-mds needs an empty folder, and no server of another
+// checkDir checks that the directory holds a server of the cluster. So a mistyped path is not
+// created, no lock file is left where make-mds needs an empty directory, and no server of another
 // cluster is started or recovered.
 func checkDir(env *cmdutil.Env, dir, kind string) (string, error) {
 	dir, err := filepath.Abs(dir)
@@ -80,7 +80,7 @@ func checkDir(env *cmdutil.Env, dir, kind string) (string, error) {
 	return dir, nil
 }
 
-// ClusterOf returns the name of the cluster for which the folder's server was made.
+// ClusterOf returns the name of the cluster for which the directory's server was made.
 func ClusterOf(dir, kind string) (string, error) {
 	if kind == "mds" {
 		return meta.ClusterOf(dir)
@@ -89,8 +89,8 @@ func ClusterOf(dir, kind string) (string, error) {
 	return id.Cluster, err
 }
 
-// recordedService finds the server that was made in a folder, for any cluster, in the records that
-// this machine has outside of the folder; nil: there is none.
+// recordedService finds the server that was made in a directory, for any cluster, in the records
+// that this machine has outside of the directory; nil: there is none.
 func recordedService(env *cmdutil.Env, dir string) (found *Service, cluster string) {
 	lists, _ := filepath.Glob(ServicesFile(discovery.Paths(env.Root(), "*"))) // the pattern is good
 	for _, list := range lists {
@@ -106,7 +106,7 @@ func recordedService(env *cmdutil.Env, dir string) (found *Service, cluster stri
 	return nil, ""
 }
 
-// SameDir reports whether two paths lead to the same folder.
+// SameDir reports whether two paths lead to the same directory.
 func SameDir(a, b string) bool {
 	if filepath.Clean(a) == filepath.Clean(b) {
 		return true
@@ -118,7 +118,7 @@ func SameDir(a, b string) bool {
 
 var kindNames = map[string]string{"cs": "chunk server", "mds": "metadata server"}
 
-// explainMissing tells the administrator what to do if a server's folder has no server in it.
+// explainMissing tells the administrator what to do if a server's directory has no server in it.
 // Almost always its disk is not mounted.
 func explainMissing(env *cmdutil.Env, dir, kind string, why error) error {
 	if s, cluster := recordedService(env, dir); s != nil && s.Kind == kind {
@@ -129,8 +129,8 @@ func explainMissing(env *cmdutil.Env, dir, kind string, why error) error {
 	return cmdutil.Usagef("%w; make-%s creates one", why, kind)
 }
 
-// CheckUnregistered refuses a folder in which another chunk server was made that is still part of
-// its cluster. Perhaps only its disk is not mounted.
+// CheckUnregistered refuses a directory in which another chunk server was made that is still part
+// of its cluster. Perhaps only its disk is not mounted.
 func CheckUnregistered(ctx context.Context, env *cmdutil.Env, dir string) error {
 	s, cluster := recordedService(env, dir)
 	if s == nil || s.Kind != "cs" {

@@ -23,7 +23,7 @@ import (
 	"pstorage/meta/smallfile"
 )
 
-// ReportSockets is the folder of the sockets through which the daemons on this machine make
+// ReportSockets is the directory of the sockets through which the daemons on this machine make
 // reports.
 func ReportSockets(env *cmdutil.Env, cluster string) string {
 	return filepath.Join(discovery.Paths(env.Root(), cluster).Run, "report")
@@ -49,7 +49,7 @@ func fullMetadataDisks(env *cmdutil.Env) (text string) {
 	return text
 }
 
-// LockName is the name of the file in a server's folder that its daemon locks.
+// LockName is the name of the file in a server's directory that its daemon locks.
 const LockName = "daemon.lock"
 
 // Service is a line of services.list: a server that was made on this machine.
@@ -74,7 +74,7 @@ func RecordService(l discovery.Layout, s Service) error {
 	return withServices(l, func(path string) error { return AppendLine(path, s.line()) })
 }
 
-// ForgetService removes the lines of a folder, and reports whether there were any.
+// ForgetService removes the lines of a directory, and reports whether there were any.
 func ForgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
 	err = withServices(l, func(path string) error {
 		text, err := smallfile.ReadText(path, smallfile.DefaultLimit)
@@ -94,8 +94,8 @@ func ForgetService(l discovery.Layout, dir string) (forgotten bool, err error) {
 	return forgotten && err == nil, err
 }
 
-// withServices lets one process at a time change services.list. It locks the folder, since the file
-// may be replaced.
+// withServices lets one process at a time change services.list. It locks the directory, since the
+// file may be replaced.
 func withServices(l discovery.Layout, change func(path string) error) error {
 	if err := os.MkdirAll(l.Etc, 0o755); err != nil {
 		return err
@@ -110,7 +110,7 @@ func withServices(l discovery.Layout, change func(path string) error) error {
 
 func (s Service) line() string { return fmt.Sprintf("%s %d %s", s.Kind, s.ID, s.Dir) }
 
-// AppendLine appends a line to a text file, durably. It creates the file and its folder if
+// AppendLine appends a line to a text file, durably. It creates the file and its directory if
 // necessary. The last newline may be missing: people edit these files too, and a full disk may have
 // cut off a line.
 func AppendLine(path, line string) error {
@@ -136,7 +136,7 @@ func AppendLine(path, line string) error {
 	return errors.Join(err, file.Sync(), file.Close(), smallfile.SyncDir(filepath.Dir(path)))
 }
 
-// ReadServices reads services.list. If several lines have the same folder, the last one counts.
+// ReadServices reads services.list. If several lines have the same directory, the last one counts.
 func ReadServices(l discovery.Layout) ([]Service, error) {
 	file, err := os.Open(ServicesFile(l))
 	if errors.Is(err, fs.ErrNotExist) {

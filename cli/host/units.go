@@ -102,7 +102,7 @@ func HowToStart(ctx context.Context, env *cmdutil.Env, s Service, address string
 	return "systemctl enable --now " + strings.TrimSuffix(unit, ".service")
 }
 
-// HasUnit reports whether systemd has a unit, and would run it on the folders that this command
+// HasUnit reports whether systemd has a unit, and would run it on the directories that this command
 // uses.
 func HasUnit(ctx context.Context, env *cmdutil.Env, unit string) bool {
 	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
@@ -156,7 +156,7 @@ func shareWithGroup(env *cmdutil.Env, key string) {
 // cluster, in the format of services.list.
 func removedFile(l discovery.Layout) string { return filepath.Join(l.Lib, "removed.list") }
 
-// Retire keeps the unit of all chunk servers from starting the one in a folder again.
+// Retire keeps the unit of all chunk servers from starting the one in a directory again.
 func Retire(ctx context.Context, env *cmdutil.Env, cluster, dir string) error {
 	layout := discovery.Paths(env.Root(), cluster)
 	all, err := startable(layout)
@@ -178,8 +178,8 @@ func startable(l discovery.Layout) ([]Service, error) {
 	return slices.DeleteFunc(all, func(s Service) bool { return s.Kind != "cs" || slices.Contains(removed, s.line()) }), err
 }
 
-// ChunkServerUnits returns the chunk servers of all clusters on this machine. If a folder is listed
-// for several clusters, the one of daemons.env counts.
+// ChunkServerUnits returns the chunk servers of all clusters on this machine. If a directory is
+// listed for several clusters, the one of daemons.env counts.
 func ChunkServerUnits(env *cmdutil.Env) (servers []systemd.Server, err error) {
 	settings, err := Settings(env)
 	if err != nil {

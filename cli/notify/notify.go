@@ -37,7 +37,7 @@ import (
 )
 
 const (
-	// FileName is that of the file, in the cluster's folder below /etc/pstorage.
+	// FileName is that of the file, in the cluster's directory below /etc/pstorage.
 	FileName = "events.conf"
 	// maxFile bounds its size in bytes.
 	maxFile = 64 << 10

@@ -36,7 +36,7 @@ const Group = "pstorage"
 // Generator is the name under which systemd runs the program to learn of the host's chunk servers.
 const Generator = "pstorage-generator"
 
-// folders says where the embedded folders are installed, below the prefix.
+// directories says where the embedded directories are installed, below the prefix.
 var folders = map[string]string{
 	"systemd": "lib/systemd/system", "etc": "share/pstorage/etc", "modprobe": "lib/modprobe.d", "sysusers": "lib/sysusers.d",
 }

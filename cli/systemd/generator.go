@@ -18,8 +18,9 @@ type Server struct {
 // longestUnit is systemd's limit on the name of a unit.
 const longestUnit = 255
 
-// Generate writes drop-ins to a generator's folder, by which ChunkServers starts the servers, and
-// waits for them. A server that cannot have a unit is reported, and keeps no other from starting.
+// Generate writes drop-ins to a generator's directory, by which ChunkServers starts the servers,
+// and waits for them. A server that cannot have a unit is reported, and keeps no other from
+// starting.
 func Generate(dir string, servers []Server) error {
 	var text strings.Builder
 	var units []string

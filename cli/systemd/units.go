@@ -23,7 +23,8 @@ const (
 	EachChunkServer = "pstorage-csd@*.service"
 )
 
-// ChunkServer returns the unit of the chunk server in a folder, which is given by an absolute path.
+// ChunkServer returns the unit of the chunk server in a directory, which is given by an absolute
+// path.
 func ChunkServer(dir string) string { return strings.Replace(EachChunkServer, "*", escapePath(dir), 1) }
 
 // escapePath does what systemd-escape --path does.

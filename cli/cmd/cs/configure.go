@@ -75,8 +75,8 @@ func (f *journalFlags) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) err
 	return configureCS(env, *f)
 }
 
-// withoutData returns the server's folder for DIR/data, as the guide names it, unless there is such
-// a folder.
+// withoutData returns the server's directory for DIR/data, as the guide names it, unless there is
+// such a directory.
 func withoutData(dir string) string {
 	if filepath.Base(dir) != "data" || cmdutil.IsDir(dir) {
 		return dir

@@ -79,9 +79,9 @@ func (r recoveredCS) text(cluster string) func(io.Writer) error {
 	}
 }
 
-// confirmCopy explains what it means to continue with a copy of a chunk server's folder, and asks
-// for confirmation. The cluster must have lost the original: while that is up, the cluster refuses
-// the copy.
+// confirmCopy explains what it means to continue with a copy of a chunk server's directory, and
+// asks for confirmation. The cluster must have lost the original: while that is up, the cluster
+// refuses the copy.
 func confirmCopy(ctx context.Context, env *cmdutil.Env, identity cs.Identity, dir string, believe, yes bool) error {
 	question := fmt.Sprintf("Chunk server %d: what was written since %s was copied is missing there.\n", identity.Server, dir)
 	plan, err := env.Admin().PlanRelease(ctx, []uint32{identity.Server}, true)

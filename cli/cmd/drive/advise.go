@@ -99,8 +99,8 @@ func propose(env *cmdutil.Env, disks, ssds []string, mount string) (p Proposal, 
 	return p, err
 }
 
-// spacesOf measures the file systems of some folders. Each may be named once, or its space would be
-// counted twice.
+// spacesOf measures the file systems of some directories. Each may be named once, or its space
+// would be counted twice.
 func spacesOf(flag string, dirs []string) ([]advice.Space, error) {
 	spaces, seen := []advice.Space{}, map[uint64]string{}
 	for _, dir := range dirs {

@@ -169,7 +169,8 @@ func confirmDrive(env *cmdutil.Env, claim *drive.Claim, o prepareOptions) error 
 	return env.Confirm(fmt.Sprintf("ALL data on %s will be completely destroyed. Are you sure to continue?", disk.Path()), flag)
 }
 
-// serversOn names the chunk servers in the root of a volume and in its folders, if it can be read.
+// serversOn names the chunk servers in the root of a volume and in its directories, if it can be
+// read.
 func serversOn(claim *drive.Claim, v drive.Volume) (text string) {
 	if drive.CheckFilesystem(v.Type) != nil {
 		return ""

@@ -153,8 +153,8 @@ func (f *mountCommandFlags) remountOn(dir string) error {
 	return nil
 }
 
-// clearDir makes sure that a folder can be mounted on. It takes away a mount of this program whose
-// process has ended.
+// clearDir makes sure that a directory can be mounted on. It takes away a mount of this program
+// whose process has ended.
 func clearDir(ctx context.Context, dir string) error {
 	all, err := mountinfo.GetMounts(nil)
 	if err != nil {

@@ -28,7 +28,7 @@ func (c *command) balloonCommand() *cobra.Command {
 	return cmd
 }
 
-// onFileSystem is a command that does something with the folder on which a disk is mounted.
+// onFileSystem is a command that does something with the directory on which a disk is mounted.
 func (c *command) onFileSystem(use, short string, do func(ctx context.Context, dir string) error) *cobra.Command {
 	var device, dir string
 	var automount bool
@@ -70,7 +70,7 @@ func (c *command) fileSystemOf(device, dir, file string) (string, error) {
 	return dirs[0], nil
 }
 
-// whileMounted calls do while a disk is mounted on a temporary folder.
+// whileMounted calls do while a disk is mounted on a temporary directory.
 func (c *command) whileMounted(ctx context.Context, path string, do func(ctx context.Context, dir string) error) error {
 	dir, err := os.MkdirTemp("", "ploop-")
 	if err != nil {

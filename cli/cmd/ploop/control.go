@@ -15,8 +15,8 @@ import (
 	"pstorage/ploop/image"
 )
 
-// controlSocket is where the server of a disk takes orders, in the disk's folder. A connection has
-// one order and one answer, both in JSON.
+// controlSocket is where the server of a disk takes orders, in the disk's directory. A connection
+// has one order and one answer, both in JSON.
 const controlSocket = "control"
 
 // orderTimeout is how long a client may take to say what it wants.
@@ -34,7 +34,7 @@ type answer struct {
 	Err  string `json:"error,omitempty"`
 }
 
-// socketOf calls f with a path of the socket that is short enough, however long the folder's is.
+// socketOf calls f with a path of the socket that is short enough, however long the directory's is.
 func socketOf(folder string, f func(path string) error) error {
 	dir, err := os.Open(folder)
 	if err != nil {

@@ -96,7 +96,7 @@ func (c *command) init(ctx context.Context, path string, o initOptions) error {
 	})
 }
 
-// scratch returns a folder of this host for a sparse file that is as large as the disk.
+// scratch returns a directory of this host for a sparse file that is as large as the disk.
 func scratch(beside ploop.Files) string {
 	if dir, local := beside.(ploop.Folder); local {
 		return string(dir)
@@ -153,7 +153,7 @@ func (c *command) restoreCommand() *cobra.Command {
 	return cmd
 }
 
-// within returns the path of a file relative to a folder that it is in.
+// within returns the path of a file relative to a directory that it is in.
 func within(dir, file string) (string, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {

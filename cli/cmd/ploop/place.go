@@ -8,7 +8,7 @@ import (
 	"pstorage/ploop/image"
 )
 
-// folder returns the directory of a disk.
+// directory returns the directory of a disk.
 func (c *command) folder(dir string) (ploop.Files, error) {
 	c.awaitClosing(filepath.Clean(dir))
 	return c.clusters.Directory(c.ctx, dir)

@@ -24,7 +24,7 @@ import (
 	"pstorage/target/nbd/attach"
 )
 
-// A mounted disk has a process that serves it (serve), and a folder below runFolder, which has a
+// A mounted disk has a process that serves it (serve), and a directory below runFolder, which has a
 // record, and a file that the process keeps locked as long as it lives.
 const (
 	runFolder  = "/run/pstorage/ploop"
@@ -226,7 +226,7 @@ func (c *command) records() (all []*record, err error) {
 	return all, err
 }
 
-// awaitClosing waits for the servers of the disks in a folder whose devices are gone. The host's
+// awaitClosing waits for the servers of the disks in a directory whose devices are gone. The host's
 // umount returns while they still have the images open.
 func (c *command) awaitClosing(dir string) {
 	all, _ := c.records() // who may not read them has mounted nothing

@@ -58,8 +58,8 @@ func (c *command) snapshot(ctx context.Context, path string, name descriptor.GUI
 	return frozen(ctx, dirs, func() error { return r.ask(ctx, order{Snapshot: id}) })
 }
 
-// frozen calls f while the file system that is mounted on some folders holds its writes back, and
-// has everything on the disk.
+// frozen calls f while the file system that is mounted on some directories holds its writes back,
+// and has everything on the disk.
 func frozen(ctx context.Context, dirs []string, f func() error) error {
 	if len(dirs) == 0 {
 		return f()
