@@ -25,8 +25,8 @@ const (
 // startTimeout is how long the service manager waits for the next message of a long start.
 const startTimeout = 5 * time.Minute
 
-// startingState returns the state of a start that continues, however long it takes. what describes the
-// current step.
+// startingState returns the state of a start that continues, however long it takes. what
+// describes the current step.
 func startingState(what string) string {
 	return fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=%s", startTimeout.Microseconds(), what)
 }
