@@ -81,9 +81,10 @@ func (c *Client) Addresses() ([]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), c.config.Timeout)
 	defer cancel()
 	addresses, err := discovery.Resolve(ctx, servers, c.layout())
+	if errors.Is(err, discovery.ErrUnknown) {
+		err = fmt.Errorf("%w; name one with -b HOST, or in that list", err)
+	}
 	switch {
-	case errors.Is(err, discovery.ErrUnknown):
-		return nil, Errorf(Invalid, "%w; name one with -b HOST, or in that list", err)
 	case errors.Is(err, discovery.ErrNotNow):
 		return nil, &Error{Unavailable, err}
 	case err != nil:
