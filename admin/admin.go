@@ -7,7 +7,7 @@
 // One method of Client performs one whole operation, with its retries and waits. It takes a
 // context and options, and returns a struct of admin/views. Nothing here prints or asks:
 //
-//   - An error is an *Error. Its Code is stable, and its message says what to do.
+//   - CodeOf returns the stable code of an error, whose message says what to do.
 //   - A destructive operation has a Plan method, which changes nothing and returns what would be
 //     lost. The caller shows the plan, and passes it to the operation. That fails if the object is
 //     no longer the one that was planned for.
@@ -104,7 +104,7 @@ func New(config Config) *Client {
 	return &Client{config: config}
 }
 
-// Close closes the connections to the metadata servers.
+// Close closes the connections to the metadata servers. A later call connects again.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

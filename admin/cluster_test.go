@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"pstorage/admin/admintest"
 	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
+	"pstorage/meta/license"
 )
 
 func checkCode(t *testing.T, what string, err error, want admin.Code) {
@@ -122,4 +124,28 @@ func TestConsoleAccountsAreCheckedAndKept(t *testing.T) {
 	}
 	checkCode(t, "delete", c.Admin.DeleteConsoleAccount(ctx, "anna"), "")
 	checkCode(t, "delete again", c.Admin.DeleteConsoleAccount(ctx, "anna"), admin.NotFound)
+}
+
+func TestMissingArgumentsAreInvalid(t *testing.T) {
+	c, ctx := admintest.Start(t, 0).Admin, t.Context()
+	checkCode(t, "remove", c.RemoveVolume(ctx, nil), admin.Invalid)
+	checkCode(t, "delete snapshots", c.DeleteSnapshots(ctx, nil), admin.Invalid)
+	checkCode(t, "delete a target", c.DeleteTarget(ctx, nil), admin.Invalid)
+	_, err := c.DeleteLUN(ctx, nil)
+	checkCode(t, "delete a LUN", err, admin.Invalid)
+	_, err = c.Rollback(ctx, nil)
+	checkCode(t, "roll back", err, admin.Invalid)
+	_, err = c.InstallLicense(ctx, &license.License{}, true) // the servers would remove the present one
+	checkCode(t, "install a license", err, admin.Invalid)
+	_, err = c.ExportToFile(ctx, "db", "", admin.BackupOptions{})
+	checkCode(t, "export", err, admin.Invalid)
+}
+
+func TestACancelledOperationSaysSo(t *testing.T) {
+	c := admintest.Start(t, 0).Admin
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := c.Volume(ctx, "db"); !errors.Is(err, context.Canceled) {
+		t.Error(err)
+	}
 }

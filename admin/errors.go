@@ -33,6 +33,8 @@ type Error struct {
 func (e *Error) Error() string { return e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
 
+var errNoPlan = Errorf(Invalid, "the plan is missing: call the Plan method first")
+
 // Errorf formats an error that has a code.
 func Errorf(code Code, format string, args ...any) error {
 	return &Error{code, fmt.Errorf(format, args...)}
@@ -98,6 +100,8 @@ func (c *Client) Explain(what string, err error) error {
 		return Errorf(Refused, "%s: %s", what, message)
 	case codes.InvalidArgument:
 		return Errorf(Invalid, "%s: %s", what, message)
+	case codes.Canceled:
+		return fmt.Errorf("%s: %w", what, context.Canceled)
 	case codes.Unavailable:
 		return Errorf(Unavailable, "%s: %s", what, c.unavailableReason(message))
 	}

@@ -186,6 +186,9 @@ type Exported struct {
 // operation is cancelled or killed, the same call resumes it. The result is not nil once the file
 // is complete, even if the temporary snapshot cannot be deleted then.
 func (c *Client) ExportToFile(ctx context.Context, name, file string, o BackupOptions) (result *Exported, err error) {
+	if file == "" {
+		return nil, Errorf(Invalid, "the name of the file is empty")
+	}
 	t := &transfer{Client: c, options: o.TransferOptions}
 	if err := o.check(name, file); err != nil {
 		return nil, err

@@ -48,6 +48,9 @@ func (c *Client) JudgeLicense(ctx context.Context, l *license.License) (Licensin
 // InstallLicense installs a license. force accepts one that is from another provider, older than
 // the present one, or too small for the data.
 func (c *Client) InstallLicense(ctx context.Context, l *license.License, force bool) (Licensing, error) {
+	if l == nil || l.Text == "" {
+		return Licensing{}, Errorf(Invalid, "the license is empty")
+	}
 	return c.license(ctx, &metapb.SetLicenseRequest{Text: l.Text, Force: force})
 }
 

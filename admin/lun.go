@@ -68,6 +68,9 @@ func (p *DeleteLUNPlan) Question() string {
 // DeleteLUN deletes a LUN and its data. If initiators prevent that, it fails with a
 // *ConnectedError.
 func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target, error) {
+	if p == nil {
+		return views.Target{}, errNoPlan
+	}
 	return c.onTarget(p.Name, func(iqn string, _ Host) (*targetpb.Target, error) {
 		t, err := callTargets(ctx, c, fmt.Sprintf("remove LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
 			&targetpb.RemoveLunRequest{Name: iqn, Number: p.Number, Revision: p.Revision, Force: p.Force})

@@ -57,6 +57,9 @@ func (c *Client) PlanRollback(ctx context.Context, snapshot string) (*RollbackPl
 // Rollback rolls a volume back, unless it is in use or was rolled back since the plan. If its last
 // client did not close it, Rollback opens and closes it first.
 func (c *Client) Rollback(ctx context.Context, p *RollbackPlan) (views.Volume, error) {
+	if p == nil {
+		return views.Volume{}, errNoPlan
+	}
 	id, err := snapshotID(p.Snapshot.UUID)
 	if err != nil {
 		return views.Volume{}, err

@@ -257,6 +257,9 @@ func (c *Client) PlanDeleteSnapshots(ctx context.Context, names ...string) (*Del
 
 // DeleteSnapshots deletes the planned snapshots by their UUIDs. It stops at the first error.
 func (c *Client) DeleteSnapshots(ctx context.Context, p *DeleteSnapshotsPlan) error {
+	if p == nil {
+		return errNoPlan
+	}
 	for i, s := range p.Snapshots {
 		id, err := snapshotID(s.UUID)
 		if err == nil {

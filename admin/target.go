@@ -242,6 +242,9 @@ func (p *DeleteTargetPlan) Question() string {
 
 // DeleteTarget deletes a stopped target with its LUNs.
 func (c *Client) DeleteTarget(ctx context.Context, p *DeleteTargetPlan) error {
+	if p == nil {
+		return errNoPlan
+	}
 	_, err := c.onTarget(p.Name, func(iqn string, host Host) (*targetpb.Target, error) {
 		_, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.DeleteTarget,
 			&targetpb.DeleteTargetRequest{Name: iqn, Revision: p.Revision, Force: p.Force, Host: host.Name, HostId: host.ID, Boot: host.Boot})

@@ -199,6 +199,9 @@ func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolu
 
 // RemoveVolume removes the planned volume, and no other of the same name.
 func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
+	if p == nil {
+		return errNoPlan
+	}
 	_, err := callMeta(ctx, c, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: "/" + p.Volume.Name, Identity: p.Identity, Force: p.Force})
 	if status.Code(err) == codes.NotFound {
 		return Errorf(NotFound, "%s: somebody else has removed it meanwhile", p.Volume.Name)
