@@ -143,7 +143,15 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 	session, err := iscsi.Login(s.ctx, portal, iscsi.Options{Initiator: "iqn.2026-01.example:" + markup, Target: "iqn.2014-04.com.pstorage:t"})
 	must(t, err)
 	defer session.Close()
-	has(t, v.do("yes", "stop-target", "target", "t").Text(), "initiator iqn.2026-01.example:"+markup, "initiators are still connected")
+	v.sees("/target?name=t", "iqn.2026-01.example:"+markup) // a stop goes by what the host has reported
+	eventually.Succeeds(t, patience, func() error {         // on a busy machine, that report may be too old
+		text := v.do("yes", "stop-target", "target", "t").Text()
+		if !strings.Contains(text, "initiators are still connected") {
+			return errors.New(text)
+		}
+		has(t, text, "initiator iqn.2026-01.example:"+markup)
+		return nil
+	})
 	for _, page := range []browser.Page{v.done("usage", "volume", markup), v.do("no", "remove", "volume", markup)} {
 		if has(t, page.Text(), markup); strings.Contains(page.Body, "<x-y=") {
 			t.Error(page.Body)
