@@ -20,7 +20,7 @@ func TestRenewalsSayWhatWasDone(t *testing.T) {
 			return k.meta.renewal.GetIo(), k.meta.renewal.GetHeld()[0].GetIo()
 		}
 		time.Sleep(21*time.Second + 250*time.Millisecond) // no write coincides with a renewal
-		for i := range 40 { // two writes a second, and a flush after each
+		for i := range 40 {                               // two writes a second, and a flush after each
 			if write(v, int64(i)*4096, 1) != nil || flush(v) != nil {
 				t.Fatal("not written")
 			}
