@@ -29,6 +29,7 @@ type trends struct {
 	filled        int // the last level that was reported
 	replicating   bool
 	lacking, made uint64 // at the last look: chunks that lacked replicas, and replicas made so far
+	madeBefore    uint64 // at the look before that
 }
 
 // recall reads from the log of events what earlier leaders have reported.
@@ -71,9 +72,10 @@ func (t *trends) fill(servers []*metapb.Server, report func(events.Event)) {
 }
 
 // replication reports that missing replicas are being made, and that none is missing any more.
-// lacking is how many chunks lack some now. A rebuild may begin and end between two looks.
+// lacking is how many chunks lack some now. A rebuild may begin and end between two looks. p is
+// newer than lacking, so a replica may count as made one look before its chunk counts as whole.
 func (t *trends) replication(p recovery.Progress, lacking uint64, report func(events.Event)) {
-	if !t.replicating && (p.Rebuilding > 0 || lacking < t.lacking && p.MadeReplicas > t.made) {
+	if !t.replicating && (p.Rebuilding > 0 || lacking < t.lacking && p.MadeReplicas > t.madeBefore) {
 		t.replicating = true
 		report(events.Event{Code: "replication-started", What: fmt.Sprintf("replication started, %d chunks are queued", max(lacking, t.lacking))})
 	}
@@ -81,7 +83,7 @@ func (t *trends) replication(p recovery.Progress, lacking uint64, report func(ev
 		t.replicating = false
 		report(events.Event{Code: "replication-completed", What: "replication completed"})
 	}
-	t.lacking, t.made = lacking, p.MadeReplicas
+	t.lacking, t.made, t.madeBefore = lacking, p.MadeReplicas, t.made
 }
 
 // followTrends looks at the cluster once.

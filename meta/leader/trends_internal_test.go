@@ -1,0 +1,20 @@
+package leader
+
+import (
+	"slices"
+	"testing"
+
+	"pstorage/meta/events"
+	"pstorage/meta/recovery"
+)
+
+func TestARebuildThatEndsDuringALookIsReported(t *testing.T) {
+	var tr trends
+	var codes []string
+	for _, look := range []struct{ made, lacking uint64 }{{0, 1}, {1, 1}, {1, 0}, {1, 0}} {
+		tr.replication(recovery.Progress{MadeReplicas: look.made}, look.lacking, func(e events.Event) { codes = append(codes, e.Code) })
+	}
+	if want := []string{"replication-started", "replication-completed"}; !slices.Equal(codes, want) {
+		t.Errorf("events %q, want %q", codes, want)
+	}
+}
