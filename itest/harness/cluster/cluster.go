@@ -190,8 +190,12 @@ func (c *Cluster) JournalDir(i int) string { return filepath.Join(c.Dir, csName(
 
 // StartTargets starts the front ends. If they ran before, they get the same addresses.
 func (c *Cluster) StartTargets(ctx context.Context) (err error) {
+	port, err := ports.Free() // with port 0, another program could take the ports during a restart
+	if err != nil {
+		return err
+	}
 	at := c.place(targetsName)
-	nbd, iscsi := at.address("0"), at.address("0")
+	nbd, iscsi := at.address(strconv.Itoa(port)), at.address(strconv.Itoa(port+1))
 	switch {
 	case c.Targets != nil:
 		nbd, iscsi = c.nbdAddress(), c.iscsiAddress()
