@@ -26,7 +26,8 @@ func mount(t *testing.T, args ...string) {
 		t.Skipf("mount %v: %v: %s (needs root, and loop devices)", args, err, out)
 	}
 	t.Cleanup(func() {
-		if out, err := exec.Command("umount", args[len(args)-1]).CombinedOutput(); err != nil {
+		// Lazily, because a loop device releases its backing file some time after its own unmount.
+		if out, err := exec.Command("umount", "--lazy", args[len(args)-1]).CombinedOutput(); err != nil {
 			t.Errorf("umount: %v: %s", err, out)
 		}
 	})
