@@ -23,11 +23,16 @@ type watched struct {
 	after   uint64 // the last event that was looked at
 }
 
+// phase keeps the leader's checks, the servers' reports and the test's steps apart. Each comes at
+// whole seconds, and at one instant of virtual time their order is arbitrary.
+const phase = 130 * time.Millisecond
+
 func watch(t *testing.T, test func(*watched)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &watched{Cluster: metatest.New(t), t: t}
 		defer w.Close()
 		w.Lead()
+		time.Sleep(phase)
 		for i := range 8 {
 			s := w.Add(fmt.Sprint("host", i/2))
 			s.Stop()
@@ -41,7 +46,7 @@ func watch(t *testing.T, test func(*watched)) {
 		v.Reconcile()
 		v.Allocate(16)
 		leave(t, w.Cluster, v)
-		time.Sleep(20 * time.Second)
+		time.Sleep(20*time.Second + phase)
 		w.news(events.Info)
 		test(w)
 	})
