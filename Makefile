@@ -66,7 +66,7 @@ fuzz:
 sim:
 	itest/run-sim $(SEEDS)
 
-## model      every interleaving of the rules that keep data safe, in larger bounds than the tests' (MODEL= for flags: see docs/model.md)
+## model      every interleaving of the rules that keep data safe, in larger bounds than the tests' (MODEL= for flags: see docs/internals/model.md)
 model:
 	$(GO) run ./itest/model $(or $(MODEL),-larger)
 

@@ -2,7 +2,7 @@
 // of chunks whose replicas are on several chunk servers. It holds the lease, writes to all
 // replicas, reads from any good one, and gets a volume going again when servers fail.
 //
-// Names such as R1 are those of the rules in docs/rules.md.
+// Names such as R1 are those of the rules in docs/internals/rules.md.
 //
 // # A request
 //

@@ -12,7 +12,7 @@
 // read first after a volume was opened is admitted at once, to the boot area. Long sequential reads
 // are admitted to neither. Each area evicts by CLOCK.
 //
-// Invariants (the rule "Cache" of docs/rules.md):
+// Invariants (the rule "Cache" of docs/internals/rules.md):
 //
 //   - A valid block has the bytes that the volume has. The client keeps this true by the range
 //     locks that it has anyway: it calls Invalidate when a write has locked its range, and Read and

@@ -1,5 +1,5 @@
-# Alerts for pstorage, for rule_files of Prometheus (docs/metrics.md). Each cluster is one job, whose name begins with "pstorage".
-# "runbook" is a section of docs/recovery.md. What the leader reports is taken "by (job)", so that a change of leader starts no alert anew.
+# Alerts for pstorage, for rule_files of Prometheus (docs/reference/metrics.md). Each cluster is one job, whose name begins with "pstorage".
+# "runbook" is a section of docs/troubleshooting/recovery.md. What the leader reports is taken "by (job)", so that a change of leader starts no alert anew.
 groups:
   - name: pstorage-state
     rules:

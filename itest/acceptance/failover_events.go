@@ -109,7 +109,7 @@ func planned(moves int) func(context.Context, *failoverTrial, *failover.Node) er
 	}
 }
 
-// rollingRestart restarts every daemon of every host, as docs/ha.md says.
+// rollingRestart restarts every daemon of every host, as docs/how-to/ha.md says.
 func rollingRestart(ctx context.Context, t *failoverTrial, _ *failover.Node) error {
 	for _, n := range t.Nodes {
 		for _, step := range []func() error{

@@ -15,7 +15,7 @@ import (
 )
 
 // iscsiDocs is the page with the recommended settings, which the trials use.
-const iscsiDocs = "docs/iscsi.md"
+const iscsiDocs = "docs/how-to/iscsi.md"
 
 // guestImage creates the guest's image before the first boot, if there is none. Otherwise creating
 // it would count as boot time, and two guests would both do it.

@@ -36,7 +36,7 @@ until virsh -c "qemu+unix:///system?socket=$0/libvirt-sock" version > /dev/null 
 echo ready
 wait`
 
-// libvirtQEMU is qemu.conf. Its first line is the one that docs/mount.md asks for.
+// libvirtQEMU is qemu.conf. Its first line is the one that docs/how-to/mount.md asks for.
 const libvirtQEMU = `remember_owner = 0
 user = "root"
 group = "root"

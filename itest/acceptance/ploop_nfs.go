@@ -12,7 +12,7 @@ import (
 )
 
 // ploopDocs is the page with the recipe that the trial follows.
-const ploopDocs = "docs/ploop.md"
+const ploopDocs = "docs/how-to/ploop.md"
 
 // ploopNFS shares a ploop disk over NFS on one host, as the guide has it.
 func (j *runner) ploopNFS(ctx context.Context) (string, error) {

@@ -10,11 +10,11 @@ import (
 	"pstorage/itest/harness/cluster"
 )
 
-// TestEncryptionAsDocumented creates certificates as docs/clients.md says, and uses them.
+// TestEncryptionAsDocumented creates certificates as docs/how-to/nbd.md says, and uses them.
 func TestEncryptionAsDocumented(t *testing.T) {
 	t.Parallel()
 	need(t, "openssl", "nbdinfo")
-	text, err := os.ReadFile("../../docs/clients.md")
+	text, err := os.ReadFile("../../docs/how-to/nbd.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // recipeFile has the recipe for a cluster of three hosts.
-const recipeFile = "../../docs/getting-started.md"
+const recipeFile = "../../docs/get-started/three-hosts.md"
 
 func recipeSteps(t *testing.T) []recipe.Step {
 	t.Helper()

@@ -17,8 +17,9 @@ import (
 	"pstorage/itest/harness/expected"
 )
 
-// These tests do what docs/recovery.md says, with real processes. TestRunbookNamesWhatExists checks
-// that the page names only tests, commands and options that exist.
+// These tests do what docs/troubleshooting/recovery.md says, with real processes.
+// TestRunbookNamesWhatExists checks that the page names only tests, commands and options that
+// exist.
 
 // runbook is a cluster with a volume of three copies in use, and the data that the volume must
 // have.
@@ -328,7 +329,7 @@ func TestRunbookFullCluster(t *testing.T) {
 // A runbook that names a command, an option or a test that does not exist is worse than none.
 func TestRunbookNamesWhatExists(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/recovery.md")
+	text, err := os.ReadFile("../../docs/troubleshooting/recovery.md")
 	must(t, err)
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)

@@ -21,7 +21,7 @@ func explaining(t *testing.T) []string {
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("no pages in docs/internals: %v", err)
 	}
-	return append(pages, filepath.Join(moduleDir, "docs/ARCHITECTURE.md"), filepath.Join(moduleDir, "docs/rules.md"))
+	return append(pages, filepath.Join(moduleDir, "docs/ARCHITECTURE.md"))
 }
 
 func readPage(t *testing.T, path string) string {
@@ -63,7 +63,7 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 }
 
 func TestEachRuleNamesItsCodeAndTests(t *testing.T) {
-	rules := strings.Split(readPage(t, filepath.Join(moduleDir, "docs/rules.md")), "\n## ")[1:]
+	rules := strings.Split(readPage(t, filepath.Join(moduleDir, "docs/internals/rules.md")), "\n## ")[1:]
 	if len(rules) < 12 {
 		t.Errorf("only %d rules are found: each has a heading", len(rules))
 	}

@@ -1,6 +1,6 @@
-// Model explores every interleaving of the steps that keep data safe (docs/rules.md), within
-// bounds. If one leads to a violation, it prints a shortest such sequence. With a rule left out
-// there must be one. docs/model.md says how to use it.
+// Model explores every interleaving of the steps that keep data safe (docs/internals/rules.md),
+// within bounds. If one leads to a violation, it prints a shortest such sequence. With a rule left
+// out there must be one. docs/internals/model.md says how to use it.
 package main
 
 import (

@@ -5,7 +5,7 @@
 //
 // The log has the nodes that take part, the resources, and the node of each (fsm/ha_nodes.go,
 // fsm/ha_resources.go). Package decide says what should change. This package carries it out, step
-// by step. Rules R16 and R17 (docs/rules.md) are kept so:
+// by step. Rules R16 and R17 (docs/internals/rules.md) are kept so:
 //
 //   - A node has a lease. This leader confirms a message that prolongs it only after a proof that
 //     it still leads, and together with the orders that hold by then.

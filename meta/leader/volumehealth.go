@@ -139,7 +139,8 @@ func (j *volumeJudge) copies(n fsm.Counts, a degradation) bool {
 	short, remedy := j.places.short(j.policy, int(j.policy.Norm))
 	switch {
 	case a.lost > 0 && !down:
-		return j.tell("chunks-offline", health.Failure, "parts cannot be read: no chunk server that is up has a good copy", "see the runbook (docs/recovery.md)")
+		return j.tell("chunks-offline", health.Failure, "parts cannot be read: no chunk server that is up has a good copy",
+			"see the runbook (docs/troubleshooting/recovery.md)")
 	case a.unverified > 0:
 		return j.tell("chunks-offline", health.Failure, "chunks cannot be read or written: their replicas on running chunk servers were being written at a crash, "+
 			"and must first be compared with those on chunk servers that are down"+missing,
@@ -147,7 +148,7 @@ func (j *volumeJudge) copies(n fsm.Counts, a degradation) bool {
 	case a.lost > 0:
 		return j.tell("chunks-offline", health.Failure,
 			"parts cannot be read or written: all their good copies are on chunk servers that are away"+missing,
-			"start these chunk servers; if they are lost for good, see the runbook (docs/recovery.md)")
+			"start these chunk servers; if they are lost for good, see the runbook (docs/troubleshooting/recovery.md)")
 	case n.Unwritable > 0 && down:
 		return j.tell("chunks-blocked", health.Blocked,
 			fmt.Sprintf("writes to parts wait: fewer than %d copies are up; others are on chunk servers that are away%s",

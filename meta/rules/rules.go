@@ -1,5 +1,5 @@
-// Package rules names the rules that keep data safe (docs/rules.md), one bit each, so that a test
-// can switch one off in a running system and check that something notices.
+// Package rules names the rules that keep data safe (docs/internals/rules.md), one bit each, so
+// that a test can switch one off in a running system and check that something notices.
 //
 // Only a build with the tag plantedbugs can switch rules off: the simulator's, and that of tests
 // which prove that a rule is needed. In any other build Has is constantly false, whatever the set,

@@ -1,6 +1,6 @@
 # Runs in the guest: the kernel's initiator on a target that moves from host to host. One fio writes and verifies all the time; another
 # one, the probe, has one small write in flight, and tells how long it had to wait.
-# iscsid.conf and multipath.conf beside this are what docs/iscsi.md recommends.
+# iscsid.conf and multipath.conf beside this are what docs/how-to/iscsi.md recommends.
 
 attach() { # TARGET LUN PORTAL...: with several portals, as one multipath disk
     local target=$1 lun=$2 portal

@@ -1,5 +1,5 @@
 # Runs in the guest: a volume as one multipath disk over several portals, and a writer that notes how long each write waits.
-# iscsid.conf and multipath.conf beside this are what docs/iscsi.md recommends.
+# iscsid.conf and multipath.conf beside this are what docs/how-to/iscsi.md recommends.
 target=iqn.2014-04.com.pstorage:v
 
 attach() { # PORTAL...

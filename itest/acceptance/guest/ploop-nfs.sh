@@ -1,5 +1,5 @@
 # Runs in the guest, which is the NFS client (192.168.0.2) and has two servers: containers with systemd, each with its own network, /etc and /var.
-# The files nfs-*.sh are the examples of docs/ploop.md.
+# The files nfs-*.sh are the examples of docs/how-to/ploop.md.
 job=$PWD
 sed -i 's/pcs1/test/g' nfs-*.sh
 

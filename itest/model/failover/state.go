@@ -1,6 +1,6 @@
 // Package failover models which of two nodes serves a resource, with an address of its own and a
 // volume. The rules are R16, one generation serves, R17, one address, one host, and those parts of
-// R1 that concern nodes (docs/rules.md).
+// R1 that concern nodes (docs/internals/rules.md).
 //
 // Of the two nodes, one is modelled: whatever can delay it does. The other serves from the very
 // moment when the log says so, and until it says otherwise. So it leaves the first one no time.

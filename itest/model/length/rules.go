@@ -5,7 +5,7 @@ import "pstorage/itest/model/search"
 // Rule is a rule that can be left out.
 type Rule uint8
 
-// The rules, parts of R15 in docs/rules.md.
+// The rules, parts of R15 in docs/internals/rules.md.
 const (
 	None Rule = iota
 	R15reserve

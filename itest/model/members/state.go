@@ -1,6 +1,6 @@
 // Package members models metadata servers of which one may forget, because it was restored from an
-// older copy of its folder. Raft assumes that no member forgets. The rules R14 (docs/rules.md) make
-// up for that with what the other servers remember.
+// older copy of its folder. Raft assumes that no member forgets. The rules R14
+// (docs/internals/rules.md) make up for that with what the other servers remember.
 //
 // There are three members and a chunk server. Logs are sequences of entries, each created once. The
 // first entry of a new leader is its own. Messages are not modelled: a vote, the replication of a

@@ -5,7 +5,7 @@ import "pstorage/itest/model/search"
 // Rule is a rule that can be left out.
 type Rule uint8
 
-// The rules, with their names in docs/rules.md. Those of the journal begin with J.
+// The rules, with their names in docs/internals/rules.md. Those of the journal begin with J.
 const (
 	None Rule = iota
 	R2version

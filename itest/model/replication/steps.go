@@ -1,7 +1,7 @@
-// Package replication models the rules that keep data safe (docs/rules.md) as a system of states
-// and steps. It is small enough to explore all states, and still has everything that can go wrong:
-// one file, one chunk, one block, two layers (a snapshot may be taken), three chunk servers, two
-// clients that may both believe that they hold the lease, lost and late messages, crashes of
+// Package replication models the rules that keep data safe (docs/internals/rules.md) as a system of
+// states and steps. It is small enough to explore all states, and still has everything that can go
+// wrong: one file, one chunk, one block, two layers (a snapshot may be taken), three chunk servers,
+// two clients that may both believe that they hold the lease, lost and late messages, crashes of
 // processes and of operating systems, torn and damaged blocks, failed syncs, a rebuild, a sweep, a
 // journal.
 //
