@@ -25,7 +25,7 @@ const (
 	followPoll    = 100 * time.Millisecond
 )
 
-func (m *membership) listNodes(_ context.Context, _ *metapb.ListNodesRequest) (*metapb.ListNodesReply, error) {
+func (m *membership) ListNodes(_ context.Context, _ *metapb.ListNodesRequest) (*metapb.ListNodesReply, error) {
 	out := &metapb.ListNodesReply{Strangers: m.t.unauthenticated.list()}
 	err := m.t.View(func(v *fsm.View) error {
 		p := v.Protection()
@@ -50,10 +50,10 @@ func (m *membership) protect(ctx context.Context, c *fsmpb.Command) error {
 	return nil
 }
 
-// setProtection closes the cluster, or admits plain connections again. A cluster that is closed
+// SetProtection closes the cluster, or admits plain connections again. A cluster that is closed
 // goes through fsm.ModeBoth first, and each step waits until all metadata servers have applied the
 // one before. So no server opens plain connections to another that already refuses them.
-func (m *membership) setProtection(ctx context.Context, in *metapb.SetProtectionRequest) (*metapb.SetProtectionReply, error) {
+func (m *membership) SetProtection(ctx context.Context, in *metapb.SetProtectionRequest) (*metapb.SetProtectionReply, error) {
 	if in.Crc != nil {
 		return m.encryptData(ctx, !*in.Crc)
 	}

@@ -16,12 +16,12 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// revokeNode returns when this server has closed the node's connections. The other metadata servers
+// RevokeNode returns when this server has closed the node's connections. The other metadata servers
 // do so within protectionInterval after they have applied the change.
 //
 // A metadata server goes on when its machine is revoked: it proves its identity with a certificate
 // of its own. So it has to be removed first, unless the request is forced.
-func (m *membership) revokeNode(ctx context.Context, in *metapb.RevokeNodeRequest) (*metapb.RevokeNodeReply, error) {
+func (m *membership) RevokeNode(ctx context.Context, in *metapb.RevokeNodeRequest) (*metapb.RevokeNodeReply, error) {
 	if peer, proven := transport.PeerOf(ctx); proven && string(peer.Node[:]) == string(in.Id) {
 		return nil, status.Error(codes.FailedPrecondition, "a machine cannot revoke itself: do it on another one")
 	}

@@ -46,8 +46,8 @@ var usualPace = pace{time.Minute, 30 * time.Second}
 
 func (m *membership) pace() pace { return cmp.Or(m.t.config.pace, usualPace) }
 
-// rotateAuthority begins the change to a new certificate authority.
-func (m *membership) rotateAuthority(ctx context.Context, _ *metapb.RotateAuthorityRequest) (*metapb.RotateAuthorityReply, error) {
+// RotateAuthority begins the change to a new certificate authority.
+func (m *membership) RotateAuthority(ctx context.Context, _ *metapb.RotateAuthorityRequest) (*metapb.RotateAuthorityReply, error) {
 	next, err := newAuthority(m.t.key, m.t.identity)
 	if err != nil {
 		return nil, leader.Status(err)

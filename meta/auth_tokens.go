@@ -20,7 +20,7 @@ import (
 // maxTokenTime is the longest time that a token can be valid.
 const maxTokenTime = 30 * 24 * time.Hour
 
-func (m *membership) createToken(ctx context.Context, in *metapb.CreateTokenRequest) (*metapb.CreateTokenReply, error) {
+func (m *membership) CreateToken(ctx context.Context, in *metapb.CreateTokenRequest) (*metapb.CreateTokenReply, error) {
 	roles, err := trust.ParseRoles(in.Roles)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
@@ -60,7 +60,7 @@ func usableTokens(v *fsm.View) (out []*fsmpb.JoinToken) {
 	return out
 }
 
-func (m *membership) listTokens(context.Context, *metapb.ListTokensRequest) (*metapb.ListTokensReply, error) {
+func (m *membership) ListTokens(context.Context, *metapb.ListTokensRequest) (*metapb.ListTokensReply, error) {
 	out := &metapb.ListTokensReply{}
 	err := m.t.View(func(v *fsm.View) error {
 		for _, t := range usableTokens(v) {
@@ -72,7 +72,7 @@ func (m *membership) listTokens(context.Context, *metapb.ListTokensRequest) (*me
 	return out, leader.Status(err)
 }
 
-func (m *membership) revokeToken(ctx context.Context, in *metapb.RevokeTokenRequest) (*metapb.RevokeTokenReply, error) {
+func (m *membership) RevokeToken(ctx context.Context, in *metapb.RevokeTokenRequest) (*metapb.RevokeTokenReply, error) {
 	_, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RevokeToken{RevokeToken: &fsmpb.RevokeToken{Id: in.Id}}})
 	if errors.Is(err, fsm.ErrToken) {
 		return nil, status.Error(codes.NotFound, err.Error())

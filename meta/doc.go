@@ -27,7 +27,7 @@
 //	members*.go   the list of metadata servers
 //	auth_*.go     machines, certificates, tokens and rights
 //	rpc*.go       what every call passes through: request IDs, replays, events
-//	router*.go    the gRPC services, which pass calls to the leader
+//	router.go     the gRPC services, which pass calls to the leader
 //	offline*.go   dump, recovery and new addresses for a stopped server
 //	console.go    what the web console gets from the server
 //

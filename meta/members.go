@@ -83,8 +83,8 @@ func (m *membership) kicked() {
 	retry.Wake(m.kick)
 }
 
-// present takes what a server says of itself, and tells it whether it is still a member.
-func (m *membership) present(ctx context.Context, in *metapb.PresentMdsRequest) (*metapb.PresentMdsReply, error) {
+// PresentMds takes what a server says of itself, and tells it whether it is still a member.
+func (m *membership) PresentMds(ctx context.Context, in *metapb.PresentMdsRequest) (*metapb.PresentMdsReply, error) {
 	var have *fsmpb.Member
 	err := m.t.View(func(v *fsm.View) (err error) {
 		if name, id := v.Cluster(); !bytes.Equal(id, in.ClusterId) {
@@ -204,8 +204,8 @@ func (m *membership) caughtUp(id uint64) bool {
 	return h != nil && h.rounds >= caughtUpRounds
 }
 
-// join gives a new metadata server its number. It becomes part of Raft when it has been started.
-func (m *membership) join(ctx context.Context, in *metapb.JoinMdsRequest) (*metapb.JoinMdsReply, error) {
+// JoinMds gives a new metadata server its number. It becomes part of Raft when it has been started.
+func (m *membership) JoinMds(ctx context.Context, in *metapb.JoinMdsRequest) (*metapb.JoinMdsReply, error) {
 	if err := m.admissible(ctx, in); err != nil {
 		return nil, err
 	}
@@ -307,8 +307,8 @@ func (p *passwords) match(password string, want *fsmpb.Init) bool {
 	return err == nil && subtle.ConstantTimeCompare(have, want.PasswordHash) == 1
 }
 
-// remove takes a metadata server out. It returns when Raft has let go of it.
-func (m *membership) remove(ctx context.Context, in *metapb.RemoveMdsRequest) (*metapb.RemoveMdsReply, error) {
+// RemoveMds takes a metadata server out. It returns when Raft has let go of it.
+func (m *membership) RemoveMds(ctx context.Context, in *metapb.RemoveMdsRequest) (*metapb.RemoveMdsReply, error) {
 	if err := m.removable(ctx, in); err != nil {
 		return nil, leader.Status(err)
 	}

@@ -12,10 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
-	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
-	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
 	"pstorage/meta/trust/transport"
@@ -53,17 +51,7 @@ func (s *Server) serve() {
 		grpc.ChainUnaryInterceptor(s.measure, s.contain, s.authorize, s.checkClusterUnary, s.deduplicate, s.record),
 		grpc.ChainStreamInterceptor(s.containStream, s.authorizeStream, s.checkClusterStream),
 	)
-	metapb.RegisterMetaServer(s.grpc, &router{server: s})
-	metapb.RegisterFilesServer(s.grpc, &filesRouter{server: s})
-	metapb.RegisterEventsServer(s.grpc, &eventsRouter{server: s})
-	metapb.RegisterDisksServer(s.grpc, &disksRouter{server: s})
-	metapb.RegisterLicensesServer(s.grpc, &licenseRouter{server: s})
-	metapb.RegisterHistoryServer(s.grpc, &historyRouter{server: s})
-	metapb.RegisterConsoleServer(s.grpc, &consoleRouter{server: s})
-	metapb.RegisterChunkServersServer(s.grpc, &streams{server: s})
-	targetpb.RegisterTargetsServer(s.grpc, &targetRouter{server: s})
-	hapb.RegisterHAServer(s.grpc, &haRouter{server: s})
-	metapb.RegisterDaemonsServer(s.grpc, &daemonsRouter{server: s})
+	s.registerServices()
 	joining := &join.Service{Cluster: &admission{s}, Node: s.protection.endpoint.Node, Log: s.log, Refused: s.refused}
 	clients := s.protection.endpoint.Listen(s.listener, trust.Access{trust.Control: trust.Everything}, joining.Serve)
 	clients.Limit(transport.Fitting(maxConnections, 1, otherFiles, s.log))

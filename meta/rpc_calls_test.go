@@ -14,13 +14,19 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// A call that the router does not pass on would be answered as unimplemented.
+// A method that the leader's services lack would be answered as unimplemented.
 func TestEveryCallReachesTheLeader(t *testing.T) {
-	c := dial(t, start(t, Config{Dir: create(t)}).ClientAddr())
-	for _, m := range metapb.Meta_ServiceDesc.Methods {
-		err := c.Invoke(within(t), "/"+metapb.Meta_ServiceDesc.ServiceName+"/"+m.MethodName, &emptypb.Empty{}, &emptypb.Empty{})
-		if status.Code(err) == codes.Unimplemented {
-			t.Errorf("%s: %v", m.MethodName, err)
+	s := start(t, Config{Dir: create(t)})
+	c := dial(t, s.ClientAddr())
+	for service, info := range s.grpc.GetServiceInfo() {
+		for _, m := range info.Methods {
+			if m.IsClientStream || m.IsServerStream {
+				continue
+			}
+			err := c.Invoke(within(t), "/"+service+"/"+m.Name, &emptypb.Empty{}, &emptypb.Empty{})
+			if code := status.Code(err); code == codes.Unimplemented || code == codes.Internal {
+				t.Errorf("%s/%s: %v", service, m.Name, err)
+			}
 		}
 	}
 }

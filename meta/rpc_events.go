@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
+	"pstorage/meta/license"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust/join"
@@ -248,4 +249,15 @@ func nodeEvent(req any) (none events.Event) {
 		return event("ha-resource-changed", "was deleted", in.Name)
 	}
 	return none
+}
+
+func licenseEvent(req any) (none events.Event) {
+	in, ok := req.(*metapb.SetLicenseRequest)
+	if !ok {
+		return none
+	}
+	if l, err := license.Parse(in.Text); err == nil {
+		return event("license-changed", "license "+l.KeyNumber+" of provider "+l.Fingerprint()+" was loaded")
+	}
+	return event("license-changed", "the license was removed")
 }

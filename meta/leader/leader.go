@@ -103,6 +103,11 @@ type Leader struct {
 	metapb.UnimplementedMetaServer
 	metapb.UnimplementedFilesServer
 	metapb.UnimplementedChunkServersServer
+	metapb.UnimplementedConsoleServer
+	metapb.UnimplementedDisksServer
+	metapb.UnimplementedEventsServer
+	metapb.UnimplementedHistoryServer
+	metapb.UnimplementedLicensesServer
 
 	consensus        Consensus
 	log              *slog.Logger

@@ -21,16 +21,6 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// eventsRouter passes the requests for events to the leader, as router does with others.
-type eventsRouter struct {
-	metapb.UnimplementedEventsServer
-	server *Server
-}
-
-func (r *eventsRouter) ListEvents(ctx context.Context, in *metapb.ListEventsRequest) (*metapb.ListEventsReply, error) {
-	return route(ctx, r.server, in, (*leader.Leader).ListEvents)
-}
-
 // tell reports an event, if this server leads.
 func (s *Server) tell(e events.Event) {
 	if l := s.leader.Load(); l != nil {

@@ -9,41 +9,33 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 )
 
-// daemonsRouter passes requests about daemons to the leader on this server, and reports about this
-// server itself.
-type daemonsRouter struct {
+// daemonsService answers calls about daemons. Every server reports about itself.
+type daemonsService struct {
 	metapb.UnimplementedDaemonsServer
+	leader *leader.Leader // nil on a follower
 	server *Server
 }
 
-func (r *daemonsRouter) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
-	l := r.server.leader.Load()
-	if l == nil {
-		return r.server.notLeader()
-	}
-	return l.Daemons().Attend(stream)
+func (d daemonsService) Attend(stream grpc.BidiStreamingServer[metapb.FromDaemon, metapb.ToDaemon]) error {
+	return d.leader.Daemons().Attend(stream)
 }
 
-func (r *daemonsRouter) ListDaemons(context.Context, *metapb.ListDaemonsRequest) (*metapb.ListDaemonsReply, error) {
-	l := r.server.leader.Load()
-	if l == nil {
-		return nil, r.server.notLeader()
-	}
-	return l.Daemons().List(), nil
+func (d daemonsService) ListDaemons(context.Context, *metapb.ListDaemonsRequest) (*metapb.ListDaemonsReply, error) {
+	return d.leader.Daemons().List(), nil
 }
 
-func (r *daemonsRouter) Report(in *metapb.ReportRequest, stream grpc.ServerStreamingServer[metapb.ReportPart]) error {
+func (d daemonsService) Report(in *metapb.ReportRequest, stream grpc.ServerStreamingServer[metapb.ReportPart]) error {
 	if in.Id == "" {
-		return r.server.report(stream)
+		return d.server.report(stream)
 	}
-	l := r.server.leader.Load()
-	if l == nil {
-		return r.server.notLeader()
+	if d.leader == nil {
+		return d.server.notLeader()
 	}
-	return l.Daemons().Report(stream.Context(), in.Id, stream.Send)
+	return d.leader.Daemons().Report(stream.Context(), in.Id, stream.Send)
 }
 
 // partSize is how much of a report goes into one message.

@@ -1,0 +1,43 @@
+package meta
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/events"
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
+	"pstorage/meta/trust/transport"
+)
+
+// consoleService adds sign-in links to the leader's calls about console accounts.
+type consoleService struct {
+	*leader.Leader
+	server *Server
+}
+
+// MakeLink is answered by every server, for its own console.
+func (c consoleService) MakeLink(ctx context.Context, _ *metapb.MakeLinkRequest) (*metapb.MakeLinkReply, error) {
+	link := c.server.link.Load()
+	if link == nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "metadata server %d serves no console", c.server.identity.Node)
+	}
+	peer, proven := transport.PeerOf(ctx)
+	revoked := func() bool { return proven && c.server.protection.revoked(peer.Node) }
+	return &metapb.MakeLinkReply{Url: (*link)(revoked)}, nil
+}
+
+func consoleEvent(req any) (none events.Event) {
+	const code = "console-access"
+	switch in := req.(type) {
+	case *metapb.SetConsoleAccountRequest:
+		return event(code, "the console's account "+in.Name+either(in.Create, " was created", " was changed"))
+	case *metapb.DeleteConsoleAccountRequest:
+		return event(code, "the console's account "+in.Name+" was deleted")
+	case *metapb.MakeLinkRequest:
+		return event(code, "a link was made that signs in to the console")
+	}
+	return none
+}
