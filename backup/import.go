@@ -19,9 +19,9 @@ const (
 
 var (
 	// ErrGap: the stream begins beyond the data that were imported so far.
-	ErrGap = errors.New("what comes before is missing")
+	ErrGap = errors.New("the preceding data is missing")
 	// ErrSize: the volume and the stream's snapshot differ in size.
-	ErrSize = errors.New("the volume is of another size")
+	ErrSize = errors.New("the volume size does not match")
 )
 
 // Sink is what an import writes to.
@@ -41,9 +41,9 @@ func Import(ctx context.Context, s Sink, r *stream.Reader) error {
 	h := r.Header()
 	switch {
 	case h.From > s.Upto:
-		return fmt.Errorf("the export begins at byte %d, what was imported ends at byte %d: %w", h.From, s.Upto, ErrGap)
+		return fmt.Errorf("the export starts at byte %d, but the imported data ends at byte %d: %w", h.From, s.Upto, ErrGap)
 	case h.Size != s.Device.Size():
-		return fmt.Errorf("it has %d bytes, the export is of %d: %w", s.Device.Size(), h.Size, ErrSize)
+		return fmt.Errorf("the volume has %d bytes, but the export has %d: %w", s.Device.Size(), h.Size, ErrSize)
 	}
 	i := &importer{Sink: s, transfers: newTransfers(), next: s.Upto}
 	err := i.run(ctx, r)

@@ -74,7 +74,7 @@ func (a *allocator) allocate(wanted []uint32) {
 			ahead = nil
 			continue
 		}
-		v.warner.warn(v.log, "chunks not allocated", "chunks", wanted, "error", err)
+		v.warner.warn(v.log, "cannot allocate chunks", "chunks", wanted, "error", err)
 		v.sleep(backoff.NextBackOff())
 	}
 	a.done(wanted, ahead, nil)

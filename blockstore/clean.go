@@ -156,7 +156,7 @@ func (v *Volume) reportReconciled(list []*chunkState) {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
 	if _, err := v.c.meta.Settled(ctx, &metapb.SettledRequest{Client: v.c.me, File: v.file, Epoch: v.epoch}); err != nil {
-		v.warner.warn(v.log, "not reported as reconciled", "error", err)
+		v.warner.warn(v.log, "cannot report reconciled chunks", "error", err)
 		return
 	}
 	v.reconciled.Store(true)

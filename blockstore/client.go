@@ -55,7 +55,7 @@ type Client struct {
 func New(cfg Config) (*Client, error) {
 	cfg.complete()
 	if cfg.Meta == nil || cfg.Identity.ID == [16]byte{} {
-		return nil, fmt.Errorf("blockstore: a client needs metadata servers and an identity")
+		return nil, fmt.Errorf("blockstore: a client requires metadata servers and an identity")
 	}
 	c := &Client{cfg: cfg, meta: cfg.Meta, log: cfg.Logger, clock: clock.New(), cluster: cfg.ClusterID,
 		links: map[uint32]*link{}, known: map[uint32]*metapb.Server{}, volumes: map[*Volume]struct{}{},
@@ -204,7 +204,7 @@ func (c *Client) clusterID(ctx context.Context) ([16]byte, error) {
 	}
 	st, err := c.meta.Status(ctx, &metapb.StatusRequest{})
 	if err != nil {
-		return id, fmt.Errorf("asking for the cluster's number: %w", err)
+		return id, fmt.Errorf("cannot get the cluster ID: %w", err)
 	}
 	copy(id[:], st.ClusterId)
 	c.mu.Lock()

@@ -116,7 +116,7 @@ func (f *flattener) goesOn() bool {
 
 func (f *flattener) run() {
 	v := f.v
-	v.log.Info("flattening begins")
+	v.log.Info("flattening started")
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); f.goesOn(); {
 		err := f.copyAll()
 		if err == nil {
@@ -125,16 +125,16 @@ func (f *flattener) run() {
 			continue
 		}
 		if !errors.Is(err, errFlattenEnds) {
-			v.warner.warn(v.log, "flattening is held up", "error", err)
+			v.warner.warn(v.log, "flattening stalled", "error", err)
 			v.sleep(backoff.NextBackOff())
 		}
 	}
 }
 
 var (
-	errFlattenEnds = errors.New("flattening is not wanted any more")
+	errFlattenEnds = errors.New("flattening was canceled")
 	errTooMany     = errors.New("more extents than blocks")
-	errLostAgain   = errors.New("writes were lost while it went on")
+	errLostAgain   = errors.New("writes were lost during flattening")
 )
 
 // copyAll copies all absent blocks, and then flushes the whole volume. Otherwise a copied block
@@ -255,7 +255,7 @@ func (f *flattener) copyReadable(lost []int64, at, n int64) ([]int64, error) {
 	case r.Err == nil:
 		return lost, v.runPart(&block.Request{Flags: internal}, block.Write, at, n, r.Data)
 	case !errors.Is(r.Err, block.ErrLostData):
-		return lost, fmt.Errorf("copying %d bytes at %d: %w", n, at, r.Err)
+		return lost, fmt.Errorf("cannot copy %d bytes at offset %d: %w", n, at, r.Err)
 	case n == block.Size:
 		return append(lost, at), nil
 	}
@@ -315,15 +315,15 @@ func (f *flattener) reportDone() {
 		cancel()
 		switch status.Code(err) {
 		case codes.OK:
-			v.log.Info("flattened")
+			v.log.Info("volume flattened")
 			v.leaveParent()
 			return
 		case codes.FailedPrecondition, codes.NotFound, codes.Unimplemented:
 			f.telling.Store(false)
-			v.log.Warn("the metadata servers do not want the volume flattened", "error", err)
+			v.log.Warn("the metadata servers rejected the flattened volume", "error", err)
 			return
 		}
-		v.warner.warn(v.log, "not reported as flattened", "error", err)
+		v.warner.warn(v.log, "cannot report that flattening is complete", "error", err)
 		v.sleep(backoff.NextBackOff())
 	}
 }

@@ -42,7 +42,7 @@ func (c *Client) openParent(ctx context.Context, file *metapb.FileInfo, depth in
 	case over == nil:
 		return nil, nil
 	case len(over.Snapshot) != 16, depth >= maxDepth:
-		return nil, fmt.Errorf("the metadata servers describe its parent badly: %v", over)
+		return nil, fmt.Errorf("the metadata servers returned an invalid description of the parent: %v", over)
 	}
 	if depth == 0 {
 		select {
@@ -59,7 +59,7 @@ func (c *Client) openParent(ctx context.Context, file *metapb.FileInfo, depth in
 			return nil, err
 		}
 		if s.ID() != [16]byte(over.Snapshot) {
-			return nil, errors.Join(fmt.Errorf("asked for the snapshot %x, the metadata servers describe %x", over.Snapshot, s.id), s.Close())
+			return nil, errors.Join(fmt.Errorf("requested snapshot %x, but the metadata servers returned %x", over.Snapshot, s.id), s.Close())
 		}
 		p = &sharedSnapshot{s: s, users: 1}
 		c.parents.mu.Lock()

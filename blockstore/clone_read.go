@@ -118,7 +118,7 @@ func (v *Volume) fillAll() {
 	}
 }
 
-var errFlattened = errors.New("the volume has no parent any more")
+var errFlattened = errors.New("the volume no longer has a parent")
 
 // fillFragment reads each run of absent blocks of a fragment from the parent.
 func (v *Volume) fillFragment(f *fragment) error {
@@ -166,7 +166,7 @@ func (v *Volume) readParent(u *parent, data []byte, at int64) error {
 		case !errors.Is(err, block.ErrUnavailable), v.opt.WaitLimit > 0 && time.Since(begun) >= v.opt.WaitLimit:
 			return err
 		}
-		v.warner.warn(v.log, "the volume's parent cannot be read", "error", err)
+		v.warner.warn(v.log, "cannot read the volume's parent", "error", err)
 	}
 }
 

@@ -150,7 +150,7 @@ func (v *Volume) releaseLease(ctx context.Context, clean bool) bool {
 	case codes.NotFound, codes.FailedPrecondition:
 		v.loseLease(status.Convert(err).Message())
 	default:
-		v.log.Warn("lease not given back", "error", err)
+		v.log.Warn("cannot release the lease", "error", err)
 	}
 	return false
 }

@@ -141,7 +141,7 @@ func (v *Volume) decideWrite(ch *chunkState, f *fragment) verdict {
 // lostBlock returns the error of a request that needs a lost block: a read, or a write of a part of
 // the block.
 func (v *Volume) lostBlock(ch *chunkState, c *call) error {
-	v.warner.warn(v.log, "a block is lost: no good copy of it was left", "chunk", ch.index, "block", c.Aux0, "op", c.Op)
+	v.warner.warn(v.log, "block lost; no intact replica remains", "chunk", ch.index, "block", c.Aux0, "op", c.Op)
 	return v.on(ch, fmt.Errorf("block %d: %w", c.Aux0, block.ErrLostData))
 }
 
@@ -173,7 +173,7 @@ func (v *Volume) decideFull(ch *chunkState, f *fragment) verdict {
 		v.need(ch, needMap)
 		return parkIt
 	default:
-		v.warner.warn(v.log, "too few replicas have room for a write", "chunk", ch.index, "insync", len(ch.insync), "full", f.full(), "min", least)
+		v.warner.warn(v.log, "too few replicas have free space for the write", "chunk", ch.index, "insync", len(ch.insync), "full", f.full(), "min", least)
 		f.err = v.on(ch, block.ErrNoSpace)
 		return failed
 	}
@@ -252,7 +252,7 @@ func (v *Volume) handleStatus(ch *chunkState, f *fragment, c *call) {
 // holder. One with a lower epoch was never fenced.
 func (v *Volume) handleEpoch(ch *chunkState, c *call) {
 	if c.Aux0 > v.epoch {
-		v.loseLease("a chunk server serves a newer holder")
+		v.loseLease("a chunk server reports a newer lease holder")
 		return
 	}
 	c.vs.fenced.Store(false)

@@ -10,25 +10,25 @@ import (
 // Errors of the package's own calls. Requests fail with the errors of package block.
 var (
 	// ErrIdentityInUse: another process has the identity.
-	ErrIdentityInUse = errors.New("client identity is in use by another process")
+	ErrIdentityInUse = errors.New("the client identity is in use by another process")
 	// ErrIdentity: the identity's file does not contain one.
-	ErrIdentity = errors.New("not a client identity")
+	ErrIdentity = errors.New("invalid client identity")
 	// ErrUnclean: the volume was closed with writes that some replicas may have and others not. The
 	// next holder compares the replicas.
 	ErrUnclean = errors.New("volume was not closed cleanly")
 	// ErrClientClosed: the client was closed.
 	ErrClientClosed = errors.New("client is closed")
 	// ErrNotHere: a Dialer does not know the chunk server.
-	ErrNotHere = errors.New("not a chunk server of this process")
+	ErrNotHere = errors.New("the chunk server does not run in this process")
 )
 
 // Reasons why a call was never sent. They take the place of the connection's error.
 var (
 	errLinkDown     = errors.New("no connection to the chunk server")
-	errNoAddress    = errors.New("the address of the chunk server is not known")
-	errPaused       = errors.New("lease not renewed in time")
-	errOutdated     = errors.New("the connection is replaced by one that is protected as the cluster wants it now")
-	errReportedDown = errors.New("the metadata servers say that the chunk server is down")
+	errNoAddress    = errors.New("the chunk server's address is unknown")
+	errPaused       = errors.New("the lease was not renewed in time")
+	errOutdated     = errors.New("reconnecting because the cluster's security settings have changed")
+	errReportedDown = errors.New("the metadata servers report that the chunk server is down")
 )
 
 // on wraps an error with the names of the volume and the chunk.

@@ -33,7 +33,7 @@ func (v *Volume) compareLocked(r *block.Request) error {
 	}
 	if !bytes.Equal(have.Data, r.Compare) {
 		r.Miscompare = block.Mismatch(have.Data, r.Compare)
-		return v.named(fmt.Errorf("at %d: %w", r.Offset+int64(r.Miscompare), block.ErrMiscompare))
+		return v.named(fmt.Errorf("at offset %d: %w", r.Offset+int64(r.Miscompare), block.ErrMiscompare))
 	}
 	return v.changeLocked(&block.Request{Op: block.Write, Flags: r.Flags, Offset: r.Offset, Length: r.Length, Data: r.Data})
 }

@@ -154,7 +154,7 @@ func (f *flusher) handleStatus(c *call) {
 		c.vs.noFlushUntil.Store(f.v.c.now() + int64(unverifiedPause))
 	case wire.StaleEpoch:
 		if c.Aux0 > f.v.epoch {
-			f.v.loseLease("a chunk server serves a newer holder")
+			f.v.loseLease("a chunk server reports a newer lease holder")
 			return
 		}
 		c.vs.fenced.Store(false)

@@ -112,7 +112,7 @@ func (v *Volume) compareLosses(ch *chunkState, m *metapb.Chunk) {
 	if ch.unflushed <= v.losses.flushed.Load() || v.opt.leftOut.Has(rules.R9loss) {
 		return
 	}
-	v.log.Error("writes that were not flushed are lost: all replicas have lost power", "chunk", ch.index)
+	v.log.Error("unflushed writes were lost because all replicas lost power", "chunk", ch.index)
 	v.metrics.losses.Add(1)
 	v.losses.note(ch.unflushed)
 	v.losses.untold.Store(true)
@@ -166,7 +166,7 @@ func (v *Volume) inheritLosses(round uint64) {
 	switch {
 	case round <= l.lost.Load(): // the round reports a loss anyway
 	case l.resumed:
-		v.log.Error("writes that were not flushed may be lost, of a client that made them before this volume was opened")
+		v.log.Error("unflushed writes from a previous client of this volume may have been lost")
 		l.note(round)
 	default:
 		l.inherited = true
@@ -189,7 +189,7 @@ func (v *Volume) reportLosses() {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
 	if _, err := v.c.meta.Settled(ctx, &metapb.SettledRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Heard: n}); err != nil {
-		v.warner.warn(v.log, "losses not reported as heard of", "error", err)
+		v.warner.warn(v.log, "cannot acknowledge lost writes", "error", err)
 		return
 	}
 	v.losses.report.Store(0)

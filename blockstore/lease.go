@@ -84,7 +84,7 @@ func (c *Client) renew() {
 	rep, err := c.meta.Renew(ctx, req)
 	if err != nil {
 		if c.ctx.Err() == nil && len(held) > 0 {
-			c.warner.warn(c.log, "leases not renewed", "error", err)
+			c.warner.warn(c.log, "cannot renew leases", "error", err)
 		}
 		return
 	}
@@ -103,9 +103,9 @@ func (c *Client) renew() {
 // with all data. So the client gives up the lease, the volume has to be opened again as the
 // metadata describe it, and its users are told that writes are lost.
 func (v *Volume) chunksForgotten(chunks uint64) {
-	v.log.Error("the metadata servers have lost chunks, and so what was written there", "chunks", chunks)
+	v.log.Error("the metadata servers have lost chunks; the data written to them is lost", "chunks", chunks)
 	v.losses.watchers.Tell()
-	v.loseLease("the metadata servers have lost chunks of it")
+	v.loseLease("the metadata servers have lost chunks of the volume")
 }
 
 // held returns the volumes that have leases, by file. If this client has opened a file twice, the
@@ -118,7 +118,7 @@ func (c *Client) held() map[uint64]*Volume {
 			continue
 		}
 		if older := held[v.file]; older != nil {
-			older.loseLease("this client has opened it again")
+			older.loseLease("this client has reopened the volume")
 		}
 		held[v.file] = v
 	}
@@ -130,7 +130,7 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 	for _, file := range rep.Lost {
 		if v := held[file]; v != nil {
 			if !v.lease.given.Load() {
-				v.loseLease("the metadata servers say it is not ours")
+				v.loseLease("the metadata servers report that this client no longer holds the lease")
 			}
 			delete(held, file)
 		}

@@ -79,7 +79,7 @@ func (v *Volume) settleLengthSoon(ctx context.Context, f *metapb.FileInfo) error
 func (v *Volume) settleLength(ctx context.Context, f *metapb.FileInfo) error {
 	if f.Small {
 		if err := v.moveContent(ctx); err != nil {
-			return fmt.Errorf("moving its content to chunks: %w", err)
+			return fmt.Errorf("cannot move the file's contents to chunks: %w", err)
 		}
 	}
 	size, capacity := int64(f.Size), int64(f.Capacity)
@@ -94,7 +94,7 @@ func (v *Volume) settleLength(ctx context.Context, f *metapb.FileInfo) error {
 	whole := wholeSectors(size)
 	if capacity > size {
 		if err := v.clearBeyond(ctx, size); err != nil {
-			return fmt.Errorf("clearing what lies beyond its end: %w", err)
+			return fmt.Errorf("cannot clear the data beyond the end of the file: %w", err)
 		}
 	}
 	length := whole

@@ -111,7 +111,7 @@ func (l *link) run(ctx context.Context) {
 		}
 		if err != nil {
 			if l.become(linkDead) && ctx.Err() == nil {
-				l.c.log.Warn("chunk server cannot be reached", "server", l.id, "error", err)
+				l.c.log.Warn("chunk server unreachable", "server", l.id, "error", err)
 			}
 			wait = redialInterval
 		} else {
@@ -217,7 +217,7 @@ func (l *link) watch(ctx context.Context, s *session) (silence time.Duration) {
 			}
 			if age, late := l.late(s); late && !s.replaced {
 				silence = age
-				s.Close(fmt.Errorf("chunk server %d has not answered for %v", l.id, age))
+				s.Close(fmt.Errorf("chunk server %d has not responded for %v", l.id, age))
 			}
 		}
 	}

@@ -18,7 +18,7 @@ const (
 
 var probeBody = make([]byte, probeSize) // sent with a ping; servers ignore it
 
-var errProbe = errors.New("it takes sessions, and no data: packets of the usual size do not pass, or many are lost")
+var errProbe = errors.New("the server accepts connections, but data transfers fail; check for an MTU mismatch or packet loss")
 
 // probeAnswer waits for the answer to one call.
 type probeAnswer chan struct{}

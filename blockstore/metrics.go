@@ -71,23 +71,25 @@ func (c *counters) histogram() (count uint64, seconds float64, buckets map[float
 type collector Client
 
 var (
-	descLatency = prometheus.NewDesc("pstorage_volume_request_seconds", "Time of requests to a volume.", []string{"volume", "op"}, nil)
-	descBytes   = prometheus.NewDesc("pstorage_volume_bytes_total", "Bytes read, written and zeroed.", []string{"volume", "op"}, nil)
+	descLatency = prometheus.NewDesc("pstorage_volume_request_seconds", "Latency of volume requests in seconds.", []string{"volume", "op"}, nil)
+	descBytes   = prometheus.NewDesc("pstorage_volume_bytes_total", "Bytes read, written, and zeroed.", []string{"volume", "op"}, nil)
 	descFlushes = prometheus.NewDesc("pstorage_volume_flushes_total", "Flushes completed.", []string{"volume"}, nil)
 	descAhead   = prometheus.NewDesc("pstorage_volume_writes_ahead_total",
-		"Writes made durable at once because a flush was expected.", []string{"volume"}, nil)
+		"Writes made durable immediately in anticipation of a flush.", []string{"volume"}, nil)
 	descErrors  = prometheus.NewDesc("pstorage_volume_errors_total", "Requests that failed.", []string{"volume"}, nil)
-	descDropped = prometheus.NewDesc("pstorage_volume_replicas_dropped_total", "Replicas of chunks dropped.", []string{"volume"}, nil)
-	descFailed  = prometheus.NewDesc("pstorage_volume_replica_errors_total", "Errors of single replicas.", []string{"volume"}, nil)
-	descRetries = prometheus.NewDesc("pstorage_volume_waits_total", "Times that part of a request had to wait for a repair.", []string{"volume"}, nil)
-	descLosses  = prometheus.NewDesc("pstorage_volume_losses_total",
-		"Chunks that have lost writes that were not flushed, with the power of all replicas.", []string{"volume"}, nil)
+	descDropped = prometheus.NewDesc("pstorage_volume_replicas_dropped_total", "Chunk replicas dropped by this client.", []string{"volume"}, nil)
+	descFailed  = prometheus.NewDesc("pstorage_volume_replica_errors_total", "Errors returned by individual replicas.", []string{"volume"}, nil)
+	descRetries = prometheus.NewDesc("pstorage_volume_waits_total", "Number of times that part of a request waited for a "+
+		"repair.", []string{"volume"}, nil)
+	descLosses = prometheus.NewDesc("pstorage_volume_losses_total",
+		"Chunks that lost unflushed writes because all replicas lost power.", []string{"volume"}, nil)
 	descPauses = prometheus.NewDesc("pstorage_volume_snapshot_pause_seconds",
-		"Time for which writes were held back for snapshots.", []string{"volume"}, nil)
-	descLayers          = prometheus.NewDesc("pstorage_volume_snapshots_total", "Snapshots taken while the volume was open here.", []string{"volume"}, nil)
+		"Time in seconds for which writes were paused for snapshots.", []string{"volume"}, nil)
+	descLayers = prometheus.NewDesc("pstorage_volume_snapshots_total", "Snapshots taken while the volume was open in "+
+		"this process.", []string{"volume"}, nil)
 	descWaitingForSpace = prometheus.NewDesc("pstorage_volume_requests_waiting_for_room",
-		"Requests that wait for room in the cluster now.", []string{"volume"}, nil)
-	descInRepair = prometheus.NewDesc("pstorage_volume_chunks_in_trouble", "Chunks that wait for a repair now.", []string{"volume"}, nil)
+		"Requests currently waiting for free space in the cluster.", []string{"volume"}, nil)
+	descInRepair = prometheus.NewDesc("pstorage_volume_chunks_in_trouble", "Chunks currently waiting for a repair.", []string{"volume"}, nil)
 )
 
 // Describe implements prometheus.Collector.

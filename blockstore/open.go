@@ -68,7 +68,7 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 		}
 	}
 	v.mayChange.Store(true)
-	v.log.Info("volume open", "size", v.Size(), "servers", len(v.allServers()))
+	v.log.Info("volume opened", "size", v.Size(), "servers", len(v.allServers()))
 	return v, nil
 }
 
@@ -80,7 +80,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	info := rep.File
 	size := info.GetEffective().GetChunkSize()
 	if info == nil || rep.Epoch == 0 || len(info.Layers) == 0 || size < 1<<20 || size&(size-1) != 0 || size > 1<<28 {
-		return nil, fmt.Errorf("the metadata servers describe it badly: %v", rep)
+		return nil, fmt.Errorf("the metadata servers returned an invalid description: %v", rep)
 	}
 	v := &Volume{c: c, path: info.Path, file: info.Id, epoch: rep.Epoch, dataEpoch: cmp.Or(rep.DataEpoch, rep.Epoch),
 		shift: shiftOf(size), opt: opt,

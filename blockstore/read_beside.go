@@ -61,7 +61,7 @@ func (c *Client) lookBeside(ctx context.Context, file uint64, offset, length int
 			return nil, err
 		}
 		if chunkSize = rep.GetInfo().GetEffective().GetChunkSize(); chunkSize == 0 {
-			return nil, fmt.Errorf("the metadata servers describe it badly: %v", rep)
+			return nil, fmt.Errorf("the metadata servers returned an invalid description: %v", rep)
 		}
 	}
 	in := &metapb.GetChunksRequest{File: file, Info: true}

@@ -16,7 +16,7 @@ func (v *Volume) attachCache(ctx context.Context, file *metapb.FileInfo) {
 	}
 	cluster, err := v.c.clusterID(ctx)
 	if err != nil {
-		v.log.Warn("the volume goes without the read cache", "error", err)
+		v.log.Warn("continuing without the read cache", "error", err)
 		return
 	}
 	v.cached = v.c.cfg.Cache.Attach(cache.ID{Cluster: cluster, File: v.file, Created: file.CreatedUnix}, cache.Lease{Epoch: v.epoch, Losses: file.Losses})

@@ -40,7 +40,7 @@ func (v *Volume) dropChunks(list []*chunkState) {
 func (k failure) String() string {
 	switch k {
 	case failedSum:
-		return "data do not match their checksum"
+		return "checksum mismatch"
 	case failedSpace:
 		return "no space"
 	case failedMissing:
@@ -57,12 +57,12 @@ func (v *Volume) drop(vs *volumeServer, req *metapb.DropRequest) *metapb.DropRep
 	defer cancel()
 	rep, err := v.c.meta.Drop(ctx, req)
 	if err != nil {
-		v.warner.warn(v.log, "replicas not dropped", "server", vs.id, "reason", req.Reason, "error", err)
+		v.warner.warn(v.log, "cannot drop replicas", "server", vs.id, "reason", req.Reason, "error", err)
 		return nil
 	}
 	v.metrics.dropped.Add(int64(len(rep.Dropped)))
 	if len(rep.Dropped) == 0 && len(rep.Refused) > 0 {
-		v.warner.warn(v.log, "replicas cannot be dropped: there is no other good one", "server", vs.id, "reason", req.Reason, "refused", len(rep.Refused))
+		v.warner.warn(v.log, "cannot drop replicas because no other healthy replica exists", "server", vs.id, "reason", req.Reason, "refused", len(rep.Refused))
 		v.applyMaps(rep.Refused, nil)
 		return rep
 	}
@@ -200,7 +200,7 @@ func (v *Volume) reasonToDrop(vs *volumeServer) string {
 	case vs.link.is(linkDead):
 		return metapb.ReasonUnanswered
 	case vs.refusedSince != 0 && v.c.now()-vs.refusedSince > int64(admissionGrace):
-		return "server is not admitted"
+		return "the chunk server is not admitted"
 	}
 	return ""
 }

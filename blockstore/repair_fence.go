@@ -43,10 +43,10 @@ func (v *Volume) fenceAnswer(c *call) (next uint32, more bool) {
 		last, err := v.noteOpenChunks(c.Reply)
 		switch {
 		case err != nil:
-			v.log.Error("list of open chunks", "server", c.vs.id, "error", err)
-			c.vs.markFailed(dropReason{why: "its list of open chunks cannot be read"})
+			v.log.Error("invalid list of open chunks", "server", c.vs.id, "error", err)
+			c.vs.markFailed(dropReason{why: "its list of open chunks is unreadable"})
 		case c.Aux0 > 0 && last < c.Offset:
-			c.vs.markFailed(dropReason{why: "its list of open chunks does not go on"})
+			c.vs.markFailed(dropReason{why: "its list of open chunks does not advance"})
 		case c.Aux0 > 0: // the list does not fit into one answer
 			return last + 1, true
 		default:
@@ -54,7 +54,7 @@ func (v *Volume) fenceAnswer(c *call) (next uint32, more bool) {
 			c.vs.fenced.Store(true)
 		}
 	case wire.StaleEpoch:
-		v.loseLease("a chunk server has been fenced by a newer holder")
+		v.loseLease("a newer lease holder has fenced a chunk server")
 	case wire.NotAdmitted, wire.SessionOver, wire.Unverified:
 		v.notAdmitted(c.vs)
 	default:

@@ -30,7 +30,7 @@ func (v *Volume) refresh(only []uint32) bool {
 	defer cancel()
 	rep, err := v.c.getChunks(ctx, &metapb.GetChunksRequest{File: v.file, Only: only})
 	if err != nil {
-		v.warner.warn(v.log, "map not refreshed", "error", err)
+		v.warner.warn(v.log, "cannot refresh the chunk map", "error", err)
 		return false
 	}
 	v.applyMaps(rep.Chunks, rep.Servers)

@@ -77,7 +77,7 @@ func (c *Client) openSnapshot(ctx context.Context, path, called string, req *met
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
 	if len(rep.GetSnapshot().GetId()) != 16 {
-		return nil, fmt.Errorf("open %s: the metadata servers describe it badly: %v", name, rep)
+		return nil, fmt.Errorf("open %s: the metadata servers returned an invalid description: %v", name, rep)
 	}
 	c.rememberServers(rep.Servers)
 	return c.newSnapshot(ctx, name, rep.File, rep.Snapshot, depth)
@@ -102,7 +102,7 @@ func (c *Client) newSnapshot(ctx context.Context, name string, f *metapb.FileInf
 func (c *Client) describedSnapshot(name string, f *metapb.FileInfo, of *metapb.Snapshot) (*Snapshot, error) {
 	chunk := f.GetEffective().GetChunkSize()
 	if of.Layer == 0 || chunk < 1<<20 || chunk&(chunk-1) != 0 || chunk > 1<<28 {
-		return nil, fmt.Errorf("open %s: the metadata servers describe it badly: %v of %v", name, of, f)
+		return nil, fmt.Errorf("open %s: the metadata servers returned an invalid description: %v of %v", name, of, f)
 	}
 	s := &Snapshot{c: c, name: name, path: f.Path, id: of.Id, file: f.Id, layer: of.Layer, size: wholeSectors(int64(of.Size)), length: int64(of.Size),
 		shift: shiftOf(chunk), chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}, mapMu: newChanMutex()}

@@ -12,7 +12,7 @@ import (
 
 // ErrNotComparable: the changes between two snapshots are not known, as they are not an older and a
 // newer one of the same volume.
-var ErrNotComparable = errors.New("not an older snapshot of the same volume")
+var ErrNotComparable = errors.New("not an earlier snapshot of the same volume")
 
 // errMerged: one of the requested layers was merged into another.
 var errMerged = errors.New("a layer was merged")

@@ -106,7 +106,7 @@ func (f *snapshotDiff) codes(ctx context.Context, at, n int64) ([]uint32, error)
 		return nil, f.newer.named(err)
 	}
 	if e.full { // blocks left out would count as unchanged
-		return nil, f.newer.named(fmt.Errorf("%d bytes at %d are in more than %d parts", n, at, e.limit))
+		return nil, f.newer.named(fmt.Errorf("the %d bytes at offset %d span more than %d extents", n, at, e.limit))
 	}
 	for _, zeros := range []bool{true, false} { // data last: a block that has some is not zeros
 		for _, x := range e.list {

@@ -23,9 +23,9 @@ const (
 )
 
 var (
-	errNotQuiesced  = errors.New("writes were in flight, or chunks to be made equal, for too long")
-	errHoldRefused  = errors.New("the volume is not this client's any more")
-	errOldMetadata  = errors.New("the metadata servers know of no snapshots")
+	errNotQuiesced  = errors.New("timed out waiting for in-flight writes or for chunks to be reconciled")
+	errHoldRefused  = errors.New("this client no longer holds the volume's lease")
+	errOldMetadata  = errors.New("the metadata servers do not support snapshots")
 	errVolumeClosed = errors.New("the volume is being closed")
 )
 
@@ -41,9 +41,9 @@ func (v *Volume) holdForSnapshot(request []byte, flushLater bool) {
 	hold := &snapshotHold{v, request, flushLater}
 	switch taken, err := hold.run(); {
 	case err != nil:
-		v.log.Warn("not held for a snapshot", "error", err)
+		v.log.Warn("cannot pause writes for a snapshot", "error", err)
 	default:
-		v.log.Info("held for a snapshot", "taken", taken, "layer", v.layer.Load())
+		v.log.Info("writes were paused for a snapshot", "taken", taken, "layer", v.layer.Load())
 	}
 }
 
@@ -144,7 +144,7 @@ func (h *snapshotHold) confirmFlushed(layer uint32) error {
 		case code == codes.FailedPrecondition, code == codes.NotFound:
 			return err
 		}
-		v.warner.warn(v.log, "a snapshot is not flushed yet", "error", err)
+		v.warner.warn(v.log, "snapshot not yet flushed", "error", err)
 		v.sleep(backoff.NextBackOff())
 	}
 }
@@ -214,12 +214,12 @@ func (h *snapshotHold) awaitAnswer() (*metapb.HoldReply, error) {
 		case err == nil && len(rep.Layers) > 0:
 			return rep, nil
 		case code == codes.FailedPrecondition, code == codes.NotFound:
-			v.loseLease("a snapshot was to be taken: " + status.Convert(err).Message())
+			v.loseLease("a snapshot was in progress: " + status.Convert(err).Message())
 			return nil, errHoldRefused
 		case code == codes.Unimplemented: // a cluster with such a metadata server takes no snapshots
 			return nil, errOldMetadata
 		}
-		v.warner.warn(v.log, "writes are held back until the metadata servers answer", "error", err)
+		v.warner.warn(v.log, "writes are paused until the metadata servers respond", "error", err)
 		v.sleep(backoff.NextBackOff())
 	}
 }
@@ -234,7 +234,7 @@ func (v *Volume) switchLayer(layers []uint32) {
 		return
 	}
 	if v.hasWritesInFlight() && !v.opt.leftOut.Has(rules.R11wait) {
-		v.loseLease("a layer begins while writes are in flight")
+		v.loseLease("a new layer was started while writes were in flight")
 		return
 	}
 	v.layer.Store(layer)

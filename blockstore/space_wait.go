@@ -56,7 +56,7 @@ func (s *spaceWaits) wait(b *batch, f *fragment) bool {
 	}
 	s.startLoop()
 	v.gate.signalIfShut()
-	v.warner.warn(v.log, "no room in the cluster: writes wait", "for", v.opt.RoomWait)
+	v.warner.warn(v.log, "cluster is out of space; writes are waiting", "for", v.opt.RoomWait)
 	return true
 }
 

@@ -34,14 +34,14 @@ func (c *Client) Survey(ctx context.Context, path string) (s Survey, err error) 
 func (c *Client) survey(ctx context.Context, path string) (sum Survey, err error) {
 	f, err := c.meta.Lookup(ctx, &metapb.LookupRequest{Path: path})
 	if err != nil {
-		return sum, fmt.Errorf("survey of %s: %w", path, err)
+		return sum, fmt.Errorf("cannot inspect %s: %w", path, err)
 	}
 	if f.Directory || len(f.Layers) == 0 {
-		return sum, fmt.Errorf("survey of %s: %w", path, block.ErrNotFound)
+		return sum, fmt.Errorf("cannot inspect %s: %w", path, block.ErrNotFound)
 	}
 	snapshots, err := c.meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: path})
 	if err != nil {
-		return sum, fmt.Errorf("survey of %s: %w", path, err)
+		return sum, fmt.Errorf("cannot inspect %s: %w", path, err)
 	}
 	last := f.Layers[len(f.Layers)-1]
 	layers := []uint32{last}

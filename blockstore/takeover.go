@@ -14,9 +14,9 @@ const reachTimeout = 5 * time.Second
 
 var (
 	// errUnreachable: the takeover did not begin.
-	errUnreachable = errors.New("a chunk server that has replicas of the volume cannot be reached")
+	errUnreachable = errors.New("a chunk server that holds replicas of the volume is unreachable")
 	// errServersDown: the takeover has done all that is possible now.
-	errServersDown = errors.New("chunks wait for servers that are down; the others are made equal")
+	errServersDown = errors.New("some chunks are waiting for offline chunk servers; the others have been reconciled")
 )
 
 // TakeOver returns the function with which the metadata servers' recovery takes over volumes that a

@@ -95,7 +95,7 @@ func (v *Volume) Size() int64 { return v.size.Load() }
 func (v *Volume) Grow(size int64) {
 	for old := v.size.Load(); size > old; old = v.size.Load() {
 		if v.size.CompareAndSwap(old, size) {
-			v.log.Info("volume has grown", "size", size)
+			v.log.Info("volume resized", "size", size)
 			return
 		}
 	}

@@ -30,7 +30,7 @@ func (s *Server) admission(st stream, question uint64) (confirms bool, err error
 		case m.Message == nil: // what has come in the meantime
 			continue
 		case page == nil:
-			return false, fmt.Errorf("metadata server sent %T where an admission is due", m.GetMessage())
+			return false, fmt.Errorf("expected an admission from the metadata server, but received %T", m.GetMessage())
 		case page.Refused != "":
 			s.data.Admit(false)
 			if page.Removed {
@@ -123,7 +123,7 @@ func (s *Server) promoteMembers(members map[chunk.ID]uint64) {
 	}
 	for _, r := range late {
 		if err := s.promoteLate(r.ID, r.Version); err != nil {
-			s.log.Warn("member is not in sync", "chunk", r.ID, "version", r.Version, "error", err)
+			s.log.Warn("cannot mark the replica as in sync", "chunk", r.ID, "version", r.Version, "error", err)
 			continue
 		}
 		s.pulls.forget(r.ID)

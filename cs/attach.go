@@ -57,7 +57,7 @@ func (s *Server) attach(ctx context.Context) {
 			return
 		}
 		if errors.Is(err, ErrRemoved) {
-			s.log.Error("the chunk server ends", "error", err)
+			s.log.Error("chunk server is shutting down", "error", err)
 			s.removed = err
 			close(s.failed)
 			return
@@ -72,7 +72,7 @@ func (s *Server) attach(ctx context.Context) {
 			err = errors.Join(err, s.generation.refused())
 		}
 		if text := err.Error(); text != said || !errors.Is(err, ErrRefused) {
-			s.log.Warn("not attached to the metadata servers", "error", err, "again in", wait)
+			s.log.Warn("not connected to the metadata servers", "error", err, "retry_in", wait)
 			said = text
 		}
 		_ = retry.Sleep(ctx, wait/2+rand.N(wait))
@@ -105,7 +105,7 @@ func (s *Server) attachOnce(ctx context.Context) (admitted bool, err error) {
 	s.generation.confirm(question)
 	s.wg.Go(func() {
 		if err := s.generation.admit(); err != nil {
-			s.log.Warn("the folder cannot note that it was admitted", "error", err)
+			s.log.Warn("cannot record the admission in the data directory", "error", err)
 		}
 	})
 	a := &attachment{s: s, st: st, ctx: ctx, confirms: confirms, send: make(chan *metapb.FromServer, sendQueue),
@@ -205,7 +205,7 @@ func (a *attachment) receive() error {
 	}
 	c := m.GetCommand()
 	if c == nil {
-		return fmt.Errorf("metadata server sent %T where a command is due", m.GetMessage())
+		return fmt.Errorf("expected a command from the metadata server, but received %T", m.GetMessage())
 	}
 	select {
 	case a.cmds <- c:
@@ -247,7 +247,7 @@ func (a *attachment) sender() {
 			}
 		case <-beat.C:
 			if a.s.domainChanged() {
-				a.s.log.Warn("attaching again", "reason", errDomainChanged)
+				a.s.log.Warn("reconnecting to the metadata servers", "reason", errDomainChanged)
 				return
 			}
 			err = a.st.Send(a.s.heartbeat())

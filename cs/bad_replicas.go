@@ -18,7 +18,7 @@ type badReplica struct {
 // onBadReplica records a bad replica. It is reported now, and again on each new attachment until
 // the replica is recreated, demoted or removed. The call does not block.
 func (s *Server) onBadReplica(id chunk.ID, what string, corrupt bool) {
-	s.log.Error("replica is bad", "chunk", id, "what", what, "corrupt", corrupt)
+	s.log.Error("replica failed", "chunk", id, "reason", what, "corrupt", corrupt)
 	if !corrupt {
 		s.count.diskErrors.Add(1)
 	}

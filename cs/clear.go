@@ -20,8 +20,8 @@ const otherTimeout = 2 * time.Second
 const admissionPause = 50 * time.Millisecond
 
 var (
-	errSilent    = errors.New("no answer")
-	errNoReplica = errors.New("no replica that can be asked")
+	errSilent    = errors.New("no response")
+	errNoReplica = errors.New("no replica is available to query")
 )
 
 // startClear clears an unverified replica and makes it the source of its chunk (R6). It sends the

@@ -42,7 +42,7 @@ func CommittedPosition(dir string) (position.Claim, error) {
 func (s *Server) openCommitted() (err error) {
 	s.committed, err = position.Open(filepath.Join(s.cfg.Dir, committedName))
 	if errors.Is(err, position.ErrCorrupt) {
-		s.log.Warn("how far the metadata had come is not known any more", "error", err)
+		s.log.Warn("cannot read the last known metadata log position", "error", err)
 		err = nil
 	}
 	if s.committed != nil {
@@ -71,7 +71,7 @@ func (s *Server) checkCommitted(m *metapb.ToServer, first bool) error {
 	case m.Recovered:
 		return s.committed.Replace(p)
 	case first && seen.After(p):
-		return fmt.Errorf("the metadata end with %v, and this chunk server has seen them up to %v: %w", p, seen, ErrForgetful)
+		return fmt.Errorf("the metadata log ends at %v, but this chunk server has seen it reach %v: %w", p, seen, ErrForgetful)
 	}
 	return s.committed.Raise(p)
 }
@@ -80,7 +80,7 @@ func (s *Server) checkCommitted(m *metapb.ToServer, first bool) error {
 func (s *Server) syncCommitted(ctx context.Context) {
 	retry.Every(ctx.Done(), syncCommittedInterval, nil, func() {
 		if err := s.committed.Sync(); err != nil {
-			s.log.Warn("how far the metadata have come cannot be kept", "error", err)
+			s.log.Warn("cannot save the metadata log position", "error", err)
 		}
 	})
 }

@@ -99,7 +99,7 @@ func Create(ctx context.Context, o CreateOptions) (id uint32, err error) {
 		return 0, errors.Join(err, unmakeJournal(o, at))
 	}
 	if err := saveIdentity(o.Dir, who); err != nil {
-		return 0, fmt.Errorf("identity in %s: %w", o.Dir, errors.Join(err, unmakeJournal(o, at)))
+		return 0, fmt.Errorf("cannot save the chunk server identity in %s: %w", o.Dir, errors.Join(err, unmakeJournal(o, at)))
 	}
 	return who.Server, nil
 }
@@ -117,11 +117,11 @@ func enrol(ctx context.Context, o CreateOptions) (Identity, error) {
 	defer cancel()
 	r, err := o.Meta.CreateServer(ctx, &metapb.CreateServerRequest{Address: o.Address, Host: o.Host, Location: o.Location, Tier: o.Tier})
 	if err != nil {
-		return Identity{}, fmt.Errorf("registering the chunk server: %w", err)
+		return Identity{}, fmt.Errorf("cannot register the chunk server: %w", err)
 	}
 	who := Identity{Cluster: r.Cluster, Server: r.Id, Host: o.Host}
 	if len(r.ClusterId) != len(who.ClusterID) || r.Id == 0 {
-		return Identity{}, fmt.Errorf("%w: server %d, cluster id of %d bytes", ErrIdentity, r.Id, len(r.ClusterId))
+		return Identity{}, fmt.Errorf("%w: received server ID %d and a cluster ID of %d bytes", ErrIdentity, r.Id, len(r.ClusterId))
 	}
 	copy(who.ClusterID[:], r.ClusterId)
 	if r.Protection != nil {
@@ -140,7 +140,7 @@ func rightCluster(ctx context.Context, o CreateOptions) error {
 	defer cancel()
 	r, err := o.Meta.Status(ctx, &metapb.StatusRequest{})
 	if err != nil {
-		return fmt.Errorf("asking for the cluster's name: %w", err)
+		return fmt.Errorf("cannot get the cluster name: %w", err)
 	}
 	if r.Cluster != o.Cluster {
 		return fmt.Errorf("%w: %q, not %q", ErrCluster, r.Cluster, o.Cluster)
@@ -156,7 +156,7 @@ func unused(dir string) error {
 		if err != nil || entry.IsDir() || filepath.Dir(name) == dir && strings.HasPrefix(entry.Name(), "state.") {
 			return err
 		}
-		return fmt.Errorf("%s: %w: choose another folder, or remove %s if nobody needs what is in it", name, ErrInTheWay, dir)
+		return fmt.Errorf("%s: %w; choose another directory, or delete %s if its contents are no longer needed", name, ErrInTheWay, dir)
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

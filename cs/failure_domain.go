@@ -10,7 +10,7 @@ type FailureDomain struct {
 }
 
 // errDomainChanged ends an attachment, so that the next one reports the new failure domain.
-var errDomainChanged = errors.New("the machine stands elsewhere now, or has another name: attaching again, to tell that")
+var errDomainChanged = errors.New("the host's name or location has changed")
 
 // failureDomain reads the server's failure domain. If it cannot be read, the last reported one
 // still counts. One attachment at a time calls it.
@@ -22,7 +22,7 @@ func (s *Server) failureDomain() FailureDomain {
 			return w
 		}
 		if text := err.Error(); text != s.domainError { // called every second: log each error once
-			s.log.Warn("where this machine stands cannot be read: it counts where it was", "error", err)
+			s.log.Warn("cannot read the host's location; keeping the previous one", "error", err)
 			s.domainError = text
 		}
 	}

@@ -76,7 +76,7 @@ func (g *generation) begin(found int64) error {
 	was := g.store.Generation()
 	token := rand.Uint64() | 1 // not 0
 	if err := g.store.SetGeneration(was.Offer(token, found)); err != nil {
-		return fmt.Errorf("generation of the folder: %w", err)
+		return fmt.Errorf("cannot update the generation of the data directory: %w", err)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -125,7 +125,7 @@ func (g *generation) refused() error {
 	token, acknowledged := g.token, g.acknowledged
 	g.mu.Unlock()
 	if err := g.store.SetGeneration(g.store.Generation().Offer(token, acknowledged-1)); err != nil {
-		return fmt.Errorf("generation of the folder: %w", err)
+		return fmt.Errorf("cannot update the generation of the data directory: %w", err)
 	}
 	g.admitted.Store(false)
 	return nil
@@ -172,14 +172,14 @@ func placeOf(dir, boot string) uint64 {
 }
 
 // errAnotherToken ends an attachment, so that the next one reports the new token.
-var errAnotherToken = errors.New("another process has a copy of the folder: attaching again, to be told from it")
+var errAnotherToken = errors.New("another process is using a copy of the data directory; reconnecting with a new token")
 
 // duplicate logs that a process with a copy of this server's folder has asked to be admitted, and
 // takes a new token if the leader asks for that.
 func (a *attachment) duplicate(m *metapb.Duplicate) error {
-	a.s.log.Error("a copy of this chunk server's folder is in use, and is refused: stop that process, and remove the copy",
-		"host", m.Host, "folder", m.Folder, "address", m.Address,
-		"since", time.Unix(m.SinceUnix, 0).UTC(), "copied at", time.Unix(m.AsOfUnix, 0).UTC())
+	a.s.log.Error("a process using a copy of this chunk server's directory was rejected; stop that process and delete the copy",
+		"host", m.Host, "dir", m.Folder, "address", m.Address,
+		"since", time.Unix(m.SinceUnix, 0).UTC(), "copied_at", time.Unix(m.AsOfUnix, 0).UTC())
 	if !m.Renew || a.s.generation.store == nil {
 		return nil
 	}

@@ -67,14 +67,14 @@ func decodeIdentity(b []byte) (id Identity, err error) {
 		return id, fmt.Errorf("%w: %w", ErrIdentity, err)
 	}
 	if f.Format != identityFormat {
-		return id, fmt.Errorf("%w: format %d", ErrIdentity, f.Format)
+		return id, fmt.Errorf("%w: unsupported format %d", ErrIdentity, f.Format)
 	}
 	if f.Sum != f.sum() {
-		return id, fmt.Errorf("%w: it does not match its sum", ErrIdentity)
+		return id, fmt.Errorf("%w: checksum mismatch", ErrIdentity)
 	}
 	raw, err := hex.DecodeString(f.ClusterID)
 	if err != nil || len(raw) != len(id.ClusterID) || f.Server == 0 {
-		return id, fmt.Errorf("%w: bad numbers", ErrIdentity)
+		return id, fmt.Errorf("%w: invalid IDs", ErrIdentity)
 	}
 	copy(id.ClusterID[:], raw)
 	id.Cluster, id.Server, id.Host = f.Cluster, f.Server, f.Host
@@ -92,7 +92,7 @@ func LoadIdentity(dir string) (Identity, error) {
 		return Identity{}, err
 	}
 	if info.Size() > identityMax {
-		return Identity{}, fmt.Errorf("%s: %w: %d bytes", name, ErrIdentity, info.Size())
+		return Identity{}, fmt.Errorf("%s: %w: unexpected size of %d bytes", name, ErrIdentity, info.Size())
 	}
 	b, err := smallfile.Read(name, smallfile.DefaultLimit)
 	if err != nil {
@@ -118,7 +118,7 @@ func Stopped(dir string, do func(at string) error) error {
 	}
 	lock, err := lockfile.Take(filepath.Join(dir, lockName))
 	if errors.Is(err, lockfile.ErrHeld) {
-		return fmt.Errorf("%w: stop the chunk server first", err)
+		return fmt.Errorf("%w; stop the chunk server first", err)
 	}
 	if err != nil {
 		return err

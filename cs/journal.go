@@ -38,7 +38,7 @@ func addJournal(fsys disk.FS, at, folder string, size int64) error {
 // CheckJournalSize returns an error if a write journal cannot have that many bytes.
 func CheckJournalSize(size int64) error {
 	if size < store.MinJournal {
-		return fmt.Errorf("a write journal of %d MB is too small: %d at least", size>>20, store.MinJournal>>20)
+		return fmt.Errorf("a write journal of %d MiB is too small; the minimum is %d MiB", size>>20, store.MinJournal>>20)
 	}
 	return nil
 }

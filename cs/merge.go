@@ -64,7 +64,7 @@ func (s *Server) mergeReplica(ctx context.Context, id chunk.ID) {
 	case err == nil:
 		s.count.merged.Add(1)
 	case ctx.Err() == nil:
-		s.log.Warn("the layers of a replica are not merged yet", "chunk", id, "error", err)
+		s.log.Warn("cannot merge the replica's layers yet", "chunk", id, "error", err)
 	}
 }
 

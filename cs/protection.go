@@ -50,7 +50,7 @@ func saveRules(dir string, rules access.Rules) error {
 func (s *Server) openGuard() {
 	rules, err := loadRules(s.cfg.Dir)
 	if err != nil {
-		s.log.Warn("only machines that have joined are answered until the metadata servers say more", "error", err)
+		s.log.Warn("cannot read the saved security settings; accepting only authenticated hosts until the metadata servers respond", "error", err)
 	}
 	node := s.cfg.Node
 	if node == nil {
@@ -70,7 +70,7 @@ func (s *Server) follow(told *metapb.Protection) {
 		return
 	}
 	if err := saveRules(s.cfg.Dir, s.guard.Rules()); err != nil {
-		s.log.Warn("how connections are protected cannot be kept for the next start", "error", err)
+		s.log.Warn("cannot save the connection security settings", "error", err)
 	}
 }
 

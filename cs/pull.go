@@ -29,7 +29,7 @@ const (
 	maxTorn = 8
 )
 
-var errSource = errors.New("source does not answer")
+var errSource = errors.New("the source is not responding")
 
 // sourceFailed: the source cannot be reached or read. Another replica may do.
 type sourceFailed struct{ error }
@@ -40,7 +40,7 @@ func (e sourceFailed) Unwrap() error { return e.error }
 type sourceCorrupt struct{ block uint64 }
 
 func (e sourceCorrupt) Error() string {
-	return fmt.Sprintf("block %d of the source does not match its sum", e.block)
+	return fmt.Sprintf("checksum mismatch in block %d of the source", e.block)
 }
 
 // puller copies into a syncing replica the blocks that differ from a source (R7 step 4).
@@ -317,5 +317,5 @@ func (p *puller) outcome(c *wire.Call) error {
 	case wire.Corrupt:
 		return sourceFailed{sourceCorrupt{c.Aux0}}
 	}
-	return sourceFailed{fmt.Errorf("source answers %v (%d) to %v", c.Status, c.Aux0, c.Op)}
+	return sourceFailed{fmt.Errorf("the source returned %v (%d) for %v", c.Status, c.Aux0, c.Op)}
 }

@@ -163,7 +163,7 @@ func (a *attachment) startPull(cmd uint64, m *metapb.Pull) {
 		a.s.count.pulled.Add(p.moved.Load())
 		if err != nil {
 			a.s.count.pullsFailed.Add(1)
-			a.fail(cmd, fmt.Errorf("pull of chunk %v from server %d: %w", id, m.Source, err))
+			a.fail(cmd, fmt.Errorf("cannot rebuild chunk %v from chunk server %d: %w", id, m.Source, err))
 			return
 		}
 		a.s.count.pullsDone.Add(1)

@@ -28,7 +28,7 @@ func (s *Server) reclaimAll(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			s.log.Warn("the space of what was discarded is not given back yet", "chunk", id, "error", err)
+			s.log.Warn("cannot reclaim discarded space yet", "chunk", id, "error", err)
 		}
 	}
 }

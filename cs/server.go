@@ -245,8 +245,8 @@ func (s *Server) openEngine(ctx context.Context) error {
 		s.meters.watchDisk(folder)
 		s.watchHealth(folder, st.JournalDir())
 		if disk.Unjournaled(folder) {
-			s.log.Warn("the file system has no journal: whole files may be missing after a power cut, and with them copies of data",
-				"folder", folder, "advice", "give it one (tune2fs -j), or use XFS")
+			s.log.Warn("the file system has no journal; a power failure can destroy entire replica files",
+				"dir", folder, "advice", "add a journal with tune2fs -j, or use XFS")
 		}
 	}
 	s.close = slices.Insert(s.close, 0, io.Closer(st))

@@ -20,7 +20,7 @@ const (
 )
 
 var (
-	errTooManyToVerify = fmt.Errorf("more than %d replicas to verify at once", maxVerify)
+	errTooManyToVerify = fmt.Errorf("cannot verify more than %d replicas at once", maxVerify)
 )
 
 // notWhole is the number of bad blocks that could not be repaired, because no other replica has
@@ -28,7 +28,7 @@ var (
 type notWhole uint64
 
 func (n notWhole) Error() string {
-	return fmt.Sprintf("%d bad blocks are left that no other replica has", uint64(n))
+	return fmt.Sprintf("no other replica can repair the remaining bad blocks (%d)", uint64(n))
 }
 
 // scrubs runs the verifications of an attachment, one at a time.
@@ -104,7 +104,7 @@ func (a *attachment) startVerify(cmd uint64, m *metapb.Verify) {
 				if a.ctx.Err() != nil {
 					return context.Cause(a.ctx)
 				}
-				a.s.log.Info("a replica was not verified", "chunk", id, "error", err)
+				a.s.log.Info("cannot verify the replica", "chunk", id, "error", err)
 			}
 		}
 		return nil
@@ -125,7 +125,7 @@ func (a *attachment) startRepair(cmd uint64, m *metapb.Mend) {
 		}
 		if err == nil {
 			a.s.forgetReports(id)
-			a.s.log.Info("a bad replica was mended", "chunk", id, "blocks", v.Mended, "lost", v.Lost)
+			a.s.log.Info("corrupt replica repaired", "chunk", id, "blocks", v.Mended, "lost", v.Lost)
 		}
 		return err
 	})
@@ -137,7 +137,7 @@ func (a *attachment) verify(id chunk.ID, pace func(int) error, how *store.Mendin
 		a.s.count.scrubbed.add(v)
 	}
 	if v.Bad > 0 {
-		a.s.log.Warn("a replica has bad blocks", "chunk", id, "bad", v.Bad, "mended", v.Mended)
+		a.s.log.Warn("replica has bad blocks", "chunk", id, "bad", v.Bad, "repaired", v.Mended)
 	}
 	return v, err
 }
@@ -191,7 +191,7 @@ func (a *attachment) quarantine(chunks []*metapb.ChunkAt) {
 			continue
 		}
 		if err := a.s.engine.Quarantine(chunkOf(c)); err != nil {
-			a.s.log.Warn("a bad replica is not marked as such", "chunk", chunkOf(c), "error", err)
+			a.s.log.Warn("cannot mark the replica as corrupt", "chunk", chunkOf(c), "error", err)
 		}
 	}
 }

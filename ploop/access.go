@@ -65,7 +65,7 @@ func (a access) apply(file *os.File) error {
 		err = a.setPermissions(file)
 	}
 	if err != nil && !notAllowed(err) {
-		return fmt.Errorf("cannot keep the owner and permissions of the disk's files: %w", err)
+		return fmt.Errorf("cannot preserve the owner and permissions of the disk's files: %w", err)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ func (t *Tree) SetVersion(version int) error {
 	}
 	for _, s := range t.States {
 		if t.Raw && s.Parent == descriptor.None {
-			return fmt.Errorf("%w: %s has the plain contents of the disk", ErrNotNow, s.File)
+			return fmt.Errorf("%w: %s is a raw image", ErrNotNow, s.File)
 		}
 		if err := t.unused(s.File); err != nil {
 			return err

@@ -38,7 +38,7 @@ type Folder string
 type refusal string
 
 const (
-	errOutside    refusal = "it is a symbolic link that is absolute or leads out of the disk's directory; move the file there"
+	errOutside    refusal = "it is a symbolic link that is absolute or points outside the disk's directory; move the file into that directory"
 	errNotRegular refusal = "it is not a regular file"
 )
 
@@ -172,7 +172,7 @@ func (f Folder) Lock() (unlock func(), err error) {
 	if err := lockfile.TryLock(lock); err != nil {
 		lock.Close()
 		if errors.Is(err, lockfile.ErrHeld) {
-			return nil, fmt.Errorf("%s: another command changes it: %w", f, image.ErrBusy)
+			return nil, fmt.Errorf("%s: another command is modifying the disk: %w", f, image.ErrBusy)
 		}
 		return nil, err
 	}

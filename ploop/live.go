@@ -72,7 +72,7 @@ func (t *Tree) DeleteLive(ctx context.Context, top *image.Disk, id descriptor.GU
 	}
 	s := *t.Find(id)
 	if children := t.Children(id); len(children) != 1 || children[0] != descriptor.Top {
-		return fmt.Errorf("%w: others depend on %s", ErrNotNow, id)
+		return fmt.Errorf("%w: other snapshots depend on %s", ErrNotNow, id)
 	}
 	if err := t.mark(id); err != nil {
 		return err

@@ -13,14 +13,14 @@ import (
 // the top can be of any size, since the disk may have been resized after their snapshots.
 
 // ErrTruncated means that an image is smaller than its descriptor says.
-var ErrTruncated = fmt.Errorf("%w: it is smaller than its descriptor says", image.ErrDamaged)
+var ErrTruncated = fmt.Errorf("%w: it is smaller than the size in its descriptor", image.ErrDamaged)
 
 // complete returns a disk if it has at least the given size, and closes it otherwise.
 func complete(d *image.Disk, file string, size int64) (*image.Disk, error) {
 	if d.Size() >= size {
 		return d, nil
 	}
-	err := fmt.Errorf("%s: %w (%d of %d bytes); restore it from a backup, or fill the rest with zeros with ploop check -F",
+	err := fmt.Errorf("%s: %w (%d of %d bytes); restore it from a backup, or run ploop check -F to pad it with zeros",
 		file, ErrTruncated, d.Size(), size)
 	return nil, errors.Join(err, d.Close())
 }

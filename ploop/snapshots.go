@@ -24,7 +24,7 @@ func (t *Tree) Snapshot(id descriptor.GUID) error {
 // free checks that a GUID can be given to a new snapshot.
 func (t *Tree) free(id descriptor.GUID) error {
 	if t.Find(id) != nil || id == descriptor.None || id == descriptor.Top {
-		return fmt.Errorf("%w: there is a snapshot %s", ErrNotNow, id)
+		return fmt.Errorf("%w: snapshot %s already exists", ErrNotNow, id)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ func (t *Tree) Switch(id descriptor.GUID) error {
 		return err
 	}
 	if id == descriptor.Top {
-		return fmt.Errorf("%w: that is the present state", ErrNotNow)
+		return fmt.Errorf("%w: that is the current state of the disk", ErrNotNow)
 	}
 	below, err := t.Disk(id, false)
 	if err != nil {
@@ -185,7 +185,7 @@ func (t *Tree) deleteLast(s descriptor.State) error {
 	if s.ID == descriptor.Top {
 		parent := t.Find(s.Parent)
 		if len(t.Children(s.Parent)) > 1 || parent.Temporary != "" {
-			return fmt.Errorf("%w: others depend on the snapshot below the top", ErrNotNow)
+			return fmt.Errorf("%w: other snapshots depend on the parent of the top image", ErrNotNow)
 		}
 		if err := errors.Join(next.Rename(s.Parent, descriptor.Top), t.measureState(next, *parent)); err != nil {
 			return err

@@ -15,7 +15,7 @@ var (
 	// ErrNoSnapshot: there is no such snapshot.
 	ErrNoSnapshot = errors.New("no such snapshot")
 	// ErrNotNow: the tree is not of a shape in which that can be done.
-	ErrNotNow = errors.New("not possible")
+	ErrNotNow = errors.New("operation not possible")
 )
 
 // Tree is a disk with its snapshots.
@@ -111,7 +111,7 @@ func (t *Tree) save(d *descriptor.Descriptor) error {
 // removeLeftover removes the temporary file of an interrupted command, unless it is an image.
 func (t *Tree) removeLeftover(name string) error {
 	if slices.ContainsFunc(t.States, func(s descriptor.State) bool { return s.File == name }) {
-		return fmt.Errorf("%w: the image %s has the name of a temporary file; rename it", ErrNotNow, name)
+		return fmt.Errorf("%w: the image name %s is reserved for temporary files; rename the image", ErrNotNow, name)
 	}
 	return t.removeIfThere(name)
 }
@@ -126,7 +126,7 @@ func (t *Tree) removeIfThere(name string) error {
 // Disk opens the disk as it is in a state. Only the top can be written to.
 func (t *Tree) Disk(id descriptor.GUID, write bool) (*image.Disk, error) {
 	if s := t.Find(id); s != nil && s.Temporary != "" {
-		return nil, fmt.Errorf("%s is only kept for others: %w", id, ErrNoSnapshot)
+		return nil, fmt.Errorf("%s is retained only because other snapshots depend on it: %w", id, ErrNoSnapshot)
 	}
 	d, err := t.open(id, write)
 	if err != nil || id != descriptor.Top {

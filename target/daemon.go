@@ -128,7 +128,7 @@ func (f *protocolServer) listen(ctx context.Context, addresses []string, insecur
 	for _, addr := range addresses {
 		l, err := listen(ctx, addr, insecure, false)
 		if err != nil {
-			return fmt.Errorf("%s: listen on %s: %w", f.protocol, addr, err)
+			return fmt.Errorf("%s: cannot listen on %s: %w", f.protocol, addr, err)
 		}
 		f.listeners = append(f.listeners, l)
 	}
@@ -154,7 +154,7 @@ func (d *Daemon) serve(f *protocolServer) {
 		d.serving.Go(func() {
 			d.log.Info("listening", "protocol", f.protocol, "address", addressOf(l))
 			if err := f.server.Serve(l); err != nil && !errors.Is(err, iscsi.ErrClosed) {
-				d.log.Error("no longer listening", "protocol", f.protocol, "address", addressOf(l), "error", err)
+				d.log.Error("listener failed", "protocol", f.protocol, "address", addressOf(l), "error", err)
 			}
 		})
 	}
@@ -199,7 +199,7 @@ func (d *Daemon) Close(ctx context.Context) error {
 
 func (f *protocolServer) shutdown(ctx context.Context) error {
 	if err := f.server.Shutdown(ctx); err != nil {
-		return fmt.Errorf("%s: shut down: %w", f.protocol, err)
+		return fmt.Errorf("%s: shutdown failed: %w", f.protocol, err)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func (v *Volumes) resolveDisk(ctx context.Context, name string, d diskName) (inf
 		state = described.Resolve(d.state)
 	}
 	if s := described.Find(state); s == nil || s.Temporary != "" {
-		return info, "", fmt.Errorf("%s: no snapshot %s: %w", d.path, d.state, block.ErrNotFound)
+		return info, "", fmt.Errorf("%s: cannot find snapshot %s: %w", d.path, d.state, block.ErrNotFound)
 	}
 	id := uuid.NewSHA1(cluster, append(binary.BigEndian.AppendUint64([]byte("ploop"), uint64(folder)), state...))
 	return block.VolumeInfo{Name: name, Size: described.Size, ID: id, ReadOnly: state != descriptor.Top || described.Split()}, state, nil
@@ -157,7 +157,7 @@ type lunDisk struct {
 func (v *Volumes) showDisk(ctx context.Context, volume block.Device, name string) (block.Device, error) {
 	d, ok := v.diskNamed(strings.TrimPrefix(name, "/"))
 	if !ok {
-		return nil, fmt.Errorf("%s is no ploop disk: %w", name, block.ErrNotFound)
+		return nil, fmt.Errorf("%s is not a ploop disk: %w", name, block.ErrNotFound)
 	}
 	disk, _, err := v.useDisk(ctx, name, d)
 	if err != nil {

@@ -13,12 +13,12 @@ import (
 var (
 	// ErrNotNow means that the volume exists but cannot be opened at the moment, most often because
 	// another node has its lease.
-	ErrNotNow = errors.New("volume is not available now")
+	ErrNotNow = errors.New("the volume is temporarily unavailable")
 	// ErrInsecure means that the address is not a loopback address, and insecure networks are not
 	// allowed.
-	ErrInsecure = errors.New("not a loopback address: targetd serves it only with --insecure-network")
+	ErrInsecure = errors.New("targetd requires --insecure-network to listen on a non-loopback address")
 	// ErrAddressInUse means that another process answers on the socket.
-	ErrAddressInUse = errors.New("another process listens on the socket")
+	ErrAddressInUse = errors.New("another process is listening on the socket")
 )
 
 // explain converts an error of the metadata servers to one that front ends can recognize and show

@@ -64,7 +64,7 @@ func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	}
 	network, err := address.Open(log)
 	if err != nil {
-		log.Info("this host cannot take part in high availability", "error", err)
+		log.Info("high availability is unavailable on this host", "error", err)
 	}
 	m.host = parts.Host{Network: network, Disk: m.disk, Logger: log, Left: left(ha.Lease)}
 	m.agent = agent.New(agent.Config{HA: ha.Client, Lease: ha.Lease, Hello: ha.Hello, Parts: m.part, Joined: m.join, Logger: log,

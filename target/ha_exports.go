@@ -105,7 +105,7 @@ func (m *movingExports) begin(ctx context.Context, e *metapb.Export) error {
 	m.listeners[e.Name] = l
 	go func() {
 		if err := m.server.Serve(l); err != nil && !errors.Is(err, net.ErrClosed) {
-			m.log.Error("no longer listening", "export", e.Name, "address", at, "error", err)
+			m.log.Error("listener failed", "export", e.Name, "address", at, "error", err)
 		}
 	}()
 	return nil
@@ -157,7 +157,7 @@ func (p *exportPart) Start(ctx context.Context) error {
 	}
 	e := named(records, p.name)
 	if e == nil {
-		return errors.New("there is no such export")
+		return errors.New("the export does not exist")
 	}
 	p.volume = exportedVolumeOf(e).volume
 	d, _, err := p.all.exports.Volumes.Open(ctx, p.volume)
@@ -185,14 +185,14 @@ func (p *exportPart) Resume() {
 	ctx, cancel := context.WithTimeout(context.Background(), rpcTimeout)
 	defer cancel()
 	if err := p.Start(ctx); err != nil {
-		p.all.log.Warn("an export is not served on yet", "export", p.name, "error", err) // Check tells the leader
+		p.all.log.Warn("cannot resume the export yet", "export", p.name, "error", err) // Check tells the leader
 	}
 }
 
 // Check implements agent.Checker.
 func (p *exportPart) Check(context.Context) error {
 	if !p.all.serves(p.name) {
-		return errors.New("nothing listens at its address")
+		return errors.New("nothing is listening on its address")
 	}
 	return nil
 }

@@ -206,7 +206,7 @@ func (v *Volumes) release(ctx context.Context, name string, force bool) error {
 }
 
 // errInUse: a resource cannot move, because its next node could not open the volume.
-var errInUse = errors.New("another client on this host has the volume open: disconnect that client, or move by force")
+var errInUse = errors.New("another client on this host has the volume open; disconnect that client or force the move")
 
 // handOver closes a volume so that another node can open it. It fails if the volume is in use.
 func (v *Volumes) handOver(ctx context.Context, name string) error {

@@ -46,7 +46,7 @@ func (v *Volumes) describeSnapshot(ctx context.Context, name string, f snapshotN
 	}
 	s := rep.GetSnapshot()
 	if len(s.GetId()) != 16 {
-		return block.VolumeInfo{}, errors.New("the metadata servers describe the snapshot badly")
+		return block.VolumeInfo{}, errors.New("the metadata servers returned an invalid description of the snapshot")
 	}
 	return block.VolumeInfo{Name: name, Size: int64(s.Size), ID: [16]byte(s.Id), ReadOnly: true}, nil
 }

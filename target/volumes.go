@@ -155,7 +155,7 @@ func (v *Volumes) clusterID(ctx context.Context) (uuid.UUID, error) {
 		return uuid.Nil, explain(err)
 	}
 	if id, err = uuid.FromBytes(reply.ClusterId); err != nil {
-		return uuid.Nil, errors.New("the metadata servers do not tell the cluster's number")
+		return uuid.Nil, errors.New("the metadata servers did not return the cluster ID")
 	}
 	v.mu.Lock()
 	v.cluster = id

@@ -79,9 +79,9 @@ const (
 
 var (
 	// ErrFormat: the bytes are no stream, or a damaged one.
-	ErrFormat = errors.New("not an export that is whole and of a known format")
+	ErrFormat = errors.New("the export is corrupt or has an unrecognized format")
 	// ErrTruncated: the bytes end before the stream's end.
-	ErrTruncated = errors.New("the export ends too early")
+	ErrTruncated = errors.New("the export is truncated")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -116,15 +116,15 @@ func damaged(format string, args ...any) error {
 func (h *Header) check() error {
 	switch {
 	case h.Snapshot == ID{}, h.Snapshot == h.Base:
-		return damaged("header: snapshot %x, base %x", h.Snapshot, h.Base)
+		return damaged("header: invalid snapshot %x or base %x", h.Snapshot, h.Base)
 	case h.Size <= 0 || h.Size%sector != 0 || h.BaseSize < 0 || h.BaseSize > h.Size || h.BaseSize%sector != 0:
-		return damaged("header: size %d, of the base %d", h.Size, h.BaseSize)
+		return damaged("header: invalid size %d or base size %d", h.Size, h.BaseSize)
 	case h.Full() != (h.BaseSize == 0):
-		return damaged("header: base %x of %d bytes", h.Base, h.BaseSize)
+		return damaged("header: base %x is inconsistent with base size %d", h.Base, h.BaseSize)
 	case h.From < 0 || h.From > h.Size || h.From%sector != 0:
-		return damaged("header: from %d of %d", h.From, h.Size)
+		return damaged("header: invalid start offset %d for size %d", h.From, h.Size)
 	case len(h.Name) > MaxName || bytes.IndexByte([]byte(h.Name), 0) >= 0:
-		return damaged("header: a name of %d bytes", len(h.Name))
+		return damaged("header: invalid name of %d bytes", len(h.Name))
 	}
 	return nil
 }
@@ -147,18 +147,18 @@ func (h *Header) encode() []byte {
 // decodeHeader accepts only bytes that encode can return. It also returns the header's sum.
 func decodeHeader(p []byte) (h Header, sum uint32, err error) {
 	if string(p[:8]) != magic {
-		return h, 0, damaged("it begins with %q", p[:8])
+		return h, 0, damaged("invalid magic number %q", p[:8])
 	}
 	if v := binary.LittleEndian.Uint32(p[8:]); v != Version {
-		return h, 0, damaged("format version %d, this program knows %d", v, Version)
+		return h, 0, damaged("unsupported format version %d (expected %d)", v, Version)
 	}
 	sum = binary.LittleEndian.Uint32(p[sumAt:])
 	if sum != crc32.Checksum(p[:sumAt], castagnoli) {
-		return h, 0, damaged("header: its checksum differs")
+		return h, 0, damaged("header: checksum mismatch")
 	}
 	n := binary.LittleEndian.Uint32(p[12:])
 	if n > MaxName {
-		return h, 0, damaged("header: a name of %d bytes", n)
+		return h, 0, damaged("header: invalid name of %d bytes", n)
 	}
 	h = Header{Snapshot: ID(p[16:32]), Base: ID(p[32:48]), Name: string(p[nameAt : nameAt+n])}
 	for i, to := range []*int64{&h.Size, &h.BaseSize, &h.From, &h.Created} {
@@ -168,7 +168,7 @@ func decodeHeader(p []byte) (h Header, sum uint32, err error) {
 		return h, 0, err
 	}
 	if !bytes.Equal(h.encode(), p) {
-		return h, 0, damaged("header: bytes that mean nothing")
+		return h, 0, damaged("header: unexpected data in reserved bytes")
 	}
 	return h, sum, nil
 }
@@ -211,15 +211,15 @@ func (r *head) check(at position, size int64) error {
 	switch {
 	case r.kind == end:
 		if r.offset != size || r.length != at.records || r.data != 0 {
-			return damaged("its end tells of %d bytes and %d records, there were %d and %d", r.offset, r.length, size, at.records)
+			return damaged("the trailer declares %d bytes and %d records, but the export has %d and %d", r.offset, r.length, size, at.records)
 		}
 		return nil
 	case r.kind != Data && r.kind != Zeros:
-		return damaged("a record of kind %d", r.kind)
+		return damaged("unknown record type %d", r.kind)
 	case r.offset < at.next || r.length <= 0 || r.offset > size || r.length > size-r.offset || (r.offset|r.length)%sector != 0:
-		return damaged("a record of %d bytes at %d, expected at %d or later, of %d", r.length, r.offset, at.next, size)
+		return damaged("invalid record of %d bytes at offset %d (must lie between %d and %d)", r.length, r.offset, at.next, size)
 	case r.kind == Data && r.length > MaxData, r.kind == Zeros && r.data != 0, at.records == math.MaxInt64:
-		return damaged("a record of %d bytes, sum %x", r.length, r.data)
+		return damaged("invalid record of %d bytes with checksum %x", r.length, r.data)
 	}
 	return nil
 }

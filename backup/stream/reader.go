@@ -72,7 +72,7 @@ func (r *Reader) next(buffer []byte) (Record, error) {
 			return Record{}, err
 		}
 		if crc32.Checksum(rec.Data, castagnoli) != h.data {
-			return Record{}, damaged("%d bytes at %d: their checksum differs", h.length, h.offset)
+			return Record{}, damaged("checksum mismatch in %d bytes at offset %d", h.length, h.offset)
 		}
 		took += h.length
 	}
@@ -87,7 +87,7 @@ func (r *Reader) decode() (h head, sum uint32, err error) {
 	h = head{Kind(p[0]), int64(binary.LittleEndian.Uint64(p[8:])), int64(binary.LittleEndian.Uint64(p[16:])), binary.LittleEndian.Uint32(p[24:])}
 	var again [recordSize]byte
 	if sum = h.encode(again[:], r.at.sum); again != r.head {
-		return h, 0, damaged("the record after %d: its checksum differs", r.at.next)
+		return h, 0, damaged("checksum mismatch in the record after offset %d", r.at.next)
 	}
 	return h, sum, h.check(r.at, r.h.Size)
 }
@@ -97,7 +97,7 @@ func (r *Reader) end() error {
 	var more [1]byte
 	switch n, err := io.ReadFull(r.r, more[:]); {
 	case n > 0:
-		return damaged("something follows its end")
+		return damaged("unexpected data after the trailer")
 	case !errors.Is(err, io.EOF):
 		return err
 	}
@@ -108,7 +108,7 @@ func (r *Reader) end() error {
 func fill(r io.Reader, p []byte) error {
 	n, err := io.ReadFull(r, p)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("%d bytes of %d: %w", n, len(p), ErrTruncated)
+		return fmt.Errorf("read %d of %d bytes: %w", n, len(p), ErrTruncated)
 	}
 	return err
 }

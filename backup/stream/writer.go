@@ -83,7 +83,7 @@ func Resume(f File, h Header) (w *Writer, done bool, err error) {
 	case err != nil:
 		return nil, false, err
 	case !r.h.Same(&h) || r.h.From != h.From:
-		return nil, false, fmt.Errorf("it is an export of %s: %w", r.h.Name, ErrOther)
+		return nil, false, fmt.Errorf("the file is an export of %s: %w", r.h.Name, ErrOther)
 	}
 	buffer := make([]byte, MaxData)
 	for {
@@ -100,7 +100,7 @@ func Resume(f File, h Header) (w *Writer, done bool, err error) {
 }
 
 // ErrOther: the file has a stream of another snapshot or base.
-var ErrOther = errors.New("of another snapshot, or since another")
+var ErrOther = errors.New("the snapshot or its base does not match")
 
 func truncate(f File, size int64) error {
 	if err := f.Truncate(size); err != nil {

@@ -157,16 +157,16 @@ type Device interface {
 // Errors that callers handle differently. Devices wrap them with the names of volume, chunk and
 // server.
 var (
-	ErrRange       = errors.New("beyond the end of the device")
+	ErrRange       = errors.New("request is beyond the end of the device")
 	ErrInvalid     = errors.New("invalid request")
 	ErrReadOnly    = errors.New("device is read-only")
 	ErrNoSpace     = errors.New("no space left in the cluster")
-	ErrMiscompare  = errors.New("compared data differ")
+	ErrMiscompare  = errors.New("compared data does not match")
 	ErrIO          = errors.New("input/output error")
-	ErrCorrupt     = errors.New("data failed its checksum on every replica")
+	ErrCorrupt     = errors.New("checksum mismatch on every replica")
 	ErrClosed      = errors.New("device is closed")
-	ErrLostLease   = errors.New("lease on the volume was lost")
-	ErrLostWrites  = errors.New("writes that were not flushed are lost") // returned by a Flush (Lossy)
-	ErrLostData    = fmt.Errorf("lost, no good copy was left: %w", ErrCorrupt)
-	ErrUnavailable = errors.New("no replica can serve now")
+	ErrLostLease   = errors.New("the lease on the volume was lost")
+	ErrLostWrites  = errors.New("unflushed writes were lost") // returned by a Flush (Lossy)
+	ErrLostData    = fmt.Errorf("data lost, no intact replica remained: %w", ErrCorrupt)
+	ErrUnavailable = errors.New("no replica is currently available")
 )

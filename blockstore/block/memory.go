@@ -205,7 +205,7 @@ func (m *Memory) compareAndWrite(r *Request) {
 		want := r.Compare[at:min(at+len(have), len(r.Compare))]
 		if have = have[:len(want)]; !bytes.Equal(have, want) {
 			r.Miscompare = at + Mismatch(have, want)
-			r.Err = fmt.Errorf("at %d: %w", r.Offset+int64(r.Miscompare), ErrMiscompare)
+			r.Err = fmt.Errorf("at offset %d: %w", r.Offset+int64(r.Miscompare), ErrMiscompare)
 			return
 		}
 		at += len(want)

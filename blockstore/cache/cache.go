@@ -33,9 +33,9 @@ const (
 
 // Errors of Open and New.
 var (
-	ErrForeign  = errors.New("the file is not a read cache, and is left as it is")
-	ErrInUse    = errors.New("another process uses the file")
-	ErrTooSmall = errors.New("too little free space for a cache")
+	ErrForeign  = errors.New("the file is not a read cache and was left unchanged")
+	ErrInUse    = errors.New("the file is in use by another process")
+	ErrTooSmall = errors.New("not enough free space for a read cache")
 )
 
 // File is where a cache keeps its data. Buffers, offsets and lengths are aligned for direct I/O.
@@ -121,11 +121,11 @@ func open(file File, o Options, choose func() (int64, error)) (_ *Cache, err err
 		}
 	}
 	if o.Size < MinSize || o.Size > MaxSize {
-		return nil, fmt.Errorf("a size of %d bytes: must be from %d to %d", o.Size, MinSize, int64(MaxSize))
+		return nil, fmt.Errorf("invalid size of %d bytes: must be between %d and %d", o.Size, MinSize, int64(MaxSize))
 	}
 	c := newCache(file, o)
 	if err := c.restore(old); err != nil {
-		c.log.Warn("the read cache starts empty", "reason", err)
+		c.log.Warn("starting with an empty read cache", "reason", err)
 		c = newCache(file, o)
 	}
 	if err := c.begin(); err != nil {
@@ -171,14 +171,14 @@ func (c *Cache) Close(ctx context.Context) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("the SSD does not answer: %w", ctx.Err())
+		return fmt.Errorf("the SSD is not responding: %w", ctx.Err())
 	}
 }
 
 // fail stops the cache for good. mu is held.
 func (c *Cache) fail(err error) {
 	if !c.broken {
-		c.log.Error("the read cache has failed; all reads go to the cluster from now on", "error", err)
+		c.log.Error("read cache failed; all reads now go to the cluster", "error", err)
 	}
 	c.stopped, c.broken = true, true
 }

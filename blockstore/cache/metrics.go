@@ -3,16 +3,17 @@ package cache
 import "github.com/prometheus/client_golang/prometheus"
 
 var (
-	descUp    = prometheus.NewDesc("pstorage_read_cache_up", "1 if the read cache works, 0 if it could not be opened or has failed.", nil, nil)
-	descSize  = prometheus.NewDesc("pstorage_read_cache_size_bytes", "Size of the read cache.", nil, nil)
-	descUsed  = prometheus.NewDesc("pstorage_read_cache_used_bytes", "Space of the read cache that volumes have.", nil, nil)
+	descUp    = prometheus.NewDesc("pstorage_read_cache_up", "1 if the read cache is working, 0 if it could not be opened or has failed.", nil, nil)
+	descSize  = prometheus.NewDesc("pstorage_read_cache_size_bytes", "Size of the read cache in bytes.", nil, nil)
+	descUsed  = prometheus.NewDesc("pstorage_read_cache_used_bytes", "Bytes of the read cache in use by volumes.", nil, nil)
 	descReads = prometheus.NewDesc("pstorage_read_cache_reads_total",
-		"Reads that the cache served (hit), and that went to the cluster (miss).", []string{"result"}, nil)
-	descBytes      = prometheus.NewDesc("pstorage_read_cache_read_bytes_total", "Bytes of these reads.", []string{"result"}, nil)
-	descSequential = prometheus.NewDesc("pstorage_read_cache_sequential_bytes_total", "Bytes of misses that were passed by as sequential.", nil, nil)
+		"Reads served from the cache (hit) or from the cluster (miss).", []string{"result"}, nil)
+	descBytes = prometheus.NewDesc("pstorage_read_cache_read_bytes_total", "Bytes read from the cache (hit) or from the "+
+		"cluster (miss).", []string{"result"}, nil)
+	descSequential = prometheus.NewDesc("pstorage_read_cache_sequential_bytes_total", "Bytes of sequential reads that bypassed the cache.", nil, nil)
 	descWritten    = prometheus.NewDesc("pstorage_read_cache_written_bytes_total", "Bytes written to the SSD.", nil, nil)
 	descErrors     = prometheus.NewDesc("pstorage_read_cache_errors_total",
-		"Reads of the SSD that failed a checksum, or were not answered in time.", []string{"kind"}, nil)
+		"SSD reads that failed a checksum or timed out.", []string{"kind"}, nil)
 )
 
 // Collector is a prometheus.Collector of the figures that the function returns.

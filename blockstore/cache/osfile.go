@@ -31,7 +31,8 @@ const (
 func AutoSize(total, free int64) (int64, error) {
 	size := free - keptFree - total/10
 	if size < minAutoSize {
-		return 0, fmt.Errorf("%w: %d of %d MB are free, and 10 GB and a tenth have to stay so; give a size", ErrTooSmall, free>>20, total>>20)
+		return 0, fmt.Errorf("%w: %d of %d MiB are free, but 10 GiB plus 10%% of the file system must remain free; specify a "+
+			"cache size", ErrTooSmall, free>>20, total>>20)
 	}
 	return min(size, MaxSize) &^ (MinSize - 1), nil
 }
@@ -58,7 +59,7 @@ func Open(ctx context.Context, path string, o Options) (*Cache, error) {
 	case r := <-opened:
 		return r.c, r.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("the SSD does not answer: %w", ctx.Err())
+		return nil, fmt.Errorf("the SSD is not responding: %w", ctx.Err())
 	}
 }
 
@@ -68,11 +69,11 @@ func openPath(path string, o Options) (*Cache, error) {
 		return nil, &os.PathError{Op: "statfs", Path: filepath.Dir(path), Err: err}
 	}
 	if fs.Type == unix.FUSE_SUPER_MAGIC {
-		return nil, errors.New("the file has to be on a local disk, not in a FUSE mount")
+		return nil, errors.New("the file must be on a local disk, not on a FUSE mount")
 	}
 	before, err := os.Stat(path)
 	if err == nil && !isOwnFile(before) {
-		return nil, fmt.Errorf("%w: it has to be a regular file of this user", ErrForeign)
+		return nil, fmt.Errorf("%w: it must be a regular file owned by the current user", ErrForeign)
 	}
 	f, err := openFile(path)
 	if err != nil {
@@ -157,7 +158,7 @@ func (f osFile) Truncate(size int64) error {
 		return err
 	}
 	if size > room {
-		return fmt.Errorf("%w: it needs %d MB, and there are %d", ErrTooSmall, size>>20, room>>20)
+		return fmt.Errorf("%w: %d MiB are required, but only %d MiB are available", ErrTooSmall, size>>20, room>>20)
 	}
 	if err := f.File.Truncate(size); err != nil {
 		return err

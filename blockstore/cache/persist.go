@@ -17,9 +17,9 @@ const (
 
 // Reasons why a cache starts empty.
 var (
-	errUnclean = errors.New("it was not closed clean")
-	errChanged = errors.New("its size or its choice of checksums has changed")
-	errDamaged = errors.New("its index is damaged")
+	errUnclean = errors.New("it was not closed cleanly")
+	errChanged = errors.New("its size or checksum setting has changed")
+	errDamaged = errors.New("its index is corrupt")
 )
 
 // header returns the header of the cache while it is in use.

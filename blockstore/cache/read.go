@@ -19,7 +19,7 @@ const (
 	maxCorrupt = 100
 )
 
-var errCorrupt = errors.New("a block has failed its checksum")
+var errCorrupt = errors.New("block checksum mismatch")
 
 // Reader takes the outcome of a read that the cache has begun.
 type Reader interface {
@@ -127,7 +127,7 @@ func (c *Cache) stall(length int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stalled++; c.stalled == 1 {
-		c.log.Warn("the SSD of the read cache does not answer; reads go to the cluster until it does")
+		c.log.Warn("read cache SSD is not responding; reading from the cluster until it recovers")
 	}
 	c.stats.Stalls++
 	c.countMiss(length)
@@ -166,7 +166,7 @@ func (c *Cache) readFailed(err error) {
 	}
 	switch c.stats.Corrupt++; c.stats.Corrupt {
 	case 1:
-		c.log.Warn("a block of the read cache has failed its checksum, and is read from the cluster")
+		c.log.Warn("checksum mismatch in the read cache; reading the block from the cluster")
 	case maxCorrupt:
 		c.fail(fmt.Errorf("%d times: %w", maxCorrupt, err))
 	}

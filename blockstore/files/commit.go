@@ -60,7 +60,7 @@ func (n *inode) commitSoon() {
 // still pending or recorded as lost, so the next Sync or Commit reports it.
 func (n *inode) commitLate() {
 	if err := n.settle(n.c.alive, (*volume).publish); err != nil {
-		n.c.cfg.Logger.Debug("a file was not committed", "file", n.id, "error", err)
+		n.c.cfg.Logger.Debug("cannot commit the file", "file", n.id, "error", err)
 	}
 	n.mu.Lock()
 	defer n.unlock()

@@ -292,7 +292,7 @@ func (n *inode) closeOne(writer bool, failure error) error {
 
 func (n *inode) releaseIfUnused() {
 	if err := n.release(false); err != nil {
-		n.c.cfg.Logger.Error("a file was not closed well", "file", n.id, "error", err)
+		n.c.cfg.Logger.Error("cannot close the file cleanly", "file", n.id, "error", err)
 	}
 }
 

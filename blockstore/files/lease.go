@@ -20,7 +20,7 @@ import (
 const heldPause = 200 * time.Millisecond
 
 // errBeside: another client holds the file, which can be read beside it.
-var errBeside = errors.New("another client holds the file")
+var errBeside = errors.New("the file is in use by another client")
 
 // load finds out which form the content has. It takes the lease of a volume, or for a write the
 // claim on a small file. If another client has that, writes wait for a while, and reads get
@@ -41,7 +41,7 @@ func (n *inode) load(ctx context.Context, write bool) error {
 	s := n.small
 	switch {
 	case Errno(err) == syscall.ENOENT && (claimed || n.dropped != nil):
-		return n.becomeStale("it was removed")
+		return n.becomeStale("the file was deleted")
 	case Errno(err) == syscall.ENOENT && !write && n.keepRemoved():
 		return nil
 	case err != nil:
@@ -55,7 +55,7 @@ func (n *inode) load(ctx context.Context, write bool) error {
 		s.since = time.Now()
 		return nil
 	case s != nil && claimed && !n.c.cfg.LeftOut.Has(rules.R18compare):
-		return n.becomeStale("another client has written it")
+		return n.becomeStale("another client has modified the file")
 	}
 	n.discardSmall(syscall.ESTALE)
 	n.setSmall(rep)
@@ -83,7 +83,7 @@ func (n *inode) loadVolume(ctx context.Context, write bool) error {
 		err = fmt.Errorf("%w: held by %s on %s: %w", syscall.EBUSY, f.Holder, f.HolderHost, err)
 	}
 	if n.dropped != nil && Errno(err) == syscall.EBUSY {
-		return n.becomeStale("another client uses it")
+		return n.becomeStale("another client is using the file")
 	}
 	return err
 }
@@ -112,7 +112,7 @@ func (n *inode) becomeStale(why string) error {
 	n.setClaimed(false)
 	if n.hasWriters() {
 		n.stale = err
-		n.c.cfg.Logger.Error("programs that have the file open for writing must close it", "error", err)
+		n.c.cfg.Logger.Error("applications that have the file open for writing must close it", "error", err)
 	}
 	return err
 }
@@ -153,7 +153,7 @@ func (n *inode) adopt(ctx context.Context, opened *blockstore.Volume) error {
 	if same, err := n.continues(ctx, v); err != nil || !same {
 		if err == nil {
 			n.modified.Store(0)
-			err = n.becomeStale("it may not be as this host has left it")
+			err = n.becomeStale("the file may have been modified by another host")
 		}
 		v.cancel()
 		return errors.Join(err, opened.CloseUnchanged())

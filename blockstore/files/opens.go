@@ -120,7 +120,7 @@ func (o *opens) send(states []*metapb.OpenState) {
 	defer cancel()
 	for batch := range slices.Chunk(states, renewBatch) {
 		if _, err := o.c.cfg.Meta.RenewOpens(ctx, &metapb.RenewOpensRequest{Client: o.c.me, States: batch}); err != nil {
-			o.c.cfg.Logger.Debug("open files were not reported", "error", err)
+			o.c.cfg.Logger.Debug("cannot report open files", "error", err)
 		}
 	}
 }

@@ -129,7 +129,7 @@ func (n *inode) commitSmall(ctx context.Context) error {
 	case syscall.EFBIG: // all small files together are too many
 		return n.openVolume(ctx)
 	case syscall.ENOENT:
-		return n.becomeStale("it was removed")
+		return n.becomeStale("the file was deleted")
 	case syscall.ESTALE, syscall.EBUSY:
 		rep, fetchErr := n.fetch(ctx)
 		switch {
@@ -138,7 +138,7 @@ func (n *inode) commitSmall(ctx context.Context) error {
 		case !rep.Inode.Small: // as a snapshot makes it
 			return n.openVolume(ctx)
 		case Errno(err) == syscall.ESTALE:
-			return n.becomeStale("it may not be as this host has left it")
+			return n.becomeStale("the file may have been modified by another host")
 		}
 	}
 	return err

@@ -73,7 +73,7 @@ func (v *volume) lengthPending() bool { return v.length > v.record.published.Loa
 // lose records that acknowledged writes are lost.
 func (v *volume) lose(cause error) {
 	file, _, _ := v.Lease()
-	v.losses.record(fmt.Errorf("file %d: writes that were not synced may be lost: %w", file, cause))
+	v.losses.record(fmt.Errorf("file %d: unsynced writes may have been lost: %w", file, cause))
 }
 
 // abandon ends the use of the volume, and records a loss unless everything was synced. inode.mu is

@@ -108,17 +108,17 @@ func TestEachWarningHasItsCause(t *testing.T) {
 		{"sda", "sdc", files{"sda/sda1/start": "2048"}, ""},
 		{"sda", "sdc", files{"sda/sda1/start": "63"}, "not aligned"},
 		{"sda", "sdc", files{"sda/sda1/alignment_offset": "3584"}, "not aligned"},
-		{"sda", "sdc", files{"sda/md/level": "raid5"}, "an array (raid5)"},
+		{"sda", "sdc", files{"sda/md/level": "raid5"}, "a RAID array (raid5)"},
 		{"sda", "sdc", files{"options": "rw,nobarrier"}, "nobarrier"},
-		{"sda", "sdc", files{cacheType: "write back", "sda/queue/write_cache": "write through"}, "no flushes"},
+		{"sda", "sdc", files{cacheType: "write back", "sda/queue/write_cache": "write through"}, "not to flush it"},
 		{"sda", "sdc", files{cacheType: "write back", "sda/queue/write_cache": "write back"}, ""},
 		{"sda", "sdc", files{cacheType: "write through", "sda/queue/write_cache": "write through"}, ""},
-		{"sda", "sdc", files{"flush": "200us"}, "a cache answers"},
+		{"sda", "sdc", files{"flush": "200us"}, "battery-backed"},
 		{"sda", "sdc", files{"flush": "200us", "sda/queue/rotational": "0"}, ""},
 		{"virtual", "sdc", files{"flush": "200us"}, ""},
 		{"sda", "sdb", nil, "same controller (0000:03:00.0) as sdb"},
 		{"sda", "sda/other", nil, "same disk as sda/other"},
-		{"root/cs", "sdc", nil, "the disk of the system"},
+		{"root/cs", "sdc", nil, "the system disk"},
 	} {
 		got := machine(t, test.files).OfServer(test.dir, []string{test.other})
 		if test.want == "" && len(got) > 0 || test.want != "" && (len(got) != 1 || !strings.Contains(got[0], test.want)) {

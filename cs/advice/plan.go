@@ -87,7 +87,7 @@ func best(shares []Share, score func(Share) int64) *Share {
 func (s *Share) sizeJournals(bytes int64) error {
 	spare := bytes - int64(len(s.Journals))*store.MinJournal
 	if spare < 0 {
-		return fmt.Errorf("%s has too little free space for %d journals of at least %d MB, beside the tenth that stays free",
+		return fmt.Errorf("%s does not have enough free space for %d write journals of at least %d MiB each (10%% of the file system is kept free)",
 			s.Dir, len(s.Journals), store.MinJournal/megabyte)
 	}
 	var disks float64

@@ -27,7 +27,7 @@ func (h Host) OfSSD(dir string, servers []string) (warnings []string) {
 		return nil
 	}
 	if i := slices.IndexFunc(disks, h.rotates); i >= 0 {
-		warnings = append(warnings, fmt.Sprintf("%s is on %s, which rotates: journals and caches belong on an SSD", dir, disks[i]))
+		warnings = append(warnings, fmt.Sprintf("%s is on %s, which is a rotational disk; place journals and caches on an SSD", dir, disks[i]))
 	}
 	return append(warnings, h.ofAny(dir)...)
 }
@@ -38,15 +38,17 @@ func (h Host) ofAny(dir string) (warnings []string) {
 	for _, device := range devices {
 		if number(device, "start")*sector%block != 0 || number(device, "alignment_offset") != 0 {
 			warnings = append(warnings,
-				fmt.Sprintf("%s is on %s, which is not aligned to the disk's blocks of 4 KiB: each write may have to read first. prepare_pstorage_drive aligns it",
+				fmt.Sprintf("%s is on %s, which is not aligned to the disk's 4 KiB blocks, so every write may require a read; "+
+					"use prepare_pstorage_drive to create an aligned partition",
 					dir, filepath.Base(device)))
 		}
 		if level := attribute(device, "md/level") + attribute(device, "../md/level"); level != "" {
-			warnings = append(warnings, fmt.Sprintf("%s is on an array (%s): the cluster is safer and faster with a chunk server on each of its disks", dir, level))
+			warnings = append(warnings, fmt.Sprintf("%s is on a RAID array (%s); one chunk server per disk is safer and faster", dir, level))
 		}
 	}
 	if why := h.doubtFlushes(dir, disks); why != "" {
-		warnings = append(warnings, fmt.Sprintf("%s may lose flushed data when the power fails: %s. pstorage-hwflush-check finds out", dir, why))
+		warnings = append(warnings, fmt.Sprintf("%s may lose flushed data in a power failure because %s; test it with "+
+			"pstorage-hwflush-check", dir, why))
 	}
 	return warnings
 }
@@ -55,7 +57,7 @@ func (h Host) ofAny(dir string) (warnings []string) {
 // none. Only a power cut can show that they do.
 func (h Host) doubtFlushes(dir string, disks []string) string {
 	if slices.Contains(h.mountOptions(dir), "nobarrier") {
-		return "it is mounted with nobarrier, so its disk gets no flushes"
+		return "it is mounted with nobarrier, which disables disk flushes"
 	}
 	for _, disk := range disks {
 		types, _ := filepath.Glob(filepath.Join(h.sysBlock, disk, "device/scsi_disk/*/cache_type")) // the pattern is good
@@ -63,14 +65,15 @@ func (h Host) doubtFlushes(dir string, disks []string) string {
 			return strings.HasPrefix(attribute(path), "write back")
 		})
 		if caches && attribute(h.sysBlock, disk, "queue/write_cache") == "write through" {
-			return disk + " has a write cache, and the kernel was told to send it no flushes (queue/write_cache)"
+			return disk + " has a write cache, but the kernel is configured not to flush it (queue/write_cache)"
 		}
 	}
 	if len(disks) == 0 || slices.ContainsFunc(disks, func(disk string) bool { return !h.rotates(disk) }) {
 		return ""
 	}
 	if took := h.flushTime(dir); took > 0 && took < fastestFlush {
-		return fmt.Sprintf("%s rotates, and confirms a flush in %v, so a cache answers. That is safe only with a battery", disks[0], took.Round(time.Microsecond))
+		return fmt.Sprintf("%s is a rotational disk that completes a flush in %v, which indicates a write cache that is safe "+
+			"only if it is battery-backed", disks[0], took.Round(time.Microsecond))
 	}
 	return ""
 }
@@ -79,7 +82,7 @@ func (h Host) doubtFlushes(dir string, disks []string) string {
 func (h Host) ofNeighbours(dir string, others []string) (warnings []string) {
 	mine := h.disks(dir)
 	if disk := common(mine, h.disks("/")); disk != "" {
-		warnings = append(warnings, fmt.Sprintf("%s is on %s, the disk of the system: is its own disk mounted?", dir, disk))
+		warnings = append(warnings, fmt.Sprintf("%s is on the system disk, %s; check that the intended disk is mounted", dir, disk))
 	}
 	var sameDisk, sameController []string
 	var controller string
@@ -92,12 +95,12 @@ func (h Host) ofNeighbours(dir string, others []string) (warnings []string) {
 		}
 	}
 	if len(sameDisk) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s is on the same disk as %s: they share its speed, and are lost together", dir, some(sameDisk)))
+		warnings = append(warnings, fmt.Sprintf("%s is on the same disk as %s, so they share its throughput and fail together", dir, some(sameDisk)))
 	}
 	if len(sameController) > 0 {
 		warnings = append(warnings,
-			fmt.Sprintf("%s is behind the same controller (%s) as %s: "+
-				"they can fail together, so failure-domain=disk does not keep replicas apart; host, the default, does",
+			fmt.Sprintf("%s uses the same controller (%s) as %s, so they can fail together; use the default "+
+				"failure-domain=host rather than failure-domain=disk",
 				dir, controller, some(sameController)))
 	}
 	return warnings

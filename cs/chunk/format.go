@@ -61,7 +61,7 @@ const (
 )
 
 // ErrFormat: the bytes are not of this format.
-var ErrFormat = errors.New("not a chunk file of a known format")
+var ErrFormat = errors.New("unrecognized chunk file format")
 
 // Header describes the content of a file.
 type Header struct {
@@ -94,17 +94,17 @@ func (h Header) version() uint32 {
 // DecodeHeader reads a header from p, at least HeaderSize bytes.
 func DecodeHeader(p []byte) (Header, error) {
 	if len(p) < HeaderSize {
-		return Header{}, fmt.Errorf("%w: header of %d bytes", ErrFormat, len(p))
+		return Header{}, fmt.Errorf("%w: the header is only %d bytes long", ErrFormat, len(p))
 	}
 	if string(p[:8]) != magic {
-		return Header{}, fmt.Errorf("%w: magic %q", ErrFormat, p[:8])
+		return Header{}, fmt.Errorf("%w: invalid magic number %q", ErrFormat, p[:8])
 	}
 	if sum := crc32.Checksum(p[:32], castagnoli); sum != binary.LittleEndian.Uint32(p[32:]) {
-		return Header{}, fmt.Errorf("%w: header fails its checksum", ErrFormat)
+		return Header{}, fmt.Errorf("%w: header checksum mismatch", ErrFormat)
 	}
 	v := binary.LittleEndian.Uint32(p[8:])
 	if v != losslessVersion && v != lossyVersion {
-		return Header{}, fmt.Errorf("%w: version %d", ErrFormat, v)
+		return Header{}, fmt.Errorf("%w: unsupported version %d", ErrFormat, v)
 	}
 	for i, b := range p[headerUsed:HeaderSize] {
 		if b != 0 {
@@ -121,7 +121,7 @@ func DecodeHeader(p []byte) (Header, error) {
 		Lossy:  v == lossyVersion,
 	}
 	if !ValidBlocks(h.Blocks) {
-		return Header{}, fmt.Errorf("%w: %d blocks", ErrFormat, h.Blocks)
+		return Header{}, fmt.Errorf("%w: invalid block count %d", ErrFormat, h.Blocks)
 	}
 	return h, nil
 }

@@ -130,9 +130,9 @@ func Buffer(n int) []byte {
 
 // Errors of every implementation, besides those of package io/fs (ErrExist, ErrNotExist).
 var (
-	ErrWouldBlock = errors.New("would wait for the disk")
+	ErrWouldBlock = errors.New("operation would block on disk I/O")
 	ErrNoSpace    = errors.New("no space left on the disk")
 	ErrIO         = errors.New("input/output error")
 	// ErrDead means that the process or machine that used a simulated disk has crashed.
-	ErrDead = errors.New("the disk's user is dead")
+	ErrDead = errors.New("the process using the disk has terminated")
 )

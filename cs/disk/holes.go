@@ -22,7 +22,7 @@ const (
 )
 
 // ErrHoles: after a power cut, File.Hole would not tell what was written before it.
-var ErrHoles = errors.New("the file system does not tell, page by page, what was never written")
+var ErrHoles = errors.New("the file system does not report holes at page granularity")
 
 // CheckHoles implements FS. It writes one page of an unsynced file, and asks about that page and
 // those beside it.
@@ -72,7 +72,7 @@ func (f *osFile) kind() string {
 	if err := unix.Fstatfs(f.fd, &fs); err != nil {
 		return err.Error()
 	}
-	return fmt.Sprintf("type %x, blocks of %d bytes", fs.Type, fs.Bsize)
+	return fmt.Sprintf("type %x, block size %d", fs.Type, fs.Bsize)
 }
 
 // hasty tells whether the file system may mark new blocks as written before their data are on the

@@ -167,7 +167,7 @@ func (r *ring) read(reads []readNow) int {
 	for done := r.reap(reads); done < taken; done += r.reap(reads) {
 		// All reads should be done by now. If one were not, the kernel could still write to its buffer.
 		if errno := r.enter(0, 1, ringGetEvents); errno != 0 && errno != unix.EINTR {
-			panic("disk: a read is under way that cannot be waited for: " + errno.Error())
+			panic("disk: cannot wait for a read in progress: " + errno.Error())
 		}
 	}
 	runtime.KeepAlive(reads)

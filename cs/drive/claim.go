@@ -48,7 +48,7 @@ func (c *Claim) take(ctx context.Context) (err error) {
 		return err
 	}
 	if err := cmp.Or(ctx.Err(), lockfile.Await(ctx, c.lock, lockTimeout)); errors.Is(err, lockfile.ErrHeld) {
-		return errors.Join(ctx.Err(), c.inUse("another program has locked it"))
+		return errors.Join(ctx.Err(), c.inUse("another process has locked it"))
 	} else if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (c *Claim) take(ctx context.Context) (err error) {
 	}
 	// The kernel may have cached what the disk had before it was written through a partition.
 	if err := unix.IoctlSetInt(int(c.lock.Fd()), unix.BLKFLSBUF, 0); err != nil {
-		return fmt.Errorf("%s: dropping its cache: %w", c.Disk.Path(), err)
+		return fmt.Errorf("cannot drop the page cache of %s: %w", c.Disk.Path(), err)
 	}
 	return c.inspect(ctx)
 }
@@ -71,7 +71,7 @@ func (c *Claim) inUse(how string) error {
 func (c *Claim) exclude() (err error) {
 	c.exclusive, err = os.OpenFile(c.Disk.Path(), os.O_RDONLY|os.O_EXCL, 0)
 	if errors.Is(err, unix.EBUSY) {
-		return c.inUse("the kernel holds it, as for a mount in a container or a pool of ZFS or Btrfs")
+		return c.inUse("the kernel has it open exclusively, possibly for a mount in a container or for a ZFS or Btrfs pool")
 	}
 	return err
 }
@@ -152,7 +152,7 @@ func (c *Claim) device(ctx context.Context, v Volume) (string, error) {
 	if path := c.Disk.nodeOf(v); path != "" {
 		return path, nil
 	}
-	return "", fmt.Errorf("the kernel has not taken up partition %d of %s", v.Number, c.Disk.Path())
+	return "", fmt.Errorf("the kernel did not detect partition %d of %s", v.Number, c.Disk.Path())
 }
 
 // forgetPartitions removes the disk's partitions from the kernel, not from the disk.

@@ -37,14 +37,14 @@ func (c Content) HasData() bool { return c.Unfinished == "" && (c.Unknown || len
 
 // String describes the volume, without its size.
 func (v Volume) String() string {
-	text := "the whole disk"
+	text := "whole disk"
 	if v.Number > 0 {
 		text = "partition " + strconv.Itoa(v.Number)
 	}
 	if v.Name != "" {
 		text += fmt.Sprintf(" %q", v.Name)
 	}
-	text += ": " + cmp.Or(v.Type, "no known file system")
+	text += ": " + cmp.Or(v.Type, "no recognized file system")
 	if v.Label != "" {
 		text += fmt.Sprintf(", label %q", v.Label)
 	}
@@ -55,9 +55,9 @@ func (v Volume) String() string {
 func (c Content) String() string {
 	switch {
 	case c.Unfinished != "":
-		return "a preparation that was interrupted"
+		return "an incomplete layout from an interrupted preparation"
 	case c.Unknown:
-		return "data of no known kind"
+		return "unrecognized data"
 	case len(c.Volumes) == 0:
 		return "nothing"
 	}
@@ -79,7 +79,7 @@ func (d Disk) Probe(ctx context.Context) (c Content, err error) {
 		Signatures []struct{ Type, Label, UUID, Usage string }
 	}
 	if err := json.Unmarshal([]byte(out), &found); err != nil {
-		return c, fmt.Errorf("output of wipefs: %w", err)
+		return c, fmt.Errorf("cannot parse the output of wipefs: %w", err)
 	}
 	for _, s := range found.Signatures {
 		whole := Volume{Size: d.Size(), Type: s.Type, Label: s.Label, UUID: s.UUID}
@@ -109,7 +109,7 @@ func (d Disk) partitions(ctx context.Context) (volumes []Volume, err error) {
 	for line := range strings.Lines(out) {
 		var v Volume
 		if _, err := fmt.Sscan(line, &v.Number, &v.Start, &v.Size); err != nil {
-			return nil, fmt.Errorf("output of partx: %q: %w", line, err)
+			return nil, fmt.Errorf("cannot parse the output of partx: %q: %w", line, err)
 		}
 		v.Start, v.Size = v.Start*sector, v.Size*sector
 		fields := append(strings.Split(strings.TrimSuffix(line, "\n"), " "), "", "")
@@ -136,7 +136,7 @@ func (d Disk) identify(ctx context.Context, v *Volume) error {
 	case endedWith(err, nothingFound):
 		return nil
 	case endedWith(err, severalFound):
-		v.Type = "several signatures"
+		v.Type = "multiple signatures"
 		return nil
 	}
 	values := map[string]string{}

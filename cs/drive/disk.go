@@ -42,12 +42,12 @@ func Find(path string) (Disk, error) {
 		return "", fmt.Errorf("%s: %w: %w", path, ErrNoDisk, err)
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFBLK {
-		return "", fmt.Errorf("%s: %w: it is no block device (lsblk lists them)", path, ErrNoDisk)
+		return "", fmt.Errorf("%s: %w: it is not a block device (run lsblk to list the disks)", path, ErrNoDisk)
 	}
 	rdev := uint64(st.Rdev)
 	dir, err := filepath.EvalSymlinks("/sys/dev/block/" + deviceNumber(int(unix.Major(rdev)), int(unix.Minor(rdev))))
 	if err != nil {
-		return "", fmt.Errorf("%s: %w: the kernel has no such device", path, ErrNoDisk)
+		return "", fmt.Errorf("%s: %w: the device does not exist", path, ErrNoDisk)
 	}
 	if attribute(dir, "partition") != "" {
 		return "", fmt.Errorf("%s: %w: it is a partition of %s", path, ErrNoDisk, Disk(filepath.Base(filepath.Dir(dir))).Path())
@@ -92,8 +92,8 @@ func (d Disk) Instance() string { return d.attribute("diskseq") }
 
 // notLocal has parts of paths in sysfs, and what a disk is that has one of them.
 var notLocal = []struct{ part, what string }{
-	{"/nvme-fabrics/", "a disk in the network"}, {"/session", "a LUN of iSCSI"}, {"/rport-", "a LUN of Fibre Channel"},
-	{"/usb", "a USB disk"}, {"/rbd/", "a disk in the network"},
+	{"/nvme-fabrics/", "a network disk"}, {"/session", "an iSCSI LUN"}, {"/rport-", "a Fibre Channel LUN"},
+	{"/usb", "a USB disk"}, {"/rbd/", "a network disk"},
 }
 
 // NotLocal says what the disk is if it is no fixed disk of this host; else it returns "".
@@ -105,7 +105,7 @@ func (d Disk) NotLocal() string {
 	// The controllers of a namespace with several paths are links in the folder of its subsystem.
 	transports, _ := filepath.Glob(filepath.Join(device, "nvme*/transport")) // the pattern is good
 	if slices.ContainsFunc(transports, func(t string) bool { return attribute(t) != "pcie" }) {
-		return "a disk in the network"
+		return "a network disk"
 	}
 	for _, kind := range notLocal {
 		if strings.Contains(device, kind.part) {
@@ -137,13 +137,13 @@ func (d Disk) CheckFit() error {
 	var why string
 	switch zoned := d.attribute("queue/zoned"); {
 	case d.Size() < MinSize:
-		why = fmt.Sprintf("it has less than %d MB", MinSize>>20)
+		why = fmt.Sprintf("it is smaller than %d MiB", MinSize>>20)
 	case d.attribute("ro") == "1":
 		why = "it is read-only"
 	case zoned == "host-managed":
-		why = "it is zoned (host-managed SMR), and takes no random writes"
+		why = "it is a zoned device (host-managed SMR) and does not support random writes"
 	case d.attribute("ext_range") == "1":
-		why = "it cannot have partitions; make a file system on it with mkfs"
+		why = "it does not support partitions; create a file system on it with mkfs"
 	default:
 		return nil
 	}

@@ -53,15 +53,15 @@ func TestDataAreFoundAndNamedWithoutBeingChanged(t *testing.T) {
 		`echo 'label: gpt' | sfdisk -q "$FILE"`: "nothing",
 		`echo 'label: dos' | sfdisk -q "$FILE"`: "nothing",
 		`tr '\0' '\377' </dev/zero | head -c 1M | dd of="$FILE" conv=notrunc`: "nothing",
-		`mkfs.ext4 -q -L 'a "b" \c' "$FILE"`:                                  `the whole disk: ext4, label "a \"b\" \\c"`,
-		`mkswap "$FILE"`:                                                      "the whole disk: swap",
-		onePartition:                                                          `partition 1 "my data": no known file system`,
-		`echo 'type=83' | sfdisk -q "$FILE"`:                                  "partition 1: no known file system",
+		`mkfs.ext4 -q -L 'a "b" \c' "$FILE"`:                                  `whole disk: ext4, label "a \"b\" \\c"`,
+		`mkswap "$FILE"`:                                                      "whole disk: swap",
+		onePartition:                                                          `partition 1 "my data": no recognized file system`,
+		`echo 'type=83' | sfdisk -q "$FILE"`:                                  "partition 1: no recognized file system",
 		onePartition + `mkfs.ext4 -qF -L 'é x' -E offset=1048576 "$FILE" 50M`:            `partition 1 "my data": ext4, label "é x"`,
-		`echo x | dd of="$FILE" conv=notrunc`:                                            "data of no known kind",
-		`echo x | dd of="$FILE" conv=notrunc bs=1M seek=599`:                             "data of no known kind",
-		`head -c 3M /dev/urandom | dd of="$FILE" conv=notrunc bs=1M seek=300`:            "data of no known kind",
-		`mkfs.ext4 -q "$FILE"; wipefs -a "$FILE"; echo 'label: gpt' | sfdisk -q "$FILE"`: "data of no known kind",
+		`echo x | dd of="$FILE" conv=notrunc`:                                            "unrecognized data",
+		`echo x | dd of="$FILE" conv=notrunc bs=1M seek=599`:                             "unrecognized data",
+		`head -c 3M /dev/urandom | dd of="$FILE" conv=notrunc bs=1M seek=300`:            "unrecognized data",
+		`mkfs.ext4 -q "$FILE"; wipefs -a "$FILE"; echo 'label: gpt' | sfdisk -q "$FILE"`: "unrecognized data",
 	} {
 		loop := loopdisk.New(t)
 		loop.Shell(script)
@@ -113,13 +113,13 @@ func TestADiskInUseCannotBeClaimed(t *testing.T) {
 	hidden, err := os.Open(dir) // keeps the file system mounted where nobody sees it
 	must(t, err)
 	must(t, unix.Unmount(dir, unix.MNT_DETACH))
-	refused("the kernel holds it")
+	refused("the kernel has it open exclusively")
 	must(t, hidden.Close())
 
 	func() {
 		above := loop.Shell(`losetup --find --show "$DISK"p1`)
 		defer loop.Shell("losetup --detach " + above)
-		refused("is behind " + above)
+		refused("is the backing device of " + above)
 	}()
 
 	// A grandchild, since children of the process itself do not count.

@@ -86,7 +86,7 @@ func CheckMountPoint(dir string) error {
 		return err
 	}
 	if mounted {
-		return fmt.Errorf("%s is %w: something is mounted there", dir, ErrInUse)
+		return fmt.Errorf("%s is %w: it is already a mount point", dir, ErrInUse)
 	}
 	entries, err := os.ReadDir(dir)
 	if len(entries) > 0 {
@@ -111,7 +111,7 @@ func (c *Claim) Mount(ctx context.Context, v Volume, dir string) error {
 	setImmutable(dir, true)
 	c.admit()
 	if err := unix.Mount(device, dir, v.Type, mountFlags, ""); err != nil {
-		return errors.Join(fmt.Errorf("mounting %s at %s: %w", device, dir, err), RemoveMountPoint(dir))
+		return errors.Join(fmt.Errorf("cannot mount %s at %s: %w", device, dir, err), RemoveMountPoint(dir))
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (c *Claim) Mount(ctx context.Context, v Volume, dir string) error {
 func RemoveMountPoint(dir string) error {
 	setImmutable(dir, false)
 	if err := unix.Rmdir(dir); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("removing %s: %w", dir, err)
+		return fmt.Errorf("cannot remove %s: %w", dir, err)
 	}
 	return nil
 }

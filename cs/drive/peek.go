@@ -22,7 +22,7 @@ func (c *Claim) Peek(v Volume, f func(dir string) error) error { return c.look(v
 func (c *Claim) look(v Volume, f func(dir string) error, options ...string) error {
 	view, err := readOnlyView(c.Disk.Path(), v)
 	if err != nil {
-		return fmt.Errorf("a loop device for reading %s: %w", c.Disk.Path(), err)
+		return fmt.Errorf("cannot set up a read-only loop device for %s: %w", c.Disk.Path(), err)
 	}
 	defer view.Close()
 	if v.Type == "xfs" {
@@ -30,7 +30,7 @@ func (c *Claim) look(v Volume, f func(dir string) error, options ...string) erro
 	}
 	mount, err := mountDetached(view.Name(), v.Type, append(options, "ro"))
 	if err != nil {
-		return fmt.Errorf("mounting %s for reading: %w", c.Disk.Path(), err)
+		return fmt.Errorf("cannot mount %s read-only: %w", c.Disk.Path(), err)
 	}
 	return errors.Join(f(fmt.Sprintf("/proc/self/fd/%d", mount)), unix.Close(mount))
 }
@@ -66,7 +66,7 @@ func readOnlyView(path string, v Volume) (*os.File, error) {
 			return nil, err
 		}
 	}
-	return nil, errors.New("none stays free")
+	return nil, errors.New("other processes took every free loop device")
 }
 
 // openLoopControl loads the kernel's module first, on a host that has no file to do that on demand.
@@ -74,7 +74,7 @@ func openLoopControl() (*os.File, error) {
 	const path = "/dev/loop-control"
 	if _, err := os.Stat(path); err != nil {
 		if _, err := run(context.Background(), "", "modprobe", "loop"); err != nil {
-			return nil, fmt.Errorf("there is no %s: %w", path, err)
+			return nil, fmt.Errorf("cannot open %s: %w", path, err)
 		}
 	}
 	return os.Open(path)

@@ -38,7 +38,7 @@ type Options struct {
 // CheckFilesystem fails unless disks can be prepared with that type of file system.
 func CheckFilesystem(name string) error {
 	if name != "ext4" && name != "xfs" {
-		return fmt.Errorf("file system %q: must be ext4 or xfs", name)
+		return fmt.Errorf("unsupported file system %q: must be ext4 or xfs", name)
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func (c *Claim) Prepare(ctx context.Context, o Options) (v Volume, device string
 		return v, "", err
 	}
 	if c.exclusive == nil {
-		return v, "", fmt.Errorf("%s is no longer claimed", c.Disk.Path())
+		return v, "", fmt.Errorf("%s is no longer locked for exclusive use", c.Disk.Path())
 	}
 	// A partition that is open cannot be removed. Better find that out before anything is
 	// destroyed.
@@ -94,7 +94,7 @@ func (c *Claim) erase(o Options) error {
 	path, size := c.Disk.Path(), c.Disk.Size()
 	if o.Discard {
 		if err := c.discard(o); err != nil {
-			return fmt.Errorf("discarding the blocks of %s: %w", path, err)
+			return fmt.Errorf("cannot discard the blocks of %s: %w", path, err)
 		}
 	}
 	o.tell("Zeroing out beginning and end of %s...", path)
@@ -110,7 +110,7 @@ func (c *Claim) erase(o Options) error {
 
 func (c *Claim) discard(o Options) error {
 	if c.Disk.attribute("queue/discard_max_bytes") == "0" {
-		o.tell("%s cannot discard blocks; going on without that.", c.Disk.Path())
+		o.tell("%s does not support discard; skipping this step.", c.Disk.Path())
 		return nil
 	}
 	o.tell("Discarding all blocks of %s...", c.Disk.Path())
@@ -160,7 +160,7 @@ func (c *Claim) first(ctx context.Context) (Volume, error) {
 	}
 	i := slices.IndexFunc(volumes, func(v Volume) bool { return v.Number == 1 })
 	if i < 0 {
-		return Volume{}, fmt.Errorf("%s does not have the partition that was written to it", c.Disk.Path())
+		return Volume{}, fmt.Errorf("cannot find the new partition on %s", c.Disk.Path())
 	}
 	return volumes[i], nil
 }

@@ -15,7 +15,7 @@ import (
 // packages names the package of each program that is needed, in Debian and then in Red Hat's
 // distributions if that differs.
 var packages = map[string]string{
-	"wipefs": "util-linux", "blkid": "util-linux", "partx": "util-linux", "sfdisk": "fdisk, or util-linux",
+	"wipefs": "util-linux", "blkid": "util-linux", "partx": "util-linux", "sfdisk": "fdisk or util-linux",
 	"mkfs.ext4": "e2fsprogs", "mkfs.xfs": "xfsprogs",
 }
 
@@ -27,7 +27,7 @@ func CheckPrograms(filesystem string) error {
 	}
 	for _, program := range []string{"wipefs", "blkid", "partx", "sfdisk", "mkfs." + filesystem} {
 		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("%s is not in PATH: install the package %s", program, packages[program])
+			return fmt.Errorf("%s was not found in PATH; install the package %s", program, packages[program])
 		}
 	}
 	return nil

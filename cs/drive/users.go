@@ -18,7 +18,7 @@ func (d Disk) Users() (users []string) {
 		nodes = append(nodes, path)
 		holders, _ := os.ReadDir(filepath.Join(dir, "holders"))
 		for _, holder := range holders {
-			users = append(users, fmt.Sprintf("%s is part of %s", path, holderName(Disk(holder.Name()))))
+			users = append(users, fmt.Sprintf("%s is a member of %s", path, holderName(Disk(holder.Name()))))
 		}
 	}
 	mounts, _ := d.Mounts()
@@ -38,7 +38,7 @@ func holderName(holder Disk) string {
 func swapping(nodes []string) (users []string) {
 	for line := range strings.Lines(attribute("/proc/swaps")) {
 		if path, _, _ := strings.Cut(line, " "); slices.Contains(nodes, path) {
-			users = append(users, path+" is swap space")
+			users = append(users, path+" is used as swap space")
 		}
 	}
 	return users
@@ -49,7 +49,7 @@ func looping(nodes []string) (users []string) {
 	all, _ := List()
 	for _, other := range all {
 		if path := other.attribute("loop/backing_file"); slices.Contains(nodes, path) {
-			users = append(users, fmt.Sprintf("%s is behind %s", path, other.Path()))
+			users = append(users, fmt.Sprintf("%s is the backing device of %s", path, other.Path()))
 		}
 	}
 	return users

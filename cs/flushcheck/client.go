@@ -20,11 +20,11 @@ import (
 // Errors that callers handle differently, besides ErrCode.
 var (
 	// ErrServer: the server cannot be reached, or has ended.
-	ErrServer = errors.New("no connection to the server (pstorage-hwflush-check -l)")
+	ErrServer = errors.New("cannot connect to the server (pstorage-hwflush-check -l)")
 	// ErrBusy: another client checks the same folder.
-	ErrBusy = errors.New("another check runs in this folder")
+	ErrBusy = errors.New("another check is already running in this directory")
 	// ErrForgotten: the folder has the files of a round that the server does not know.
-	ErrForgotten = errors.New("nothing is proven: the server does not know the last round in this folder (was it restarted?)")
+	ErrForgotten = errors.New("inconclusive: the server has no record of the last round in this directory and may have been restarted")
 )
 
 // Machine tells the client's machine, and each of its boots, from others.
@@ -120,7 +120,7 @@ func (c *Client) Judge(ctx context.Context) (*Verdict, error) {
 	found := make([]finding, answer.CutOff.Writers)
 	for writer := range found {
 		if found[writer], err = (ring{answer.CutOff.Round, writer}).examine(c.subject.Dir); err != nil {
-			return nil, fmt.Errorf("flushed data cannot be read: %w", err)
+			return nil, fmt.Errorf("cannot read the flushed data: %w", err)
 		}
 	}
 	answer, err = c.link.ask(request{Found: found})
@@ -199,7 +199,7 @@ func (c *Client) write(ctx context.Context, r ring, file *os.File) error {
 			return err
 		}
 		if err := unix.Fdatasync(int(file.Fd())); err != nil {
-			return fmt.Errorf("flushing %s: %w", file.Name(), err)
+			return fmt.Errorf("cannot flush %s: %w", file.Name(), err)
 		}
 		if err := c.link.send(request{Flushed: &flushed{r.writer, number}}); err != nil {
 			return fmt.Errorf("%w: %w", ErrServer, err)

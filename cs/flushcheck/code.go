@@ -18,7 +18,7 @@ const (
 )
 
 // ErrCode means that client and server have different codes.
-var ErrCode = errors.New("the server has another code")
+var ErrCode = errors.New("the code does not match the server's code")
 
 // Code is the secret by which client and server know each other.
 type Code struct{ letters string }
@@ -31,7 +31,7 @@ func NewCode() Code { return Code{rand.Text()[:codeLength]} }
 func ParseCode(text string) (Code, error) {
 	letters := strings.NewReplacer("-", "", " ", "", "0", "O", "1", "I", "8", "B").Replace(strings.ToUpper(strings.TrimSpace(text)))
 	if len(letters) != codeLength || strings.Trim(letters, base32) != "" {
-		return Code{}, errors.New("a code has four groups of five letters and digits, as the server shows it")
+		return Code{}, errors.New("the code must be four groups of five letters and digits, as shown by the server")
 	}
 	return Code{letters}, nil
 }
@@ -48,7 +48,7 @@ func (c Code) String() string {
 // tlsConfig returns the configuration of either side.
 func (c Code) tlsConfig() (*tls.Config, error) {
 	if c.letters == "" {
-		return nil, errors.New("there is no code")
+		return nil, errors.New("a code is required")
 	}
 	seed := sha256.Sum256([]byte("pstorage hwflush-check 1 " + c.letters))
 	key := ed25519.NewKeyFromSeed(seed[:])

@@ -81,7 +81,7 @@ func (b *bench) cutOff() (old []byte) {
 		b.t.Fatal(err)
 	}
 	must(b.t, c.Close())
-	b.await("the client is gone")
+	b.await("the client disconnected")
 	return old
 }
 
@@ -118,7 +118,7 @@ func TestWithoutARestartOrTheServersMemoryNothingIsProven(t *testing.T) {
 	if v, err := restarted.judge("second"); !errors.Is(err, ErrForgotten) {
 		t.Errorf("%+v, %v", v, err)
 	}
-	if v, err := b.judge("first"); err != nil || !strings.HasPrefix(v.String(), "nothing is proven") {
+	if v, err := b.judge("first"); err != nil || !strings.HasPrefix(v.String(), "inconclusive") {
 		t.Errorf("%+v, %v", v, err)
 	}
 }

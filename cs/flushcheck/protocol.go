@@ -56,7 +56,7 @@ type outline struct {
 
 func (o outline) check() error {
 	if o.Writers < 1 || o.Writers > MaxWriters {
-		return fmt.Errorf("%d threads: must be 1 to %d", o.Writers, MaxWriters)
+		return fmt.Errorf("invalid number of threads %d: must be between 1 and %d", o.Writers, MaxWriters)
 	}
 	return nil
 }
@@ -86,13 +86,13 @@ type Verdict struct {
 func (v Verdict) String() string {
 	switch {
 	case v.Files > 0:
-		return fmt.Sprintf("cache error detected! Flushed data are missing in %d of the files, which are %d blocks behind", v.Files, v.Lost)
+		return fmt.Sprintf("cache error detected! Flushed data was lost (files affected: %d, blocks lost: %d)", v.Files, v.Lost)
 	case !v.Restarted:
-		return "nothing is proven: the machine has not been restarted since the last round"
+		return "inconclusive: the host has not been restarted since the last round"
 	case v.Flushed == 0:
-		return "nothing is proven: the power was cut before anything had been written"
+		return "inconclusive: the power was cut before any data was written"
 	}
-	return fmt.Sprintf("no error: the disk has kept all of the %d blocks that it had flushed", v.Flushed)
+	return fmt.Sprintf("no errors: the disk retained all %d flushed blocks", v.Flushed)
 }
 
 // link is a connection that carries messages. Several goroutines may send.

@@ -148,11 +148,11 @@ func (c *session) handle(r request) (*reply, error) {
 		c.current.flushed[r.Flushed.Writer] = r.Flushed.Block
 		return nil, nil
 	case r.End && c.current != nil:
-		c.report("the check was ended")
+		c.report("the check was stopped")
 		c.forget(&c.current)
 		return &reply{}, nil
 	}
-	return nil, errors.New("the server does not understand the client: give both the same version")
+	return nil, errors.New("the client and the server are incompatible; run the same version on both")
 }
 
 func (c *session) hello(s *subject) (*reply, error) {
@@ -168,7 +168,8 @@ func (c *session) hello(s *subject) (*reply, error) {
 	}
 	r := c.rounds[i]
 	if r.Round != s.Round && r.subject.Mount != s.Mount {
-		return nil, fmt.Errorf("%s was on the file system at %s, and is on that at %s now: mount the disk, and repeat this", s.Dir, r.subject.Mount, s.Mount)
+		return nil, fmt.Errorf("%s was on the file system mounted at %s, but is now on the one at %s; mount the disk and try "+
+			"again", s.Dir, r.subject.Mount, s.Mount)
 	}
 	c.cutOff = r
 	return &reply{CutOff: &r.outline}, nil
@@ -191,11 +192,11 @@ func (c *session) begin(o outline) error {
 		return err
 	}
 	if len(c.rounds) >= maxRounds {
-		return fmt.Errorf("the server remembers %d rounds already: restart it", maxRounds)
+		return fmt.Errorf("the server has reached its limit of %d rounds; restart it", maxRounds)
 	}
 	c.current = &round{o, *c.subject, c.address, slices.Repeat([]int64{ringBlocks - 1}, o.Writers)}
 	c.rounds = append(c.rounds, c.current)
-	c.report("a round with %d threads has begun", o.Writers)
+	c.report("round started (threads: %d)", o.Writers)
 	return nil
 }
 
@@ -209,7 +210,7 @@ func (c *session) leave() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.Contains(c.rounds, c.current) {
-		c.report("the client is gone after %d flushed blocks; waiting for it", c.current.written())
+		c.report("the client disconnected after %d flushed blocks; waiting for it to reconnect", c.current.written())
 	}
 }
 

@@ -36,7 +36,7 @@ func (d *Daemon) newBay(disk drive.Disk) *bay {
 
 // tend brings the disk into service, and takes it out when it is pulled.
 func (b *bay) tend(ctx context.Context) {
-	b.log.Info("found a disk", "model", b.disk.Model(), "bytes", b.disk.Size())
+	b.log.Info("disk detected", "model", b.disk.Model(), "bytes", b.disk.Size())
 	defer b.vacate()
 	b.resume()
 	b.persist(ctx)
@@ -44,7 +44,7 @@ func (b *bay) tend(ctx context.Context) {
 	if !errors.Is(context.Cause(ctx), errPulled) {
 		return
 	}
-	b.log.Info("the disk was pulled")
+	b.log.Info("disk removed")
 	if b.dir != "" {
 		b.release(b.dir, b.log)
 	}
@@ -74,11 +74,11 @@ func (b *bay) persist(ctx context.Context) {
 		case err == nil, ctx.Err() != nil:
 			return
 		case isRefusal(err) || busy == busyTries:
-			b.log.Info("the disk is left alone", "reason", err)
+			b.log.Info("ignoring the disk", "reason", err)
 			return
 		case err.Error() != logged && !errors.Is(err, drive.ErrInUse):
 			logged = err.Error()
-			b.log.Warn("the disk does not serve yet; trying again", "error", err)
+			b.log.Warn("cannot bring the disk into service; retrying", "error", err)
 		}
 	}
 }
@@ -107,21 +107,21 @@ func (b *bay) serve(ctx context.Context) error {
 	if err := b.Runner.Start(server); err != nil {
 		return err
 	}
-	b.log.Info("started the chunk server", "id", id.Server, "folder", server)
+	b.log.Info("chunk server started", "id", id.Server, "dir", server)
 	return nil
 }
 
 func (b *bay) create(ctx context.Context, server string) (*cs.Identity, error) {
 	if !b.Config.owns(b.dir) {
 		defer b.vacate()
-		return nil, refusef("it has no chunk server, and somebody else has mounted it at %s", b.dir)
+		return nil, refusef("it contains no chunk server and is already mounted at %s", b.dir)
 	}
 	if err := b.Cluster.Create(ctx, server); err != nil {
 		return nil, err
 	}
 	id, err := cs.LoadIdentity(server)
 	if err == nil {
-		b.log.Info("created a chunk server", "id", id.Server, "tier", b.Config.Tier)
+		b.log.Info("chunk server created", "id", id.Server, "tier", b.Config.Tier)
 	}
 	return &id, err
 }
@@ -155,7 +155,7 @@ func (b *bay) mount(ctx context.Context) error {
 	}
 	dir := filepath.Join(b.Config.MountPath, p.volume.UUID)
 	if !b.Config.owns(dir) {
-		return refusef("its file system has no proper UUID: %q", p.volume.UUID)
+		return refusef("its file system has an invalid UUID: %q", p.volume.UUID)
 	}
 	if _, present, _ := drive.MountState(dir); present { // Mount reports an error
 		return refusef("it is a copy of the disk that is mounted at %s", dir)
@@ -167,7 +167,7 @@ func (b *bay) mount(ctx context.Context) error {
 		b.vacate()
 		return err
 	}
-	b.log.Info("mounted the disk", "folder", dir)
+	b.log.Info("disk mounted", "dir", dir)
 	return nil
 }
 

@@ -48,7 +48,7 @@ func LoadConfig(path string) (Config, error) {
 		return Config{}, err
 	}
 	if len(text) > maxConfig {
-		return Config{}, fmt.Errorf("%s: it has more than %d KB", path, maxConfig>>10)
+		return Config{}, fmt.Errorf("%s: the file is larger than %d KiB", path, maxConfig>>10)
 	}
 	// Editors on Windows write a byte order mark, and some write UTF-16.
 	if text, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), text); err != nil {
@@ -72,7 +72,7 @@ func parseConfig(text string) (Config, error) {
 		}
 	}
 	if c.Enabled && c.Cluster == "" {
-		return Config{}, errors.New("HOTPLUG_CLUSTER is missing: name the cluster of new chunk servers")
+		return Config{}, errors.New("HOTPLUG_CLUSTER is not set; set it to the cluster that new chunk servers should join")
 	}
 	return c, nil
 }
@@ -80,7 +80,7 @@ func parseConfig(text string) (Config, error) {
 func (c *Config) parseLine(line string) error {
 	name, value, ok := strings.Cut(line, "=")
 	if !ok {
-		return fmt.Errorf("%q is not NAME=VALUE", line)
+		return fmt.Errorf("%q is not in the form NAME=VALUE", line)
 	}
 	name = strings.TrimSpace(name)
 	value, err := unquote(strings.TrimSpace(value))
@@ -119,7 +119,7 @@ func (c *Config) set(name, value string) (err error) {
 		}
 	case "HOTPLUG_TIER":
 		if c.Tier, err = strconv.Atoi(value); err != nil || c.Tier < 0 || c.Tier > 3 {
-			return fmt.Errorf("%q: must be 0 to 3", value)
+			return fmt.Errorf("%q: must be between 0 and 3", value)
 		}
 	case "HOTPLUG_LOG_FILE":
 		if c.LogFile = value; value != "" {
@@ -134,14 +134,14 @@ func (c *Config) set(name, value string) (err error) {
 	case "HOTPLUG_DEVICES":
 		return c.setDevices(value)
 	default:
-		return errors.New("there is no such parameter")
+		return errors.New("unknown parameter")
 	}
 	return nil
 }
 
 func (c *Config) setDevices(value string) error {
 	if c.Devices = strings.Fields(value); len(c.Devices) == 0 {
-		return errors.New("it is empty: leave the line out for all local disks")
+		return errors.New("the value is empty; omit the line to use all local disks")
 	}
 	for _, pattern := range c.Devices {
 		if _, err := filepath.Match(pattern, ""); err != nil {

@@ -20,7 +20,7 @@ import (
 const pollInterval = 2 * time.Second
 
 // errPulled ends the context of a disk that is gone.
-var errPulled = errors.New("the disk was pulled")
+var errPulled = errors.New("the disk was removed")
 
 // Cluster is what the daemon needs of the cluster, and of this host's records of it.
 type Cluster interface {
@@ -91,7 +91,7 @@ func (d *Daemon) Run(ctx context.Context, ready func()) (err error) {
 func (d *Daemon) compare(ctx context.Context, known map[drive.Disk]*tended, goroutines *sync.WaitGroup) {
 	present, err := drive.List()
 	if err != nil {
-		d.Log.Error("the disks cannot be listed", "error", err)
+		d.Log.Error("cannot list disks", "error", err)
 		return
 	}
 	for disk, t := range known {
@@ -123,7 +123,7 @@ func (d *Daemon) compare(ctx context.Context, known map[drive.Disk]*tended, goro
 func (d *Daemon) releaseLeftovers() {
 	entries, err := os.ReadDir(d.Config.MountPath)
 	if err != nil {
-		d.Log.Error("the mount points cannot be listed", "error", err)
+		d.Log.Error("cannot list mount points", "error", err)
 	}
 	for _, entry := range entries {
 		dir := filepath.Join(d.Config.MountPath, entry.Name())

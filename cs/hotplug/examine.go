@@ -62,7 +62,7 @@ func (b *bay) examine(ctx context.Context) (p plan, err error) {
 // decide completes the plan for a claimed disk.
 func (b *bay) decide(ctx context.Context, p *plan) error {
 	if twin := b.disk.Twin(); twin != "" {
-		return refusef("%s is a second path to it", twin.Path())
+		return refusef("%s is another path to the same disk", twin.Path())
 	}
 	content := p.claim.Content
 	if v, found := labelled(content); found {
@@ -73,11 +73,11 @@ func (b *bay) decide(ctx context.Context, p *plan) error {
 		})
 	}
 	if content.HasData() || content.Unfinished == drive.PlainName {
-		return refusef("it has %v", content)
+		return refusef("it contains %v", content)
 	}
 	lines, err := b.Fstab.Naming(b.disk, content)
 	if len(lines) > 0 {
-		return refusef("%s names it: %s", b.Fstab, strings.Join(lines, "; "))
+		return refusef("it is listed in %s: %s", b.Fstab, strings.Join(lines, "; "))
 	}
 	p.format = true
 	return errors.Join(err, b.disk.CheckFit())
@@ -105,7 +105,7 @@ func (b *bay) findServer(ctx context.Context, dir string) (folder string, id *cs
 		case err == nil:
 			return folder, &id, b.checkCluster(ctx, id)
 		case errors.Is(err, cs.ErrIdentity):
-			return "", nil, refusef("the identity of its chunk server is damaged")
+			return "", nil, refusef("its chunk server identity is corrupt")
 		case !errors.Is(err, cs.ErrNoIdentity):
 			return "", nil, err
 		}
@@ -113,7 +113,7 @@ func (b *bay) findServer(ctx context.Context, dir string) (folder string, id *cs
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
 		if name := entry.Name(); name != "lost+found" && name != serverFolders[0] {
-			return "", nil, refusef("it has no chunk server, but other files, such as %q", name)
+			return "", nil, refusef("it contains files that do not belong to a chunk server, such as %q", name)
 		}
 	}
 	return serverFolders[0], nil, err
@@ -123,10 +123,10 @@ func (b *bay) findServer(ctx context.Context, dir string) (folder string, id *cs
 // name decides: its metadata servers admit no unauthenticated client in any case.
 func (b *bay) checkCluster(ctx context.Context, id cs.Identity) error {
 	if id.Cluster != b.Config.Cluster {
-		return refusef("it has chunk server %d of cluster %s", id.Server, id.Cluster)
+		return refusef("it contains chunk server %d of cluster %s", id.Server, id.Cluster)
 	}
 	if ours, err := b.Cluster.ID(ctx); err == nil && !bytes.Equal(ours, id.ClusterID[:]) {
-		return refusef("it has chunk server %d of another cluster that is also called %s", id.Server, id.Cluster)
+		return refusef("it contains chunk server %d of a different cluster that is also named %s", id.Server, id.Cluster)
 	}
 	return nil
 }
@@ -160,11 +160,11 @@ func (b *bay) forecast(ctx context.Context) (action, reason string) {
 	case err != nil:
 		return "leave", err.Error()
 	case p.format:
-		return "format", fmt.Sprintf("it has %v", p.claim.Content)
+		return "format", fmt.Sprintf("it contains %v", p.claim.Content)
 	case p.server != nil:
-		return "start", fmt.Sprintf("it has chunk server %d", p.server.Server)
+		return "start", fmt.Sprintf("it contains chunk server %d", p.server.Server)
 	case p.mounted != "" && !b.Config.owns(p.mounted):
-		return "leave", "somebody else has mounted it at " + p.mounted
+		return "leave", "it is already mounted at " + p.mounted
 	}
-	return "create", "it has the label " + drive.HotplugName + ", and no chunk server"
+	return "create", "it is labeled " + drive.HotplugName + " and contains no chunk server"
 }

@@ -16,21 +16,21 @@ func (d *Daemon) release(dir string, log *slog.Logger) {
 	for _, folder := range serverFolders {
 		server := filepath.Join(dir, folder)
 		if err := d.Runner.Stop(server); err != nil {
-			log.Error("the chunk server cannot be stopped; its disk stays mounted", "folder", server, "error", err)
+			log.Error("cannot stop the chunk server; its disk remains mounted", "dir", server, "error", err)
 			return
 		}
 		if !d.Config.owns(dir) {
 			continue // the administrator has put it on the list
 		}
 		if err := d.Cluster.Forget(server); err != nil {
-			log.Warn("the chunk server stays in this host's list", "folder", server, "error", err)
+			log.Warn("cannot remove the chunk server from this host's service list", "dir", server, "error", err)
 		}
 	}
 	if err := d.unmount(dir); err != nil {
-		log.Error("the disk cannot be unmounted", "folder", dir, "error", err)
+		log.Error("cannot unmount the disk", "dir", dir, "error", err)
 		return
 	}
-	log.Info("the disk is released; its chunk server stays a member of the cluster until rm-cs", "folder", dir)
+	log.Info("disk released; its chunk server remains in the cluster until you run rm-cs", "dir", dir)
 }
 
 // unmount unmounts a disk whose chunk server was stopped. If others still use it, it is detached

@@ -82,7 +82,7 @@ func (c *Children) supervise(ctx context.Context, dir string) {
 			backoff.Reset()
 		}
 		wait := backoff.NextBackOff()
-		c.Log.Warn("the chunk server has ended, and will be started again", "folder", dir, "error", err, "after", wait)
+		c.Log.Warn("chunk server exited; restarting it", "dir", dir, "error", err, "after", wait)
 		if retry.Sleep(ctx, wait) != nil {
 			return
 		}
@@ -102,7 +102,7 @@ func (c *Children) Stop(dir string) error {
 	select {
 	case <-stopped.done:
 	case <-time.After(2 * stopTimeout):
-		c.Log.Warn("the chunk server was killed, and still waits for its disk", "folder", dir)
+		c.Log.Warn("chunk server was killed but is still blocked on disk I/O", "dir", dir)
 	}
 	return nil
 }

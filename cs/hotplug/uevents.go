@@ -21,11 +21,11 @@ const kernelEvents = 1
 func watchUevents(ctx context.Context) (<-chan struct{}, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_KOBJECT_UEVENT)
 	if err != nil {
-		return nil, fmt.Errorf("socket for uevents: %w", err)
+		return nil, fmt.Errorf("cannot open the uevent socket: %w", err)
 	}
 	socket := os.NewFile(uintptr(fd), "uevents")
 	if err := unix.Bind(fd, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: kernelEvents}); err != nil {
-		return nil, errors.Join(fmt.Errorf("subscribing to uevents: %w", err), socket.Close())
+		return nil, errors.Join(fmt.Errorf("cannot subscribe to uevents: %w", err), socket.Close())
 	}
 	context.AfterFunc(ctx, func() { socket.Close() })
 	changed := make(chan struct{}, 1)

@@ -54,7 +54,7 @@ func (j *Journal) Reserve(n int64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if n > j.capacity()/2 {
-		return fmt.Errorf("%w: %d bytes at once into a ring of %d", ErrSize, n, j.size)
+		return fmt.Errorf("%w: cannot reserve %d bytes in a journal of %d bytes", ErrSize, n, j.size)
 	}
 	waited, patient := false, true
 	for j.err == nil {
@@ -88,7 +88,7 @@ func (j *Journal) Release(n int64) {
 	defer j.mu.Unlock()
 	j.reserved -= n
 	if j.reserved < 0 {
-		panic("journal: more room released than reserved")
+		panic("journal: more space released than reserved")
 	}
 	if j.waits > 0 {
 		j.room.Broadcast()
@@ -127,7 +127,7 @@ func (j *Journal) Append(r Record) error {
 func (j *Journal) append(r *Record) error {
 	n := r.length()
 	if int64(j.head.Off-j.tail)+int64(n) > j.capacity() {
-		return fmt.Errorf("no room for %d bytes that nobody has reserved", n)
+		return fmt.Errorf("no space for %d unreserved bytes", n)
 	}
 	r.Seq, r.Synced = j.head.Seq, j.durable.Load()
 	// Write up to the end of the page, so that the kernel need not read the rest of it from the disk.

@@ -4,10 +4,10 @@ import "errors"
 
 // Errors that callers handle differently.
 var (
-	ErrFormat  = errors.New("not a write journal of a known format")
-	ErrForeign = errors.New("the write journal is another's, or an old copy")
-	ErrDamaged = errors.New("the write journal is damaged: records that were durable are not there")
+	ErrFormat  = errors.New("unrecognized write journal format")
+	ErrForeign = errors.New("the write journal belongs to another chunk server or is an outdated copy")
+	ErrDamaged = errors.New("the write journal is corrupt: committed records are missing")
 	ErrIO      = errors.New("write journal failed")
-	ErrSize    = errors.New("not a size for a write journal")
+	ErrSize    = errors.New("invalid write journal size")
 	ErrClosed  = errors.New("write journal is closed")
 )

@@ -50,7 +50,7 @@ type header struct {
 	start      Position
 }
 
-var errNoRecord = fmt.Errorf("%w: no record", ErrFormat)
+var errNoRecord = fmt.Errorf("%w: record not found", ErrFormat)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -70,20 +70,20 @@ func (h header) encode() []byte {
 func decodeHeader(p []byte) (h header, err error) {
 	switch {
 	case len(p) < page || string(p[:8]) != headerMagic:
-		return h, fmt.Errorf("%w: no header", ErrFormat)
+		return h, fmt.Errorf("%w: header not found", ErrFormat)
 	case crc32.Checksum(p[:64], castagnoli) != binary.LittleEndian.Uint32(p[64:]):
-		return h, fmt.Errorf("%w: header fails its checksum", ErrFormat)
+		return h, fmt.Errorf("%w: header checksum mismatch", ErrFormat)
 	case binary.LittleEndian.Uint32(p[8:]) != Version:
-		return h, fmt.Errorf("%w: version %d", ErrFormat, binary.LittleEndian.Uint32(p[8:]))
+		return h, fmt.Errorf("%w: unsupported version %d", ErrFormat, binary.LittleEndian.Uint32(p[8:]))
 	case binary.LittleEndian.Uint32(p[12:]) != 0 || !allZero(p[headerUsed:page]):
-		return h, fmt.Errorf("%w: bytes of the header that must be zero are not", ErrFormat)
+		return h, fmt.Errorf("%w: reserved header bytes are not zero", ErrFormat)
 	}
 	copy(h.id[:], p[16:])
 	h.size = binary.LittleEndian.Uint64(p[32:])
 	h.generation = binary.LittleEndian.Uint64(p[40:])
 	h.start = Position{Off: binary.LittleEndian.Uint64(p[48:]), Seq: binary.LittleEndian.Uint64(p[56:])}
 	if h.size < minRing || h.size > maxRing || h.size%page != 0 || h.start.Off%unit != 0 {
-		return h, fmt.Errorf("%w: ring of %d bytes, begins at %d", ErrFormat, h.size, h.start.Off)
+		return h, fmt.Errorf("%w: invalid ring size %d or start offset %d", ErrFormat, h.size, h.start.Off)
 	}
 	return h, nil
 }
@@ -164,7 +164,7 @@ func decodeFixed(p []byte) (r Record, sums int, err error) {
 	end := uint64(r.First) + uint64(r.Blocks)
 	switch {
 	case r.Blocks == 0 || end > chunk.MaxBlocks || r.Code > lostCode || r.Code == withData && r.Blocks > maxBlocks:
-		return r, 0, fmt.Errorf("%w: record of blocks %d+%d, code %d", ErrFormat, r.First, r.Blocks, r.Code)
+		return r, 0, fmt.Errorf("%w: invalid record for blocks %d+%d with code %d", ErrFormat, r.First, r.Blocks, r.Code)
 	case r.Code == withData:
 		return r, int(r.Blocks), nil
 	case r.Code == lostCode:
@@ -181,7 +181,7 @@ func decodeHead(p []byte, seed uint32) (r Record, err error) {
 	}
 	n := headLength(sums)
 	if len(p) < n || headSum(seed, p, sums) != binary.LittleEndian.Uint32(p[4:]) || !allZero(p[recordFixed+sums*chunk.CodeSize:n]) {
-		return r, fmt.Errorf("%w: record fails its checksum", ErrFormat)
+		return r, fmt.Errorf("%w: record checksum mismatch", ErrFormat)
 	}
 	if sums > 0 {
 		r.Code, r.Sums = 0, make([]uint32, sums)
@@ -189,7 +189,7 @@ func decodeHead(p []byte, seed uint32) (r Record, err error) {
 	}
 	for _, sum := range r.Sums {
 		if !chunk.HasData(sum) {
-			return r, fmt.Errorf("%w: block with data has the code %d", ErrFormat, sum)
+			return r, fmt.Errorf("%w: data block has invalid code %d", ErrFormat, sum)
 		}
 	}
 	return r, nil

@@ -82,7 +82,7 @@ func Create(fsys disk.FS, dir string, id ID, size int64, run uint64) error {
 	name := path.Join(dir, FileName)
 	f, err := fsys.Create(name)
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s: %w: choose another folder, or delete it if no chunk server uses it", name, fs.ErrExist)
+		return fmt.Errorf("%s: %w; choose another directory, or delete the file if no chunk server uses it", name, fs.ErrExist)
 	}
 	if err == nil {
 		h := header{id: id, size: uint64(size), generation: 1, start: Position{Seq: run << runShift}}
@@ -174,14 +174,14 @@ func (j *Journal) open(id ID, run uint64) error {
 	}
 	// After a crash, the journal may have begun a run that the store has not recorded yet.
 	if have := h.start.Seq >> runShift; h.id != id || have != run && have != run+1 {
-		return fmt.Errorf("%w: id %x, run %d; expected %x, %d", ErrForeign, h.id, have, id, run)
+		return fmt.Errorf("%w: found ID %x, run %d; expected ID %x, run %d", ErrForeign, h.id, have, id, run)
 	}
 	size, err := j.f.Size()
 	if err != nil {
 		return err
 	}
 	if size != ringOffset+int64(h.size) {
-		return fmt.Errorf("%w: %d bytes, with a ring of %d", ErrFormat, size, h.size)
+		return fmt.Errorf("%w: the file size %d does not match the ring size %d", ErrFormat, size, h.size)
 	}
 	j.header, j.size, j.seed = h, h.size, id.seed()
 	return nil
@@ -262,7 +262,7 @@ func (j *Journal) fail(what string, cause error) error {
 }
 
 // Refuse marks the journal as failed for a reason outside it.
-func (j *Journal) Refuse(cause error) { _ = j.fail("given up", cause) }
+func (j *Journal) Refuse(cause error) { _ = j.fail("abandoned", cause) }
 
 // Dir returns the journal's folder.
 func (j *Journal) Dir() string { return j.dir }

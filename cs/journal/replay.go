@@ -57,7 +57,7 @@ func (j *Journal) Buffer() []byte {
 func (j *Journal) Read(at Position, buf []byte) (*Record, error) {
 	r, err := j.record(at, at.Off+j.size, buf)
 	if err == nil && r == nil {
-		err = fmt.Errorf("%w: record %d was there, and is not any more", ErrDamaged, at.Seq)
+		err = fmt.Errorf("%w: record %d is no longer readable", ErrDamaged, at.Seq)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("write journal in %s: %w", j.dir, err)
@@ -165,7 +165,7 @@ func (j *Journal) checkEnd(at Position, end uint64) error {
 			}
 			if whole, err := j.headAt(off+uint64(i), sums); err != nil || whole {
 				if err == nil {
-					err = fmt.Errorf("%w: record %d is there, %d is not", ErrDamaged, r.Seq, at.Seq)
+					err = fmt.Errorf("%w: record %d is present, but record %d is missing", ErrDamaged, r.Seq, at.Seq)
 				}
 				return err
 			}

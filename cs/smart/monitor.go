@@ -100,7 +100,7 @@ func (m *Monitor) Watch(use Use, server uint64, path string) {
 		}
 		number, err := deviceOf(path)
 		if err != nil {
-			m.config.Logger.Warn("the health of a disk is not watched", "use", use, "error", err)
+			m.config.Logger.Warn("cannot monitor disk health", "use", use, "error", err)
 			return
 		}
 		m.add(folder{&metapb.DiskUse{Kind: string(use), Server: server}, m.system.devicesOf(path, number)})
@@ -139,7 +139,7 @@ func (m *Monitor) report(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reportInterval)
 	defer cancel()
 	if _, err := (*meta).ReportDisks(ctx, in); err != nil {
-		m.config.Logger.Debug("the leading metadata server has not taken the report about disks", "error", err)
+		m.config.Logger.Debug("cannot send the disk health report to the leader", "error", err)
 	}
 }
 

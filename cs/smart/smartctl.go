@@ -19,9 +19,9 @@ const (
 )
 
 var (
-	errMissing = errors.New("smartctl is not installed (package smartmontools)")
-	errHangs   = errors.New("smartctl does not answer")
-	errOff     = errors.New("checks are switched off (PSTORAGE_SMARTCTL)")
+	errMissing = errors.New("smartctl is not installed (install the smartmontools package)")
+	errHangs   = errors.New("smartctl is not responding")
+	errOff     = errors.New("checks are disabled by PSTORAGE_SMARTCTL")
 )
 
 // smartctl runs the program. Only the goroutine that checks disks uses it.

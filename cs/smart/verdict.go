@@ -12,7 +12,7 @@ import (
 	"pstorage/meta/metapb"
 )
 
-var errNoJSON = errors.New("smartctl gives no JSON: it has to be of version 7.0 or later")
+var errNoJSON = errors.New("smartctl did not return JSON; version 7.0 or later is required")
 
 // output has the fields of smartctl's JSON that matter here.
 type output struct {
@@ -69,7 +69,7 @@ func judge(text []byte) (result, error) {
 	if o.Status != nil && o.Status.Passed != nil {
 		v.State = metapb.Smart_OK
 		if !*o.Status.Passed && o.NVMe == nil { // the warnings of NVMe say more
-			v.find(metapb.Smart_FAILING, "it predicts its own failure")
+			v.find(metapb.Smart_FAILING, "the disk predicts imminent failure")
 		}
 	}
 	v.ata(&o)
@@ -87,7 +87,7 @@ func (o *output) reason() error {
 	if m := o.Smartctl.Messages; len(m) > 0 {
 		return fmt.Errorf("smartctl: %s", m[0].String)
 	}
-	return errors.New("the disk has no S.M.A.R.T., or it is switched off")
+	return errors.New("S.M.A.R.T. is unsupported or disabled on this disk")
 }
 
 // verdict collects the findings about a disk.
@@ -110,7 +110,7 @@ func (v verdict) count(name string, n uint64) {
 
 func (v verdict) wear(percent *uint32) {
 	if v.Wear = percent; v.GetWear() >= 100 {
-		v.find(metapb.Smart_WARN, "%d%% of its rated endurance is used", v.GetWear())
+		v.find(metapb.Smart_WARN, "%d%% of the rated endurance is used", v.GetWear())
 	}
 }
 
@@ -132,7 +132,7 @@ func (v verdict) ata(o *output) {
 			v.count(c.counter, leadingNumber(a.Raw.String))
 		}
 		if a.WhenFailed == "now" && a.Flags.Prefailure {
-			v.find(metapb.Smart_FAILING, "%s is past its threshold", a.Name)
+			v.find(metapb.Smart_FAILING, "%s has crossed its failure threshold", a.Name)
 		}
 	}
 }
@@ -166,14 +166,14 @@ var nvmeWarnings = []struct {
 	state metapb.Smart_State
 	what  string
 }{
-	{metapb.Smart_FAILING, "its spare blocks are running out"},
-	{metapb.Smart_WARN, "its temperature is out of range"},
-	{metapb.Smart_FAILING, "its reliability is degraded"},
-	{metapb.Smart_FAILING, "it has become read-only"},
-	{metapb.Smart_FAILING, "its protection against power loss has failed"},
-	{metapb.Smart_FAILING, "its persistent memory is unreliable"},
-	{metapb.Smart_WARN, "it has the critical warning 0x40"},
-	{metapb.Smart_WARN, "it has the critical warning 0x80"},
+	{metapb.Smart_FAILING, "spare capacity is low"},
+	{metapb.Smart_WARN, "the temperature is out of range"},
+	{metapb.Smart_FAILING, "reliability is degraded"},
+	{metapb.Smart_FAILING, "the disk has become read-only"},
+	{metapb.Smart_FAILING, "power-loss protection has failed"},
+	{metapb.Smart_FAILING, "persistent memory is unreliable"},
+	{metapb.Smart_WARN, "critical warning 0x40 is set"},
+	{metapb.Smart_WARN, "critical warning 0x80 is set"},
 }
 
 func (v verdict) nvme(o *output) {

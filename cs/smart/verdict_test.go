@@ -38,13 +38,13 @@ var verdicts = map[string]struct {
 		`"scsi_grown_defect_list": 0, "scsi_error_counter_log": {"read": {"total_errors_corrected": 99}}`), metapb.Smart_OK, ""},
 	"SCSI with uncorrected errors": {report(passed + `"scsi_error_counter_log": {"read": {"total_uncorrected_errors": ` +
 		`2}, "write": {"total_uncorrected_errors": 1}}`), metapb.Smart_WARN, "3 uncorrected errors"},
-	"SCSI that predicts its failure": {report(`"smart_status": {"passed": false}`), metapb.Smart_FAILING, "it predicts its own failure"},
+	"SCSI that predicts its failure": {report(`"smart_status": {"passed": false}`), metapb.Smart_FAILING, "the disk predicts imminent failure"},
 	"a SCSI SSD that is worn out": {report(passed + `"scsi_percentage_used_endurance_indicator": 100`),
-		metapb.Smart_WARN, "100% of its rated endurance is used"},
+		metapb.Smart_WARN, "100% of the rated endurance is used"},
 	"NVMe that is nearly worn out": {nvme(`"critical_warning": 0, "percentage_used": 99, "media_errors": 0`), metapb.Smart_OK, ""},
-	"NVMe that is too hot":         {nvme(`"critical_warning": 2`), metapb.Smart_WARN, "its temperature is out of range"},
+	"NVMe that is too hot":         {nvme(`"critical_warning": 2`), metapb.Smart_WARN, "the temperature is out of range"},
 	"NVMe without spares, with errors": {nvme(`"critical_warning": 9, "media_errors": 7`), metapb.Smart_FAILING,
-		"its spare blocks are running out, it has become read-only, 7 media errors"},
+		"spare capacity is low, the disk has become read-only, 7 media errors"},
 }
 
 func TestDisksAreJudgedByTheirDefectsAndTheirOwnWarnings(t *testing.T) {
@@ -61,7 +61,7 @@ func TestOutputWithoutAVerdictGivesTheReason(t *testing.T) {
 		"=======> UNRECOGNIZED OPTION: json":                                               "version 7.0",
 		`{"smartctl": {"version": [7, 3]`:                                                  "version 7.0",
 		`{"smartctl": {"version": [7, 3], "messages": [{"string": "Permission denied"}]}}`: "smartctl: Permission denied",
-		report(`"model_name": "Virtual disk"`):                                             "has no S.M.A.R.T.",
+		report(`"model_name": "Virtual disk"`):                                             "unsupported or disabled",
 	} {
 		if _, err := judge([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
@@ -80,7 +80,7 @@ func TestTheRealSmartctlIsUnderstood(t *testing.T) {
 		{atadisk.Disk{Reallocated: 8}, metapb.Smart_WARN, "8 reallocated sectors"},
 		{atadisk.Disk{Events: 1, Pending: 2, Uncorrectable: 3}, metapb.Smart_WARN, "1 reallocation event, 2 pending sectors, 3 uncorrectable sectors"},
 		{atadisk.Disk{Reallocated: 4000, Failing: true}, metapb.Smart_FAILING,
-			"it predicts its own failure, 4000 reallocated sectors, Reallocated_Sector_Ct is past its threshold"},
+			"the disk predicts imminent failure, 4000 reallocated sectors, Reallocated_Sector_Ct has crossed its failure threshold"},
 	} {
 		program.Answer(c.disk)
 		r, err := New(Config{Program: program.Path}).check(t.Context(), "sda")

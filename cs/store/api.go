@@ -9,14 +9,14 @@ import (
 
 // Errors that callers handle differently, besides those of package storeapi.
 var (
-	ErrNoAnswer    = errors.New("another replica, which may have the only good copy, does not answer")
-	ErrLocked      = errors.New("store is in use by another process")
-	ErrFormat      = errors.New("not a chunk store of a known format")
-	ErrVersion     = errors.New("chunk store of another version of the program")
-	ErrJournal     = errors.New("write journal cannot be used")
-	ErrJournalBusy = errors.New("write journal cannot be used for now")
+	ErrNoAnswer    = errors.New("another replica that may hold the only intact data is not responding")
+	ErrLocked      = errors.New("the chunk store is in use by another process")
+	ErrFormat      = errors.New("unrecognized chunk store format")
+	ErrVersion     = errors.New("the chunk store was written by an incompatible version")
+	ErrJournal     = errors.New("the write journal is unusable")
+	ErrJournalBusy = errors.New("the write journal is temporarily unavailable")
 	ErrNoJournal   = errors.New("the chunk store has no write journal")
-	ErrHasJournal  = errors.New("the chunk store has a write journal already")
+	ErrHasJournal  = errors.New("the chunk store already has a write journal")
 )
 
 func chunkError(id chunk.ID, err error) error {

@@ -49,19 +49,19 @@ func decodeIntent(id chunk.ID, b []byte) (in intent, err error) {
 	le := binary.LittleEndian
 	end := len(b) - 4
 	if end < intentFixed || le.Uint32(b[end:]) != crc32.Checksum(b[:end], castagnoli) || b[0] != intentFormat || b[1]|b[2]|b[3] != 0 {
-		return in, fmt.Errorf("%w: intent of %d bytes", ErrFormat, len(b))
+		return in, fmt.Errorf("%w: invalid intent record of %d bytes", ErrFormat, len(b))
 	}
 	in = intent{layer: le.Uint32(b[4:]), first: le.Uint32(b[8:])}
 	n := uint64(le.Uint32(b[12:]))
 	if n == 0 || n > MaxAtomic || uint64(in.first)+n > chunk.MaxBlocks || uint64(end-intentFixed) < n*chunk.CodeSize {
-		return in, fmt.Errorf("%w: intent of blocks %d+%d", ErrFormat, in.first, n)
+		return in, fmt.Errorf("%w: invalid intent record for blocks %d+%d", ErrFormat, in.first, n)
 	}
 	for i := range n {
 		in.codes = append(in.codes, le.Uint32(b[intentFixed+i*chunk.CodeSize:]))
 	}
 	in.data = append([]byte(nil), b[intentFixed+n*chunk.CodeSize:end]...)
 	if _, err := blocksOf(id, in.first*chunk.BlockSize, in.codes, in.data); err != nil {
-		return in, fmt.Errorf("%w: intent: %w", ErrFormat, err)
+		return in, fmt.Errorf("%w: intent record: %w", ErrFormat, err)
 	}
 	return in, nil
 }
@@ -119,7 +119,7 @@ func (s *Store) recoverIntents(was *saved, db disk.StateDB) error {
 	for id := range was.intents {
 		gone = append(gone, disk.Change{Key: idKey(kindIntent, id)})
 	}
-	s.logger.Info("atomic writes completed", "chunks", len(gone), "failed", p.failed)
+	s.logger.Info("interrupted atomic writes completed", "chunks", len(gone), "failed", p.failed)
 	was.intents = nil
 	return db.Commit(gone)
 }

@@ -106,7 +106,7 @@ func (s *Store) reportBad(r *replica, what string, corrupt bool) {
 
 // corrupt reports a block that does not match its sum and returns the error for the caller.
 func (s *Store) corrupt(r *replica, layer, block uint32) error {
-	s.reportBad(r, fmt.Sprintf("layer %d, block %d does not match its sum", layer, block), true)
+	s.reportBad(r, fmt.Sprintf("checksum mismatch in layer %d, block %d", layer, block), true)
 	return storeapi.ErrCorrupt{Block: block}
 }
 
@@ -116,10 +116,10 @@ func (s *Store) handleReport(t report) {
 		id = t.r.id
 		if err := s.recordFailure(t.r); err != nil {
 			s.unclean.Store(true)
-			s.logger.Error("cannot record that a replica is bad", "chunk", id.String(), "error", err)
+			s.logger.Error("cannot record the replica failure", "chunk", id.String(), "error", err)
 		}
 	}
-	s.logger.Error("replica is bad", "chunk", id.String(), "what", t.what, "corrupt", t.corrupt)
+	s.logger.Error("replica failed", "chunk", id.String(), "reason", t.what, "corrupt", t.corrupt)
 	if t.r != nil && t.r.removed.Load() != t.removed {
 		return // the chunk has another replica here by now
 	}

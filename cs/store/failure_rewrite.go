@@ -40,7 +40,7 @@ func (s *Store) rewrite(r *replica) error {
 	}
 	for _, l := range r.layers {
 		if err := s.resync(l); err != nil {
-			return fmt.Errorf("%w: layer %d cannot be rewritten: %w", storeapi.ErrIO, l.num, err)
+			return fmt.Errorf("%w: cannot rewrite layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 	}
 	rec := r.record()
@@ -51,7 +51,7 @@ func (s *Store) rewrite(r *replica) error {
 	}
 	r.set(rec)
 	r.clearFailed()
-	s.logger.Warn("what syncs had not written was rewritten", "chunk", r.id.String())
+	s.logger.Warn("data rewritten after a failed sync", "chunk", r.id.String())
 	return nil
 }
 

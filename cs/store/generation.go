@@ -71,7 +71,7 @@ const (
 func decodeGeneration(b []byte) (g Generation, err error) {
 	if len(b) < generationFixed || len(b)%8 != 0 || len(b) > generationFixed+8*maxOffered || b[0] != generationFormat || b[1] > 1 ||
 		binary.LittleEndian.Uint64(b)>>16 != 0 {
-		return g, fmt.Errorf("%w: generation % x", ErrFormat, b[:min(len(b), generationFixed)])
+		return g, fmt.Errorf("%w: invalid generation record % x", ErrFormat, b[:min(len(b), generationFixed)])
 	}
 	g = Generation{Renounced: b[1] == 1, Admitted: binary.LittleEndian.Uint64(b[8:]), Started: int64(binary.LittleEndian.Uint64(b[16:])),
 		Before: int64(binary.LittleEndian.Uint64(b[24:]))}
@@ -174,7 +174,7 @@ func Renounce(fsys disk.FS, dir string, believe bool) (done Renounced, err error
 		return append(changes, disk.Change{Key: metaKey(metaGeneration), Value: g.encode()}), nil
 	})
 	if err != nil {
-		return done, fmt.Errorf("renounce what %s has: %w", dir, err)
+		return done, fmt.Errorf("cannot invalidate the replicas in %s: %w", dir, err)
 	}
 	return done, nil
 }

@@ -74,7 +74,7 @@ func (s *Store) checkpoint() error {
 		return nil
 	})
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("checkpoint of the write journal: %w", err)
+		return fmt.Errorf("write journal checkpoint failed: %w", err)
 	}
 	return s.journal.Free(to)
 }

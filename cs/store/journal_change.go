@@ -48,7 +48,7 @@ func (w *journalState) inspect(fsys disk.FS) JournalInfo {
 // AddJournal gives a store that is not in use a journal of size bytes in a folder of its own.
 func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 	if err := emptyJournal(fsys, dir); err != nil {
-		return fmt.Errorf("add write journal to %s: %w", dir, err)
+		return fmt.Errorf("cannot add a write journal to %s: %w", dir, err)
 	}
 	err := change(fsys, dir, func(was *saved) ([]disk.Change, error) {
 		if was.journal != nil {
@@ -64,7 +64,7 @@ func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 		return []disk.Change{{Key: metaKey(metaJournal), Value: w.encode()}}, nil
 	})
 	if err != nil {
-		return fmt.Errorf("add write journal to %s: %w", dir, err)
+		return fmt.Errorf("cannot add a write journal to %s: %w", dir, err)
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func (w *saved) firstRun() uint64 {
 // DropJournal applies the whole journal of a store that is not in use, and deletes it.
 func DropJournal(fsys disk.FS, dir string) error {
 	if err := emptyJournal(fsys, dir); err != nil {
-		return fmt.Errorf("remove write journal of %s: %w", dir, err)
+		return fmt.Errorf("cannot remove the write journal of %s: %w", dir, err)
 	}
 	return forgetJournal(fsys, dir, func(*saved) []disk.Change { return nil })
 }
@@ -122,10 +122,10 @@ func forgetJournal(fsys disk.FS, dir string, with func(*saved) []disk.Change) er
 		return append(with(was), disk.Change{Key: metaKey(metaJournal)}), nil
 	})
 	if err != nil {
-		return fmt.Errorf("remove write journal of %s: %w", dir, err)
+		return fmt.Errorf("cannot remove the write journal of %s: %w", dir, err)
 	}
 	if err := journal.Remove(fsys, had.dir); err != nil {
-		return fmt.Errorf("%s has no write journal any more, but its file cannot be deleted: %w", dir, err)
+		return fmt.Errorf("the write journal was removed from %s, but its file cannot be deleted: %w", dir, err)
 	}
 	return nil
 }
@@ -170,13 +170,13 @@ func ResizeJournal(fsys disk.FS, dir string, size int64) error {
 		err = ErrNoJournal
 	}
 	if err != nil {
-		return fmt.Errorf("resize write journal of %s: %w", dir, err)
+		return fmt.Errorf("cannot resize the write journal of %s: %w", dir, err)
 	}
 	if err := DropJournal(fsys, dir); err != nil {
 		return err
 	}
 	if err := AddJournal(fsys, dir, was.journal.dir, size); err != nil {
-		return fmt.Errorf("%s has no write journal any more: %w", dir, err)
+		return fmt.Errorf("%s no longer has a write journal: %w", dir, err)
 	}
 	return nil
 }

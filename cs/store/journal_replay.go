@@ -41,7 +41,7 @@ func (j journalState) encode() []byte {
 
 func decodeJournal(b []byte) (*journalState, error) {
 	if len(b) <= journalFixed || b[0] != journalFormat {
-		return nil, fmt.Errorf("%w: write journal % x", ErrFormat, b)
+		return nil, fmt.Errorf("%w: invalid write journal entry % x", ErrFormat, b)
 	}
 	j := &journalState{run: binary.LittleEndian.Uint64(b[17:]), dir: string(b[journalFixed:])}
 	copy(j.id[:], b[1:])
@@ -203,7 +203,7 @@ func (p *replayer) markStale(list []redo, errs []error) error {
 		if err == nil || rec.state == Stale {
 			continue
 		}
-		p.s.logger.Error("replica cannot take what the write journal has for it", "chunk", id.String(), "error", err)
+		p.s.logger.Error("cannot replay the write journal to the replica", "chunk", id.String(), "error", err)
 		p.failed++
 		rec.state, rec.damaged, rec.pulled = Stale, true, false
 		p.was.replicas[id] = rec
@@ -223,7 +223,7 @@ type replayFile struct {
 // apply stores a record's blocks. As in every write, data come before codes, and holes after them.
 func (f *replayFile) apply(r *journal.Record) error {
 	if uint64(r.First)+uint64(r.Blocks) > uint64(f.h.Blocks) {
-		return fmt.Errorf("%w: record %d of the write journal is about blocks %d+%d of %d", ErrFormat, r.Seq, r.First, r.Blocks, f.h.Blocks)
+		return fmt.Errorf("%w: write journal record %d refers to blocks %d+%d, but the chunk has %d", ErrFormat, r.Seq, r.First, r.Blocks, f.h.Blocks)
 	}
 	codes := r.Sums
 	if codes == nil {

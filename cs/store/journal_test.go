@@ -367,7 +367,7 @@ func TestJournalIsAddedResizedAndDropped(t *testing.T) {
 	}
 	out := &strings.Builder{}
 	must(t, Dump(m, "cs", out, nil))
-	if !strings.Contains(out.String(), "write journal in ssd") || !strings.Contains(out.String(), "1 records to apply") {
+	if !strings.Contains(out.String(), "write journal in ssd") || !strings.Contains(out.String(), "1 records to replay") {
 		t.Error(out)
 	}
 	must(t, ResizeJournal(m, "cs", 2*journalSize))

@@ -85,7 +85,7 @@ func (s *Store) load(l *layer) error {
 	if l.table == nil {
 		table := make([]byte, l.r.blocks*chunk.CodeSize)
 		if _, err := l.f.ReadAt(table, chunk.HeaderSize); err != nil {
-			return fmt.Errorf("%w: table of layer %d: %w", storeapi.ErrIO, l.num, err)
+			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 		if err := l.rejectLost(table); err != nil {
 			return err
@@ -152,14 +152,14 @@ func checkHeader(f disk.Raw, want chunk.Header) (chunk.Header, error) {
 		return want, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
 	if want.Lossy = have.Lossy; have != want {
-		return want, fmt.Errorf("%w: header of layer %d says %+v, want %+v", storeapi.ErrIO, want.Layer, have, want)
+		return want, fmt.Errorf("%w: header of layer %d is %+v, expected %+v", storeapi.ErrIO, want.Layer, have, want)
 	}
 	size, err := f.Size()
 	if err != nil {
 		return have, fmt.Errorf("%w: layer %d: %w", storeapi.ErrIO, want.Layer, err)
 	}
 	if size != want.FileSize() {
-		return have, fmt.Errorf("%w: layer %d has %d bytes, want %d", storeapi.ErrIO, want.Layer, size, want.FileSize())
+		return have, fmt.Errorf("%w: layer %d is %d bytes long, expected %d", storeapi.ErrIO, want.Layer, size, want.FileSize())
 	}
 	return have, nil
 }
@@ -318,7 +318,7 @@ func (s *Store) writeTable(l *layer, first, n uint32) error {
 			s.space.full()
 			return storeapi.ErrNoSpace
 		}
-		return s.fail(l.r, "write of the table", err)
+		return s.fail(l.r, "block table write", err)
 	}
 	return nil
 }
@@ -354,7 +354,7 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 	}
 	if code == chunk.Lost {
 		if err := s.becomeLossy(l); err != nil {
-			return s.fail(l.r, "write of the header", err)
+			return s.fail(l.r, "header write", err)
 		}
 	}
 	for i := range n {

@@ -166,7 +166,7 @@ func (s *Store) addLayer(r *replica, a storeapi.Access, p span) error {
 func (r *replica) mayAdd(num uint32) error {
 	rec := r.record()
 	if slices.Contains(rec.fileNums(), num) {
-		return fmt.Errorf("%w: another layer has the file of layer %d", storeapi.ErrInvalid, num)
+		return fmt.Errorf("%w: the file of layer %d is in use by another layer", storeapi.ErrInvalid, num)
 	}
 	if len(rec.layers) >= maxLayers {
 		return fmt.Errorf("%w: more than %d layers", storeapi.ErrInvalid, maxLayers)

@@ -112,13 +112,13 @@ func (g LayerSet) encode() []byte {
 
 func decodeGone(b []byte) (g LayerSet, err error) {
 	if len(b) == 0 || len(b)%8 != 0 {
-		return nil, fmt.Errorf("%w: layers that are gone in %d bytes", ErrFormat, len(b))
+		return nil, fmt.Errorf("%w: invalid list of retired layers (%d bytes)", ErrFormat, len(b))
 	}
 	next := uint64(1)
 	for ; len(b) > 0; b = b[8:] {
 		r := layerRun{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])}
 		if uint64(r.first) < next || r.last < r.first || r.last == noLayer-1 {
-			return nil, fmt.Errorf("%w: layers %d to %d are gone, after %v", ErrFormat, r.first, r.last, g)
+			return nil, fmt.Errorf("%w: invalid range of retired layers %d to %d after %v", ErrFormat, r.first, r.last, g)
 		}
 		g, next = append(g, r), uint64(r.last)+2
 	}

@@ -40,7 +40,7 @@ func (l *layer) rejectLost(table []byte) error {
 		}
 		code := chunk.EncodeCodes(table[at:], []uint32{chunk.LeastSum})
 		if _, err := l.f.WriteAt(code, chunk.HeaderSize+int64(at)); err != nil {
-			return fmt.Errorf("%w: table of layer %d: %w", storeapi.ErrIO, l.num, err)
+			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 	}
 	return nil
@@ -87,6 +87,6 @@ func (v *verifying) lose(l *layer, block uint32) error {
 		v.s.space.give(chunk.BlockSize)
 	}
 	v.sum.Lost++
-	v.s.logger.Error("a block is lost: no good copy of it was left", "chunk", v.r.id.String(), "layer", l.num, "block", block)
+	v.s.logger.Error("block lost; no intact replica remains", "chunk", v.r.id.String(), "layer", l.num, "block", block)
 	return v.s.appendJournal(l, journal.Record{First: block, Blocks: 1, Code: chunk.Lost})
 }

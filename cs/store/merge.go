@@ -20,7 +20,7 @@ const (
 )
 
 // errBusy: clients write the upper layer faster than it can be merged.
-var errBusy = errors.New("the layer is written too fast to be merged")
+var errBusy = errors.New("the layer is changing too quickly to be merged")
 
 // merging merges two layers of a replica, the lower of which is gone. It moves the blocks of one
 // file into the other, which then becomes the upper layer. If the upper layer has few blocks, they
@@ -392,7 +392,7 @@ func (f *merging) reveal() error {
 				}
 				if m.code == chunk.Lost {
 					if err := f.s.becomeLossy(f.into()); err != nil {
-						return f.s.fail(f.r, "write of the header", err)
+						return f.s.fail(f.r, "header write", err)
 					}
 				}
 				f.into().setCode(m.block, m.code)

@@ -95,7 +95,7 @@ func (f *merging) commit(num uint32) error {
 	}
 	if err := f.s.db.commit(disk.Change{Key: idKey(kindReplica, r.id), Value: rec.encode()}); err != nil {
 		if f.down && f.upper != nil { // the database may have the change nevertheless: then the next start would delete the upper layer's file, with all later writes
-			return f.s.fail(r, "merge of layers", err)
+			return f.s.fail(r, "layer merge", err)
 		}
 		return err
 	}
@@ -135,7 +135,7 @@ func (s *Store) removeOld() {
 			continue
 		}
 		if err := s.removeOldOf(r); err != nil {
-			s.logger.Warn("cannot delete the file of a layer that was merged", "chunk", r.id.String(), "error", err)
+			s.logger.Warn("cannot delete the file of a merged layer", "chunk", r.id.String(), "error", err)
 		}
 	}
 }

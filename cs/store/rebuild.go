@@ -22,7 +22,7 @@ const (
 
 // errTooManyPartials: clients have written parts of more blocks than rebuilds may keep. The rebuild
 // begins again.
-var errTooManyPartials = errors.New("too many partial writes wait for a rebuild")
+var errTooManyPartials = errors.New("too many partial writes are waiting for a rebuild")
 
 // rebuild is the state of a syncing replica from Prepare on. It is only in memory: after a restart,
 // the rebuild begins again.

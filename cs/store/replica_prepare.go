@@ -52,7 +52,7 @@ func (s *Store) Prepare(chunks []Preparation) []error {
 		i, _ := slices.BinarySearchFunc(held, w.p.ID, func(r *replica, id chunk.ID) int { return compareIDs(r.id, id) })
 		w.r = held[i]
 		if seen[w.p.ID] && w.err == nil {
-			w.err = fmt.Errorf("%w: named twice", storeapi.ErrInvalid)
+			w.err = fmt.Errorf("%w: the chunk is listed twice", storeapi.ErrInvalid)
 		}
 		seen[w.p.ID] = true
 	}
@@ -175,7 +175,7 @@ func (w *preparing) planNew() error {
 	case r.unverified != Sound:
 		return storeapi.ErrUnverified
 	case r.version != w.p.Version || r.blocks != w.p.Blocks:
-		return fmt.Errorf("%w: a replica in sync is here, version %d, %d blocks", storeapi.ErrInvalid, r.version, r.blocks)
+		return fmt.Errorf("%w: an in-sync replica already exists (version %d, %d blocks)", storeapi.ErrInvalid, r.version, r.blocks)
 	}
 	w.skip = true
 	return nil
@@ -221,7 +221,7 @@ func (s *Store) prepareFiles(w *preparing) error {
 			return nil
 		}
 		if slices.Contains(w.rec.fileNums(), top) {
-			return fmt.Errorf("%w: another layer has the file of layer %d", storeapi.ErrInvalid, top)
+			return fmt.Errorf("%w: the file of layer %d is in use by another layer", storeapi.ErrInvalid, top)
 		}
 		w.rec.layers = withLayer(w.rec.layers, top)
 	}
@@ -284,7 +284,7 @@ func (s *Store) prepared(w *preparing) {
 	}
 	if len(w.gone) > 0 {
 		if err := s.dropFiles(r.id, w.files); err != nil {
-			s.logger.Warn("cannot delete layers that are no more", "chunk", r.id.String(), "error", err)
+			s.logger.Warn("cannot delete obsolete layers", "chunk", r.id.String(), "error", err)
 		}
 	}
 }

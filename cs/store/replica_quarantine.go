@@ -98,7 +98,7 @@ func (s *Store) setAside(id chunk.ID, layers []uint32) {
 	defer s.aside.mu.Unlock()
 	for _, l := range layers {
 		if err := s.setLayerAside(id, l); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.logger.Warn("a bad replica is not kept for inspection", "chunk", id.String(), "layer", l, "error", err)
+			s.logger.Warn("cannot quarantine the corrupt replica", "chunk", id.String(), "layer", l, "error", err)
 		}
 	}
 }
@@ -126,14 +126,14 @@ func (s *Store) setLayerAside(id chunk.ID, layer uint32) error {
 	if err := s.fs.Rename(from, s.dir+"/"+to); err != nil {
 		return err
 	}
-	s.logger.Info("a bad replica was set aside", "chunk", id.String(), "layer", layer, "file", to)
+	s.logger.Info("corrupt replica quarantined", "chunk", id.String(), "layer", layer, "file", to)
 	return s.fs.SyncDir(s.dir + "/" + quarantineName)
 }
 
 // makeRoomAside deletes the oldest files until there is room for one more.
 func (s *Store) makeRoomAside(size int64) error {
 	if size > maxAsideBytes {
-		return fmt.Errorf("%w: it has %d bytes, at most %d are kept", storeapi.ErrNoSpace, size, maxAsideBytes)
+		return fmt.Errorf("%w: its size of %d bytes exceeds the quarantine limit of %d bytes", storeapi.ErrNoSpace, size, maxAsideBytes)
 	}
 	if err := s.fs.MkdirAll(s.dir + "/" + quarantineName); err != nil {
 		return err

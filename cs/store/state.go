@@ -80,7 +80,7 @@ func newMark(id chunk.ID, is bool) disk.Change {
 
 func decodeID(key []byte) (chunk.ID, error) {
 	if len(key) != 13 {
-		return chunk.ID{}, fmt.Errorf("%w: key %x", ErrFormat, key)
+		return chunk.ID{}, fmt.Errorf("%w: invalid key %x", ErrFormat, key)
 	}
 	return chunk.ID{File: binary.BigEndian.Uint64(key[1:]), Index: binary.BigEndian.Uint32(key[9:])}, nil
 }
@@ -89,7 +89,7 @@ func encodeUint64(v uint64) []byte { return binary.LittleEndian.AppendUint64(nil
 
 func decodeUint64(value []byte) (uint64, error) {
 	if len(value) != 8 {
-		return 0, fmt.Errorf("%w: number of %d bytes", ErrFormat, len(value))
+		return 0, fmt.Errorf("%w: invalid number of %d bytes", ErrFormat, len(value))
 	}
 	return binary.LittleEndian.Uint64(value), nil
 }
@@ -197,7 +197,7 @@ func (r record) encodeFiles(b []byte) []byte {
 
 func decodeRecord(b []byte) (record, error) {
 	if len(b) < recordFixed || len(b)%4 != 0 || len(b) > maxRecord {
-		return record{}, fmt.Errorf("%w: record of %d bytes", ErrFormat, len(b))
+		return record{}, fmt.Errorf("%w: invalid record of %d bytes", ErrFormat, len(b))
 	}
 	r := record{state: State(b[1]), damaged: b[2]&flagDamaged != 0, pulled: b[2]&flagPulled != 0,
 		blocks: binary.LittleEndian.Uint32(b[4:]), version: binary.LittleEndian.Uint64(b[8:])}
@@ -213,7 +213,7 @@ func decodeRecord(b []byte) (record, error) {
 	}
 	if !known || b[2]&^(flagDamaged|flagPulled) != 0 || b[3] != 0 || r.state < InSync || r.state > removing ||
 		!chunk.ValidBlocks(r.blocks) {
-		return record{}, fmt.Errorf("%w: record % x", ErrFormat, b[:recordFixed])
+		return record{}, fmt.Errorf("%w: invalid record % x", ErrFormat, b[:recordFixed])
 	}
 	size := 4
 	if fixed == filesFixed {
@@ -222,14 +222,14 @@ func decodeRecord(b []byte) (record, error) {
 	for b = b[fixed:]; len(b) > 0; b = b[size:] {
 		l := binary.LittleEndian.Uint32(b)
 		if n := len(r.layers); l == 0 || n > 0 && r.layers[n-1] >= l {
-			return record{}, fmt.Errorf("%w: layer %d after %v", ErrFormat, l, r.layers)
+			return record{}, fmt.Errorf("%w: layer %d is out of order after %v", ErrFormat, l, r.layers)
 		}
 		r.layers = append(r.layers, l)
 		if size == 4 {
 			continue
 		}
 		if num := binary.LittleEndian.Uint32(b[4:]); num == 0 || num > l {
-			return record{}, fmt.Errorf("%w: layer %d in file %d", ErrFormat, l, num)
+			return record{}, fmt.Errorf("%w: layer %d has invalid file number %d", ErrFormat, l, num)
 		} else if num != l {
 			r.files[l] = num
 		}
@@ -264,7 +264,7 @@ func loadState(db disk.StateDB) (*saved, error) {
 	switch s.format {
 	case storeFormat:
 	case 0:
-		return nil, fmt.Errorf("%w: it does not say of which", ErrFormat)
+		return nil, fmt.Errorf("%w: the format version is missing", ErrFormat)
 	default:
 		return nil, fmt.Errorf("%w: %w: version %d", ErrFormat, ErrVersion, s.format)
 	}
@@ -283,12 +283,12 @@ func (s *saved) visit(key, value []byte) error {
 	case kindReplica, kindActivity, kindNew, kindVerified, kindIntent:
 		return s.visitChunk(key, value)
 	}
-	return fmt.Errorf("%w: key %x", ErrFormat, key)
+	return fmt.Errorf("%w: invalid key %x", ErrFormat, key)
 }
 
 func (s *saved) visitFile(key, value []byte) (err error) {
 	if len(key) != 9 {
-		return fmt.Errorf("%w: key %x", ErrFormat, key)
+		return fmt.Errorf("%w: invalid key %x", ErrFormat, key)
 	}
 	file := binary.BigEndian.Uint64(key[1:])
 	if key[0] == kindGone {
@@ -303,7 +303,7 @@ func (s *saved) visitMeta(name string, value []byte) (err error) {
 	switch name {
 	case metaFormat:
 		if len(value) != 4 {
-			return fmt.Errorf("%w: version of %d bytes", ErrFormat, len(value))
+			return fmt.Errorf("%w: invalid version field of %d bytes", ErrFormat, len(value))
 		}
 		s.format = binary.LittleEndian.Uint32(value)
 	case metaBoot:
@@ -319,7 +319,7 @@ func (s *saved) visitMeta(name string, value []byte) (err error) {
 	case metaGeneration:
 		s.generation, err = decodeGeneration(value)
 	default:
-		return fmt.Errorf("%w: entry %q", ErrFormat, name)
+		return fmt.Errorf("%w: invalid entry %q", ErrFormat, name)
 	}
 	return err
 }
@@ -340,13 +340,13 @@ func (s *saved) visitChunk(key, value []byte) error {
 		return chunkError(id, err)
 	case kindActivity:
 		if len(value) != 1 || value[0] > byte(Outdated) {
-			return fmt.Errorf("%w: activity % x of chunk %s", ErrFormat, value, id)
+			return fmt.Errorf("%w: invalid activity record % x for chunk %s", ErrFormat, value, id)
 		}
 		s.activity[id] = UnverifiedCause(value[0])
 		return nil
 	case kindNew:
 		if len(value) != 1 || value[0] != 1 {
-			return fmt.Errorf("%w: mark % x of the new chunk %s", ErrFormat, value, id)
+			return fmt.Errorf("%w: invalid marker % x for new chunk %s", ErrFormat, value, id)
 		}
 		s.unused[id] = true
 		return nil

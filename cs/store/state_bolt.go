@@ -49,7 +49,7 @@ func (b *boltState) Load(visit func(key, value []byte) error) error {
 	return b.db.View(func(tx *bolt.Tx) error {
 		bucket := tx.Bucket(boltBucket)
 		if bucket == nil {
-			return fmt.Errorf("%w: no bucket %q", ErrFormat, boltBucket)
+			return fmt.Errorf("%w: bucket %q is missing", ErrFormat, boltBucket)
 		}
 		return bucket.ForEach(visit)
 	})

@@ -102,7 +102,7 @@ func (c *committer) runBatch() {
 	}
 	if err == nil {
 		if e := c.db.Commit(b.changes); e != nil {
-			err = fmt.Errorf("%w: state: %w", storeapi.ErrIO, e)
+			err = fmt.Errorf("%w: state database: %w", storeapi.ErrIO, e)
 			c.mu.Lock()
 			c.err = err
 			c.mu.Unlock()

@@ -58,7 +58,7 @@ func readBolt(name string) (was *saved, err error) {
 	defer db.Close()
 	err = db.View(func(tx *bolt.Tx) error {
 		if tx.Size() > info.Size() {
-			return fmt.Errorf("%w: it was cut off at %d of %d bytes", ErrFormat, info.Size(), tx.Size())
+			return fmt.Errorf("%w: the database is truncated to %d of %d bytes", ErrFormat, info.Size(), tx.Size())
 		}
 		return nil
 	})
@@ -87,10 +87,10 @@ func (o *ordered) Load(visit func(key, value []byte) error) error {
 	var last []byte
 	return o.StateDB.Load(func(key, value []byte) error {
 		if len(key) > maxKey || len(value) > maxValue {
-			return fmt.Errorf("%w: entry of %d and %d bytes", ErrFormat, len(key), len(value))
+			return fmt.Errorf("%w: invalid entry with a %d-byte key and a %d-byte value", ErrFormat, len(key), len(value))
 		}
 		if last != nil && bytes.Compare(key, last) <= 0 {
-			return fmt.Errorf("%w: entry %x after %x", ErrFormat, key, last)
+			return fmt.Errorf("%w: entry %x is out of order after %x", ErrFormat, key, last)
 		}
 		last = append(last[:0], key...)
 		return visit(key, value)

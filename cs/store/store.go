@@ -57,11 +57,11 @@ var _ Engine = (*Store)(nil)
 // Create makes an empty store in a folder, and the folder if there is none.
 func Create(fsys disk.FS, dir string) error {
 	if err := fsys.MkdirAll(dir + "/" + chunksName); err != nil {
-		return fmt.Errorf("create store in %s: %w", dir, err)
+		return fmt.Errorf("cannot create the chunk store in %s: %w", dir, err)
 	}
 	db, err := openState(fsys, dir, true)
 	if err != nil {
-		return fmt.Errorf("create store in %s: %w", dir, err)
+		return fmt.Errorf("cannot create the chunk store in %s: %w", dir, err)
 	}
 	err = db.Commit([]disk.Change{
 		{Key: metaKey(metaFormat), Value: binary.LittleEndian.AppendUint32(nil, storeFormat)},
@@ -71,7 +71,7 @@ func Create(fsys disk.FS, dir string) error {
 		err = errors.Join(fsys.SyncDir(dir), fsys.SyncDir(path.Dir(dir)))
 	}
 	if err != nil {
-		return fmt.Errorf("create store in %s: %w", dir, err)
+		return fmt.Errorf("cannot create the chunk store in %s: %w", dir, err)
 	}
 	return nil
 }
@@ -81,11 +81,11 @@ func Create(fsys disk.FS, dir string) error {
 func Open(fsys disk.FS, dir string, o Options) (*Store, error) {
 	db, err := openState(fsys, dir, false)
 	if err != nil {
-		return nil, fmt.Errorf("open store in %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot open the chunk store in %s: %w", dir, err)
 	}
 	s, err := open(fsys, dir, o, db)
 	if err != nil {
-		return nil, fmt.Errorf("open store in %s: %w", dir, errors.Join(err, db.Close()))
+		return nil, fmt.Errorf("cannot open the chunk store in %s: %w", dir, errors.Join(err, db.Close()))
 	}
 	return s, nil
 }
@@ -102,7 +102,7 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	s := newStore(fsys, dir, o)
 	if err := fsys.CheckHoles(dir); err != nil {
 		s.noHoles = true
-		s.logger.Warn("first writes after a snapshot, and to clones, are slow on this disk: each waits for it", "folder", dir, "reason", err)
+		s.logger.Warn("first writes to clones and after snapshots are slow on this disk because each one is synchronous", "dir", dir, "reason", err)
 	}
 	s.generation.Store(&was.generation)
 	s.changed, s.found = db.last, was.changed
@@ -144,7 +144,7 @@ func (s *Store) repeatDamage() {
 	for i := range s.shards {
 		for _, r := range s.shards[i].m {
 			if r.damaged && r.state == InSync && r.unverified == Sound {
-				s.reportBad(r, "it was found damaged earlier", true)
+				s.reportBad(r, "it was previously marked as corrupt", true)
 			}
 		}
 	}
@@ -274,7 +274,7 @@ func (s *Store) Close() error {
 	}
 	for _, r := range last { // last, because it may take long
 		if err := s.rewrite(r); err != nil {
-			s.logger.Error("a last replica was not rewritten, and will not be believed any more", "chunk", r.id.String(), "error", err)
+			s.logger.Error("cannot rewrite the last replica of a chunk; it is no longer trusted", "chunk", r.id.String(), "error", err)
 		}
 		errs = append(errs, s.closeReplica(r))
 	}

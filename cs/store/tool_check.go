@@ -76,7 +76,7 @@ type Summary struct {
 func Check(fsys disk.FS, dir string, report func(Problem)) (Summary, error) {
 	was, err := readState(fsys, dir)
 	if err != nil {
-		return Summary{}, fmt.Errorf("check %s: %w", dir, err)
+		return Summary{}, fmt.Errorf("cannot check %s: %w", dir, err)
 	}
 	c := &checker{fs: fsys, dir: dir, was: was, report: report, files: map[string]bool{}}
 	for _, id := range slices.SortedFunc(maps.Keys(was.replicas), compareIDs) {
@@ -86,14 +86,15 @@ func Check(fsys disk.FS, dir string, report func(Problem)) (Summary, error) {
 		if info := was.journal.inspect(fsys); info.Damage != nil {
 			c.problem(Damage, chunk.ID{}, 0, NoBlock, info.Damage.Error())
 		} else if info.Records > 0 {
-			c.problem(Note, chunk.ID{}, 0, NoBlock, fmt.Sprintf("the next start applies %d records of the write journal in %s", info.Records, info.Dir))
+			c.problem(Note, chunk.ID{}, 0, NoBlock, fmt.Sprintf("the write journal in %s will be replayed at the next start "+
+				"(records: %d)", info.Dir, info.Records))
 		}
 	}
 	if err := c.strays(chunksName + "/"); err != nil {
-		return c.sum, fmt.Errorf("check %s: %w", dir, err)
+		return c.sum, fmt.Errorf("cannot check %s: %w", dir, err)
 	}
 	if err := c.aside(); err != nil {
-		return c.sum, fmt.Errorf("check %s: %w", dir, err)
+		return c.sum, fmt.Errorf("cannot check %s: %w", dir, err)
 	}
 	return c.sum, nil
 }
@@ -123,11 +124,11 @@ func (c *checker) replica(id chunk.ID, rec record) {
 		c.files[layerName(id, num)] = true
 	}
 	if rec.state == removing {
-		c.problem(Note, id, 0, NoBlock, "is being deleted")
+		c.problem(Note, id, 0, NoBlock, "deletion in progress")
 		return
 	}
 	if _, ok := c.was.epochs[id.File]; !ok && rec.state != Stale {
-		c.problem(Damage, id, 0, NoBlock, "its file has no fence")
+		c.problem(Damage, id, 0, NoBlock, "its file has no fencing epoch")
 	}
 	bad := Damage
 	cause, open := c.was.activity[id]
@@ -145,7 +146,7 @@ func (c *checker) replica(id chunk.ID, rec record) {
 	}
 	if rec.damaged && rec.state != Stale && c.problems > before { // without problems, the bad blocks have been rewritten
 		c.sum.Marked++
-		c.problem(Note, id, 0, NoBlock, "is marked as damaged")
+		c.problem(Note, id, 0, NoBlock, "marked as corrupt")
 	}
 }
 
@@ -180,14 +181,14 @@ func (c *checker) layer(h chunk.Header, bad Severity) {
 		case code == chunk.Lost:
 			c.sum.Lost++
 			if i == 0 || codes[i-1] != chunk.Lost { // only the first of each run, as a whole chunk may be lost
-				c.problem(Note, h.ID, h.Layer, uint32(i), "is lost: no good copy of it was left")
+				c.problem(Note, h.ID, h.Layer, uint32(i), "lost; no intact replica remained")
 			}
 		case chunk.HasData(code):
 			c.sum.Blocks++
 			if _, err := f.ReadAt(block, h.DataOffset(uint32(i))); err != nil {
 				c.problem(whole, h.ID, h.Layer, uint32(i), err.Error())
 			} else if !chunk.Verify(h.ID, uint32(i), code, block) {
-				c.problem(bad, h.ID, h.Layer, uint32(i), fmt.Sprintf("data do not match their sum %08x", code))
+				c.problem(bad, h.ID, h.Layer, uint32(i), fmt.Sprintf("data does not match checksum %08x", code))
 			}
 		}
 	}
@@ -198,7 +199,7 @@ func (c *checker) aside() error {
 	all, err := asides(c.fs, c.dir)
 	for _, a := range all {
 		c.sum.Aside++
-		c.problem(Note, a.ID, a.Layer, NoBlock, fmt.Sprintf("set aside at %s: %s", a.When.Format(time.RFC3339), inspect(c.fs, c.dir, a)))
+		c.problem(Note, a.ID, a.Layer, NoBlock, fmt.Sprintf("quarantined at %s: %s", a.When.Format(time.RFC3339), inspect(c.fs, c.dir, a)))
 	}
 	return err
 }
@@ -219,10 +220,10 @@ func inspect(fsys disk.FS, dir string, a Aside) string {
 	}
 	bad, total := badBlocks(f, h, codes), len(codes)
 	if len(bad) == 0 {
-		return "all blocks match their sums"
+		return "all blocks match their checksums"
 	}
 	named := bad[:min(len(bad), maxNamed)]
-	return fmt.Sprintf("%d of %d blocks do not match their sums: %v", len(bad), total, named)
+	return fmt.Sprintf("checksum mismatch in %d of %d blocks: %v", len(bad), total, named)
 }
 
 // readLayer reads the header and the table of any file.
@@ -255,7 +256,7 @@ func badBlocks(f disk.File, h chunk.Header, codes []uint32) (bad []uint32) {
 func readTable(f disk.File, h chunk.Header) ([]uint32, error) {
 	raw := make([]byte, h.Blocks*chunk.CodeSize)
 	if _, err := f.ReadAt(raw, chunk.HeaderSize); err != nil {
-		return nil, fmt.Errorf("table: %w", err)
+		return nil, fmt.Errorf("block table: %w", err)
 	}
 	codes := make([]uint32, h.Blocks)
 	h.DecodeCodes(codes, raw)
@@ -276,7 +277,7 @@ func (c *checker) strays(folder string) error {
 				return err
 			}
 		case !c.files[name]:
-			c.problem(Note, chunk.ID{}, 0, NoBlock, name+" belongs to no replica")
+			c.problem(Note, chunk.ID{}, 0, NoBlock, name+" does not belong to any replica")
 		}
 	}
 	return nil

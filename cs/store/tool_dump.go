@@ -29,7 +29,7 @@ func (s State) String() string {
 func (s UnverifiedCause) String() string {
 	switch s {
 	case Sound:
-		return "sound"
+		return "healthy"
 	case ProcessDied:
 		return "process-died"
 	case MachineDied:
@@ -46,25 +46,25 @@ func (s UnverifiedCause) String() string {
 func Dump(fsys disk.FS, dir string, w io.Writer, id *chunk.ID) error {
 	was, err := readState(fsys, dir)
 	if err != nil {
-		return fmt.Errorf("dump %s: %w", dir, err)
+		return fmt.Errorf("cannot dump %s: %w", dir, err)
 	}
 	out := &strings.Builder{}
 	if id == nil {
 		dumpStore(out, fsys, was)
 	} else if err := dumpChunk(out, fsys, dir, was, *id); err != nil {
-		return fmt.Errorf("dump %s: %w", dir, err)
+		return fmt.Errorf("cannot dump %s: %w", dir, err)
 	}
 	_, err = io.WriteString(w, out.String())
 	return err
 }
 
 func dumpStore(out *strings.Builder, fsys disk.FS, was *saved) {
-	fmt.Fprintf(out, "format %d, last used under boot %q, closed clean: %t\n", was.format, was.boot, was.clean)
+	fmt.Fprintf(out, "format %d, last boot ID %q, clean shutdown: %t\n", was.format, was.boot, was.clean)
 	if was.journal != nil {
 		info := was.journal.inspect(fsys)
-		fmt.Fprintf(out, "write journal in %s, id %x, run %d, %d bytes, %d records to apply", info.Dir, was.journal.id, was.journal.run, info.Size, info.Records)
+		fmt.Fprintf(out, "write journal in %s, id %x, run %d, %d bytes, %d records to replay", info.Dir, was.journal.id, was.journal.run, info.Size, info.Records)
 		if info.Damage != nil {
-			fmt.Fprintf(out, ", damaged: %v", info.Damage)
+			fmt.Fprintf(out, ", corrupt: %v", info.Damage)
 		}
 		out.WriteString("\n")
 	}
@@ -72,7 +72,7 @@ func dumpStore(out *strings.Builder, fsys disk.FS, was *saved) {
 		fmt.Fprintf(out, "file %d epoch %d\n", file, was.epochs[file])
 	}
 	for _, file := range slices.Sorted(maps.Keys(was.gone)) {
-		fmt.Fprintf(out, "file %d layers gone:%s\n", file, was.gone[file])
+		fmt.Fprintf(out, "file %d retired layers:%s\n", file, was.gone[file])
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(was.replicas), compareIDs) {
 		dumpReplica(out, was, id)

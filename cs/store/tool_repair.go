@@ -50,9 +50,9 @@ func Repair(fsys disk.FS, dir string, o RepairOptions, report func(string)) (don
 	r := &repairer{fs: fsys, dir: dir, report: report, done: &done}
 	switch {
 	case errors.Is(err, ErrVersion):
-		return done, fmt.Errorf("repair %s: %w", dir, err)
+		return done, fmt.Errorf("cannot repair %s: %w", dir, err)
 	case errors.Is(err, ErrFormat):
-		r.say("the database cannot be read: %v", err)
+		r.say("cannot read the database: %v", err)
 		was, err = r.rebuild(o)
 	}
 	if err == nil {
@@ -62,7 +62,7 @@ func Repair(fsys disk.FS, dir string, o RepairOptions, report func(string)) (don
 		err = r.strays(was)
 	}
 	if err != nil {
-		return done, fmt.Errorf("repair %s: %w", dir, err)
+		return done, fmt.Errorf("cannot repair %s: %w", dir, err)
 	}
 	return done, nil
 }
@@ -113,7 +113,7 @@ func (r *repairer) rebuild(o RepairOptions) (*saved, error) {
 		return nil, err
 	}
 	r.done.Rebuilt, r.done.Kept = len(was.replicas), kept
-	r.say("database recreated: %d replicas, %s", len(was.replicas), state)
+	r.say("database recreated (replicas: %d, state: %s)", len(was.replicas), state)
 	return was, nil
 }
 
@@ -174,7 +174,7 @@ func (r *repairer) replicas(was *saved) error {
 		rec.damaged = true
 		was.replicas[id] = rec
 		marked++
-		r.say("chunk %s is marked as damaged: %s", id, damage)
+		r.say("chunk %s marked as corrupt: %s", id, damage)
 	}
 	if marked == 0 {
 		return nil
@@ -237,13 +237,13 @@ func repairFile(f disk.File, h chunk.Header) (did string, err error) {
 		if err := f.Truncate(h.FileSize()); err != nil {
 			return "", err
 		}
-		did = fmt.Sprintf("its size was %d bytes, not %d", size, h.FileSize())
+		did = fmt.Sprintf("size corrected from %d to %d bytes", size, h.FileSize())
 	}
 	if broken {
 		if err := writeHeader(f, h); err != nil {
 			return did, err
 		}
-		did = strings.TrimPrefix(did+"; its header was rewritten", "; ")
+		did = strings.TrimPrefix(did+"; header rewritten", "; ")
 	}
 	return did, f.Sync()
 }
@@ -296,7 +296,7 @@ func (r *repairer) strays(was *saved) error {
 func (r *repairer) stray(name string, id chunk.ID, layer uint32) error {
 	if r.isEmpty(name) {
 		r.done.Removed++
-		r.say("%s belongs to no replica and has no data: removed", name)
+		r.say("removed %s, which contains no data and does not belong to any replica", name)
 		return errors.Join(r.fs.Remove(r.dir+"/"+name), r.fs.SyncDir(path.Dir(r.dir+"/"+name)))
 	}
 	to := asideName(id, layer, time.Now().UTC().Format(quarantineDate))
@@ -310,7 +310,7 @@ func (r *repairer) stray(name string, id chunk.ID, layer uint32) error {
 		return err
 	}
 	r.done.Aside++
-	r.say("%s belongs to no replica: it is %s now", name, to)
+	r.say("%s does not belong to any replica and was moved to %s", name, to)
 	return errors.Join(r.fs.SyncDir(r.dir), r.fs.SyncDir(r.dir+"/"+quarantineName), r.fs.SyncDir(path.Dir(r.dir+"/"+name)))
 }
 

@@ -172,7 +172,7 @@ func TestRepairNeverMakesAnythingWorse(t *testing.T) {
 			t.Errorf("seed %d, %q: %+v, then %+v", seed, did, done, again)
 		}
 		_, err = Check(m, "cs", func(p Problem) {
-			if p.Severity == Damage && p.Layer == 0 || strings.Contains(p.What, "no replica") {
+			if p.Severity == Damage && p.Layer == 0 || strings.Contains(p.What, "does not belong to any replica") {
 				t.Errorf("seed %d, %q: left: %s", seed, did, p)
 			}
 		})

@@ -33,7 +33,7 @@ func (l LayerSum) String() string {
 func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 	was, err := readState(fsys, dir)
 	if err != nil {
-		return nil, fmt.Errorf("sums of %s: %w", dir, err)
+		return nil, fmt.Errorf("cannot compute the checksums of %s: %w", dir, err)
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(was.replicas), compareIDs) {
 		rec := was.replicas[id]
@@ -42,7 +42,7 @@ func Sums(fsys disk.FS, dir string) (sums []LayerSum, err error) {
 		for _, num := range rec.layers {
 			sum, err := layerSum(fsys, dir+"/"+layerName(id, rec.file(num)), chunk.Header{ID: id, Layer: rec.file(num), Blocks: rec.blocks})
 			if err != nil {
-				return nil, fmt.Errorf("sums of %s: %w", dir, chunkError(id, err))
+				return nil, fmt.Errorf("cannot compute the checksums of %s: %w", dir, chunkError(id, err))
 			}
 			sums = append(sums, LayerSum{id.String(), rec.version, rec.state.String(), unverified, num, sum})
 		}

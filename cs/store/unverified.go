@@ -70,11 +70,11 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 		return err
 	}
 	if w.absent+w.kept > 0 {
-		s.logger.Warn("blocks were being written when power was lost", "chunk", r.id.String(), "layer", l.num, "as before", w.absent, "as found", w.kept)
+		s.logger.Warn("recovered blocks that were being written during a power failure", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
 	}
 	if w.changed {
 		if err := writePages(w.f, w.table); err != nil {
-			return s.fail(r, "write of the table", err)
+			return s.fail(r, "block table write", err)
 		}
 		s.reload(l)
 	}

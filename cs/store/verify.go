@@ -283,7 +283,7 @@ func (v *verifying) pageAgain(l *layer, raw disk.Raw, first, n uint32) error {
 	}
 	v.sum.Bad++
 	v.bad = append(v.bad, badPart{l: l, block: first, page: true})
-	v.s.reportBad(v.r, fmt.Sprintf("layer %d: table of blocks %d+%d is not on the disk what it was", l.num, first, n), true)
+	v.s.reportBad(v.r, fmt.Sprintf("layer %d: the block table on disk is corrupt for blocks %d+%d", l.num, first, n), true)
 	return nil
 }
 

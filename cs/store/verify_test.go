@@ -65,7 +65,7 @@ func TestVerificationFindsEveryBlockThatRots(t *testing.T) {
 			t.Fatalf("another replica: %+v", v)
 		}
 		must(t, s.Close())
-		want := fmt.Sprintf("corrupt: layer %d, block %d does not match its sum", layer, block)
+		want := fmt.Sprintf("corrupt: checksum mismatch in layer %d, block %d", layer, block)
 		if tr.count() != 1 || tr.ids[0] != idA || tr.seen[0] != want {
 			t.Fatalf("reported %v %q, want %q", tr.ids, tr.seen, want)
 		}

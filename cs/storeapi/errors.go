@@ -11,15 +11,15 @@ import (
 // errors.Is and errors.As. Only ErrWouldBlock is returned unwrapped, because it is part of the fast
 // path.
 var (
-	ErrNoChunk      = errors.New("no replica of the chunk here")
-	ErrStaleReplica = errors.New("replica is not a member")
-	ErrUnverified   = errors.New("replica is unverified after an unclean end")
-	ErrNoLayer      = errors.New("the layer was merged into another")
+	ErrNoChunk      = errors.New("this chunk server has no replica of the chunk")
+	ErrStaleReplica = errors.New("replica is stale")
+	ErrUnverified   = errors.New("replica is unverified after an unclean shutdown")
+	ErrNoLayer      = errors.New("the layer was merged into another layer")
 	ErrNoSpace      = errors.New("no space for new data")
 	ErrIO           = errors.New("input/output error")
-	ErrBadSum       = errors.New("data do not match the sums they came with")
+	ErrBadSum       = errors.New("received data does not match its checksums")
 	ErrInvalid      = errors.New("invalid request")
-	ErrWouldBlock   = errors.New("would wait for the disk")
+	ErrWouldBlock   = errors.New("operation would block on disk I/O")
 	ErrClosed       = errors.New("store is closed")
 )
 
@@ -34,7 +34,7 @@ func (e ErrStaleEpoch) Error() string {
 type ErrStaleVersion struct{ Have uint64 }
 
 func (e ErrStaleVersion) Error() string {
-	return fmt.Sprintf("stale version: the replica's is %d", e.Have)
+	return fmt.Sprintf("stale version: the replica is at version %d", e.Have)
 }
 
 // ErrMerged is the ErrNoLayer for a chunk server that reads a single layer: the layer is a part of
@@ -49,13 +49,13 @@ func (e ErrMerged) Is(target error) bool { return target == ErrNoLayer }
 // ErrCorrupt: the stored data of a block do not match its sum.
 type ErrCorrupt struct{ Block uint32 }
 
-func (e ErrCorrupt) Error() string { return fmt.Sprintf("block %d does not match its sum", e.Block) }
+func (e ErrCorrupt) Error() string { return fmt.Sprintf("checksum mismatch in block %d", e.Block) }
 
 // ErrLost: no good copy of a block was left.
 type ErrLost struct{ Block uint32 }
 
 func (e ErrLost) Error() string {
-	return fmt.Sprintf("block %d is lost: no good copy of it was left", e.Block)
+	return fmt.Sprintf("block %d is lost: no intact replica remained", e.Block)
 }
 
 // ChunkError is an error with the chunk that it is about.

@@ -14,7 +14,7 @@ import (
 const confirmWait = 200 * time.Millisecond
 
 // errUnconfirmed becomes the status NotAdmitted.
-var errUnconfirmed = errors.New("wire: the metadata servers have not confirmed that this server is current")
+var errUnconfirmed = errors.New("wire: the metadata servers have not confirmed that this server is up to date")
 
 // confirmation records up to which question the metadata servers have confirmed that the server is
 // current (R6revert). Questions have rising numbers. Each session begins with a question, and is

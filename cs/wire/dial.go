@@ -83,7 +83,7 @@ func exchangeHello(nc net.Conn, hello *Hello) error {
 	}
 	var b [ReplySize]byte
 	if _, err := io.ReadFull(nc, b[:]); err != nil {
-		return fmt.Errorf("%w: no answer to hello: %w", ErrConn, err)
+		return fmt.Errorf("%w: no response to the handshake: %w", ErrConn, err)
 	}
 	var r reply
 	if err := r.get(b[:]); err != nil {
@@ -91,7 +91,7 @@ func exchangeHello(nc net.Conn, hello *Hello) error {
 	}
 	switch {
 	case r.op != OpHello || r.payload != 0:
-		return fmt.Errorf("%w: hello answered with %v", ErrProtocol, r.op)
+		return fmt.Errorf("%w: unexpected handshake response %v", ErrProtocol, r.op)
 	case r.status != OK:
 		return fmt.Errorf("%w: %v", ErrRefused, r.status)
 	}

@@ -10,9 +10,9 @@ var (
 	// ErrClosed: the connection was closed by its owner, or the server is closing.
 	ErrClosed = errors.New("wire: closed")
 	// ErrVersion: the other side speaks another version of the protocol.
-	ErrVersion = errors.New("wire: version of the protocol")
+	ErrVersion = errors.New("wire: unsupported protocol version")
 	// ErrTooManyCalls: more than MaxCalls calls outstanding on one connection.
-	ErrTooManyCalls = errors.New("wire: too many calls outstanding")
+	ErrTooManyCalls = errors.New("wire: too many outstanding requests")
 	// ErrRefused: the server refused the Hello.
 	ErrRefused = errors.New("wire: session refused")
 )

@@ -63,7 +63,7 @@ func (r *request) get(b []byte) error {
 	_ = b[RequestSize-1]
 	le := binary.LittleEndian
 	if le.Uint32(b[0:]) != RequestMagic || le.Uint32(b[60:]) != crc(b[:60]) {
-		return fmt.Errorf("%w: request header does not verify", ErrProtocol)
+		return fmt.Errorf("%w: request header checksum mismatch", ErrProtocol)
 	}
 	r.op, r.flags = Op(b[4]), b[5]
 	r.sums = le.Uint16(b[6:])
@@ -97,7 +97,7 @@ func (r *reply) get(b []byte) error {
 	_ = b[ReplySize-1]
 	le := binary.LittleEndian
 	if le.Uint32(b[0:]) != ReplyMagic || le.Uint32(b[36:]) != crc(b[:36]) {
-		return fmt.Errorf("%w: reply header does not verify", ErrProtocol)
+		return fmt.Errorf("%w: reply header checksum mismatch", ErrProtocol)
 	}
 	r.op, r.status = Op(b[4]), Status(b[5])
 	r.sums = le.Uint16(b[6:])
@@ -110,7 +110,7 @@ func (r *reply) get(b []byte) error {
 
 func checkPayload(op Op, sums uint16, payload uint32) error {
 	if sums > MaxSums || payload > MaxPayload || payload < 4*uint32(sums) {
-		return fmt.Errorf("%w: %v announces %d sums, %d bytes", ErrProtocol, op, sums, payload)
+		return fmt.Errorf("%w: %v declares %d checksums and %d bytes", ErrProtocol, op, sums, payload)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func AppendHello(b []byte, h *Hello) []byte {
 // DecodeHello decodes a Hello. If that is of another protocol version, the error is ErrVersion.
 func DecodeHello(b []byte) (h Hello, err error) {
 	if len(b) != helloSize || binary.LittleEndian.Uint32(b[64:]) != crc(b[:64]) {
-		return h, fmt.Errorf("%w: hello of %d bytes does not verify", ErrProtocol, len(b))
+		return h, fmt.Errorf("%w: invalid handshake of %d bytes", ErrProtocol, len(b))
 	}
 	copy(h.ClusterID[:], b[0:])
 	copy(h.Client[:], b[16:])
@@ -57,10 +57,10 @@ func DecodeHello(b []byte) (h Hello, err error) {
 	h.Session = binary.LittleEndian.Uint64(b[40:])
 	h.Server = binary.LittleEndian.Uint32(b[48:])
 	if v := binary.LittleEndian.Uint32(b[52:]); v != Version {
-		return h, fmt.Errorf("%w: %d, this is %d", ErrVersion, v, Version)
+		return h, fmt.Errorf("%w: the peer uses %d, this process uses %d", ErrVersion, v, Version)
 	}
 	if b[56] > 1 {
-		return h, fmt.Errorf("%w: hello with peer %d", ErrProtocol, b[56])
+		return h, fmt.Errorf("%w: invalid peer type %d in the handshake", ErrProtocol, b[56])
 	}
 	h.Peer = b[56] == 1
 	return h, nil

@@ -27,11 +27,11 @@ func AppendChunkVersions(b []byte, list []storeapi.ChunkVersion) []byte {
 func DecodeChunkVersions(b []byte) ([]storeapi.ChunkVersion, error) {
 	n := (len(b) - 4) / chunkVersionSize
 	if len(b) < 4 || len(b) != n*chunkVersionSize+4 || n > MaxList {
-		return nil, fmt.Errorf("%w: list of %d bytes", ErrProtocol, len(b))
+		return nil, fmt.Errorf("%w: invalid list of %d bytes", ErrProtocol, len(b))
 	}
 	body := b[:len(b)-4]
 	if binary.LittleEndian.Uint32(b[len(body):]) != crc(body) {
-		return nil, fmt.Errorf("%w: list does not verify", ErrProtocol)
+		return nil, fmt.Errorf("%w: list checksum mismatch", ErrProtocol)
 	}
 	list := make([]storeapi.ChunkVersion, n)
 	for i := range list {

@@ -90,15 +90,15 @@ func (c *Conn) expect(r *reply) (*Call, error) {
 	c.mu.Lock()
 	if int(i) >= len(c.slots) || c.slots[i].uses != uses || c.slots[i].call == nil {
 		c.mu.Unlock()
-		return nil, fmt.Errorf("%w: reply to a request not made", ErrProtocol)
+		return nil, fmt.Errorf("%w: reply to an unknown request", ErrProtocol)
 	}
 	call, end := c.slots[i].call, c.slots[i].end
 	c.mu.Unlock()
 	if r.op != call.Op {
-		return nil, fmt.Errorf("%w: %v answered as %v", ErrProtocol, call.Op, r.op)
+		return nil, fmt.Errorf("%w: request %v received a reply of type %v", ErrProtocol, call.Op, r.op)
 	}
 	if !c.out.hasLeft(end) {
-		return nil, fmt.Errorf("%w: reply to a request not sent yet", ErrProtocol)
+		return nil, fmt.Errorf("%w: reply to a request that has not been sent", ErrProtocol)
 	}
 	return call, nil
 }
@@ -139,11 +139,11 @@ func (c *Conn) take(r *reply, call *Call, payload []byte) error {
 func takeCodes(r *reply, call *Call, payload []byte) error {
 	n := int(call.Length / chunk.BlockSize)
 	if int(r.sums) != n {
-		return fmt.Errorf("%w: read of %d blocks answered with %d", ErrProtocol, n, r.sums)
+		return fmt.Errorf("%w: read of %d blocks returned %d", ErrProtocol, n, r.sums)
 	}
 	call.Codes = getSums(call.Codes, payload, n)
 	if int(r.payload) != 4*n+chunk.BlockSize*dataBlocks(call.Codes) {
-		return fmt.Errorf("%w: read answered with %d bytes", ErrProtocol, r.payload)
+		return fmt.Errorf("%w: read returned an unexpected %d bytes", ErrProtocol, r.payload)
 	}
 	return nil
 }
@@ -151,10 +151,10 @@ func takeCodes(r *reply, call *Call, payload []byte) error {
 func takeTable(r *reply, call *Call, payload []byte) error {
 	n := int(call.Length / chunk.BlockSize)
 	if int(r.sums) != n || len(payload) != 4*n {
-		return fmt.Errorf("%w: table of %d blocks answered with %d", ErrProtocol, n, r.sums)
+		return fmt.Errorf("%w: table request for %d blocks returned %d", ErrProtocol, n, r.sums)
 	}
 	if uint64(crc(payload)) != r.aux0 {
-		return fmt.Errorf("%w: table does not verify", ErrProtocol)
+		return fmt.Errorf("%w: table checksum mismatch", ErrProtocol)
 	}
 	call.Codes = getSums(call.Codes, payload, n)
 	return nil

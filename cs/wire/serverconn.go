@@ -24,7 +24,7 @@ const (
 	maxHeld = 8 << 20
 )
 
-var errOver = errors.New("session is over")
+var errOver = errors.New("the session has ended")
 
 // serverConn is the server's side of a session.
 type serverConn struct {
@@ -136,7 +136,7 @@ func (sc *serverConn) handshake() error {
 		return err
 	}
 	if r.op != OpHello || r.payload != helloSize || r.sums != 0 {
-		return fmt.Errorf("%w: %v where a hello is due", ErrProtocol, r.op)
+		return fmt.Errorf("%w: expected a handshake, but received %v", ErrProtocol, r.op)
 	}
 	var err error
 	if sc.hello, err = DecodeHello(b[RequestSize:]); err != nil {
@@ -163,7 +163,7 @@ func (sc *serverConn) enterSession() Status {
 	}
 	if cfg.Permit != nil {
 		if err := cfg.Permit(sc.whole, &sc.hello); err != nil {
-			sc.srv.log.Warn("a session was refused", "client", sc.nc.RemoteAddr(), "reason", err)
+			sc.srv.log.Warn("session refused", "client", sc.nc.RemoteAddr(), "reason", err)
 			return Forbidden
 		}
 	}

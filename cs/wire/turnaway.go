@@ -26,7 +26,7 @@ func (s *Server) turnAway(nc net.Conn) {
 		return
 	}
 	if now, last := time.Now().UnixNano(), s.complained.Load(); now-last > int64(complaintPause) && s.complained.CompareAndSwap(last, now) {
-		s.log.Warn("connections are refused: there are as many as the server can take", "connections", s.cfg.MaxConns, "client", nc.RemoteAddr())
+		s.log.Warn("connection limit reached; refusing new connections", "connections", s.cfg.MaxConns, "client", nc.RemoteAddr())
 	}
 	go func() {
 		defer func() { <-s.turningAway }()

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrConflict means that another machine answers for an address.
-var ErrConflict = errors.New("another machine uses the address")
+var ErrConflict = errors.New("the address is in use by another host")
 
 // RFC 5227 spreads its three probes over several seconds, for hosts whose links have just come up.
 // These links are up, and an administrator waits.
@@ -55,11 +55,11 @@ func (n *Network) Probe(ctx context.Context, ip netip.Addr, on Link, local []Lin
 	}()
 	for range conflictProbes {
 		if err := n.Send(on.Index, conflictProbe(ip, on.MAC)); err != nil {
-			return fmt.Errorf("probe for %s on %s: %w", ip, on.Name, err)
+			return fmt.Errorf("cannot probe for %s on %s: %w", ip, on.Name, err)
 		}
 		select {
 		case mac := <-p.answer:
-			return fmt.Errorf("%w (MAC address %s): choose a free address, or remove it from that machine", ErrConflict, mac)
+			return fmt.Errorf("%w (MAC address %s); choose a free address, or remove it from that host", ErrConflict, mac)
 		case <-time.After(conflictInterval):
 		case <-ctx.Done():
 			return ctx.Err()

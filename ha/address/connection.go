@@ -24,7 +24,7 @@ func ParseConnection(text string) (c Connection, err error) {
 		c.Remote, err = netip.ParseAddrPort(remote)
 	}
 	if err == nil && c.Local.Addr().Is4() != c.Remote.Addr().Is4() {
-		err = errors.New("the addresses are of different kinds")
+		err = errors.New("the addresses belong to different address families")
 	}
 	if err != nil {
 		return Connection{}, fmt.Errorf("connection %q: %w", text, err)
@@ -44,7 +44,7 @@ func (n *Network) Connections(ip netip.Addr) (all []Connection, err error) {
 	for _, family := range families {
 		sockets, err := n.handle.SocketDiagTCP(family)
 		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-			return nil, fmt.Errorf("connections to %s: %w", ip, err)
+			return nil, fmt.Errorf("cannot list the connections to %s: %w", ip, err)
 		}
 		for _, s := range sockets {
 			local, ok := netip.AddrFromSlice(s.ID.Source)
@@ -66,7 +66,7 @@ func (n *Network) Tickle(all []Connection) error {
 	var errs []error
 	for _, c := range all {
 		if err := n.tickle(c); err != nil {
-			errs = append(errs, fmt.Errorf("tickle %s: %w", c.Remote, err))
+			errs = append(errs, fmt.Errorf("cannot send a tickle ACK to %s: %w", c.Remote, err))
 		}
 	}
 	return errors.Join(errs...)

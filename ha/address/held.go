@@ -150,7 +150,7 @@ func (h *Held) keep() {
 		case <-timer.C:
 		}
 		if h.cfg.Left() <= 0 {
-			h.cfg.Logger.Warn("an address is given up: this host has lost the right to it", "address", h.cfg.IP)
+			h.cfg.Logger.Warn("releasing the address because this host's lease on it has ended", "address", h.cfg.IP)
 			h.err = h.remove()
 			return
 		}
@@ -195,7 +195,7 @@ func (h *Held) maintain() {
 		err = h.refresh()
 	}
 	if err != nil && h.Err() == nil {
-		h.cfg.Logger.Warn("an address is not refreshed", "address", h.cfg.IP, "error", err)
+		h.cfg.Logger.Warn("cannot refresh the address", "address", h.cfg.IP, "error", err)
 	}
 	if errors.Is(err, errNotAnnounced) { // the interface has it, and the announcement is repeated
 		err = nil
@@ -213,12 +213,12 @@ func (h *Held) relocate() bool {
 		return false
 	}
 	_ = h.remove() // otherwise it expires
-	h.cfg.Logger.Info("an address moves to another interface", "address", h.cfg.IP, "interface", index)
+	h.cfg.Logger.Info("moving the address to another interface", "address", h.cfg.IP, "interface", index)
 	h.cfg.Index, h.cfg.Subnet, h.up = index, subnet, false // it is announced again
 	return true
 }
 
-var errNotAnnounced = errors.New("cannot announce")
+var errNotAnnounced = errors.New("cannot announce the address")
 
 // refresh has the kernel keep the address for as long as the right to it lasts, and announces it
 // when that is due. The process may be stopped at any moment, and go on long after the right has
@@ -305,8 +305,8 @@ func (h *Held) defend(c claim) {
 	if bytes.Equal(c.mac, h.mac) || now.Sub(h.announced) < defendInterval || h.cfg.Left() <= 0 || now.After(h.expires) {
 		return
 	}
-	h.cfg.Logger.Warn("another host says that it has an address of this one", "address", h.cfg.IP, "mac", c.mac)
+	h.cfg.Logger.Warn("another host claims an address of this host", "address", h.cfg.IP, "mac", c.mac)
 	if err := h.announce(now); err != nil {
-		h.cfg.Logger.Warn("an address is not defended", "address", h.cfg.IP, "error", err)
+		h.cfg.Logger.Warn("cannot defend the address", "address", h.cfg.IP, "error", err)
 	}
 }

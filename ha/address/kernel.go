@@ -17,11 +17,11 @@ const firstPriority = 10000
 func (n *Network) Links() ([]Link, error) {
 	links, err := n.handle.LinkList()
 	if err != nil {
-		return nil, fmt.Errorf("interfaces: %w", err)
+		return nil, fmt.Errorf("cannot list interfaces: %w", err)
 	}
 	addresses, err := n.handle.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil {
-		return nil, fmt.Errorf("addresses of interfaces: %w", err)
+		return nil, fmt.Errorf("cannot list interface addresses: %w", err)
 	}
 	masters := map[int]string{}
 	for _, l := range links {
@@ -48,7 +48,7 @@ func (n *Network) Links() ([]Link, error) {
 func (n *Network) Withdraw(ip netip.Addr) error {
 	addresses, err := n.handle.AddrList(nil, netlink.FAMILY_ALL)
 	if err != nil {
-		return fmt.Errorf("addresses of interfaces: %w", err)
+		return fmt.Errorf("cannot list interface addresses: %w", err)
 	}
 	for _, a := range addresses {
 		if has, _ := netip.AddrFromSlice(a.IP); has.Unmap() == ip && given(&a) {
@@ -108,7 +108,7 @@ func (n *Network) Set(index int, ip netip.Addr, subnet netip.Prefix, seconds int
 		err = n.handle.RouteReplace(route(index, ip, subnet))
 	}
 	if err != nil {
-		return fmt.Errorf("give address %s to interface %d: %w", ip, index, err)
+		return fmt.Errorf("cannot add address %s to interface %d: %w", ip, index, err)
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (n *Network) Unset(index int, ip netip.Addr, subnet netip.Prefix) error {
 	}
 	err := n.handle.AddrDel(nil, single(index, ip))
 	if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) && !errors.Is(err, unix.ENODEV) { // it is gone already, or the interface is
-		return fmt.Errorf("remove address %s from interface %d: %w", ip, index, err)
+		return fmt.Errorf("cannot remove address %s from interface %d: %w", ip, index, err)
 	}
 	return nil
 }

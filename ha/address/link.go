@@ -11,11 +11,11 @@ import (
 
 // Errors of Choose and Place.On.
 var (
-	ErrNoSubnet = errors.New("no interface of this host is in the address's subnet")
-	ErrSeveral  = errors.New("several interfaces of this host are in the address's subnet")
+	ErrNoSubnet = errors.New("no interface on this host is in the address's subnet")
+	ErrSeveral  = errors.New("multiple interfaces on this host are in the address's subnet")
 	ErrNoLink   = errors.New("the interface has no link")
 
-	ErrNoInterface = errors.New("this host has no such interface")
+	ErrNoInterface = errors.New("the interface does not exist on this host")
 )
 
 // Link is a network interface.
@@ -100,7 +100,7 @@ func describe(links []Link, ip netip.Addr) string {
 		}
 	}
 	if len(all) == 0 {
-		return "there is none with such an address"
+		return "no interface has an address of this family"
 	}
 	return strings.Join(all, ", ")
 }

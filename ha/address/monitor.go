@@ -102,7 +102,7 @@ func (m *monitor) round() {
 			_ = m.prober.Send(s.link.Index, probe(station{own.Addr(), s.link.MAC}, to)) // then no answer comes
 		}
 		if s.unanswered == isolatedAfter {
-			m.log.Warn("nobody answers this host in a network", "network", own.Masked(), "interface", s.link.Name)
+			m.log.Warn("no peer responds on this network", "network", own.Masked(), "interface", s.link.Name)
 		}
 		s.unanswered++
 	}
@@ -137,7 +137,7 @@ func (m *monitor) receive(a answer) {
 			continue
 		}
 		if s.unanswered > isolatedAfter {
-			m.log.Info("this host is answered again in a network", "network", own.Masked(), "interface", s.link.Name)
+			m.log.Info("peers respond on this network again", "network", own.Masked(), "interface", s.link.Name)
 		}
 		if a.from.mac != nil || a.from.ip != s.last.ip {
 			s.last = station{a.from.ip, bytes.Clone(a.from.mac)}

@@ -18,9 +18,9 @@ import (
 
 // Errors of a Network.
 var (
-	ErrHeld    = errors.New("this host holds the address already")
-	ErrForeign = errors.New("the address is one of this host's own")
-	ErrNoRight = errors.New("this host has no right to the address")
+	ErrHeld    = errors.New("this host already holds the address")
+	ErrForeign = errors.New("the address is one of this host's static addresses")
+	ErrNoRight = errors.New("this host does not hold the lease on the address")
 )
 
 // netlinkTimeout limits each call of the kernel. Only a bug would make one take so long.
@@ -63,7 +63,7 @@ func Open(log *slog.Logger) (_ *Network, err error) {
 		return nil, fmt.Errorf("raw socket: %w", err)
 	}
 	if err := n.openIPv6(); err != nil {
-		log.Info("this host has no IPv6", "error", err)
+		log.Info("IPv6 is unavailable on this host", "error", err)
 	}
 	n.listen(n.packets, ethernetHeader, parseARP, parseARPAnswer)
 	n.listen(n.icmp, 0, parseAdvertisement, parseSolicited)

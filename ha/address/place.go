@@ -17,7 +17,7 @@ type Place struct {
 func ParsePlace(text string) (p Place, err error) {
 	address, on, named := strings.Cut(text, "%")
 	if named && on == "" {
-		return Place{}, fmt.Errorf("address %q: no interface after %%", text)
+		return Place{}, fmt.Errorf("address %q: missing interface name after %%", text)
 	}
 	p.Interface = on
 	if strings.Contains(address, "/") {
@@ -28,9 +28,9 @@ func ParsePlace(text string) (p Place, err error) {
 	}
 	switch {
 	case err != nil:
-		return Place{}, fmt.Errorf("address %q is not ADDRESS[/PREFIX][%%INTERFACE]", text)
+		return Place{}, fmt.Errorf("address %q is not in the form ADDRESS[/PREFIX][%%INTERFACE]", text)
 	case p.IP.IsUnspecified() || p.IP.IsMulticast() || p.IP.Is4In6():
-		return Place{}, fmt.Errorf("address %q cannot be that of a host", text)
+		return Place{}, fmt.Errorf("address %q is not a valid host address", text)
 	}
 	return p, nil
 }

@@ -102,7 +102,7 @@ func (a *Agent) Stop(ctx context.Context) {
 	for _, r := range runners {
 		all.Go(func() {
 			if err := r.stopParts(ctx, 0, true); err != nil {
-				a.log.Warn("a resource was not stopped in order", "name", r.name, "error", err)
+				a.log.Warn("cannot stop the resource cleanly", "name", r.name, "error", err)
 				return
 			}
 			r.unrecord()
@@ -145,10 +145,10 @@ func (a *Agent) obey(orders *hapb.Orders) {
 	if joined != a.joined {
 		a.joined = joined
 		if joined {
-			a.log.Info("this host takes part in high availability")
+			a.log.Info("high availability enabled on this host")
 			a.cfg.Lease.Bind()
 		} else {
-			a.log.Info("this host takes no part in high availability", "refused", orders.GetRefused())
+			a.log.Info("high availability disabled on this host", "refused", orders.GetRefused())
 			a.cfg.Lease.Unbind()
 		}
 		a.cfg.Joined(joined)
@@ -253,7 +253,7 @@ func (a *Agent) suspend() {
 	if !a.valid || a.cfg.LeftOut.Has(rules.R16hold) {
 		return
 	}
-	a.log.Warn("the leading metadata server has not confirmed this node in time: nothing is served until it does")
+	a.log.Warn("the leader did not confirm this node in time; resources are suspended until it does")
 	a.valid, a.ordered = false, false
 	for _, r := range a.runners {
 		r.live, r.suspended = false, true

@@ -28,8 +28,8 @@ const (
 )
 
 var (
-	errSilent = errors.New("the leader does not confirm that it hears this node")
-	errEnded  = errors.New("the lease has ended")
+	errSilent = errors.New("the leader is not acknowledging this node's heartbeats")
+	errEnded  = errors.New("the lease has expired")
 )
 
 // heartbeat attends the leader until Stop.
@@ -49,7 +49,7 @@ func (a *Agent) heartbeat() {
 			wait = olderPause
 		}
 		if text := status.Convert(err).Message(); text != said {
-			a.log.Info("the leading metadata server is not attended", "error", err)
+			a.log.Info("heartbeat to the leader failed", "error", err)
 			said = text
 		}
 		retry.Wait(a.ctx.Done(), wait)

@@ -87,7 +87,7 @@ func (f Folder) read(path string) (*hapb.Order, error) {
 		return nil, err
 	}
 	if f.path(order.GetResource().GetName()) != path {
-		return nil, errors.New("it is not the record of a resource")
+		return nil, errors.New("invalid resource record")
 	}
 	return order, nil
 }
@@ -97,7 +97,7 @@ func (f Folder) read(path string) (*hapb.Order, error) {
 func (a *Agent) restore() {
 	orders, err := a.cfg.Records.Load()
 	if err != nil {
-		a.log.Error("parts of resources may be left on this host: look for their mounts and programs", "error", err)
+		a.log.Error("resources may still be partly running on this host; check for leftover mounts and processes", "error", err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -115,7 +115,7 @@ func (a *Agent) restore() {
 // record notes the resource before its first part is started, and when its parts have changed.
 func (r *runner) record(order *hapb.Order) error {
 	if err := r.agent.cfg.Records.Save(order); err != nil {
-		return fmt.Errorf("it cannot be recorded on this host: %w", err)
+		return fmt.Errorf("cannot record the resource on this host: %w", err)
 	}
 	r.recorded = true
 	return nil
@@ -128,6 +128,6 @@ func (r *runner) unrecord() {
 	}
 	r.recorded = false
 	if err := r.agent.cfg.Records.Remove(r.name); err != nil { // the next process stops it once more
-		r.agent.log.Warn("the record of a resource is left", "name", r.name, "error", err)
+		r.agent.log.Warn("cannot delete the resource record", "name", r.name, "error", err)
 	}
 }

@@ -71,7 +71,7 @@ func TestNothingStartsThatCannotBeRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newAgentIn(t, Folder(filepath.Join(os.DevNull, "ha")))
 		l.order(serve, 0, "one:a")
-		l.expect(time.Second, "", "one=FAILED(it cannot be recorded on this host: mkdir /dev/null: not a directory)")
+		l.expect(time.Second, "", "one=FAILED(cannot record the resource on this host: mkdir /dev/null: not a directory)")
 	})
 }
 

@@ -156,7 +156,7 @@ func (r *runner) report(ctx context.Context, state hapb.Serving_State, why error
 	if r.state == state && r.failure == failure {
 		return
 	}
-	a.log.Info("resource", "name", r.name, "state", state, "reason", failure)
+	a.log.Info("resource state changed", "name", r.name, "state", state, "reason", failure)
 	r.state, r.failure = state, failure
 	a.tell()
 }
@@ -373,5 +373,5 @@ func describe(p *hapb.Part) string {
 	case *hapb.Part_Script:
 		return "script " + x.Script
 	}
-	return "a part that this version does not know"
+	return "a component that this version does not support"
 }

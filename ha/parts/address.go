@@ -37,7 +37,7 @@ type addressPart struct {
 
 func (h *Host) newAddress(of agent.Context, text string) (agent.Part, error) {
 	if h.Network == nil {
-		return nil, errors.New("this host cannot be given addresses: targetd lacks the right to")
+		return nil, errors.New("targetd lacks the privileges to add addresses on this host")
 	}
 	place, err := address.ParsePlace(text)
 	if err != nil {
@@ -174,7 +174,7 @@ func (p *addressPart) reset() {
 			return
 		}
 		if err := p.shared.host.Network.Tickle(p.clients); err != nil {
-			p.shared.host.Logger.Info("not every client was reset", "address", p.shared.place.IP, "error", err)
+			p.shared.host.Logger.Info("cannot reset all client connections", "address", p.shared.place.IP, "error", err)
 		}
 	}
 }

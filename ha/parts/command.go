@@ -69,7 +69,7 @@ func (u *unit) Stop(ctx context.Context, force bool) error {
 // Check implements agent.Checker.
 func (u *unit) Check(ctx context.Context) error {
 	if err := u.call(ctx, "is-active", "--quiet"); err != nil {
-		return fmt.Errorf("it is not active: %w", err)
+		return fmt.Errorf("the unit is not active: %w", err)
 	}
 	return nil
 }

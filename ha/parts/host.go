@@ -19,7 +19,7 @@ import (
 )
 
 // ErrUnsupported means that this host cannot run a part.
-var ErrUnsupported = errors.New("this host's version cannot run it")
+var ErrUnsupported = errors.New("the version installed on this host does not support it")
 
 // Host makes the parts of this host.
 type Host struct {
@@ -60,7 +60,7 @@ func (h *Host) Links(peers []netip.Addr) *hapb.Links {
 	}
 	links, err := h.Network.Links()
 	if err != nil {
-		h.Logger.Warn("this host's interfaces are not known", "error", err)
+		h.Logger.Warn("cannot list this host's interfaces", "error", err)
 		return all
 	}
 	h.Network.Watch(links, peers)

@@ -46,7 +46,7 @@ type mount struct {
 
 func (h *Host) newMount(of agent.Context, m *hapb.Mount) (agent.Part, error) {
 	if m.GetVolume() == "" || !strings.HasPrefix(m.GetAt(), "/") {
-		return nil, errors.New("a mount needs a volume, and the path of a folder")
+		return nil, errors.New("a mount requires a volume and a directory path")
 	}
 	return &mount{host: h, is: m, disk: h.Disk(of, m.GetVolume())}, nil
 }
@@ -76,7 +76,7 @@ func (m *mount) Start(ctx context.Context) error {
 	if source := m.source(ctx); m.isOwn(source) {
 		return nil
 	} else if source != "" {
-		return fmt.Errorf("%s is mounted at %s already", source, m.is.GetAt())
+		return fmt.Errorf("%s is already mounted at %s", source, m.is.GetAt())
 	}
 	kind := cmp.Or(m.is.GetType(), "auto")
 	if kind == ploopDisk {
@@ -106,7 +106,7 @@ const firstPartition = `partx --update "$1" && lsblk --noheadings --list --paths
 // Check implements agent.Checker.
 func (m *mount) Check(ctx context.Context) error {
 	if !m.isOwn(m.source(ctx)) {
-		return fmt.Errorf("it is not mounted at %s any more", m.is.GetAt())
+		return fmt.Errorf("the volume is no longer mounted at %s", m.is.GetAt())
 	}
 	return nil
 }

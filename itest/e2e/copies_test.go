@@ -97,7 +97,7 @@ func TestACopyOfAChunkServerIsRefused(t *testing.T) {
 			}
 			for _, p := range []*cluster.Process{twin, c.CS[0]} {
 				text, err := os.ReadFile(p.Log())
-				if err != nil || !strings.Contains(string(text), "copy of this chunk server's folder") && !strings.Contains(string(text), "the folder is a copy") {
+				if err != nil || !strings.Contains(string(text), "copy of this chunk server's directory") && !strings.Contains(string(text), "directory is a copy") {
 					t.Errorf("%s has not logged it: %v\n%s", p.Name, err, text)
 				}
 			}

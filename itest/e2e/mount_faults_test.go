@@ -102,7 +102,7 @@ func TestAFileCanBeRemovedWhileItsWriterWaitsForSpace(t *testing.T) {
 		failed <- err
 	}()
 	eventually.Succeeds(t, time.Minute, func() error {
-		if log, err := os.ReadFile(h.Server.Log()); err != nil || !bytes.Contains(log, []byte("writes wait")) {
+		if log, err := os.ReadFile(h.Server.Log()); err != nil || !bytes.Contains(log, []byte("writes are waiting")) {
 			return errors.Join(errors.New("no write waits"), err)
 		}
 		return nil

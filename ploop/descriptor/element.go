@@ -30,7 +30,7 @@ func parseXML(b []byte) (*element, error) {
 		}
 		last := open[len(open)-1]
 		if err == io.EOF {
-			return nil, invalid("the file ends within <%s>", last.Name.Local)
+			return nil, invalid("unexpected end of file in <%s>", last.Name.Local)
 		}
 		if err != nil {
 			return nil, invalid("%v", err)
@@ -38,7 +38,7 @@ func parseXML(b []byte) (*element, error) {
 		switch t := xml.CopyToken(token).(type) {
 		case xml.StartElement:
 			if len(open) > maxNesting {
-				return nil, invalid("elements are nested more than %d deep", maxNesting)
+				return nil, invalid("elements are nested more than %d levels deep", maxNesting)
 			}
 			e := &element{StartElement: t}
 			last.content, open = append(last.content, e), append(open, e)

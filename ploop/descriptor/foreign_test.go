@@ -24,18 +24,18 @@ func parse(t *testing.T, b []byte) *Descriptor {
 
 func TestDisksThatWouldBeMisreadAreRefused(t *testing.T) {
 	for want, b := range map[string][]byte{
-		"is encrypted":         edited("<Name>", "<Encryption><Engine>"+string(id(1))+"</Engine><Data>S0VZ</Data></Encryption><Name>"),
-		"encrypted, which":     edited("<Name>", "<Encryption><KeyId>k</KeyId></Encryption><Name>"),
-		"Padding":              edited("<Padding>0", "<Padding>1"),
-		"version":              edited(`Version="1.0"`, `Version="2.0"`),
-		"unknown type":         edited("Compressed", "Sparse"),
-		"only the lowest":      edited("Compressed</Type><File>b", "Plain</Type><File>b"),
-		"ends at sector 1024":  edited("<End>2048", "<End>1024"),
-		"the next sector is 0": edited("<Start>0", "<Start>8"),
-		"encoding":             edited("UTF-8", "klingon"),
-		"nested":               edited("<Name>", strings.Repeat("<a>", maxNesting)),
-		"ends within":          edited("</Parallels_disk_image>", ""),
-		"larger than":          edited("<Name>", "<Name>"+strings.Repeat("x", MaxLength)),
+		"encrypted disks":        edited("<Name>", "<Encryption><Engine>"+string(id(1))+"</Engine><Data>S0VZ</Data></Encryption><Name>"),
+		"decrypt the disk":       edited("<Name>", "<Encryption><KeyId>k</KeyId></Encryption><Name>"),
+		"Padding":                edited("<Padding>0", "<Padding>1"),
+		"version":                edited(`Version="1.0"`, `Version="2.0"`),
+		"unknown type":           edited("Compressed", "Sparse"),
+		"only the base image":    edited("Compressed</Type><File>b", "Plain</Type><File>b"),
+		"ends at sector 1024":    edited("<End>2048", "<End>1024"),
+		"must start at sector 0": edited("<Start>0", "<Start>8"),
+		"encoding":               edited("UTF-8", "klingon"),
+		"nested":                 edited("<Name>", strings.Repeat("<a>", maxNesting)),
+		"unexpected end of file": edited("</Parallels_disk_image>", ""),
+		"larger than":            edited("<Name>", "<Name>"+strings.Repeat("x", MaxLength)),
 	} {
 		if _, err := Parse(b, "/vm/disk.hdd"); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want: %s", err, want)

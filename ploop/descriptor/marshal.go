@@ -34,8 +34,7 @@ func CheckFile(name string) error {
 	e.set("File", name)
 	document := element{content: []any{e}}
 	if parsed, err := parseXML(document.encode()); err != nil || parsed.child("").text("File") != name {
-		return fmt.Errorf("a descriptor cannot name the image %q: use a UTF-8 name without control characters "+
-			"or surrounding white space", name)
+		return fmt.Errorf("invalid image name %q: use a UTF-8 name without control characters or surrounding white space", name)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 // have an absolute path.
 func Parse(b []byte, dir string) (*Descriptor, error) {
 	if len(b) > MaxLength {
-		return nil, invalid("it is larger than %d MiB", MaxLength>>20)
+		return nil, invalid("the file is larger than %d MiB", MaxLength>>20)
 	}
 	b, err := toUTF8(b)
 	if err != nil {
@@ -51,15 +51,15 @@ func checkSupported(root *element) error {
 	case p == nil || root.child("Snapshots") == nil:
 		return invalid("Disk_Parameters or Snapshots is missing")
 	case root.child("StorageData").child("Volume") != nil:
-		return invalid("volumes of volumes are not supported")
+		return invalid("nested volumes are not supported")
 	case isEncrypted(p.child("Encryption")):
-		return invalid("the disk is encrypted, which is not supported; decrypt it with the software that created it")
+		return invalid("encrypted disks are not supported; decrypt the disk with the software that created it")
 	case padding != "" && padding != "0":
-		return invalid("Padding is %.20q, and only 0 is supported; convert the disk with the software that created it", padding)
+		return invalid("Padding is %.20q, but only 0 is supported; convert the disk with the software that created it", padding)
 	}
 	for _, a := range root.Attr {
 		if a.Name.Local == "Version" && a.Value != "1.0" {
-			return invalid("its version is %.20q, and only 1.0 is supported", a.Value)
+			return invalid("its version is %.20q, but only 1.0 is supported", a.Value)
 		}
 	}
 	return nil
@@ -82,7 +82,7 @@ func isEncrypted(e *element) bool {
 func (e *element) bytes(name string) (int64, error) {
 	n, err := strconv.ParseInt(cmp.Or(e.text(name), "0"), 10, 64)
 	if err != nil || n < 0 || n > 1<<53 {
-		return 0, invalid("%s is %.30q, which is not a number of sectors", name, e.text(name))
+		return 0, invalid("%s is %.30q, which is not a valid sector count", name, e.text(name))
 	}
 	return n * sector, nil
 }
@@ -114,7 +114,7 @@ func (d *Descriptor) readStorages(data *element, dir string) (all []storage, err
 	end := int64(0)
 	for _, s := range all {
 		if s.start != end || s.end <= s.start && len(all) > 1 {
-			return nil, invalid("a Storage covers sectors %d to %d, but the next sector is %d", s.start/sector, s.end/sector, end/sector)
+			return nil, invalid("a Storage element covers sectors %d to %d, but must start at sector %d", s.start/sector, s.end/sector, end/sector)
 		}
 		end = s.end
 	}
@@ -133,7 +133,7 @@ func readStorage(e *element, dir string) (s storage, err error) {
 		return s, err
 	}
 	if s.cluster, err = e.bytes("Blocksize"); err != nil || s.cluster == 0 || s.cluster > sector<<31 {
-		return s, invalid("Blocksize is %.30q, which is not a cluster size", e.text("Blocksize"))
+		return s, invalid("Blocksize is %.30q, which is not a valid cluster size", e.text("Blocksize"))
 	}
 	for _, image := range e.children("Image") {
 		if err := s.addImage(image, dir); err != nil {
@@ -149,7 +149,7 @@ func (s *storage) addImage(image *element, dir string) error {
 		return err
 	}
 	if _, twice := s.files[id]; twice {
-		return invalid("two images are %s", id)
+		return invalid("two images have the GUID %s", id)
 	}
 	kind := cmp.Or(image.text("Type"), compressed)
 	if kind != plain && kind != compressed {
@@ -178,7 +178,7 @@ func local(file, dir string) (string, error) {
 func (d *Descriptor) readStates(snapshots *element, files map[GUID]string) (err error) {
 	if text := snapshots.text("TopGUID"); text != "" {
 		if d.top, err = ParseGUID(text); err != nil || d.top == None {
-			return invalid("TopGUID is %.50q", text)
+			return invalid("invalid TopGUID %.50q", text)
 		}
 	}
 	shots := snapshots.children("Shot")
@@ -189,7 +189,7 @@ func (d *Descriptor) readStates(snapshots *element, files map[GUID]string) (err 
 		shots = append(shots, first)
 	}
 	if len(shots) != len(files) || len(shots) > MaxStates {
-		return invalid("%d images, %d snapshots", len(files), len(shots))
+		return invalid("the number of images (%d) does not match the number of snapshots (%d)", len(files), len(shots))
 	}
 	for _, shot := range shots {
 		if err := d.addState(shot, files); err != nil {
@@ -243,10 +243,10 @@ func (d *Descriptor) part(s storage) (Part, error) {
 	p := Part{Size: s.end - s.start, Cluster: s.cluster, Raw: raw, Files: map[GUID]string{}}
 	for _, state := range d.States {
 		if p.Files[state.ID] = s.files[state.origin]; p.Files[state.ID] == "" {
-			return p, invalid("%s has no image for the sectors from %d", state.origin, s.start/sector)
+			return p, invalid("%s has no image for the range starting at sector %d", state.origin, s.start/sector)
 		}
 		if raw && state.Parent == None && !s.plain[state.origin] {
-			return p, invalid("only the lowest image can be Plain, and %s is not", state.origin)
+			return p, invalid("only the base image can be Plain, and %s is not the base image", state.origin)
 		}
 	}
 	return p, nil

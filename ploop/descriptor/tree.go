@@ -28,7 +28,7 @@ func ParseGUID(text string) (GUID, error) {
 		id = "{" + id + "}"
 	}
 	if !guid.MatchString(id) {
-		return "", invalid("%q is no GUID", text)
+		return "", invalid("%q is not a valid GUID", text)
 	}
 	return GUID(id), nil
 }
@@ -65,22 +65,22 @@ func (d *Descriptor) Resolve(name GUID) GUID {
 // Check tells whether the states form a tree, each with a file of its own.
 func (d *Descriptor) Check() error {
 	if len(d.States) > MaxStates {
-		return invalid("a disk has at most %d images", MaxStates)
+		return invalid("a disk can have at most %d images", MaxStates)
 	}
 	files := map[string]bool{}
 	for _, s := range d.States {
 		for _, image := range d.Images(s) {
 			if s.ID == None || files[image.File] || image.File == "" {
-				return invalid("%s shares its file %q", d.Name(s.ID), image.File)
+				return invalid("%s shares the file %q with another image", d.Name(s.ID), image.File)
 			}
 			files[image.File] = true
 		}
 	}
 	if top := d.Find(Top); top == nil || top.Temporary != "" {
-		return invalid("there is no top")
+		return invalid("the top image is missing")
 	}
 	if len(d.Children(Top)) > 0 {
-		return invalid("a snapshot depends on the top")
+		return invalid("a snapshot depends on the top image")
 	}
 	for _, s := range d.States {
 		if _, err := d.Chain(s.ID); err != nil {
@@ -120,10 +120,10 @@ func (d *Descriptor) Chain(id GUID) (chain []State, err error) {
 	for id != None {
 		s := d.Find(id)
 		if s == nil {
-			return nil, invalid("there is no state %s", id)
+			return nil, invalid("snapshot %s does not exist", id)
 		}
 		if len(chain) == maxDepth {
-			return nil, invalid("more than %d images lie above each other, or in a circle", maxDepth)
+			return nil, invalid("the image chain is circular or more than %d images deep", maxDepth)
 		}
 		chain, id = append(chain, *s), s.Parent
 	}
@@ -134,7 +134,7 @@ func (d *Descriptor) Chain(id GUID) (chain []State, err error) {
 // Rename gives a state another GUID.
 func (d *Descriptor) Rename(from, to GUID) error {
 	if d.index(from) < 0 || d.index(to) >= 0 {
-		return invalid("%s cannot become %s", from, to)
+		return invalid("cannot rename %s to %s", from, to)
 	}
 	for i := range d.States {
 		s := &d.States[i]

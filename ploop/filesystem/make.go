@@ -31,7 +31,7 @@ type Options struct {
 }
 
 // ErrType: there is no such file system here.
-var ErrType = errors.New("unknown type of file system")
+var ErrType = errors.New("unknown file system type")
 
 func (o Options) command(ctx context.Context, file string) (*exec.Cmd, error) {
 	var line []string

@@ -43,9 +43,9 @@ var linux = [16]byte{0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79,
 // Errors.
 var (
 	ErrNone    = errors.New("the disk has no partition table")
-	ErrDamaged = errors.New("the partition table is damaged")
+	ErrDamaged = errors.New("the partition table is corrupt")
 	ErrSmall   = errors.New("the disk is too small for a partition")
-	ErrSeveral = errors.New("the disk has several partitions")
+	ErrSeveral = errors.New("the disk has more than one partition")
 )
 
 // Disk is what a table is on.
@@ -102,7 +102,7 @@ func Find(d io.ReaderAt) (Partition, error) {
 func (t table) partition() (Partition, error) {
 	first, last := binary.LittleEndian.Uint64(t.entries[32:]), binary.LittleEndian.Uint64(t.entries[40:])
 	if first < 3 || last < first || last > 1<<50 {
-		return Partition{}, fmt.Errorf("%w: a partition from sector %d to %d", ErrDamaged, first, last)
+		return Partition{}, fmt.Errorf("%w: invalid partition from sector %d to %d", ErrDamaged, first, last)
 	}
 	return Partition{int64(first) * sector, int64(last-first+1) * sector}, nil
 }

@@ -89,13 +89,13 @@ func examine(file File) (*check, error) {
 	c := &check{layer: l, length: length, slots: newSlots(l.head, length)}
 	c.Header, c.InUse, c.Clusters = l.head, l.head.InUse(), (l.head.Size+l.head.Cluster-1)/l.head.Cluster
 	if c.InUse {
-		c.add(false, "the image was not closed")
+		c.add(false, "the image was not closed cleanly")
 	}
 	if l.head.flags&flagConverting != 0 {
-		c.add(true, "a conversion to another version was interrupted")
+		c.add(true, "a version conversion was interrupted")
 	}
 	if rest := (length - l.head.DataStart) % l.head.Cluster; rest != 0 {
-		c.add(false, "the file ends with %d bytes, less than a cluster", rest)
+		c.add(false, "the file ends with a partial cluster of %d bytes", rest)
 	}
 	for cluster := range l.table.allocated() {
 		c.entry(cluster)
@@ -114,7 +114,7 @@ func (c *check) entry(cluster int64) {
 		return
 	}
 	if cluster >= c.Clusters {
-		c.add(false, "cluster %d is behind the end of the disk", cluster)
+		c.add(false, "cluster %d is beyond the end of the disk", cluster)
 		c.table.set(cluster, 0)
 		return
 	}
@@ -135,7 +135,7 @@ func (c *check) entry(cluster int64) {
 // extension checks the extension, and claims its clusters.
 func (c *check) extension() {
 	if c.head.state != stateExtension {
-		c.add(false, "the extension is older than the data")
+		c.add(false, "the format extension is older than the data")
 		return
 	}
 	d := &Disk{layers: []*layer{c.layer}, cluster: c.head.Cluster, readOnly: true}
@@ -155,13 +155,13 @@ func (c *check) extension() {
 	}
 	for _, f := range features {
 		if err := d.loadBitmap(f); err != nil {
-			c.add(false, "feature %#x of the extension cannot be read", f.magic)
+			c.add(false, "cannot read feature %#x of the format extension", f.magic)
 			continue
 		}
 		s, _ := decodeBitmap(f.data)
 		for _, part := range s.parts {
 			if part > 1 && c.slots.claim(int64(part)*sector) != nil {
-				c.add(false, "a part of a bitmap lies at sector %d, where something else is", part)
+				c.add(false, "bitmap data at sector %d overlaps other data", part)
 			}
 		}
 	}

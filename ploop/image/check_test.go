@@ -25,12 +25,12 @@ func TestRepairMendsWhatCheckFinds(t *testing.T) {
 		lost          int // the cluster that is lost
 	}{
 		{"NotClosed", "was not closed", func(l *layer) { l.head.state = stateOpen }, false, -1},
-		{"Half", "less than a cluster", func(l *layer) { l.file.Truncate((1+clusters)*MinCluster + 512) }, false, -1},
+		{"Half", "partial cluster", func(l *layer) { l.file.Truncate((1+clusters)*MinCluster + 512) }, false, -1},
 		{"OldExtension", "older than the data", func(l *layer) { l.head.extension = MinCluster }, false, -1},
-		{"BehindTheFile", "behind the end of the file", entry(3, 100), true, 3},
-		{"InTheTable", "where no cluster begins", func(l *layer) { l.head.DataStart = 2 * MinCluster }, true, 0},
-		{"Twice", "used twice", func(l *layer) { l.table.set(3, l.table.get(2)) }, true, 3},
-		{"Cut", "behind the end of the file", func(l *layer) { l.file.Truncate(clusters * MinCluster) }, true, clusters - 1},
+		{"BehindTheFile", "beyond the end of the file", entry(3, 100), true, 3},
+		{"InTheTable", "not cluster-aligned", func(l *layer) { l.head.DataStart = 2 * MinCluster }, true, 0},
+		{"Twice", "referenced twice", func(l *layer) { l.table.set(3, l.table.get(2)) }, true, 3},
+		{"Cut", "beyond the end of the file", func(l *layer) { l.file.Truncate(clusters * MinCluster) }, true, clusters - 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := disktest.NewMem(1)

@@ -23,10 +23,10 @@ func (g Geometry) Rounded() int64 { return roundUp(g.Size, g.unit()) }
 // Create writes an empty image to an empty file, and makes it durable.
 func Create(file File, g Geometry) error {
 	if g.Cluster < MinCluster || g.Cluster > MaxCluster || g.Cluster%sector != 0 {
-		return fmt.Errorf("%w: clusters of %d bytes", ErrLimit, g.Cluster)
+		return fmt.Errorf("%w: cluster size %d", ErrLimit, g.Cluster)
 	}
 	if g.Version != 1 && g.Version != 2 {
-		return fmt.Errorf("%w: version %d", ErrFormat, g.Version)
+		return fmt.Errorf("%w: unsupported version %d", ErrFormat, g.Version)
 	}
 	head, err := Header{Version: g.Version, Cluster: g.Cluster, state: stateClosed, flags: flagEmpty}.sized(g.Size, g.unit())
 	if err != nil {

@@ -75,7 +75,7 @@ func (d *Disk) open(files []File, o Options) error {
 			return fmt.Errorf("file %d of %d: %w", i+1, len(files), err)
 		}
 		if d.cluster != 0 && l.head.Cluster != d.cluster {
-			return damaged("clusters of %d bytes above such of %d", l.head.Cluster, d.cluster)
+			return damaged("cluster size %d differs from the parent image's cluster size %d", l.head.Cluster, d.cluster)
 		}
 		d.cluster = l.head.Cluster
 		d.layers = append([]*layer{l}, d.layers...)
@@ -99,7 +99,7 @@ func verify(l *layer) error {
 		return err
 	}
 	if l.head.flags&flagConverting != 0 {
-		return damaged("its conversion to another version was interrupted")
+		return damaged("a version conversion was interrupted")
 	}
 	return newSlots(l.head, length).claimTable(l)
 }
@@ -129,7 +129,7 @@ func (d *Disk) prepare() error {
 	}
 	top.head.state, top.head.extension, top.head.flags = stateOpen, 0, 0
 	if length < d.space.end {
-		return damaged("data start behind the end of the file")
+		return damaged("the data area starts beyond the end of the file")
 	}
 	if err := top.file.Truncate(d.space.end); err != nil {
 		return err

@@ -13,13 +13,13 @@ var (
 	// ErrFormat: the file is no ploop image.
 	ErrFormat = errors.New("not a ploop image")
 	// ErrLimit: the image is valid, but beyond the limits of this package.
-	ErrLimit = errors.New("ploop image beyond the supported limits")
+	ErrLimit = errors.New("ploop image exceeds the supported limits")
 	// ErrDamaged: the image contradicts itself. Check tells where, and Repair may help.
-	ErrDamaged = errors.New("damaged ploop image")
+	ErrDamaged = errors.New("corrupt ploop image")
 	// ErrBusy: another process uses the file.
 	ErrBusy = errors.New("image is in use")
 	// ErrKept: the image has features that this package cannot keep up to date, so it is not changed.
-	ErrKept = errors.New("image has unknown features, and can only be read")
+	ErrKept = errors.New("image uses unknown features and is read-only")
 )
 
 func damaged(format string, a ...any) error {

@@ -25,7 +25,7 @@ type feature struct {
 	data         []byte
 }
 
-var errExtension = errors.New("the extension is damaged")
+var errExtension = errors.New("the format extension is corrupt")
 
 // decodeExtension returns the features of an extension, whose data are parts of b.
 func decodeExtension(b []byte) ([]feature, error) {

@@ -72,7 +72,7 @@ func (h Header) unit() int64 {
 // decodeHeader reads a header and checks all that can be checked without the rest of the file.
 func decodeHeader(b []byte) (Header, error) {
 	if len(b) < headerSize {
-		return Header{}, fmt.Errorf("%w: %d bytes", ErrFormat, len(b))
+		return Header{}, fmt.Errorf("%w: the header is only %d bytes long", ErrFormat, len(b))
 	}
 	word := func(at int) int64 { return int64(binary.LittleEndian.Uint32(b[at:])) }
 	h := Header{
@@ -89,7 +89,7 @@ func decodeHeader(b []byte) (Header, error) {
 		return Header{}, ErrFormat
 	}
 	if word(16) != typeDisk {
-		return Header{}, fmt.Errorf("%w: type %d", ErrFormat, word(16))
+		return Header{}, fmt.Errorf("%w: unknown type %d", ErrFormat, word(16))
 	}
 	if h.Cluster < MinCluster || h.Cluster > MaxCluster || h.entries > MaxClusters || sectors > MaxClusters*MaxCluster/sector {
 		return Header{}, fmt.Errorf("%w: %d clusters of %d bytes, %d sectors", ErrLimit, h.entries, h.Cluster, sectors)
@@ -97,7 +97,7 @@ func decodeHeader(b []byte) (Header, error) {
 	h.Size = int64(sectors) * sector
 	extension := binary.LittleEndian.Uint64(b[56:])
 	if extension > 1<<62/sector {
-		return Header{}, damaged("the extension is at sector %d", extension)
+		return Header{}, damaged("invalid format extension offset (sector %d)", extension)
 	}
 	h.extension = int64(extension) * sector
 	return h, h.check()
@@ -109,11 +109,11 @@ func (h *Header) check() error {
 	}
 	switch {
 	case h.Size > h.entries*h.Cluster:
-		return damaged("a disk of %d bytes, and %d clusters of %d bytes", h.Size, h.entries, h.Cluster)
+		return damaged("the disk size of %d bytes does not match %d clusters of %d bytes", h.Size, h.entries, h.Cluster)
 	case h.DataStart < h.tableEnd():
-		return damaged("data start at %d, within the table", h.DataStart)
+		return damaged("the data area starts at offset %d, inside the allocation table", h.DataStart)
 	case h.Version == 2 && h.DataStart%h.Cluster != 0:
-		return damaged("data start at %d, within a cluster", h.DataStart)
+		return damaged("the data area starts at offset %d, which is not cluster-aligned", h.DataStart)
 	}
 	return nil
 }
@@ -139,11 +139,11 @@ func (h Header) encode() []byte {
 // Its data start no earlier than before.
 func (h Header) sized(size, unit int64) (Header, error) {
 	if size <= 0 || size > MaxClusters*h.Cluster {
-		return h, fmt.Errorf("%w: a disk of %d bytes with clusters of %d", ErrLimit, size, h.Cluster)
+		return h, fmt.Errorf("%w: disk size %d with cluster size %d", ErrLimit, size, h.Cluster)
 	}
 	h.Size = roundUp(size, unit)
 	if h.Version == 1 && h.Size/sector > 1<<32-1 {
-		return h, fmt.Errorf("%w: a disk of %d bytes needs version 2", ErrLimit, size)
+		return h, fmt.Errorf("%w: a disk of %d bytes requires format version 2", ErrLimit, size)
 	}
 	h.entries = clustersOf(h.Size, h.Cluster)
 	h.Heads, h.Cylinders = heads, uint32(min(h.Size/sector/heads/trackSectors, 1<<32-1))

@@ -33,10 +33,10 @@ func openLayer(file File) (*layer, error) {
 		return nil, err
 	}
 	if head.tableEnd() > length {
-		return nil, damaged("the table ends at %d, the file at %d", head.tableEnd(), length)
+		return nil, damaged("the allocation table ends at offset %d, but the file ends at %d", head.tableEnd(), length)
 	}
 	if (length-head.DataStart)/head.Cluster > maxSlots {
-		return nil, fmt.Errorf("%w: a file of %d bytes with clusters of %d", ErrLimit, length, head.Cluster)
+		return nil, fmt.Errorf("%w: file size %d with cluster size %d", ErrLimit, length, head.Cluster)
 	}
 	table, err := readEntries(file, head.entries)
 	return &layer{file: file, head: head, table: table}, err
@@ -49,7 +49,7 @@ func openRaw(file File, cluster int64) (*layer, error) {
 		return nil, err
 	}
 	if cluster < MinCluster || cluster > MaxCluster || cluster%sector != 0 || length > MaxClusters*cluster {
-		return nil, fmt.Errorf("%w: %d bytes in clusters of %d", ErrLimit, length, cluster)
+		return nil, fmt.Errorf("%w: file size %d with cluster size %d", ErrLimit, length, cluster)
 	}
 	return &layer{file: file, raw: true, head: Header{Cluster: cluster, Size: length, entries: (length + cluster - 1) / cluster}}, nil
 }
@@ -80,7 +80,7 @@ func readFull(r io.ReaderAt, p []byte, at int64) error {
 	case n == len(p):
 		return nil
 	case err == nil || errors.Is(err, io.EOF):
-		return damaged("the file ends within the %d bytes at %d", len(p), at)
+		return damaged("unexpected end of file while reading %d bytes at offset %d", len(p), at)
 	}
 	return err
 }
@@ -109,11 +109,11 @@ func (s *slots) claim(place int64) error {
 	n := (place - s.start) / s.cluster
 	switch {
 	case place < s.start || (place-s.start)%s.cluster != 0:
-		return damaged("data at %d, where no cluster begins", place)
+		return damaged("data offset %d is not cluster-aligned", place)
 	case n >= s.count:
-		return damaged("data at %d, behind the end of the file", place)
+		return damaged("data offset %d is beyond the end of the file", place)
 	case s.has(n):
-		return damaged("data at %d are used twice", place)
+		return damaged("data offset %d is referenced twice", place)
 	}
 	s.taken[n/64] |= 1 << (n % 64)
 	return nil

@@ -18,7 +18,7 @@ import (
 func (d *Disk) Merge(u *Disk, lowest bool) (err error) {
 	defer func() { err = errors.Join(err, u.Close()) }()
 	if u.cluster != d.cluster {
-		return damaged("clusters of %d bytes above such of %d", u.cluster, d.cluster)
+		return damaged("cluster size %d differs from the parent image's cluster size %d", u.cluster, d.cluster)
 	}
 	if err := d.ResizeExactly(u.Size()); err != nil {
 		return err

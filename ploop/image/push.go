@@ -13,7 +13,7 @@ import (
 func (d *Disk) Push(file File, commit func() (bool, error)) error {
 	l, err := openLayer(file)
 	if err == nil && l.head.Size != d.Size() {
-		err = damaged("an image of %d bytes above one of %d", l.head.Size, d.Size())
+		err = damaged("image size %d does not match the parent image's size %d", l.head.Size, d.Size())
 	}
 	if err == nil && d.readOnly {
 		err = block.ErrReadOnly

@@ -71,9 +71,9 @@ func Receive(ctx context.Context, file File, r io.Reader) error {
 	case err != nil:
 		return err
 	case length < report.Header.DataStart:
-		return damaged("it ends at %d, before its data begin", length)
+		return damaged("the stream ends at offset %d, before the data area", length)
 	case len(report.Findings) > 0:
-		return damaged("it is not whole: %s", report.Findings[0].Text)
+		return damaged("the received image is inconsistent: %s", report.Findings[0].Text)
 	}
 	return file.Sync()
 }

@@ -63,7 +63,7 @@ func (d *Disk) check(r *block.Request) error {
 	case d.readOnly && r.Op != block.Read && r.Op != block.Flush:
 		return block.ErrReadOnly
 	case r.Flags&block.Atomic != 0:
-		return fmt.Errorf("%w: no write is atomic here", block.ErrInvalid)
+		return fmt.Errorf("%w: atomic writes are not supported", block.ErrInvalid)
 	}
 	return block.Check(r, d.Size())
 }
@@ -136,7 +136,7 @@ func (d *Disk) compareAndWrite(r *block.Request) error {
 	}
 	if !bytes.Equal(have, r.Compare) {
 		r.Miscompare = block.Mismatch(have, r.Compare)
-		return fmt.Errorf("at %d: %w", r.Offset+int64(r.Miscompare), block.ErrMiscompare)
+		return fmt.Errorf("at offset %d: %w", r.Offset+int64(r.Miscompare), block.ErrMiscompare)
 	}
 	return d.each(r.Offset, r.Length, func(at, from, to int64) error { return d.write(r.Data[from:to], at) })
 }

@@ -58,7 +58,7 @@ func mount(dir string, o Options) (connection int, err error) {
 	data := fmt.Sprintf("fd=%d,rootmode=%o,user_id=0,group_id=0,allow_other,default_permissions,max_read=%d", connection, unix.S_IFDIR, transfer)
 	if err = unix.Mount(o.Source, dir, TypeName, o.Flags, data); err != nil {
 		_ = unix.Close(connection)
-		return -1, fmt.Errorf("mount on %s: %w", dir, err)
+		return -1, fmt.Errorf("cannot mount on %s: %w", dir, err)
 	}
 	return connection, nil
 }
@@ -67,13 +67,13 @@ func mount(dir string, o Options) (connection int, err error) {
 func greet(kernel int, system fuse.RawFileSystem, logger *slog.Logger) (*fuse.Server, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("socket pair: %w", err)
+		return nil, fmt.Errorf("cannot create a socket pair: %w", err)
 	}
 	defer unix.Close(pair[1])
 	message := make([]byte, 2*transfer)
 	asked, err := pass(kernel, pair[1], message, nil)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("the kernel's first request: %w", err), unix.Close(pair[0]))
+		return nil, errors.Join(fmt.Errorf("cannot read the FUSE INIT request: %w", err), unix.Close(pair[0]))
 	}
 	offered := (*fuse.InitIn)(unsafe.Pointer(unsafe.SliceData(asked))).Flags64()
 	server, err := fuse.NewServer(system, "/dev/fd/"+strconv.Itoa(pair[0]), &fuse.MountOptions{
@@ -84,10 +84,10 @@ func greet(kernel int, system fuse.RawFileSystem, logger *slog.Logger) (*fuse.Se
 		return nil, errors.Join(err, unix.Close(pair[0]))
 	}
 	if _, err = pass(pair[1], kernel, message, func(answer []byte) { ask(answer, offered&features) }); err != nil {
-		return nil, fmt.Errorf("answer to the kernel's first request: %w", err)
+		return nil, fmt.Errorf("cannot reply to the FUSE INIT request: %w", err)
 	}
 	if err := unix.Dup3(kernel, pair[0], unix.O_CLOEXEC); err != nil {
-		return nil, fmt.Errorf("the kernel's connection: %w", err)
+		return nil, fmt.Errorf("FUSE connection: %w", err)
 	}
 	return server, nil
 }
@@ -103,7 +103,7 @@ func pass(from, to int, buffer []byte, edit func([]byte)) ([]byte, error) {
 	}
 	message := buffer[:n]
 	if n < int(unsafe.Sizeof(fuse.OutHeader{})) {
-		return nil, fmt.Errorf("%d bytes are too few", n)
+		return nil, fmt.Errorf("message of %d bytes is too short", n)
 	}
 	if edit != nil {
 		edit(message)

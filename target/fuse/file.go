@@ -166,7 +166,7 @@ func (s *system) close(open *openFile) {
 	s.mu.Unlock()
 	open.node.appends.reset() // other hosts may write next
 	if err := open.Close(); err != nil {
-		s.log.Warn("a file was not closed as it should be", "error", err)
+		s.log.Warn("cannot close the file cleanly", "error", err)
 	}
 }
 

@@ -16,7 +16,7 @@ type latencies struct {
 
 func newLatencies(registry prometheus.Registerer) (*latencies, error) {
 	l := &latencies{seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-		Name: "pstorage_mount_request_seconds", Help: "Time from a request of the kernel to its answer.",
+		Name: "pstorage_mount_request_seconds", Help: "Latency of FUSE requests in seconds.",
 		Buckets: prometheus.ExponentialBuckets(1e-5, 4, 11), // 10 us to 10 s
 	}, []string{"request"})}
 	return l, registry.Register(l.seconds)

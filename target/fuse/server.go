@@ -45,7 +45,7 @@ func Mount(dir string, names files.Namespace, o Options) (*Server, error) {
 	}
 	system := newSystem(extend(names, o), o.Logger)
 	if err := system.learn(); err != nil {
-		return nil, fmt.Errorf("the root folder: %w", err)
+		return nil, fmt.Errorf("root directory: %w", err)
 	}
 	server, err := connect(system, dir, o)
 	if err != nil {

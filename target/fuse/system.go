@@ -73,7 +73,7 @@ func (s *system) status(err error) fuse.Status {
 		number = unix.ESTALE
 	}
 	if number == unix.EIO {
-		s.log.Warn("a request has failed", "error", err)
+		s.log.Warn("request failed", "error", err)
 	}
 	return fuse.Status(number)
 }

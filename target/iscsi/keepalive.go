@@ -45,10 +45,10 @@ func (s *session) tick() {
 	silent := time.Duration(s.elapsed(now) - s.lastSeen.Load())
 	switch {
 	case silent >= giveUpTimeout:
-		s.log.Warn("session given up", "err", errSilent, "silent", silent)
+		s.log.Warn("session timed out", "err", errSilent, "silent", silent)
 		s.kill()
 	case s.stalled(now):
-		s.log.Warn("session given up", "err", errStalled)
+		s.log.Warn("session timed out", "err", errStalled)
 		s.kill()
 	case silent >= pingAfter:
 		s.ping()

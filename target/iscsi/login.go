@@ -114,7 +114,7 @@ func (l *login) request(ctx context.Context, h header, data []byte) (done bool, 
 	}
 	l.checkRequest(h, current, next, transit, more)
 	if len(l.text)+len(data) > maxText {
-		return false, fmt.Errorf("login text of more than %d bytes: %w", maxText, errText)
+		return false, fmt.Errorf("login text exceeds %d bytes: %w", maxText, errText)
 	}
 	l.text = append(l.text, data...)
 	if l.failed != loginSuccess || more {

@@ -140,7 +140,7 @@ func (l *login) admit(ctx context.Context) {
 	case missing(err), err == nil && !served:
 		l.failed = loginNotFound
 	case err != nil:
-		l.srv.log.Warn("target cannot be looked up", "target", l.target, "initiator", l.initiator, "err", err)
+		l.srv.log.Warn("cannot look up the target", "target", l.target, "initiator", l.initiator, "err", err)
 		l.failed = loginUnavailable
 	case !info.allows(l.initiator):
 		l.failed = loginForbidden
@@ -221,7 +221,7 @@ func (l *login) attach(ctx context.Context) {
 	case missing(err):
 		l.failed = loginNotFound
 	default:
-		l.srv.log.Warn("target cannot be opened", "target", l.target, "initiator", l.initiator, "err", err)
+		l.srv.log.Warn("cannot open the target", "target", l.target, "initiator", l.initiator, "err", err)
 		l.failed = loginUnavailable
 	}
 }
@@ -276,7 +276,7 @@ func (l *login) reinstate(ctx context.Context, older []*session) error {
 		select {
 		case <-old.quiesced:
 		case <-ctx.Done():
-			return fmt.Errorf("waiting for the end of an older session: %w", ctx.Err())
+			return fmt.Errorf("waiting for the previous session to end: %w", ctx.Err())
 		}
 		l.srv.removeSession(old) // the new session may take over its handle
 	}
@@ -284,7 +284,7 @@ func (l *login) reinstate(ctx context.Context, older []*session) error {
 		select {
 		case <-old.done:
 		case <-patience.Done():
-			l.srv.log.Warn("commands of an older session have not ended: their LUNs are busy", "target", l.target, "initiator", l.initiator)
+			l.srv.log.Warn("commands from a previous session are still running; their LUNs are busy", "target", l.target, "initiator", l.initiator)
 		}
 	}
 	return nil

@@ -209,7 +209,7 @@ func (p *path) saveIdentified(u *unit) error {
 	err := u.lu.SaveRecognitions()
 	if err != nil {
 		s.srv.releaseUnit(u)
-		err = fmt.Errorf("keeping who knows volume %s: %w", p.lun.Volume, err)
+		err = fmt.Errorf("cannot save the initiators that have identified volume %s: %w", p.lun.Volume, err)
 	}
 	return err
 }
@@ -231,7 +231,7 @@ func (p *path) note(u *unit, b scsi.Recognition) {
 			if err == nil {
 				return
 			}
-			s.log.Warn("it cannot be kept which volume an initiator means", "lun", p.lun.Number, "volume", p.lun.Volume, "err", err)
+			s.log.Warn("cannot save the initiator's LUN mapping", "lun", p.lun.Number, "volume", p.lun.Volume, "err", err)
 			if retry.Sleep(p.ctx, backoff.NextBackOff()) != nil {
 				return
 			}
@@ -253,7 +253,7 @@ func (s *session) admits(p *path, at *openLUN, cdb []byte) bool {
 			if m.resume && m.recognition != scsi.Mistaken {
 				p.note(at.unit, scsi.Mistaken)
 			}
-			s.log.Warn("LUN has another volume than the initiator knows: it gets errors there until it has logged out and in again",
+			s.log.Warn("LUN now maps to a different volume; the initiator gets errors until it logs out and in again",
 				"lun", p.lun.Number, "volume", p.lun.Volume)
 		case m.recognition == scsi.Mistaken || m.recognition == scsi.Unidentified:
 			p.note(at.unit, scsi.Identified)

@@ -43,15 +43,15 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: "pstorage", Subsystem: "iscsi", Name: name, Help: help}, labels)
 	}
 	m := &metrics{
-		sessions:      prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "pstorage", Subsystem: "iscsi", Name: "sessions", Help: "Sessions logged in."}),
-		refused:       counter("connections_refused_total", "Connections closed because there were too many."),
-		loginFailures: counter("login_failures_total", "Logins that failed."),
-		rejects:       counter("rejects_total", "Requests answered with a reject PDU."),
-		commands:      vec("commands_total", "SCSI commands finished, by command.", "command"),
-		errors:        vec("errors_total", "SCSI commands that did not end with GOOD.", "volume", "class"),
-		bytes:         vec("bytes_total", "Bytes of data transferred by SCSI commands.", "volume", "class"),
+		sessions:      prometheus.NewGauge(prometheus.GaugeOpts{Namespace: "pstorage", Subsystem: "iscsi", Name: "sessions", Help: "Number of logged-in sessions."}),
+		refused:       counter("connections_refused_total", "Connections refused because of the connection limit."),
+		loginFailures: counter("login_failures_total", "Number of failed logins."),
+		rejects:       counter("rejects_total", "Requests answered with a Reject PDU."),
+		commands:      vec("commands_total", "SCSI commands completed, by command.", "command"),
+		errors:        vec("errors_total", "SCSI commands that completed with a status other than GOOD.", "volume", "class"),
+		bytes:         vec("bytes_total", "Bytes transferred by SCSI commands.", "volume", "class"),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "pstorage", Subsystem: "iscsi", Name: "latency_seconds",
-			Help: "Time from a SCSI command's arrival to its answer.", Buckets: latencyBuckets}, []string{"volume", "class"}),
+			Help: "Latency of SCSI commands in seconds.", Buckets: latencyBuckets}, []string{"volume", "class"}),
 		meters: map[string]*meter{},
 	}
 	for i := range scsi.Commands() {

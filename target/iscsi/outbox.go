@@ -228,7 +228,7 @@ func (s *session) giveUp(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil && !s.broken {
-		s.log.Debug("sending failed", "err", err)
+		s.log.Debug("send failed", "err", err)
 	}
 	s.broken = true
 	s.pieces = nil

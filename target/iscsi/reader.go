@@ -18,7 +18,7 @@ const (
 )
 
 // errStopping ends the reader of a session that is to end.
-var errStopping = errors.New("the session is being ended")
+var errStopping = errors.New("the session is closing")
 
 // read handles PDUs until the connection fails or the session is to end.
 func (s *session) read() error {

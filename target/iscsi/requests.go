@@ -218,7 +218,7 @@ func (s *session) sendTargets(b []byte, value string) []byte {
 	}
 	list, err := s.srv.cfg.Targets.List(ctx)
 	if err != nil {
-		s.log.Warn("targets cannot be listed", "err", err)
+		s.log.Warn("cannot list targets", "err", err)
 		return appendPair(b, "SendTargets", reject)
 	}
 	for i := range list {

@@ -205,7 +205,7 @@ func (s *session) begin(l *login) {
 // run is the reader: it handles PDUs until the connection ends, and then waits for the tasks that
 // are still at a device.
 func (s *session) run() {
-	s.log.Info("session begins", "tsih", s.tsih)
+	s.log.Info("session started", "tsih", s.tsih)
 	s.keepAlive()
 	err := s.read()
 	s.stopKeepAlive()
@@ -219,7 +219,7 @@ func (s *session) run() {
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 		err = nil
 	}
-	s.log.Info("session ends", "tsih", s.tsih, "err", err)
+	s.log.Info("session ended", "tsih", s.tsih, "err", err)
 	s.leave()
 }
 
@@ -241,7 +241,7 @@ func (s *session) leave() {
 	held := s.held
 	s.mu.Unlock()
 	if held != 0 {
-		s.log.Error("memory of a session not given back", "bytes", held)
+		s.log.Error("session leaked memory", "bytes", held)
 	}
 }
 

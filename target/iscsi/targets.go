@@ -87,13 +87,13 @@ func (t *TargetInfo) Validate() error {
 	for _, l := range t.LUNs {
 		switch {
 		case l.Number < 0 || l.Number > maxLUN:
-			return fmt.Errorf("%s: LUN %d is not from 0 to %d: %w", t.Name, l.Number, maxLUN, ErrInvalid)
+			return fmt.Errorf("%s: LUN %d must be between 0 and %d: %w", t.Name, l.Number, maxLUN, ErrInvalid)
 		case seen[l.Number]:
-			return fmt.Errorf("%s: LUN %d is there twice: %w", t.Name, l.Number, ErrInvalid)
+			return fmt.Errorf("%s: LUN %d is defined twice: %w", t.Name, l.Number, ErrInvalid)
 		case l.BlockSize != 0 && !scsi.ValidBlockSize(l.BlockSize):
-			return fmt.Errorf("%s: LUN %d: blocks of %d bytes, neither 512 nor 4096: %w", t.Name, l.Number, l.BlockSize, ErrInvalid)
+			return fmt.Errorf("%s: LUN %d: block size %d must be 512 or 4096: %w", t.Name, l.Number, l.BlockSize, ErrInvalid)
 		case l.PhysicalBlock != 0 && !scsi.ValidBlockSize(l.PhysicalBlock):
-			return fmt.Errorf("%s: LUN %d: physical blocks of %d bytes, neither 512 nor 4096: %w", t.Name, l.Number, l.PhysicalBlock, ErrInvalid)
+			return fmt.Errorf("%s: LUN %d: physical block size %d must be 512 or 4096: %w", t.Name, l.Number, l.PhysicalBlock, ErrInvalid)
 		}
 		seen[l.Number] = true
 	}
@@ -112,15 +112,15 @@ func (t *TargetInfo) validateAccounts() error {
 	}
 	for _, a := range all {
 		if a.User == "" || len(a.User) > maxSecret {
-			return fmt.Errorf("%s: account name of %d bytes: %w", t.Name, len(a.User), ErrInvalid)
+			return fmt.Errorf("%s: account name is %d bytes long: %w", t.Name, len(a.User), ErrInvalid)
 		}
 		if n := len(a.Secret.bytes); n < minSecret || n > maxSecret {
-			return fmt.Errorf("%s: the secret of account %s has %d bytes, not %d to %d: %w", t.Name, a.User, n, minSecret, maxSecret, ErrInvalid)
+			return fmt.Errorf("%s: the secret of account %s is %d bytes long, but must be %d to %d: %w", t.Name, a.User, n, minSecret, maxSecret, ErrInvalid)
 		}
 	}
 	for _, a := range t.Accounts {
 		if t.Mutual != nil && a.Secret.equal(t.Mutual.Secret) {
-			return fmt.Errorf("%s: the target proves itself with the secret of account %s: %w", t.Name, a.User, ErrInvalid)
+			return fmt.Errorf("%s: the mutual CHAP secret must differ from the secret of account %s: %w", t.Name, a.User, ErrInvalid)
 		}
 	}
 	return nil

@@ -64,11 +64,11 @@ func (s *Server) openUnit(ctx context.Context, l LUN) (*unit, error) {
 		err = ctx.Err()
 	}
 	if err == nil && u.geometry != l.geometry() {
-		err = fmt.Errorf("it is in use as another kind of disk, with blocks of %d bytes: %w", u.geometry.block, ErrInvalid)
+		err = fmt.Errorf("it is already in use with different disk settings (block size %d): %w", u.geometry.block, ErrInvalid)
 	}
 	if err != nil {
 		s.releaseUnit(u)
-		return nil, fmt.Errorf("opening volume %s: %w", l.Volume, err)
+		return nil, fmt.Errorf("cannot open volume %s: %w", l.Volume, err)
 	}
 	return u, nil
 }
@@ -118,7 +118,7 @@ func (s *Server) releaseUnit(u *unit) {
 	}
 	u.lu.Close()
 	if err := u.dev.Close(); err != nil {
-		s.log.Warn("closing volume failed", "volume", u.volume, "err", err)
+		s.log.Warn("cannot close the volume", "volume", u.volume, "err", err)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // errReplaced means that the volume was opened again, as another unit.
-var errReplaced = errors.New("another unit has the volume now")
+var errReplaced = errors.New("the volume now belongs to another logical unit")
 
 // reservationRecord guards the saved reservations of a volume: only the unit that has loaded them
 // last may replace them. A unit whose volume has lost its lease, and was opened again, may still be

@@ -125,8 +125,8 @@ func (v *volumeTargets) logClashes(clashes map[string][]string) {
 	for spelling, same := range clashes {
 		if !slices.Contains(v.logged, spelling) {
 			v.logged = append(v.logged, spelling)
-			v.log.Warn("volumes have the same name over iSCSI: only one that is called exactly so is listed; "+
-				"hosts reach the others by their exact names, or as clones that are called otherwise",
+			v.log.Warn("volumes map to the same iSCSI name, so only an exact match is listed; connect to the others by their "+
+				"exact names, or clone them under other names",
 				"target", v.prefix+spelling, "volumes", same)
 		}
 	}

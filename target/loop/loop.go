@@ -104,7 +104,7 @@ func configure(file *os.File, mode int, o Options) (*os.File, error) {
 			return device, err
 		}
 	}
-	return nil, errors.New("others take each free loop device first")
+	return nil, errors.New("other processes took every free loop device")
 }
 
 // give gives a file to one loop device. It fails with EBUSY if that has one.
@@ -140,7 +140,7 @@ func Partition(device *os.File, offset, length int64) (string, error) {
 		arg.Op = unix.BLKPG_ADD_PARTITION
 	}
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, device.Fd(), unix.BLKPG, uintptr(unsafe.Pointer(&arg))); errno != 0 {
-		return "", fmt.Errorf("%s: the kernel does not take its partition: %w", device.Name(), errno)
+		return "", fmt.Errorf("%s: the kernel rejected the partition: %w", device.Name(), errno)
 	}
 	return path, nil
 }

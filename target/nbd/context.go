@@ -176,11 +176,11 @@ func (n *negotiation) parseContexts(data []byte) (export string, queries []strin
 	}
 	export, queries, ok = cutQueries(data)
 	if !ok {
-		n.refuse(repErrInvalid, "malformed queries for metadata contexts")
+		n.refuse(repErrInvalid, "malformed metadata context query")
 		return "", nil, false
 	}
 	if len(queries) > maxQueries {
-		n.refuse(repErrTooBig, "too many queries for metadata contexts")
+		n.refuse(repErrTooBig, "too many metadata context queries")
 		return "", nil, false
 	}
 	if _, err := n.lookup(export); err != nil {

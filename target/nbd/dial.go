@@ -27,9 +27,9 @@ const maxExports = 1 << 16
 // Reasons why a server does not give access to an export.
 var (
 	ErrNoExport = errors.New("no such export")
-	ErrNeedsTLS = errors.New("the server wants TLS")
-	ErrRefused  = errors.New("the server refuses")                       // for now: the volume may be in use elsewhere
-	ErrServer   = errors.New("the server does not speak NBD as it must") // or there is no server
+	ErrNeedsTLS = errors.New("the server requires TLS")
+	ErrRefused  = errors.New("the server refused the request")       // for now: the volume may be in use elsewhere
+	ErrServer   = errors.New("the server violated the NBD protocol") // or there is no server
 )
 
 // Export is a server's description of an export.
@@ -65,7 +65,7 @@ type Session struct {
 // replies. When it returns, the connection is ready for requests.
 func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Export, error) {
 	if len(export) > maxString {
-		return nil, Export{}, fmt.Errorf("%w: names have at most %d bytes", ErrNoExport, maxString)
+		return nil, Export{}, fmt.Errorf("%w: the maximum name length is %d bytes", ErrNoExport, maxString)
 	}
 	d, err := startHandshake(ctx, address)
 	if err != nil {
@@ -77,7 +77,7 @@ func Dial(ctx context.Context, address, export string, as Session) (net.Conn, Ex
 		e, err = d.info(optGo, export)
 	}
 	if err == nil && d.in.Buffered() > 0 {
-		err = fmt.Errorf("%w: data before the first request", ErrServer)
+		err = fmt.Errorf("%w: unexpected data before the first request", ErrServer)
 	}
 	if err = d.end(err); err != nil {
 		return nil, e, fmt.Errorf("NBD server %s: export %q: %w", address, export, err)
@@ -177,7 +177,7 @@ func (d *clientHandshake) greet() error {
 	be := binary.BigEndian
 	if flags := be.Uint16(b[16:]); be.Uint64(b[:]) != magicServer || be.Uint64(b[8:]) != magicOption ||
 		flags&(flagFixedNewstyle|flagNoZeroes) != flagFixedNewstyle|flagNoZeroes {
-		return fmt.Errorf("%w: it begins with %x", ErrServer, b)
+		return fmt.Errorf("%w: invalid greeting %x", ErrServer, b)
 	}
 	if err := d.allow(dialTimeout); err != nil {
 		return err
@@ -212,7 +212,7 @@ func (d *clientHandshake) answer(option uint32) (kind uint32, data []byte, err e
 	}
 	length := be.Uint32(b[16:])
 	if be.Uint64(b[:]) != magicReply || be.Uint32(b[8:]) != option || length > 2*maxString {
-		return 0, nil, fmt.Errorf("%w: reply %x to option %d", ErrServer, b, option)
+		return 0, nil, fmt.Errorf("%w: invalid reply %x to option %d", ErrServer, b, option)
 	}
 	data = make([]byte, length)
 	if _, err := io.ReadFull(d.in, data); err != nil {
@@ -233,7 +233,7 @@ func refusal(kind uint32, text []byte) error {
 		err = ErrNeedsTLS
 	}
 	if len(text) > 0 {
-		return fmt.Errorf("%w: it says %q", err, text)
+		return fmt.Errorf("%w: %q", err, text)
 	}
 	return fmt.Errorf("%w (error %d)", err, kind&^repErr)
 }
@@ -273,7 +273,7 @@ func (d *clientHandshake) info(option uint32, name string) (e Export, err error)
 		case kind == repAck && told && e.Size >= 0:
 			return e, nil
 		case kind != repInfo || len(data) < 2:
-			return e, fmt.Errorf("%w: reply %d, %d bytes, to option %d", ErrServer, kind, len(data), option)
+			return e, fmt.Errorf("%w: unexpected reply %d (%d bytes) to option %d", ErrServer, kind, len(data), option)
 		}
 		switch what := be.Uint16(data); {
 		case what == infoExport && len(data) == 12:
@@ -297,7 +297,7 @@ func (d *clientHandshake) exports() (all []Export, err error) {
 			break
 		}
 		if kind != repServer || len(data) < 4 || uint64(binary.BigEndian.Uint32(data)) > uint64(len(data)-4) || len(all) == maxExports {
-			return nil, fmt.Errorf("%w: reply %d, %d bytes, to LIST", ErrServer, kind, len(data))
+			return nil, fmt.Errorf("%w: unexpected reply %d (%d bytes) to LIST", ErrServer, kind, len(data))
 		}
 		all = append(all, Export{Name: string(data[4:][:binary.BigEndian.Uint32(data)])})
 	}

@@ -55,7 +55,7 @@ func TestDialSaysWhyThereIsNoExport(t *testing.T) {
 		text            string
 	}{
 		{"unix:" + path, "nothing", ErrNoExport, `export "nothing"`},
-		{"unix:" + path, strings.Repeat("x", maxString+1), ErrNoExport, "names have"},
+		{"unix:" + path, strings.Repeat("x", maxString+1), ErrNoExport, "maximum name length"},
 		{"unix:" + tlsPath, "demo", ErrNeedsTLS, "TLS"},
 		{"unix:" + filepath.Join(t.TempDir(), "none"), "demo", nil, "no such file"},
 	} {

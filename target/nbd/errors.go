@@ -10,27 +10,27 @@ import (
 // Reasons for the end of a connection.
 var (
 	errDisconnect = errors.New("client disconnected")
-	errAbort      = errors.New("client gave up the negotiation")
+	errAbort      = errors.New("client aborted the negotiation")
 	errProtocol   = errors.New("protocol violation")
 	errLimit      = errors.New("limit exceeded")
-	errStuck      = errors.New("client takes no replies while others wait for memory")
+	errStuck      = errors.New("client is not reading replies while other clients wait for memory")
 	errShutdown   = errors.New("server is shutting down")
-	errGivenUp    = errors.New("a request took so long that the client has sent it on another connection")
-	errLostWrites = errors.New("the volume has lost writes that were not flushed")
-	errTLS        = errors.New("TLS handshake")
+	errGivenUp    = errors.New("a request timed out and the client resent it on another connection")
+	errLostWrites = errors.New("the volume has lost unflushed writes")
+	errTLS        = errors.New("TLS handshake failed")
 	errNoSocket   = errors.New("connection is not a socket")
 )
 
 // Reasons to refuse a request for which package block has no error.
 var (
 	errUnknownCommand = errors.New("unknown command")
-	errUnknownFlag    = errors.New("flag not valid for the command")
+	errUnknownFlag    = errors.New("invalid flag for this command")
 	errZeroLength     = errors.New("length is zero")
-	errTooLong        = errors.New("length is over the maximum payload")
+	errTooLong        = errors.New("length exceeds the maximum payload size")
 	errReserved       = errors.New("offset and length must be zero")
 	errNoContext      = errors.New("no metadata context negotiated")
-	errNoPayload      = errors.New("a write needs a payload")
-	errFilter         = errors.New("payload does not name the metadata context negotiated")
+	errNoPayload      = errors.New("a write requires a payload")
+	errFilter         = errors.New("payload does not specify the negotiated metadata context")
 	errNotFast        = errors.New("zeroing less than a block is not faster than writing it")
 )
 

@@ -245,7 +245,7 @@ func (a *account) put(b *buffer) {
 	a.mu.Lock()
 	a.held -= n
 	if a.held < 0 {
-		panic("nbd: more memory given back than taken")
+		panic("nbd: more memory released than allocated")
 	}
 	a.freed.Broadcast()
 	a.wakeWithinShare()

@@ -129,16 +129,16 @@ func newMetrics(s *Server) *metrics {
 	}
 	return &metrics{
 		server:      s,
-		connections: desc("connections", "Connections in transmission.", "volume"),
-		negotiating: desc("negotiating", "Connections that negotiate."),
-		latency:     desc("request_seconds", "Time from reading a request to queueing its reply.", "volume", "command"),
-		bytes:       desc("request_bytes_total", "Bytes of successful requests.", "volume", "command"),
-		errors:      desc("request_errors_total", "Requests answered with an error.", "volume", "command"),
+		connections: desc("connections", "Connections in the transmission phase.", "volume"),
+		negotiating: desc("negotiating", "Connections in the negotiation phase."),
+		latency:     desc("request_seconds", "Time in seconds from reading a request to queuing its reply.", "volume", "command"),
+		bytes:       desc("request_bytes_total", "Bytes covered by successful requests.", "volume", "command"),
+		errors:      desc("request_errors_total", "Number of requests that failed.", "volume", "command"),
 		unknown:     desc("unknown_requests_total", "Requests with an unknown command.", "volume"),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "pstorage_nbd_connections_refused_total", Help: "Connections closed because there were too many."}),
+			Name: "pstorage_nbd_connections_refused_total", Help: "Connections refused because of the connection limit."}),
 		negotiations: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "pstorage_nbd_negotiations_failed_total", Help: "Negotiations that did not lead to transmission."}, []string{"reason"}),
+			Name: "pstorage_nbd_negotiations_failed_total", Help: "Negotiations that ended before the transmission phase."}, []string{"reason"}),
 	}
 }
 

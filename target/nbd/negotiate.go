@@ -59,7 +59,7 @@ func (n *negotiation) run() (*handshakeResult, error) {
 	a, err := n.inTime(func() (*handshakeResult, error) { return nil, n.greet() })
 	for options := 0; a == nil && err == nil; options++ {
 		if limit := maxOptions + optionsEach*n.listed; options == limit {
-			return nil, fmt.Errorf("over %d options: %w", limit, errLimit)
+			return nil, fmt.Errorf("more than %d options: %w", limit, errLimit)
 		}
 		a, err = n.inTime(n.next)
 	}
@@ -90,7 +90,7 @@ func (n *negotiation) greet() error {
 	}
 	flags := binary.BigEndian.Uint32(b[:])
 	if flags&^(flagFixedNewstyle|flagNoZeroes) != 0 {
-		return fmt.Errorf("client flags %#x: %w", flags, errProtocol)
+		return fmt.Errorf("invalid client flags %#x: %w", flags, errProtocol)
 	}
 	n.noZeroes, n.fixed = flags&flagNoZeroes != 0, flags&flagFixedNewstyle != 0
 	return nil
@@ -103,7 +103,7 @@ func (n *negotiation) next() (*handshakeResult, error) {
 		return nil, err
 	}
 	if m := binary.BigEndian.Uint64(b[:]); m != magicOption {
-		return nil, fmt.Errorf("option begins with %#x: %w", m, errProtocol)
+		return nil, fmt.Errorf("invalid option magic %#x: %w", m, errProtocol)
 	}
 	n.option = binary.BigEndian.Uint32(b[8:])
 	if n.option == optSetMetaContext { // this drops the earlier selection, even if the option fails
@@ -183,12 +183,12 @@ func (n *negotiation) refuseLong(length uint32) error {
 	return n.send()
 }
 
-const tlsFirst = "this server wants TLS first"
+const tlsFirst = "this server requires TLS"
 
 // wantTLS refuses an option that is not allowed before TLS.
 func (n *negotiation) wantTLS() error {
 	if n.option == optExportName { // it cannot be refused, only end the connection
-		return fmt.Errorf("export without TLS: %w", errProtocol)
+		return fmt.Errorf("export requested without TLS: %w", errProtocol)
 	}
 	n.refuse(repErrTLSReqd, tlsFirst)
 	return nil

@@ -26,7 +26,7 @@ type certificateCatalog interface {
 // connection.
 func (n *negotiation) exportName(data []byte) (*handshakeResult, error) {
 	if !validName(data) || n.extended { // the standard says that a client with extended headers has no use for this option
-		return nil, fmt.Errorf("name of an export: %w", errProtocol)
+		return nil, fmt.Errorf("invalid export name: %w", errProtocol)
 	}
 	a, err := n.open(string(data))
 	if err != nil {
@@ -44,7 +44,7 @@ func (n *negotiation) exportName(data []byte) (*handshakeResult, error) {
 func (n *negotiation) enter(data []byte) *handshakeResult {
 	name, wanted, ok := parseInfo(data)
 	if !ok {
-		n.refuse(repErrInvalid, "malformed request for an export")
+		n.refuse(repErrInvalid, "malformed export request")
 		return nil
 	}
 	a, err := n.open(name)
@@ -60,7 +60,7 @@ func (n *negotiation) enter(data []byte) *handshakeResult {
 func (n *negotiation) info(data []byte) {
 	name, wanted, ok := parseInfo(data)
 	if !ok {
-		n.refuse(repErrInvalid, "malformed request for an export")
+		n.refuse(repErrInvalid, "malformed export request")
 		return
 	}
 	v, err := n.lookup(name)
@@ -138,7 +138,7 @@ func (n *negotiation) refuseExport(name string, err error) {
 	n.out = n.out[:0]
 	switch {
 	case name == "":
-		n.refuse(repErrUnknown, "there is no default export: give the name of a volume")
+		n.refuse(repErrUnknown, "there is no default export; specify a volume name")
 	case errors.Is(err, errShutdown), errors.Is(err, block.ErrClosed):
 		n.refuse(repErrShutdown, "server is shutting down")
 	case errors.Is(err, block.ErrNotFound) && n.mayWantTLS():
@@ -165,7 +165,7 @@ func (n *negotiation) list(data []byte) error {
 	}
 	all, err := n.catalog.List(n.ctx)
 	if err != nil {
-		n.refuse(repErrPolicy, fmt.Sprintf("listing volumes: %v", err))
+		n.refuse(repErrPolicy, fmt.Sprintf("cannot list volumes: %v", err))
 		return nil
 	}
 	n.listed = max(n.listed, len(all))

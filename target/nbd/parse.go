@@ -43,7 +43,7 @@ func (c *conn) readHeader(h *header) error {
 	}
 	switch {
 	case h.magic != magic:
-		return fmt.Errorf("request begins with %#x: %w", h.magic, errProtocol)
+		return fmt.Errorf("invalid request magic %#x: %w", h.magic, errProtocol)
 	case h.cmd == cmdDisc:
 		return errDisconnect
 	case c.extended && h.payload > block.MaxTransfer:

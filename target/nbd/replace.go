@@ -28,7 +28,7 @@ const (
 )
 
 // errReplaced ends a connection that another one of the client replaces.
-var errReplaced = errors.New("the client has a new connection in its place")
+var errReplaced = errors.New("the client replaced this connection")
 
 // identifiedConn is a connection with an identity.
 type identifiedConn struct {
@@ -53,20 +53,20 @@ type identifiedConn struct {
 // (Server.wasSuspended).
 func (n *negotiation) replace(data []byte) {
 	if len(data) < identitySize || len(data)%identitySize != 0 || len(data) > (1+maxReplaced)*identitySize {
-		n.refuse(repErrInvalid, "malformed identities")
+		n.refuse(repErrInvalid, "malformed connection IDs")
 		return
 	}
 	if n.own.mine != nil {
-		n.refuse(repErrInvalid, "the connection has an identity")
+		n.refuse(repErrInvalid, "the connection already has an ID")
 		return
 	}
 	if !n.own.identify(Identity(data)) {
-		n.refuse(repErrPolicy, "another connection has this identity")
+		n.refuse(repErrPolicy, "another connection has this ID")
 		return
 	}
 	for rest := data[identitySize:]; len(rest) > 0; rest = rest[identitySize:] {
 		if err := n.own.endReplaced(n.ctx, Identity(rest)); err != nil {
-			n.refuse(repErrPolicy, fmt.Sprintf("a former connection has not ended: %v", err))
+			n.refuse(repErrPolicy, fmt.Sprintf("the previous connection has not closed: %v", err))
 			return
 		}
 	}

@@ -82,7 +82,7 @@ func New(cfg Config) *Server {
 	s.metrics = newMetrics(s)
 	if s.registry != nil {
 		if err := s.registry.Register(s.metrics); err != nil {
-			s.log.Warn("nbd: no metrics", "error", err)
+			s.log.Warn("nbd: cannot register metrics", "error", err)
 		}
 	}
 	return s
@@ -157,7 +157,7 @@ func (s *Server) refuse(nc net.Conn) {
 	s.metrics.refused.Inc()
 	now, told := s.now(), s.fullLoggedAt.Load()
 	if s.ctx.Err() == nil && (told == 0 || now-told > int64(fullLogInterval)) && s.fullLoggedAt.CompareAndSwap(told, now) {
-		s.log.Warn("nbd: too many connections, closing new ones", "limit", s.limits.Connections, "client", nc.RemoteAddr())
+		s.log.Warn("nbd: connection limit reached; refusing new connections", "limit", s.limits.Connections, "client", nc.RemoteAddr())
 	}
 	_ = nc.Close()
 }
@@ -260,7 +260,7 @@ func (s *Server) negotiated(mine *negotiatingConn) {
 func (s *Server) transmit(nc net.Conn, a *handshakeResult, log *slog.Logger) {
 	err := s.serve(nc, a, log)
 	if closeErr := a.close(); closeErr != nil {
-		log.Warn("nbd: closing the volume", "error", closeErr)
+		log.Warn("nbd: cannot close the volume", "error", closeErr)
 	}
 	if err != nil {
 		log.Info("nbd: connection failed", "error", err)

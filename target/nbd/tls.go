@@ -45,7 +45,7 @@ const (
 )
 
 // errCertificates means that the server's certificates cannot be used.
-var errCertificates = errors.New("certificates of the NBD server")
+var errCertificates = errors.New("cannot load the NBD server's certificates")
 
 // Certificates returns the TLS configuration of a server from the files ca-cert.pem,
 // server-cert.pem and server-key.pem in a folder. Unless anonymous is set, every client has to show
@@ -92,7 +92,7 @@ func readCertificates(dir string, anonymous bool) (*tls.Config, error) {
 	}
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 	if !c.ClientCAs.AppendCertsFromPEM([]byte(pem)) {
-		return nil, fmt.Errorf("%w: %s holds none", errCertificates, name)
+		return nil, fmt.Errorf("%w: %s contains no certificate", errCertificates, name)
 	}
 	return c, nil
 }
@@ -116,7 +116,7 @@ func (s *security) missing(option uint32) bool {
 func (n *negotiation) startTLS(data []byte) error {
 	switch {
 	case n.begun:
-		n.refuse(repErrInvalid, "the connection is encrypted already")
+		n.refuse(repErrInvalid, "the connection is already encrypted")
 		return nil
 	case n.mode == TLSOff || !n.fixed:
 		n.refuse(repErrUnsup, "unknown option")

@@ -127,6 +127,6 @@ func (a *Agent) ReportStopped() {
 	request := a.request()
 	request.Served, request.WaitMs, request.Leaving = nil, 0, true
 	if _, err := a.cfg.Registry.Sync(ctx, request); err != nil {
-		a.log.Info("the registry of targets was not told of the end", "error", err)
+		a.log.Info("cannot report the shutdown to the target registry", "error", err)
 	}
 }

@@ -51,7 +51,7 @@ func describe(t *targetpb.Target, secrets map[string]iscsi.Secret) (info iscsi.T
 		info.Portals = append(info.Portals, iscsi.Portal{Address: address, Group: uint16(p.GetGroup())})
 	}
 	if len(info.Portals) == 0 {
-		return info, fmt.Errorf("it has no address")
+		return info, fmt.Errorf("the target has no address")
 	}
 	if user := t.GetAccount(); user != "" {
 		a, err := account(user, secrets)
@@ -73,7 +73,7 @@ func describe(t *targetpb.Target, secrets map[string]iscsi.Secret) (info iscsi.T
 func account(user string, secrets map[string]iscsi.Secret) (iscsi.Account, error) {
 	s, known := secrets[user]
 	if !known {
-		return iscsi.Account{}, fmt.Errorf("there is no account %s", user)
+		return iscsi.Account{}, fmt.Errorf("account %s does not exist", user)
 	}
 	return iscsi.Account{User: user, Secret: s}, nil
 }

@@ -25,7 +25,7 @@ const (
 )
 
 // errChanged ends a call that waits for a change, because there is something to report.
-var errChanged = errors.New("there is news to tell")
+var errChanged = errors.New("there are changes to report")
 
 // follow calls the metadata servers until Stop.
 func (a *Agent) follow() {
@@ -73,7 +73,7 @@ func (a *Agent) sync() error {
 
 // errRefused means that the metadata servers refuse this node: another live node has its identity
 // or its name.
-var errRefused = errors.New("this host serves no targets")
+var errRefused = errors.New("this host is not allowed to serve targets")
 
 // refused logs that once, and remembers the place of the other node. While this process runs it
 // stays refused: the other node may restart, and must find its targets.
@@ -115,10 +115,10 @@ func (a *Agent) interrupt(call context.Context, end context.CancelCauseFunc) {
 func (a *Agent) logReachability(err error) {
 	switch silent := err != nil && a.ctx.Err() == nil; {
 	case silent && !a.silent:
-		a.log.Warn("the registry of targets cannot be followed; what is served stays as it is", "error", err)
+		a.log.Warn("target registry unreachable; continuing to serve the current targets", "error", err)
 		a.silent = true
 	case err == nil && a.silent:
-		a.log.Info("the registry of targets is followed again")
+		a.log.Info("target registry reachable again")
 		a.silent = false
 	}
 }

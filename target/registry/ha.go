@@ -15,7 +15,7 @@ import (
 
 // ErrElsewhere is the error of a login to a target that another node is about to serve, or that
 // this node may serve again soon. Initiators try again.
-var ErrElsewhere = errors.New("the target is moving to another node, or from there")
+var ErrElsewhere = errors.New("the target is moving to or from another node")
 
 // moving says which targets may be served while the node takes part in high availability. Agent.mu
 // guards it.
@@ -60,7 +60,7 @@ func (a *Agent) Serve(ctx context.Context, name string) error {
 	name = strings.ToLower(name)
 	d, err := await(ctx, a, func() (*description, error) { return a.want[name], nil })
 	if err != nil {
-		return fmt.Errorf("the metadata servers have not registered it on this host: %w", err)
+		return fmt.Errorf("the metadata servers have not registered the target on this host: %w", err)
 	}
 	if d.err != nil {
 		return d.err

@@ -71,7 +71,7 @@ func (a *Agent) open(address string) error {
 	a.wg.Go(func() {
 		err := a.server.Serve(l)
 		if !errors.Is(err, net.ErrClosed) && a.ctx.Err() == nil {
-			a.log.Error("no longer listening", "address", address, "error", err)
+			a.log.Error("listener failed", "address", address, "error", err)
 		}
 		l.down.Store(true)
 		a.wakeUp()
@@ -102,7 +102,7 @@ func (a *Agent) noteFailures(failures map[string]error) (changed bool) {
 		}
 		a.tellChanged()
 		if e.failure, e.bound, changed = failure, bound, true; failure != "" {
-			a.log.Warn("target cannot be served everywhere", "target", name, "error", failure)
+			a.log.Warn("cannot serve the target on all of its portals", "target", name, "error", failure)
 		}
 	}
 	return changed
@@ -113,9 +113,9 @@ func explain(address string, err error) error {
 	host, _, _ := net.SplitHostPort(address)
 	switch {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("address %s is not on this host: give it to an interface, or the target another address", host)
+		return fmt.Errorf("address %s is not configured on this host; add it to an interface or change the target's address", host)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return fmt.Errorf("address %s is in use on this host: by another program, or given to targetd with --iscsi", address)
+		return fmt.Errorf("address %s is in use on this host, either by another process or by targetd --iscsi", address)
 	}
 	return fmt.Errorf("address %s: %w", address, err)
 }

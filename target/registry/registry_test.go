@@ -169,7 +169,7 @@ func TestAPortalThatCannotBeIsReportedAndTriedAgain(t *testing.T) {
 	within(t, newBook(newTarget(one, "192.0.2.1", "192.0.2.2")), func(t *testing.T, s *scene) {
 		s.desk.do(func() { s.desk.foreign["192.0.2.1:3260"], s.desk.foreign["192.0.2.2:3260"] = true, true })
 		settle(time.Second)
-		if x := s.served(one); x.GetRunning() || !strings.HasPrefix(x.GetFailure(), "address 192.0.2.1 is not on this host") {
+		if x := s.served(one); x.GetRunning() || !strings.HasPrefix(x.GetFailure(), "address 192.0.2.1 is not configured on this host") {
 			t.Errorf("no portal: %v", x)
 		}
 		s.desk.do(func() { delete(s.desk.foreign, "192.0.2.1:3260") })
@@ -238,7 +238,7 @@ func TestATargetWhoseAccountIsNotKnownIsNotServed(t *testing.T) {
 		if got := s.visibleInfo(); !slices.Equal(got, []string{one}) {
 			t.Errorf("shown %q", got)
 		}
-		if x := s.served(two); x.GetRunning() || x.GetFailure() != "there is no account guest" {
+		if x := s.served(two); x.GetRunning() || x.GetFailure() != "account guest does not exist" {
 			t.Errorf("report %v", x)
 		}
 		info, _ := s.Lookup(t.Context(), one)
@@ -259,7 +259,7 @@ func TestWhatCannotBeServedIsRefusedWithAReason(t *testing.T) {
 	for why, change := range map[string]func(*targetpb.Target){
 		"no address":        func(t *targetpb.Target) { t.Portals = nil },
 		"not an IP address": func(t *targetpb.Target) { t.Portals[0].Address = "somewhere" },
-		"neither 512":       func(t *targetpb.Target) { t.Luns[0].BlockSize = 1000 },
+		"must be 512":       func(t *targetpb.Target) { t.Luns[0].BlockSize = 1000 },
 		"twice":             func(t *targetpb.Target) { t.Luns = append(t.Luns, t.Luns[0]) },
 	} {
 		target := newTarget(one, "192.0.2.1")

@@ -51,7 +51,7 @@ func (a *Agent) reconcile() {
 	}
 	for _, name := range a.update() {
 		if err := a.server.Changed(a.ctx, name); err != nil {
-			a.log.Error("a target's change is not taken over", "target", name, "error", err)
+			a.log.Error("cannot apply the target's new configuration", "target", name, "error", err)
 		}
 	}
 	a.listen()
@@ -65,7 +65,7 @@ func (a *Agent) update() (changed []string) {
 	for name, e := range a.served {
 		if d := a.want[name]; !e.ending && (d == nil || d.err != nil || !a.admits(name)) {
 			e.ending = true
-			a.log.Info("target ends", "target", name)
+			a.log.Info("stopping target", "target", name)
 			a.wg.Go(func() { a.end(name, e) })
 		}
 	}
@@ -74,7 +74,7 @@ func (a *Agent) update() (changed []string) {
 		case d.err != nil || !a.admits(name):
 		case e == nil:
 			a.served[name] = &servedTarget{description: d}
-			a.log.Info("target begins", "target", name)
+			a.log.Info("starting target", "target", name)
 		case !e.ending && e.description != d:
 			e.description = d
 			changed = append(changed, name)
@@ -92,17 +92,17 @@ func (a *Agent) end(name string, e *servedTarget) {
 		return // the server's shutdown ends the sessions, and closing the catalog closes the volumes
 	}
 	if !drained {
-		a.log.Warn("a target's commands have not ended in time: its volumes are closed", "target", name)
+		a.log.Warn("target commands did not finish in time; closing its volumes", "target", name)
 	}
 	a.releaseAll(e, !drained)
 	if !drained && !a.drained(e) && a.ctx.Err() == nil {
-		a.log.Error("a target's commands have not ended with its volumes", "target", name)
+		a.log.Error("target commands are still running after its volumes were closed", "target", name)
 	}
 	a.mu.Lock()
 	delete(a.served, name)
 	a.tellChanged()
 	a.mu.Unlock()
-	a.log.Info("target has ended", "target", name)
+	a.log.Info("target stopped", "target", name)
 	a.wakeUp()
 }
 
@@ -134,7 +134,7 @@ func (a *Agent) release(volume string, force bool) {
 	ctx, cancel := context.WithTimeout(a.ctx, releaseTimeout)
 	defer cancel()
 	if err := a.cfg.Release(ctx, volume, force); err != nil && a.ctx.Err() == nil {
-		a.log.Warn("a volume was not closed in order", "volume", volume, "error", err)
+		a.log.Warn("cannot close the volume cleanly", "volume", volume, "error", err)
 	}
 }
 

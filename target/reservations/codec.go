@@ -31,7 +31,7 @@ const (
 )
 
 // errCorrupt means that the saved state cannot be decoded.
-var errCorrupt = errors.New("the reservations kept of the volume cannot be read")
+var errCorrupt = errors.New("the volume's saved reservations are corrupt")
 
 // encodeOf encodes the state of a file. A Sanitization applies to that file alone.
 func encodeOf(file uint64, s *scsi.ReservationState) ([]byte, error) {
@@ -60,7 +60,7 @@ func decodeOf(file uint64, b []byte) (s scsi.ReservationState, err error) {
 // encode encodes a state. The format is in the package comment.
 func encode(s *scsi.ReservationState) ([]byte, error) {
 	if len(s.Registrations) > maxRegistrations {
-		return nil, fmt.Errorf("%d registrations, at most %d", len(s.Registrations), maxRegistrations)
+		return nil, fmt.Errorf("%d registrations exceed the maximum of %d", len(s.Registrations), maxRegistrations)
 	}
 	b := []byte{formatVersion, 0, s.Type}
 	if s.Persist {
@@ -85,7 +85,7 @@ func encode(s *scsi.ReservationState) ([]byte, error) {
 
 func appendSanitization(b []byte, s *scsi.Sanitization) ([]byte, error) {
 	if !s.Valid() {
-		return nil, fmt.Errorf("a sanitization %d with a pattern of %d bytes: %w", s.Action, len(s.Pattern), errCorrupt)
+		return nil, fmt.Errorf("invalid sanitize action %d with a pattern of %d bytes: %w", s.Action, len(s.Pattern), errCorrupt)
 	}
 	flags := bit(flagUnrestricted, s.Unrestricted) | bit(flagFailed, s.Failed) | bit(flagInvert, s.Invert)
 	b = append(b, s.Action, flags, s.Passes, s.Pass)
@@ -103,7 +103,7 @@ func bit(flag byte, on bool) byte {
 
 func appendPort(b []byte, target uint16, initiator string) ([]byte, error) {
 	if len(initiator) > maxPort {
-		return nil, fmt.Errorf("an initiator port's name of %d bytes, at most %d", len(initiator), maxPort)
+		return nil, fmt.Errorf("an initiator port name of %d bytes exceeds the maximum of %d", len(initiator), maxPort)
 	}
 	b = binary.BigEndian.AppendUint16(b, target)
 	return append(append(b, byte(len(initiator))), initiator...), nil

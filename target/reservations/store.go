@@ -64,7 +64,7 @@ const (
 )
 
 // errNotHeld means that this process does not hold the volume's lease, or not any more.
-var errNotHeld = errors.New("the volume's lease is not held here")
+var errNotHeld = errors.New("this host does not hold the volume's lease")
 
 // Lease identifies the lease under which this process uses a volume.
 type Lease struct {

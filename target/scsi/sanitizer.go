@@ -26,7 +26,7 @@ const (
 )
 
 // errHalted means that the LU is closing. The next LU of the volume continues the operation.
-var errHalted = errors.New("the logical unit is about to close")
+var errHalted = errors.New("the logical unit is closing")
 
 // Host owns an LU, and closes it.
 type Host interface {

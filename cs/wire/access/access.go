@@ -93,7 +93,7 @@ func (g *Guard) Follow(told *metapb.Protection) (changed bool) {
 	next := &followed{Rules: RulesOf(told), mark: told.Mark, since: time.Now()}
 	g.now.Store(next)
 	if ended := g.endpoint.Recheck(); ended > 0 {
-		g.log.Info("connections to chunk servers were ended that may not be any more", "connections", ended)
+		g.log.Info("closed chunk server connections that are no longer permitted", "connections", ended)
 	}
 	return !next.same(&have.Rules)
 }

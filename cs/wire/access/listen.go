@@ -52,7 +52,7 @@ func (g *Guard) Permit(nc net.Conn, hello *wire.Hello) error {
 	if c.Peer.Roles.Any(need) {
 		return nil
 	}
-	return fmt.Errorf("%v has the roles %v, and one of %v is needed: %w", c.Peer, c.Peer.Roles, need, trust.ErrRole)
+	return fmt.Errorf("%v has the roles %v, but one of %v is required: %w", c.Peer, c.Peer.Roles, need, trust.ErrRole)
 }
 
 // Strangers returns the hosts of those connections whose other side has not proved who it is. They

@@ -16,7 +16,7 @@ import (
 const maxRules = 1 << 20
 
 // ErrRules: the rules cannot be understood.
-var ErrRules = errors.New("what is kept of the cluster's protection cannot be read")
+var ErrRules = errors.New("cannot read the saved cluster security settings")
 
 // Rules say how connections to chunk servers are made, and who may not make them. Part of the
 // format.

@@ -48,7 +48,7 @@ const (
 )
 
 // errRelieved ends the turn of a goroutine that does not own the connection any more.
-var errRelieved = errors.New("another goroutine has the connection")
+var errRelieved = errors.New("another goroutine owns the connection")
 
 // Work is work that a reader can do itself.
 type Work interface {
@@ -195,7 +195,7 @@ func (t *Team) Tired() bool { return t.rest.Load() > 0 }
 func (t *Team) begin() (section uint64) {
 	section = t.section.Add(1)
 	if section%2 == 0 {
-		panic("handoff: a blocking section begun within another")
+		panic("handoff: nested blocking section")
 	}
 	if !t.watched.Load() && !t.watched.Swap(true) {
 		t.watch.Reset(tick)

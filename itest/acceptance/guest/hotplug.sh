@@ -62,7 +62,7 @@ outlasts_daemon() {
 }
 
 others_untouched() {
-    cmp -n 16M /dev/vdd /dev/zero && grep 'left alone.*part of /dev/mapper/held' /var/log/units && grep 'left alone.*is mounted at /' /var/log/units
+    cmp -n 16M /dev/vdd /dev/zero && grep 'ignoring the disk.*member of /dev/mapper/held' /var/log/units && grep 'ignoring the disk.*is mounted at /' /var/log/units
 }
 
 explain() { tail -n 40 systemd.log /var/log/units; }

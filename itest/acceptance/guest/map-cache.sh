@@ -54,7 +54,7 @@ stopped() { detach && map && cached; }
 killed() {
     local pid
     pid=$(keeper)
-    kill -9 "$pid" && ended "$pid" && map && grep -q 'starts empty' $log && warm
+    kill -9 "$pid" && ended "$pid" && map && grep -q 'empty read cache' $log && warm
 }
 
 . ./shell.sh

@@ -261,10 +261,10 @@ func TestHotplugdLeavesAloneWhatIsNotItsOwn(t *testing.T) {
 	for script, reason := range map[string]string{
 		`mkfs.ext4 -q -L photos "$DISK"`:                 "photos",
 		`echo 'type=83' | sfdisk -q "$DISK"`:             "partition 1",
-		`echo secret | dd of="$DISK" bs=1M seek=2`:       "no known kind",
+		`echo secret | dd of="$DISK" bs=1M seek=2`:       "unrecognized data",
 		fmt.Sprintf(labelled, "touch "+scratch+"/diary"): "diary",
-		fmt.Sprintf(labelled, makeCS(namesake, scratch)): "another cluster",
-		`echo "BAY none swap" >` + h.root + "/etc/fstab": "fstab names it",
+		fmt.Sprintf(labelled, makeCS(namesake, scratch)): "a different cluster",
+		`echo "BAY none swap" >` + h.root + "/etc/fstab": "it is listed in",
 	} {
 		disk := loopdisk.New(t).Plug(h.bay)
 		disk.Shell(strings.ReplaceAll(script, "BAY", disk.Device) + `; sync "$DISK"`)
@@ -281,7 +281,7 @@ func TestHotplugdLeavesAloneWhatIsNotItsOwn(t *testing.T) {
 	}
 	h.start()
 	for disk, reason := range reasons {
-		h.awaitEvent(disk, "left alone")
+		h.awaitEvent(disk, "ignoring the disk")
 		h.awaitEvent(disk, reason)
 	}
 	for disk, was := range before {
@@ -307,7 +307,7 @@ func TestAnInterruptedDiskServesOnceTheClusterIsBack(t *testing.T) {
 	c.MDS[0].Kill()
 	disk.Plug(h.bay)
 	h.start()
-	h.awaitEvent(disk, "mounted the disk")
+	h.awaitEvent(disk, "disk mounted")
 	h.daemon.Kill()
 	h.start()
 	check(t, c.StartMDS(ctx, 0))
@@ -331,7 +331,7 @@ func TestADiskThatWasSetUpByHandIsServedWhereItIsMounted(t *testing.T) {
 		t.Errorf("it is served in %s", server.Folder)
 	}
 	disk.Pull()
-	h.awaitEvent(disk, "is released")
+	h.awaitEvent(disk, "disk released")
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 || len(disk.Mounts()) > 0 {
 		t.Errorf("%v, %v, mounted at %q", left, err, disk.Mounts())
 	}

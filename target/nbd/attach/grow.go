@@ -64,10 +64,10 @@ func (k *supervisor) grow() {
 	d := k.device
 	d.Export.Size = k.bytes
 	if err := k.Kernel.Resize(k.index, d); err != nil {
-		k.log.Warn("the disk is smaller than its volume, trying again", "disk", k.device.Export.Size, "volume", k.bytes, "error", err)
+		k.log.Warn("cannot resize the device to match its volume; retrying", "disk", k.device.Export.Size, "volume", k.bytes, "error", err)
 		return
 	}
-	k.log.Info("the disk has grown", "size", k.bytes)
+	k.log.Info("device resized", "size", k.bytes)
 	k.device = d
 }
 

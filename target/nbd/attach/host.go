@@ -48,10 +48,10 @@ const (
 
 // Errors of a Host.
 var (
-	ErrMapped    = errors.New("mapped already")
-	ErrNotMapped = errors.New("not mapped here")
-	ErrInUse     = errors.New("the device is in use: it is mounted, or a program has it open")
-	ErrUnknown   = errors.New("this kernel does not tell what the device is mapped to")
+	ErrMapped    = errors.New("already mapped")
+	ErrNotMapped = errors.New("not mapped on this host")
+	ErrInUse     = errors.New("the device is in use: it is mounted or open in a process")
+	ErrUnknown   = errors.New("this kernel does not report which volume a device maps")
 )
 
 // Record says what a device maps.
@@ -122,7 +122,7 @@ func (h *Host) lock(volume string) (*os.File, error) {
 	if err := lockfile.Await(context.Background(), f, lockTimeout); err != nil {
 		f.Close()
 		if errors.Is(err, lockfile.ErrHeld) {
-			return nil, fmt.Errorf("%s: %w, by another process", volume, ErrMapped)
+			return nil, fmt.Errorf("%s: %w by another process", volume, ErrMapped)
 		}
 		return nil, fmt.Errorf("%s: %w", h.lockPath(volume), err)
 	}
@@ -258,7 +258,7 @@ func (h *Host) disconnect(ctx context.Context, s Status) error {
 			return errors.Join(err, h.forget(s.Volume))
 		}
 		if !retry.Wait(ctx.Done(), pollEnds) {
-			return fmt.Errorf("%s: the kernel has not given it up: %w", s.Device, ctx.Err())
+			return fmt.Errorf("%s: the kernel has not released the device: %w", s.Device, ctx.Err())
 		}
 	}
 }

@@ -47,9 +47,9 @@ type Device struct {
 
 // Errors of a Kernel.
 var (
-	ErrNoModule = errors.New("the kernel has no NBD client: modprobe nbd")
+	ErrNoModule = errors.New("the NBD kernel module is not loaded; run modprobe nbd")
 	ErrAlive    = errors.New("all connections are alive")
-	ErrGone     = errors.New("no such device is mapped")
+	ErrGone     = errors.New("the device is not mapped")
 )
 
 // Numbers from linux/nbd-netlink.h.
@@ -186,7 +186,7 @@ func (n *Netlink) Connect(d Device, fds []int) (uint32, error) {
 			return binary.NativeEndian.Uint32(b), nil
 		}
 	}
-	return 0, errors.New("kernel: connect: it does not say which device")
+	return 0, errors.New("kernel: connect: the reply contains no device index")
 }
 
 // Reconfigure implements Kernel.

@@ -39,7 +39,7 @@ type Local struct {
 func SocketPair() (kernel, server *os.File, err error) {
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, nil, fmt.Errorf("socket pair: %w", err)
+		return nil, nil, fmt.Errorf("cannot create a socket pair: %w", err)
 	}
 	for _, end := range ends {
 		_ = unix.SetsockoptInt(end, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, localBuffer) // it only needs that to be fast
@@ -91,7 +91,7 @@ func (h *Host) ConnectLocal(ctx context.Context, socket *os.File, backend, path 
 		number, isNBD := strings.CutPrefix(path, h.Dev+"/nbd")
 		index, err := strconv.ParseUint(number, 10, 20)
 		if !isNBD || err != nil {
-			return l, fmt.Errorf("%s is no device of the NBD client, such as %s", path, h.devicePath(0))
+			return l, fmt.Errorf("%s is not an NBD device such as %s", path, h.devicePath(0))
 		}
 		wanted := uint32(index)
 		d.Index = &wanted
@@ -137,7 +137,7 @@ func (h *Host) Watch(l Local, socket *os.File) error {
 			break
 		}
 		if !errors.Is(err, unix.EINTR) {
-			return fmt.Errorf("%s: its connection: %w", h.Path(l), err)
+			return fmt.Errorf("%s: connection: %w", h.Path(l), err)
 		}
 	}
 	// The number of a device that is just being removed may be another one's a moment later.

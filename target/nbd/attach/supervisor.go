@@ -126,7 +126,7 @@ func (k *supervisor) save() error {
 
 // adopt takes over a device that is mapped already.
 func (k *supervisor) adopt(index uint32) (err error) {
-	k.log.Info("device found without a keeper", "device", deviceName(index))
+	k.log.Info("taking over an unsupervised device", "device", deviceName(index))
 	k.index = index
 	if k.device.Export.Size, err = k.size(k.index); err != nil {
 		return err
@@ -213,7 +213,7 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan uint32, sizes <-chan 
 				return k.finish(ctx, err)
 			}
 			if err := k.linkPartitions(k.record); err != nil {
-				k.log.Warn("partitions have no links", "error", err)
+				k.log.Warn("cannot create partition links", "error", err)
 			}
 		}
 	}
@@ -226,7 +226,7 @@ func (k *supervisor) checkDevice() (lost bool, err error) {
 	up, err := k.Kernel.Connected(k.index)
 	switch {
 	case err != nil:
-		k.log.Warn("cannot ask for the device's state, trying again", "error", err)
+		k.log.Warn("cannot query the device state; retrying", "error", err)
 	case !up:
 		return false, ErrGone
 	}
@@ -263,7 +263,7 @@ func (k *supervisor) reconnectAll(ctx context.Context) error {
 		}
 		if text := err.Error(); text != told {
 			told = text
-			k.log.Warn("cannot reconnect, trying on", "error", err)
+			k.log.Warn("cannot reconnect; retrying", "error", err)
 		}
 		if up, err := k.Kernel.Connected(k.index); err == nil && !up {
 			return ErrGone
@@ -279,7 +279,8 @@ func (k *supervisor) reconnect(ctx context.Context) error {
 		return err
 	}
 	if e.Size < k.device.Export.Size || e.ReadOnly() != k.device.Export.ReadOnly() {
-		return errors.Join(l.close(), fmt.Errorf("%s is another volume now: %d bytes (read-only: %v), mapped are %d (%v)", k.want.Volume, e.Size, e.ReadOnly(),
+		return errors.Join(l.close(), fmt.Errorf("%s is now a different volume: it has %d bytes (read-only: %v), but the "+
+			"mapped device has %d bytes (read-only: %v)", k.want.Volume, e.Size, e.ReadOnly(),
 			k.device.Export.Size, k.device.Export.ReadOnly()))
 	}
 	k.bytes = e.Size
