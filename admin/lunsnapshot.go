@@ -46,10 +46,7 @@ func (s LUNs) label(snapshots []views.Snapshot) []views.Snapshot {
 
 // TakeLUNSnapshots takes snapshots of LUNs at the same moment.
 func (c *Client) TakeLUNSnapshots(ctx context.Context, s LUNs, o SnapshotOptions) ([]views.Snapshot, error) {
-	var volumes []string
-	for _, l := range s.LUNs {
-		volumes = append(volumes, l.Volume)
-	}
+	volumes := views.Map(s.LUNs, func(l views.LUN) string { return l.Volume })
 	taken, err := c.TakeSnapshots(ctx, volumes, o)
 	return s.label(taken), err
 }

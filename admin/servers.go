@@ -173,10 +173,7 @@ func releaseProgress(reply *metapb.StatusReply, ids []uint32) (ReleaseProgress, 
 // ChunkServers returns all chunk servers of the cluster.
 func (c *Client) ChunkServers(ctx context.Context) (all []views.CS, err error) {
 	reply, err := c.status(ctx, "list chunk servers", &metapb.StatusRequest{})
-	for _, s := range reply.GetServers() {
-		all = append(all, views.NewCS(s))
-	}
-	return all, err
+	return views.Map(reply.GetServers(), views.NewCS), err
 }
 
 // MetadataServers returns all metadata servers of the cluster.

@@ -215,11 +215,7 @@ type DeleteSnapshotsPlan struct {
 
 // Names returns the snapshots' names, comma-separated.
 func (p *DeleteSnapshotsPlan) Names() string {
-	var names []string
-	for _, s := range p.Snapshots {
-		names = append(names, s.At())
-	}
-	return strings.Join(names, ", ")
+	return strings.Join(views.Map(p.Snapshots, views.Snapshot.At), ", ")
 }
 
 // Question returns what to ask before the deletion. It names the LUN of a snapshot that has one.

@@ -90,10 +90,5 @@ func prepend(command, args []string) []string {
 // isSubcommand reports whether there is such a sub-command. So a binary that was only renamed
 // (pstorage-1.2, pstorage-linux) still works as pstorage.
 func isSubcommand(name string) bool {
-	for _, command := range Root(&cmdutil.Env{}).Commands() {
-		if command.Name() == name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(Root(&cmdutil.Env{}).Commands(), func(c *cobra.Command) bool { return c.Name() == name })
 }

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
+	"pstorage/admin/views"
 )
 
 // quickJobTimeout is how long a request waits for its job. Longer work gets a page with its
@@ -76,9 +77,7 @@ func showForm(p *page, code int, a *action.Action, values url.Values, problem st
 			data.Fields = append(data.Fields, e)
 		}
 	}
-	for _, node := range first(p.Picture.HA.Nodes, maxWays*maxWays) {
-		data.Hosts = append(data.Hosts, node.Name)
-	}
+	data.Hosts = views.Map(first(p.Picture.HA.Nodes, maxWays*maxWays), func(n views.HANode) string { return n.Name })
 	p.Section = sectionOf(a.Next)
 	switch {
 	case data.Volume != "":
@@ -198,10 +197,7 @@ func (a *attachment) Write(p []byte) (int, error) {
 }
 
 func (c *Console) tasks(p *page) {
-	var all []action.State
-	for _, job := range c.jobs.Of(p.User.Name) {
-		all = append(all, job.State())
-	}
+	all := views.Map(c.jobs.Of(p.User.Name), (*action.Job).State)
 	p.show("tasks", "tasks", "Tasks", paged(p, all, pageRows, "page"))
 }
 

@@ -45,8 +45,8 @@ func (c *Console) overview(p *page) {
 	s, history := p.Picture.Status, p.Picture.History
 	data := overviewData{Headline: view.NewHeadline(s, p.Clock), Conditions: first(s.Conditions, maxConditions), Forecast: view.Forecast(history, p.Clock),
 		Charts: view.Charts(history, p.Clock), Events: first(newestFirst(s.Events), overviewEvents)}
-	data.ChunkServers.Up, data.ChunkServers.All = s.ChunkServers()
-	data.MetadataServers.Up, data.MetadataServers.All = s.MetadataServers()
+	data.ChunkServers.Up, data.ChunkServers.All = s.Avail(), s.Present()
+	data.MetadataServers.Up, data.MetadataServers.All = s.MDSUp(), len(s.MDS)
 	if a := s.Allocatable; a != nil {
 		data.Space = views.Space{Total: a.Total, Free: a.Free}
 	}
@@ -163,15 +163,12 @@ type targetRow struct {
 	Resource *views.HAResource // nil: it does not move
 }
 
-func (p *picture) targetRows(targets []views.Target) (rows []targetRow) {
+func (p *picture) targetRows(targets []views.Target) []targetRow {
 	resources := map[string]*views.HAResource{}
 	for i, r := range p.HA.Resources {
 		resources[r.Name] = &p.HA.Resources[i]
 	}
-	for _, t := range targets {
-		rows = append(rows, targetRow{t, resources["iscsi:"+t.IQN]})
-	}
-	return rows
+	return views.Map(targets, func(t views.Target) targetRow { return targetRow{t, resources["iscsi:"+t.IQN]} })
 }
 
 func (t targetRow) texts() []string {

@@ -11,6 +11,7 @@ import (
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
 )
 
@@ -94,10 +95,7 @@ func newWatcher(cluster *admin.Client, config Config) *watcher {
 // look returns the picture. It waits for a new one only if nobody was signed in lately.
 func (w *watcher) look(ctx context.Context) *picture {
 	news := *w.news.Load()
-	select {
-	case w.looked <- struct{}{}:
-	default:
-	}
+	retry.Wake(w.looked)
 	if time.Since(w.now.Load().tried) > staleAfter {
 		select {
 		case <-news:
@@ -120,10 +118,7 @@ func (w *watcher) run(ctx context.Context, wanted func() bool) {
 			continue
 		}
 		w.refresh(ctx, false)
-		select {
-		case <-ctx.Done():
-		case <-time.After(activeInterval):
-		}
+		_ = retry.Sleep(ctx, activeInterval) // the next select sees the end of ctx
 	}
 }
 

@@ -23,6 +23,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"pstorage/admin/views"
 )
 
 // Format is a format in which images are read and written.
@@ -64,11 +66,8 @@ var (
 )
 
 // Names returns the names of the formats.
-func Names() (names []string) {
-	for _, f := range formats {
-		names = append(names, f.Name)
-	}
-	return names
+func Names() []string {
+	return views.Map(formats, func(f Format) string { return f.Name })
 }
 
 // Named returns the format with a name, which may be that of qemu-img.

@@ -150,8 +150,7 @@ const checkFailed = 2
 // consistent has the tool check that the tables of a qcow2 image do not contradict each other.
 func consistent(ctx context.Context, file string) error {
 	out, err := run(ctx, nil, "check", "-f", "qcow2", file)
-	var ended *exec.ExitError
-	if errors.As(err, &ended) && ended.ExitCode() == checkFailed {
+	if ended, ok := errors.AsType[*exec.ExitError](err); ok && ended.ExitCode() == checkFailed {
 		found, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
 		return fmt.Errorf("%s: %w: %s (%q mends what can be)", file, ErrDamaged, found, Tool+" check -r all")
 	}

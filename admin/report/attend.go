@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -67,10 +68,7 @@ func (p *Process) attend(ctx context.Context, daemons metapb.DaemonsClient, log 
 		if status.Code(err) == codes.Unimplemented {
 			wait = olderPause
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-		}
+		_ = retry.Sleep(ctx, wait) // the loop ends with ctx
 		wait = min(2*wait, lastPause)
 	}
 }

@@ -11,11 +11,13 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -103,7 +105,8 @@ type source struct {
 // Local adds the daemons that have their sockets in a directory of this machine.
 func (g *Gathering) Local(ctx context.Context, dir string) {
 	var all []source
-	for _, socket := range sockets(dir) {
+	sockets, _ := filepath.Glob(filepath.Join(dir, "*"+socketEnd)) // the pattern is good
+	for _, socket := range sockets {
 		all = append(all, source{"here, " + path.Base(socket), func(ctx context.Context) ([]byte, error) { return readSocket(ctx, socket) }})
 	}
 	g.fetch(ctx, all)
@@ -123,7 +126,9 @@ func (g *Gathering) Servers(ctx context.Context, addresses []string, at func(add
 
 // Daemons adds what the leader's list has, and the report lacks still.
 func (g *Gathering) Daemons(ctx context.Context, meta metapb.DaemonsClient) {
-	list, err := g.list(ctx, meta)
+	listing, cancel := context.WithTimeout(ctx, g.Each)
+	defer cancel()
+	list, err := meta.ListDaemons(listing, &metapb.ListDaemonsRequest{})
 	if err != nil {
 		g.Lacks("daemons on other machines", err)
 		return
@@ -142,21 +147,13 @@ func (g *Gathering) Daemons(ctx context.Context, meta metapb.DaemonsClient) {
 	g.fetch(ctx, all)
 }
 
-func (g *Gathering) list(ctx context.Context, meta metapb.DaemonsClient) (*metapb.ListDaemonsReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, g.Each)
-	defer cancel()
-	return meta.ListDaemons(ctx, &metapb.ListDaemonsRequest{})
-}
-
 // fetch adds the reports of some daemons.
 func (g *Gathering) fetch(ctx context.Context, all []source) {
-	turn := make(chan struct{}, parallel)
-	var fetching sync.WaitGroup
+	var fetching errgroup.Group
+	fetching.SetLimit(parallel)
 	var done int
 	for _, s := range all {
-		turn <- struct{}{}
-		fetching.Go(func() {
-			defer func() { <-turn }()
+		fetching.Go(func() error {
 			each, cancel := context.WithTimeout(ctx, g.Each)
 			defer cancel()
 			text, err := s.fetch(each)
@@ -171,9 +168,10 @@ func (g *Gathering) fetch(ctx context.Context, all []source) {
 			if done++; g.Progress != nil {
 				g.Progress(done, len(all))
 			}
+			return nil
 		})
 	}
-	fetching.Wait()
+	_ = fetching.Wait() // failures are noted by Lacks
 }
 
 // read gets a report from a metadata server: that of the daemon with the id, or its own.

@@ -58,7 +58,7 @@ func (p *Process) listen(dir string) (net.Listener, error) {
 		return nil, err
 	}
 	var listener net.Listener
-	err := withShortName(path, func(short string) (err error) {
+	err := WithShortName(path, func(short string) (err error) {
 		listener, err = net.Listen("unix", short)
 		return err
 	})
@@ -68,9 +68,9 @@ func (p *Process) listen(dir string) (net.Listener, error) {
 	return listener, err
 }
 
-// withShortName calls f with another path of a socket, which is short enough for the kernel
+// WithShortName calls f with another path of a socket, which is short enough for the kernel
 // wherever its directory is.
-func withShortName(path string, f func(short string) error) error {
+func WithShortName(path string, f func(short string) error) error {
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
 		return err
@@ -79,15 +79,9 @@ func withShortName(path string, f func(short string) error) error {
 	return f(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path)))
 }
 
-// sockets returns the sockets in a directory.
-func sockets(dir string) []string {
-	found, _ := filepath.Glob(filepath.Join(dir, "*"+socketEnd)) // the pattern is good
-	return found
-}
-
 // readSocket gets the report of the process behind a socket; nothing if it has ended.
 func readSocket(ctx context.Context, path string) (text []byte, err error) {
-	err = withShortName(path, func(short string) error {
+	err = WithShortName(path, func(short string) error {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "unix", short)
 		if err != nil {
 			return nil // the process has ended, and left its socket

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin/views"
 	"pstorage/meta/daemons"
 	"pstorage/meta/metapb"
 )
@@ -235,11 +236,7 @@ func Passing(all []Obstacle) []Obstacle {
 
 // Describe returns the obstacles as one line.
 func Describe(all []Obstacle) string {
-	texts := make([]string, len(all))
-	for i, o := range all {
-		texts[i] = o.What
-	}
-	return strings.Join(texts, "; ")
+	return strings.Join(views.Map(all, func(o Obstacle) string { return o.What }), "; ")
 }
 
 func passing(code, format string, args ...any) []Obstacle {
@@ -250,10 +247,7 @@ func passing(code, format string, args ...any) []Obstacle {
 const mostNamed = 5
 
 func some[T any](all []T) string {
-	var names []string
-	for _, one := range all[:min(len(all), mostNamed)] {
-		names = append(names, fmt.Sprint(one))
-	}
+	names := views.Map(all[:min(len(all), mostNamed)], func(one T) string { return fmt.Sprint(one) })
 	if len(all) > mostNamed {
 		names = append(names, fmt.Sprintf("and %d more", len(all)-mostNamed))
 	}

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"pstorage/meta/retry"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -72,7 +74,7 @@ func (h Host) Restart(ctx context.Context, kind Kind, restart func(context.Conte
 			said = reason
 			h.Waiting(reason)
 		}
-		if !Sleep(ctx, s.Interval()) {
+		if retry.Sleep(ctx, s.Interval()) != nil {
 			return fmt.Errorf("%w: %s", ErrNotNow, said)
 		}
 	}
@@ -136,14 +138,4 @@ func (s State) Interval() time.Duration {
 	}
 	mean := time.Duration(max(len(hosts), 1)) * time.Second
 	return mean/2 + rand.N(mean)
-}
-
-// Sleep waits for a time. It returns false if the context ends before.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

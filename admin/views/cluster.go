@@ -40,11 +40,8 @@ type Duplicate struct {
 	AsOf    time.Time `json:"as_of"`
 }
 
-func newDuplicates(all []*metapb.Duplicate) (out []Duplicate) {
-	for _, d := range all {
-		out = append(out, Duplicate{d.GetHost(), d.GetFolder(), d.GetAddress(), time.Unix(d.GetSinceUnix(), 0).UTC(), time.Unix(d.GetAsOfUnix(), 0).UTC()})
-	}
-	return out
+func newDuplicate(d *metapb.Duplicate) Duplicate {
+	return Duplicate{d.GetHost(), d.GetFolder(), d.GetAddress(), time.Unix(d.GetSinceUnix(), 0).UTC(), time.Unix(d.GetAsOfUnix(), 0).UTC()}
 }
 
 // Replication is how many copies data have by default.
@@ -68,12 +65,8 @@ type Room struct {
 	Allocatable
 }
 
-func newRooms(all []*metapb.Room) []Room {
-	out := []Room{}
-	for _, r := range all {
-		out = append(out, Room{r.Tier, r.GetDomain(), Allocatable{r.GetAvailable(), r.GetCapacity()}})
-	}
-	return out
+func newRoom(r *metapb.Room) Room {
+	return Room{r.Tier, r.GetDomain(), Allocatable{r.GetAvailable(), r.GetCapacity()}}
 }
 
 // Network is a network of the cluster. Without a name it has the addresses outside all of them.
@@ -83,11 +76,8 @@ type Network struct {
 	Addresses []string `json:"addresses"` // at which daemons are reached there
 }
 
-func newNetworks(all []*metapb.Network) (out []Network) {
-	for _, n := range all {
-		out = append(out, Network{n.GetName(), append([]string{}, n.GetPrefixes()...), append([]string{}, n.GetAddresses()...)})
-	}
-	return out
+func newNetwork(n *metapb.Network) Network {
+	return Network{n.GetName(), append([]string{}, n.GetPrefixes()...), append([]string{}, n.GetAddresses()...)}
 }
 
 // Protection tells how connections between machines of the cluster are protected.

@@ -87,7 +87,7 @@ func NewCS(c *metapb.Server) CS {
 		ReadB: c.GetReadBytes(), WriteB: c.GetWriteBytes(), PulledB: c.GetPulledBytes(), Errors: c.GetErrors(), Version: c.GetVersion(),
 		DiskErrors: c.GetDiskErrors(), Scrubbing: newScrubbing(c.GetScrubbing()),
 		Journal: c.GetJournalSize(), JournalU: c.GetJournalUsed(), Replay: newReplay(c.GetReplay()),
-		Folder: c.GetFolder(), Duplicates: newDuplicates(c.GetDuplicates()),
+		Folder: c.GetFolder(), Duplicates: Map(c.GetDuplicates(), newDuplicate),
 		Machine: c.GetMachine(), Activity: newActivity(c.GetActivity()), FileSystem: c.GetFileSystem(),
 	}
 	switch {
@@ -149,25 +149,19 @@ func Pace(r *metapb.Recovery) (out string) {
 // Text describes the work in the background; empty: there is none.
 func (r Recovery) Text() string {
 	pace := Pace(&metapb.Recovery{BytesPerSecond: r.Rate, EtaSeconds: r.ETA})
+	var parts []string
 	switch {
 	case r.Stopped:
 		return fmt.Sprintf("stopped: more chunk servers or hosts are offline than "+
 			"mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow; %d chunks wait", r.Queued)
 	case r.Queued+r.Releasing+r.Rebuilding+r.Moving > 0:
-		return fmt.Sprintf("%d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s%s",
-			r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace, r.merges("; "))
-	case r.Merging > 0:
-		return r.merges("")
+		parts = append(parts, fmt.Sprintf("%d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s",
+			r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace))
 	}
-	return ""
-}
-
-// merges returns the text about deleted snapshots, or "" if there are none.
-func (r Recovery) merges(before string) string {
-	if r.Merging == 0 {
-		return ""
+	if r.Merging > 0 {
+		parts = append(parts, fmt.Sprintf("%d deleted snapshots being merged", r.Merging))
 	}
-	return fmt.Sprintf("%s%d deleted snapshots being merged", before, r.Merging)
+	return strings.Join(parts, "; ")
 }
 
 // Removal is what rm-cs shows of a server.
@@ -184,9 +178,7 @@ func (r Removal) Active() bool { return r.Status == "active" }
 
 // NewRemovals converts the servers that are being removed to their views.
 func NewRemovals(r *metapb.RemoveServersReply) []Removal {
-	out := []Removal{}
-	for _, s := range r.GetServers() {
-		out = append(out, Removal{s.GetId(), strings.ToLower(s.GetState().String()), s.GetReplicas(), s.GetDegraded(), s.GetLost()})
-	}
-	return out
+	return Map(r.GetServers(), func(s *metapb.Removal) Removal {
+		return Removal{s.GetId(), strings.ToLower(s.GetState().String()), s.GetReplicas(), s.GetDegraded(), s.GetLost()}
+	})
 }

@@ -47,21 +47,16 @@ type DiskTraffic struct {
 	Busy      float64 `json:"busy"` // share of the time, between 0 and 1
 }
 
-func newDisks(all []*metapb.Disk) (out []Disk) {
-	for _, d := range all {
-		s := cmp.Or(d.GetSmart(), &metapb.Smart{})
-		view := Disk{Name: d.GetName(), Host: d.GetHost(), Model: d.GetModel(), Serial: d.GetSerial(),
-			Capacity: d.GetCapacity(), Uses: []DiskUse{}, Slow: d.GetSlow(),
-			Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error, s.CheckedUnix, s.Celsius, s.Wear, s.Defects}}
-		for _, u := range d.GetUses() {
-			view.Uses = append(view.Uses, DiskUse{u.GetKind(), u.GetServer()})
-		}
-		if t := d.GetTraffic(); t != nil {
-			view.Traffic = &DiskTraffic{round(t.GetTransfers()), t.GetBytes(), float64(t.GetLatencyUs()) / 1e6, round(t.GetBusy())}
-		}
-		out = append(out, view)
+func newDisk(d *metapb.Disk) Disk {
+	s := cmp.Or(d.GetSmart(), &metapb.Smart{})
+	view := Disk{Name: d.GetName(), Host: d.GetHost(), Model: d.GetModel(), Serial: d.GetSerial(),
+		Capacity: d.GetCapacity(), Slow: d.GetSlow(),
+		Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error, s.CheckedUnix, s.Celsius, s.Wear, s.Defects}}
+	view.Uses = Map(d.GetUses(), func(u *metapb.DiskUse) DiskUse { return DiskUse{u.GetKind(), u.GetServer()} })
+	if t := d.GetTraffic(); t != nil {
+		view.Traffic = &DiskTraffic{round(t.GetTransfers()), t.GetBytes(), float64(t.GetLatencyUs()) / 1e6, round(t.GetBusy())}
 	}
-	return out
+	return view
 }
 
 // Warns reports whether SMART predicts a failure, or warns of one.

@@ -24,18 +24,17 @@ type Event struct {
 	Stands   bool      `json:"stands"` // a condition has begun, and still holds
 }
 
-// NewEvents converts events to their views.
-func NewEvents(all []*metapb.Event) []Event {
-	out := make([]Event, 0, len(all))
-	for _, e := range all {
-		out = append(out, Event{
-			Number: e.GetNumber(), Time: time.UnixMilli(e.GetTimeUnixMs()).UTC(), System: e.GetSystem(), Severity: strings.ToLower(e.GetSeverity().String()),
-			Event: e.GetCode(), Message: e.GetMessage(), Kind: e.GetKind(), Objects: append([]string{}, e.GetObjects()...),
-			Count: e.GetCount(), First: time.UnixMilli(e.GetFirstUnixMs()).UTC(), Ended: e.GetEnded(), Stands: e.GetStands(),
-		})
+// NewEvent converts an event to its view.
+func NewEvent(e *metapb.Event) Event {
+	return Event{
+		Number: e.GetNumber(), Time: time.UnixMilli(e.GetTimeUnixMs()).UTC(), System: e.GetSystem(), Severity: strings.ToLower(e.GetSeverity().String()),
+		Event: e.GetCode(), Message: e.GetMessage(), Kind: e.GetKind(), Objects: append([]string{}, e.GetObjects()...),
+		Count: e.GetCount(), First: time.UnixMilli(e.GetFirstUnixMs()).UTC(), Ended: e.GetEnded(), Stands: e.GetStands(),
 	}
-	return out
 }
 
 // Text returns the event's message as get-event words it, without how often it has repeated.
 func (e Event) Text() string { return size.InText(Printable(e.Message)) }
+
+// NewEvents converts events to their views.
+func NewEvents(all []*metapb.Event) []Event { return Map(all, NewEvent) }

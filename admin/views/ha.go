@@ -69,7 +69,7 @@ type HAMove struct {
 // NewHA converts the answer of the metadata servers to its view. this is the identity of this host.
 func NewHA(reply *hapb.StatusReply, cluster, this string) HA {
 	view := HA{Cluster: cluster, Leader: reply.GetLeader(), Waits: reply.GetWaits(), Nodes: []HANode{}, Resources: []HAResource{}}
-	leader, names := hostOf(reply.GetLeader()), map[string]string{}
+	leader, names := HostOf(reply.GetLeader()), map[string]string{}
 	for _, n := range reply.GetNodes() {
 		node := NewHANode(n)
 		node.This, node.Deciding = n.GetId() == this, node.Address != "" && node.Address == leader
@@ -88,7 +88,7 @@ func NewHA(reply *hapb.StatusReply, cluster, this string) HA {
 
 // NewHANode converts a node to its view.
 func NewHANode(n *hapb.Node) HANode {
-	return HANode{ID: n.GetId(), Name: cmp.Or(n.GetName(), n.GetId()), Address: hostOf(n.GetAddress()), Status: strings.ToLower(n.GetStatus().String()),
+	return HANode{ID: n.GetId(), Name: cmp.Or(n.GetName(), n.GetId()), Address: HostOf(n.GetAddress()), Status: strings.ToLower(n.GetStatus().String()),
 		Roles: append([]string{}, n.GetRoles()...), Priority: n.GetPriority(), Resources: n.GetResources(), Joined: time.Unix(n.GetJoinedUnix(), 0).UTC(),
 		Silent: float64(n.GetSilentMs()) / 1000, Version: n.GetVersion()}
 }
@@ -97,17 +97,15 @@ func NewHANode(n *hapb.Node) HANode {
 func NewHAResource(r *hapb.Resource) HAResource {
 	view := HAResource{Name: r.GetName(), Status: strings.ToLower(r.GetStatus().String()),
 		Node: cmp.Or(r.GetNodeName(), r.GetNode()), Reason: r.GetReason(), MovingTo: r.GetMovingTo(),
-		Priority: r.GetPriority(), Role: r.GetRole(), Nodes: r.GetNodes(), Parts: []string{}, Generation: r.GetGeneration()}
-	for _, p := range r.GetParts() {
-		view.Parts = append(view.Parts, partText(p))
-	}
+		Priority: r.GetPriority(), Role: r.GetRole(), Nodes: r.GetNodes(), Parts: Map(r.GetParts(), partText), Generation: r.GetGeneration()}
 	for _, e := range r.GetEvents() {
 		view.Events = append(view.Events, HAEvent{Time: time.Unix(e.GetTimeUnix(), 0).UTC(), From: e.GetFrom(), To: e.GetTo(), Why: e.GetWhy()})
 	}
 	return view
 }
 
-func hostOf(address string) string {
+// HostOf returns an address without its port.
+func HostOf(address string) string {
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		return host
 	}

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"time"
 
 	"pstorage/meta/metapb"
@@ -47,10 +48,7 @@ type Forecast struct {
 
 // NewHistory converts the history to its view.
 func NewHistory(h *metapb.GetHistoryReply) *History {
-	view := &History{Step: h.GetStepSeconds(), Samples: []Sample{}}
-	for _, s := range h.GetSamples() {
-		view.Samples = append(view.Samples, newSample(s))
-	}
+	view := &History{Step: h.GetStepSeconds(), Samples: Map(h.GetSamples(), newSample)}
 	if f := h.GetForecast(); f != nil {
 		view.Forecast = &Forecast{PerDay: f.GetBytesPerDay(), Basis: f.GetBasisSeconds()}
 		if f.GetFullUnix() != 0 {
@@ -63,10 +61,7 @@ func NewHistory(h *metapb.GetHistoryReply) *History {
 func newSample(s *metapb.Sample) Sample {
 	view := Sample{Start: time.Unix(s.GetStartUnix(), 0).UTC(), Health: healthWord(s.GetHealth()), Conditions: append([]string{}, s.GetConditions()...),
 		Degraded: s.GetDegradedChunks(), ServersUp: s.GetServersUp(), Servers: s.GetServers(), BusiestDisk: round(s.GetBusiestDisk()),
-		Recovery: s.GetRecoveryBytes(), Clients: s.GetClients(), Total: s.GetSpaceTotal(), Free: s.GetSpaceFree()}
-	if io := newIO(s.GetIo()); io != nil {
-		view.IO = *io
-	}
+		Recovery: s.GetRecoveryBytes(), Clients: s.GetClients(), Total: s.GetSpaceTotal(), Free: s.GetSpaceFree(), IO: *cmp.Or(newIO(s.GetIo()), &IO{})}
 	if s.GetSlowestServer() != 0 {
 		view.Slowest = &Slowest{s.GetSlowestServer(), float64(s.GetSlowestUs()) / 1e6}
 	}

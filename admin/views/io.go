@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 
@@ -22,16 +23,12 @@ type ActiveVolume struct {
 	IO   *IO    `json:"io,omitempty"`
 }
 
-func newClients(all []*metapb.ActiveClient) []Client {
-	out := []Client{}
-	for _, c := range all {
-		view := Client{ID: c.GetId(), Host: c.GetHost(), Leases: c.GetLeases(), IO: newIO(c.GetIo()), Volumes: []ActiveVolume{}}
-		for _, v := range c.GetVolumes() {
-			view.Volumes = append(view.Volumes, ActiveVolume{strings.TrimPrefix(v.GetPath(), "/"), newIO(v.GetIo())})
-		}
-		out = append(out, view)
-	}
-	return out
+func newClient(c *metapb.ActiveClient) Client {
+	return Client{ID: c.GetId(), Host: c.GetHost(), Leases: c.GetLeases(), IO: newIO(c.GetIo()), Volumes: Map(c.GetVolumes(), newActiveVolume)}
+}
+
+func newActiveVolume(v *metapb.ActiveVolume) ActiveVolume {
+	return ActiveVolume{strings.TrimPrefix(v.GetPath(), "/"), newIO(v.GetIo())}
 }
 
 // IO is what was done over the last 20 s, on average. Rates are per second, times in seconds.
@@ -81,10 +78,7 @@ func newActivity(a *metapb.Activity) *Activity {
 	if a == nil {
 		return nil
 	}
-	out := &Activity{Unaligned: round(a.GetUnaligned()), Rewritten: round(a.GetRewritten())}
-	if io := newIO(a.GetIo()); io != nil {
-		out.IO = *io
-	}
+	out := &Activity{IO: *cmp.Or(newIO(a.GetIo()), &IO{}), Unaligned: round(a.GetUnaligned()), Rewritten: round(a.GetRewritten())}
 	if d := a.GetDisk(); d != nil {
 		out.Disk = &DiskLoad{round(d.GetBusy()), round(d.GetQueue()), float64(d.GetReadUs()) / 1e6,
 			float64(d.GetWriteUs()) / 1e6, d.GetReadBytes(), d.GetWriteBytes()}

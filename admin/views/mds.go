@@ -30,13 +30,7 @@ type MDSLoad struct {
 }
 
 // NewMDS converts the metadata servers of a cluster to their views.
-func NewMDS(s *metapb.StatusReply) []MDS {
-	out := []MDS{}
-	for _, m := range s.GetMds() {
-		out = append(out, newMDS(m))
-	}
-	return out
-}
+func NewMDS(s *metapb.StatusReply) []MDS { return Map(s.GetMds(), newMDS) }
 
 func newMDS(m *metapb.Mds) MDS {
 	view := MDS{

@@ -5,16 +5,7 @@ import (
 
 	"pstorage/meta/metapb"
 	"pstorage/target/nbd"
-	"pstorage/target/nbd/attach"
 )
-
-// Mapped returns the view of the mapped disks.
-func Mapped(all []attach.Status) []attach.Status {
-	if all == nil {
-		return []attach.Status{}
-	}
-	return all
-}
 
 // OfferedExport is an export of an NBD server.
 type OfferedExport struct {
@@ -26,11 +17,7 @@ type OfferedExport struct {
 
 // OfferedExports converts a server's exports to their views.
 func OfferedExports(all []nbd.Export) []OfferedExport {
-	views := make([]OfferedExport, 0, len(all))
-	for i := range all {
-		views = append(views, OfferedExport{all[i].Name, all[i].Size, all[i].ReadOnly(), all[i].MultiConn()})
-	}
-	return views
+	return Map(all, func(e nbd.Export) OfferedExport { return OfferedExport{e.Name, e.Size, e.ReadOnly(), e.MultiConn()} })
 }
 
 // NBDExport is a registered export.
@@ -52,13 +39,7 @@ func NewNBDExport(e *metapb.Export) NBDExport {
 }
 
 // NewNBDExports converts exports to their views.
-func NewNBDExports(list []*metapb.Export) []NBDExport {
-	views := make([]NBDExport, 0, len(list))
-	for _, e := range list {
-		views = append(views, NewNBDExport(e))
-	}
-	return views
-}
+func NewNBDExports(list []*metapb.Export) []NBDExport { return Map(list, NewNBDExport) }
 
 // Of returns the volume or the snapshot that is exported.
 func (c NBDExport) Of() string {

@@ -42,8 +42,7 @@ func NewNodes(reply *metapb.ListNodesReply) Nodes {
 		id, _ := uuid.FromBytes(n.Id)
 		node := Node{ID: id.String(), Machine: n.Machine, Roles: n.Roles, Joined: time.Unix(n.JoinedUnix, 0).UTC(), Issued: time.Unix(n.IssuedUnix, 0).UTC()}
 		if n.RevokedUnix != 0 {
-			revoked := time.Unix(n.RevokedUnix, 0).UTC()
-			node.Revoked = &revoked
+			node.Revoked = new(time.Unix(n.RevokedUnix, 0).UTC())
 		}
 		view.Nodes = append(view.Nodes, node)
 	}

@@ -71,13 +71,7 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 }
 
 // NewSnapshots converts snapshots to their views.
-func NewSnapshots(list []*metapb.Snapshot) []Snapshot {
-	views := make([]Snapshot, 0, len(list))
-	for _, s := range list {
-		views = append(views, NewSnapshot(s))
-	}
-	return views
-}
+func NewSnapshots(list []*metapb.Snapshot) []Snapshot { return Map(list, NewSnapshot) }
 
 // UUIDText formats a UUID. Without an id it returns zeros.
 func UUIDText(id []byte) string {
@@ -98,6 +92,5 @@ type Usage struct {
 
 // Count sets how much was written, with a number of replicas.
 func (u *Usage) Count(written, replicas int64) {
-	space := written * replicas
-	u.Written, u.Space = &written, &space
+	u.Written, u.Space = &written, new(written*replicas)
 }

@@ -99,28 +99,23 @@ func NewStatus(s *metapb.StatusReply) Status {
 		Scrubbing: newScrubbing(s.GetScrubbing()), Repaired: s.GetRepaired(), Losses: s.GetLosses(), Lost: s.GetLostBlocks(), Awaiting: s.GetAwaiting(),
 		Waiting: Waiting{s.GetWaiting(), s.GetWaitingFiles()}, Recovery: newRecovery(s.GetRecovery()),
 		Verifying: s.GetVerifying(), Unreported: append([]uint32{}, s.GetUnheard()...),
-		MDS: []MDS{}, CS: []CS{}, Config: s.GetConfig(), NotJoined: s.GetStrangers(),
+		MDS: NewMDS(s), CS: Map(s.GetServers(), NewCS), Config: s.GetConfig(), NotJoined: s.GetStrangers(),
 	}
-	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), newClients(s.GetInUse()), newChunkStates(s.GetStates()), s.GetLedSeconds()
-	view.Replication, view.Rooms = newReplication(s.GetReplication()), newRooms(s.GetRooms())
+	view.IO, view.InUse, view.States, view.Led = newIO(s.GetIo()), Map(s.GetInUse(), newClient), newChunkStates(s.GetStates()), s.GetLedSeconds()
+	view.Replication, view.Rooms = newReplication(s.GetReplication()), Map(s.GetRooms(), newRoom)
 	view.Events = NewEvents(s.GetEvents())
 	view.License = NewLicense(s.GetLicense())
-	view.Disks = newDisks(s.GetDisks())
-	view.Networks = newNetworks(s.GetNetworks())
+	view.Disks = Map(s.GetDisks(), newDisk)
+	view.Networks = Map(s.GetNetworks(), newNetwork)
 	view.Protection = newProtection(s.GetProtection())
-	for _, m := range s.GetMds() {
-		view.MDS = append(view.MDS, newMDS(m))
-	}
-	for _, c := range s.GetServers() {
-		server := NewCS(c)
-		view.CS = append(view.CS, server)
+	for _, server := range view.CS {
 		view.Space.Used += server.Space.Used
 	}
 	view.Space.Total, view.Space.Free = metapb.SpaceOf(s.GetServers())
 	if a := s.GetAllocatable(); a != nil {
 		view.Allocatable = &Allocatable{a.GetAvailable(), a.GetCapacity()}
 	}
-	view.Conditions = newConditions(s.GetConditions())
+	view.Conditions = Map(s.GetConditions(), newCondition)
 	markUnanswering(view.CS, view.Conditions)
 	if view.Health = healthWord(s.GetHealth()); view.Health == "" {
 		view.Health = view.health()
@@ -159,12 +154,6 @@ func (s Status) Count(status string) (n int) {
 	return n
 }
 
-// ChunkServers returns how many chunk servers are up, and how many are part of the cluster.
-func (s Status) ChunkServers() (up, all int) { return s.Avail(), s.Present() }
-
-// MetadataServers returns how many metadata servers are up, and how many there are.
-func (s Status) MetadataServers() (up, all int) { return s.MDSUp(), len(s.MDS) }
-
 // Condition is a problem, as the leading metadata server judges it.
 type Condition struct {
 	Condition string   `json:"condition"`      // a short name that never changes
@@ -177,13 +166,9 @@ type Condition struct {
 	Since     int64    `json:"since_unix"`
 }
 
-func newConditions(list []*metapb.Condition) []Condition {
-	out := []Condition{}
-	for _, c := range list {
-		out = append(out, Condition{c.GetCode(), word(c.GetSeverity()), c.GetKind(), append([]string{}, c.GetObjects()...),
-			c.GetCount(), c.GetWhat(), c.GetAdvice(), c.GetSinceUnix()})
-	}
-	return out
+func newCondition(c *metapb.Condition) Condition {
+	return Condition{c.GetCode(), word(c.GetSeverity()), c.GetKind(), append([]string{}, c.GetObjects()...),
+		c.GetCount(), c.GetWhat(), c.GetAdvice(), c.GetSinceUnix()}
 }
 
 func word(s metapb.Condition_Severity) string { return strings.ToLower(s.String()) }

@@ -111,11 +111,7 @@ func NewTarget(t *targetpb.Target, host string) Target {
 // NewTargets converts targets to their views. host returns the name of a target's host if that is
 // this machine.
 func NewTargets(list []*targetpb.Target, host func(*targetpb.Target) string) []Target {
-	views := make([]Target, 0, len(list))
-	for _, t := range list {
-		views = append(views, NewTarget(t, host(t)))
-	}
-	return views
+	return Map(list, func(t *targetpb.Target) Target { return NewTarget(t, host(t)) })
 }
 
 // Account is a CHAP account.
@@ -127,9 +123,7 @@ type Account struct {
 
 // NewAccounts converts CHAP accounts to their views.
 func NewAccounts(list []*targetpb.Account) []Account {
-	views := make([]Account, 0, len(list))
-	for _, a := range list {
-		views = append(views, Account{a.GetUser(), append([]string{}, a.GetTargets()...), a.GetChangedUnix()})
-	}
-	return views
+	return Map(list, func(a *targetpb.Account) Account {
+		return Account{a.GetUser(), append([]string{}, a.GetTargets()...), a.GetChangedUnix()}
+	})
 }

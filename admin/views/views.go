@@ -24,3 +24,12 @@ func Printable(s string) string {
 		return r
 	}, s)
 }
+
+// Map converts each element of a list. The result is never nil, so JSON shows an empty list as [].
+func Map[From, To any](list []From, convert func(From) To) []To {
+	out := make([]To, len(list))
+	for i, element := range list {
+		out[i] = convert(element)
+	}
+	return out
+}

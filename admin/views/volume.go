@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -16,12 +17,7 @@ type Quota struct {
 	Used   uint64 `json:"used"` // may exceed a limit that was set later
 }
 
-func newQuotas(quotas []*metapb.Quota) (views []Quota) {
-	for _, q := range quotas {
-		views = append(views, Quota{q.GetPath(), q.GetLimit(), q.GetUsed()})
-	}
-	return views
-}
+func newQuota(q *metapb.Quota) Quota { return Quota{q.GetPath(), q.GetLimit(), q.GetUsed()} }
 
 // String returns the quota as text.
 func (q Quota) String() string {
@@ -78,10 +74,8 @@ func NewVolume(f *metapb.FileInfo) Volume {
 			view.CloneOf = view.Parent
 		}
 	}
-	if len(f.GetConditions()) > 0 {
-		view.Conditions = newConditions(f.GetConditions())
-	}
-	view.Quotas = newQuotas(f.GetQuotas())
+	view.Conditions = Map(f.GetConditions(), newCondition)
+	view.Quotas = Map(f.GetQuotas(), newQuota)
 	if i := f.GetIncoming(); i != nil {
 		view.Import = &Import{UUIDText(i.GetSnapshot()), UUIDText(i.GetBase()), i.GetUpto()}
 	}
@@ -141,16 +135,10 @@ func (v Volume) is(severity string) bool {
 	return len(v.Conditions) > 0 && v.Conditions[0].Severity == severity
 }
 
-// Used returns the client that uses the volume now.
-func (v Volume) Used() string {
-	switch {
-	case v.Holder == "":
-		return ""
-	case v.HolderHost != "":
-		return v.HolderHost
-	}
-	return v.Holder
-}
-
 // User returns the host that uses the volume, as ls names it; empty: none does.
-func (v Volume) User() string { return v.Used() }
+func (v Volume) User() string {
+	if v.Holder == "" {
+		return ""
+	}
+	return cmp.Or(v.HolderHost, v.Holder)
+}

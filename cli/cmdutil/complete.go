@@ -60,10 +60,7 @@ func CompleteFrom[T any](env *Env, list func(*admin.Client, context.Context) ([]
 	return func(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
 		env.Timeout, env.Quiet = completeTimeout, true
 		all, _ := list(env.Admin(), cmd.Context())
-		for _, one := range all {
-			names = append(names, name(one))
-		}
-		return names, cobra.ShellCompDirectiveNoFileComp
+		return views.Map(all, name), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

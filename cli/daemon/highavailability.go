@@ -69,8 +69,7 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	mapping := exec.CommandContext(ctx, program, "nbd", "map", volume, "--server", server, "--dead-timeout", resourceDeadTimeout)
 	mapping.Env = append(os.Environ(), "NOTIFY_SOCKET=") // it is not this service
 	out, err := mapping.Output()
-	var ended *exec.ExitError
-	if errors.As(err, &ended) {
+	if ended, ok := errors.AsType[*exec.ExitError](err); ok {
 		return "", fmt.Errorf("map %s: %s", volume, strings.TrimSpace(string(ended.Stderr)))
 	}
 	return strings.TrimSpace(string(out)), err

@@ -107,19 +107,14 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 		h.self.Expires = certificate.Expires
 	}
 	service, err := start(ctx, h)
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		return nil // a signal that ends the start is not a failure
+	}
 	if err != nil {
-		return interrupted(ctx, err)
+		return err
 	}
 	go h.disks.Run(ctx)
 	return d.untilSignal(ctx, h, service)
-}
-
-// interrupted returns nil if a signal has ended the start, since that is not a failure.
-func interrupted(ctx context.Context, err error) error {
-	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
-		return nil
-	}
-	return err
 }
 
 func (d Process) untilSignal(ctx context.Context, h Runtime, service *Service) error {

@@ -13,6 +13,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/files"
+	"pstorage/cli/cmdutil"
 	"pstorage/cs"
 	"pstorage/cs/smart"
 	"pstorage/cs/wire"
@@ -36,7 +37,7 @@ type Cluster struct {
 	targets *target.Daemon
 	exports *target.NBDExports // the exports that NBD serves
 	volumes *blockstore.Client // of the front ends
-	closers []func() error     // in the order of starting
+	closers cmdutil.Closers    // in the order of starting
 }
 
 // Start starts all parts, and makes what does not exist yet.
@@ -51,8 +52,6 @@ func Start(ctx context.Context, config Config) (*Cluster, error) {
 }
 
 func (c *Cluster) path(name string) string { return filepath.Join(c.config.Dir, name) }
-
-func (c *Cluster) onClose(f func() error) { c.closers = append(c.closers, f) }
 
 func (c *Cluster) startMDS(ctx context.Context) (err error) {
 	dir := c.path("mds")
@@ -70,11 +69,11 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("metadata server: %w", err)
 	}
-	c.onClose(c.mds.Close)
+	c.closers.Add(c.mds.Close)
 	if c.meta, err = client.New(c.metaAddresses()); err != nil {
 		return err
 	}
-	c.onClose(c.meta.Close)
+	c.closers.Add(c.meta.Close)
 	if disks := c.config.Disks; disks != nil {
 		disks.Watch(smart.Metadata, c.mds.ID(), dir)
 		disks.ReportTo(c.meta)
@@ -106,7 +105,7 @@ func (c *Cluster) registry(service string) prometheus.Registerer {
 func (c *Cluster) startServers(ctx context.Context) error {
 	folders := c.serverFolders()
 	c.servers = make([]*cs.Server, len(folders))
-	c.onClose(c.closeServers)
+	c.closers.Add(c.closeServers)
 	// Ids are assigned in order, so that server 1 is the first.
 	for _, name := range folders {
 		if err := c.makeServer(ctx, name); err != nil {
@@ -180,19 +179,19 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("identity of the front ends: %w", err)
 	}
-	c.onClose(identity.Release)
+	c.closers.Add(identity.Release)
 	volumes, err := blockstore.New(blockstore.Config{
 		Meta: c.meta, Identity: identity, Logger: c.config.Logger.With("service", "client"), Registry: c.registry("client"), Dial: c.dial,
 	})
 	if err != nil {
 		return err
 	}
-	c.onClose(volumes.Close)
+	c.closers.Add(volumes.Close)
 	c.volumes = volumes
 	catalog := target.NewVolumes(volumes, c.meta, c.config.RoomWait)
 	names := files.NewClient(files.Config{Meta: c.meta, Store: volumes, Identity: identity,
 		Logger: c.config.Logger.With("service", "client"), RoomWait: c.config.RoomWait})
-	c.onClose(names.Close)
+	c.closers.Add(names.Close)
 	catalog.ServeDisks(namespace.New(names))
 	c.exports = &target.NBDExports{Volumes: catalog, Host: c.config.Host, HostName: c.config.Host, HostID: c.config.HostID, Only: c.config.OnlyExports}
 	c.targets, err = target.Start(ctx, target.Config{
@@ -205,7 +204,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("front ends: %w", err)
 	}
-	c.onClose(func() error { return c.targets.Close(context.Background()) })
+	c.closers.Add(func() error { return c.targets.Close(context.Background()) })
 	return nil
 }
 
@@ -214,18 +213,14 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 func (c *Cluster) dial(ctx context.Context, _ string, hello wire.Hello) (blockstore.Conn, error) {
 	for _, s := range c.servers {
 		if s.ID() == hello.Server {
-			return connOrNil(s.ConnectInProcess(ctx, hello))
+			conn, err := s.ConnectInProcess(ctx, hello)
+			if err != nil {
+				return nil, err
+			}
+			return conn, nil
 		}
 	}
 	return nil, blockstore.ErrNotHere
-}
-
-// connOrNil returns a nil interface if there is an error.
-func connOrNil[C blockstore.Conn](c C, err error) (blockstore.Conn, error) {
-	if err != nil {
-		return nil, err
-	}
-	return c, nil
 }
 
 // registered returns the registered iSCSI targets of this machine.
@@ -243,12 +238,9 @@ func (c *Cluster) WaitsForDisks() bool { return c.volumes.WaitsForDisks() }
 
 // Close closes all parts, the front ends first.
 func (c *Cluster) Close() error {
-	var errs []error
-	for i := len(c.closers) - 1; i >= 0; i-- {
-		errs = append(errs, c.closers[i]())
-	}
+	err := c.closers.Close()
 	c.closers = nil
-	return errors.Join(errs...)
+	return err
 }
 
 // MetadataServer returns the one of this process, for its web console.

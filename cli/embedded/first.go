@@ -68,20 +68,9 @@ func (c *Cluster) prepare(ctx context.Context) error {
 		}
 	}
 	if isNew {
-		return c.markVolumes()
+		return smallfile.Replace(c.path(volumesMark), nil, 0o644)
 	}
 	return nil
-}
-
-func (c *Cluster) markVolumes() error {
-	file, err := os.Create(c.path(volumesMark))
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	return smallfile.SyncDir(c.config.Dir)
 }
 
 // pollPause is the pause between checks whether the chunk servers were admitted.

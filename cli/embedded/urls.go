@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"strings"
 
+	"pstorage/admin/views"
+	"pstorage/blockstore/block"
 	"pstorage/target/iscsi"
 	"pstorage/target/nbd"
 )
@@ -28,10 +30,7 @@ func (c *Cluster) URLs(ctx context.Context) (lines []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	var volumes []string
-	for _, v := range served {
-		volumes = append(volumes, v.Name)
-	}
+	volumes := views.Map(served, func(v block.VolumeInfo) string { return v.Name })
 	names := iscsi.TargetNames(volumes)
 	for _, volume := range volumes {
 		if name := names[volume]; name != "" {
@@ -43,10 +42,7 @@ func (c *Cluster) URLs(ctx context.Context) (lines []string, err error) {
 
 // ISCSI returns the URLs of a volume's target at these portals.
 func ISCSI(portals []string, target string) (urls []string) {
-	for _, portal := range portals {
-		urls = append(urls, fmt.Sprintf("iscsi://%s/%s/1", portal, target))
-	}
-	return urls
+	return views.Map(portals, func(portal string) string { return fmt.Sprintf("iscsi://%s/%s/1", portal, target) })
 }
 
 // NBD returns the URI of an export.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta"
 	"pstorage/meta/discovery"
@@ -30,10 +31,7 @@ func ReaddressBootstrap(env *cmdutil.Env, moved []meta.Relocation) error {
 			return err
 		}
 	}
-	var now []string
-	for _, m := range moved {
-		now = append(now, m.To)
-	}
+	now := views.Map(moved, func(m meta.Relocation) string { return m.To })
 	slices.Sort(now)
 	return errors.Join(ListBootstrap(env, now), discovery.Forget(env.Layout()))
 }

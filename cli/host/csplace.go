@@ -2,6 +2,7 @@ package host
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -67,10 +68,9 @@ func loadPlace(env *cmdutil.Env, dir string) (p CSPlace, err error) {
 		return p, err
 	}
 	if identity.Host != name {
-		if isNameless(identity.Host) {
-			return CSPlace{Host: identity.Host}, nil
+		if !isNameless(identity.Host) {
+			fmt.Fprintf(env.Err, "the chunk server counts at host %s, where it was made, and this machine is %s: --host auto has it count here\n", identity.Host, name)
 		}
-		fmt.Fprintf(env.Err, "the chunk server counts at host %s, where it was made, and this machine is %s: --host auto has it count here\n", identity.Host, name)
 		return CSPlace{Host: identity.Host}, nil
 	}
 	p.Host = AsMachine
@@ -109,12 +109,7 @@ func (p *CSPlace) set(given CSPlace) (changed bool, err error) {
 		}
 	}
 	was := *p
-	if given.Host != "" {
-		p.Host = given.Host
-	}
-	if given.Location != "" {
-		p.Location = given.Location
-	}
+	p.Host, p.Location = cmp.Or(given.Host, p.Host), cmp.Or(given.Location, p.Location)
 	return *p != was, nil
 }
 

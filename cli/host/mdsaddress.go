@@ -26,11 +26,8 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 	if err != nil || address == "" {
 		return err
 	}
-	if address, err = cmdutil.WithPort(address, discovery.DefaultPort); err != nil {
+	if address, err = cmdutil.WithPort(address, discovery.DefaultPort); err != nil || address == before {
 		return err
-	}
-	if address == before {
-		return nil
 	}
 	if err := cmdutil.CheckAddress(address, env.Insecure || meta.IsClosed(dir)); err != nil {
 		return cmdutil.Coded(cmdutil.ExitUsage, err)

@@ -2,7 +2,6 @@ package host
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"net/url"
 	"os"
@@ -14,6 +13,7 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/discovery"
+	"pstorage/meta/smallfile"
 	"pstorage/target/fuse"
 )
 
@@ -124,14 +124,6 @@ func useMount(env *cmdutil.Env, all []*mountinfo.Info, m mountinfo.Info) bool {
 
 // mountServers returns what RecordMountServers has saved. Without that, discovery is used.
 func mountServers(env *cmdutil.Env, dir string) []string {
-	file, err := os.Open(filepath.Join(MountState(env, dir), mountServersName))
-	if err != nil {
-		return nil
-	}
-	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, maxMountServers))
-	if err != nil {
-		return nil
-	}
+	text, _ := smallfile.Read(filepath.Join(MountState(env, dir), mountServersName), maxMountServers)
 	return strings.Fields(string(text))
 }

@@ -155,13 +155,8 @@ func ReadServices(l discovery.Layout) ([]Service, error) {
 	return found, nil
 }
 
-func without(list []Service, dir string) (rest []Service) {
-	for _, s := range list {
-		if s.Dir != dir {
-			rest = append(rest, s)
-		}
-	}
-	return rest
+func without(list []Service, dir string) []Service {
+	return slices.DeleteFunc(list, func(s Service) bool { return s.Dir == dir })
 }
 
 func parseService(line string) (s Service, ok bool) {

@@ -147,7 +147,7 @@ func parseLine(words []string, cluster string) (r events.Receiver, err error) {
 	r.Name, r.Send = words[0], func(ctx context.Context, e *metapb.Event) error {
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
-		view := views.NewEvents([]*metapb.Event{e})[0]
+		view := views.NewEvent(e)
 		return send(ctx, notice{view, cluster, cluster + ": " + print.EventBrief(view)})
 	}
 	return r, err

@@ -38,14 +38,6 @@ func conditionLines(c views.Condition) []string {
 	return out
 }
 
-func writeConditions(w io.Writer, list []views.Condition) {
-	for _, c := range list {
-		for _, line := range conditionLines(c) {
-			fmt.Fprintln(w, line)
-		}
-	}
-}
-
 // now is the time from which ages are computed. Tests replace it.
 var now = time.Now
 

@@ -109,13 +109,11 @@ func uncheckedDisks(s views.Status) string {
 
 // SurveyTable writes the output of stat for volumes.
 func SurveyTable(w io.Writer, all []views.Survey) error {
-	rows := make([][]string, 0, len(all))
-	for _, s := range all {
+	return List(w, []string{"VOLUME", ">SIZE", ">DATA", ">UNIQUE", ">SHARED", ">SNAPSHOTS", ">SPACE"}, all, func(s views.Survey) []string {
 		row := []string{s.Name}
 		for _, n := range []int64{s.Size, s.Data, s.Unique, s.Shared, s.Snapshots, s.Space} {
 			row = append(row, size.Format(uint64(n)))
 		}
-		rows = append(rows, row)
-	}
-	return Table(w, []string{"VOLUME", ">SIZE", ">DATA", ">UNIQUE", ">SHARED", ">SNAPSHOTS", ">SPACE"}, rows)
+		return row
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"pstorage/admin/size"
 	"pstorage/admin/views"
 )
 
@@ -43,11 +42,10 @@ func eventSeverity(e views.Event) string { return severities[eventRank(e)].short
 
 // eventText returns the message, and how often it has repeated.
 func eventText(e views.Event) string {
-	text := size.InText(views.Printable(e.Message))
 	if e.Count > 1 {
-		return fmt.Sprintf("%s (%d times since %s)", text, e.Count, shortTime(e.First, e.Time))
+		return fmt.Sprintf("%s (%d times since %s)", e.Text(), e.Count, shortTime(e.First, e.Time))
 	}
-	return text
+	return e.Text()
 }
 
 // shortTime formats a time, with its date only if that is not the one of another time.

@@ -52,31 +52,21 @@ func haGroup(r views.HAResource) string {
 }
 
 func haNodes(w io.Writer, nodes []views.HANode) error {
-	rows := make([][]string, 0, len(nodes))
-	for _, n := range nodes {
-		mark := ""
-		if n.This {
-			mark = "*"
-		}
-		if n.Deciding {
-			mark += "M"
-		}
+	return List(w, []string{" ", "NODE_IP", "NAME", "STATUS", "ROLES", ">RESOURCES"}, nodes, func(n views.HANode) []string {
+		mark := yesNo(n.This, "*", "") + yesNo(n.Deciding, "M", "")
 		roles := cmp.Or(strings.Join(n.Roles, ","), "all")
 		if n.Priority < 0 {
 			roles += " (spare)"
 		}
-		rows = append(rows, []string{cmp.Or(mark, " "), cmp.Or(n.Address, "-"), n.Name, n.Status, roles, strconv.Itoa(int(n.Resources))})
-	}
-	return Table(w, []string{" ", "NODE_IP", "NAME", "STATUS", "ROLES", ">RESOURCES"}, rows)
+		return []string{cmp.Or(mark, " "), cmp.Or(n.Address, "-"), n.Name, n.Status, roles, strconv.Itoa(int(n.Resources))}
+	})
 }
 
 // HARoles writes the roles of nodes.
 func HARoles(w io.Writer, nodes []views.HANode) error {
-	rows := make([][]string, 0, len(nodes))
-	for _, n := range nodes {
-		rows = append(rows, []string{n.Name, cmp.Or(strings.Join(n.Roles, ","), "all")})
-	}
-	return Table(w, []string{"NAME", "ROLES"}, rows)
+	return List(w, []string{"NAME", "ROLES"}, nodes, func(n views.HANode) []string {
+		return []string{n.Name, cmp.Or(strings.Join(n.Roles, ","), "all")}
+	})
 }
 
 func haResources(w io.Writer, title string, resources []views.HAResource) error {
@@ -84,15 +74,13 @@ func haResources(w io.Writer, title string, resources []views.HAResource) error 
 		return nil
 	}
 	fmt.Fprint(w, "\n", title)
-	rows := make([][]string, 0, len(resources))
-	for _, r := range resources {
+	return List(w, []string{"RESOURCE", "STATUS", "NODE", "REASON"}, resources, func(r views.HAResource) []string {
 		where := cmp.Or(r.Node, "-")
 		if r.MovingTo != "" {
 			where += " -> " + r.MovingTo
 		}
-		rows = append(rows, []string{r.Name, r.Status, where, r.Reason})
-	}
-	return Table(w, []string{"RESOURCE", "STATUS", "NODE", "REASON"}, rows)
+		return []string{r.Name, r.Status, where, r.Reason}
+	})
 }
 
 // HADetails writes all about a resource.
@@ -117,9 +105,7 @@ func HADetails(w io.Writer, r views.HAResource) error {
 		return nil
 	}
 	fmt.Fprintln(w)
-	moves := make([][]string, 0, len(r.Events))
-	for _, e := range r.Events {
-		moves = append(moves, []string{e.Time.Format(time.DateTime), cmp.Or(e.From, "-"), cmp.Or(e.To, "-"), e.Why})
-	}
-	return Table(w, []string{"TIME (UTC)", "FROM", "TO", "WHY"}, moves)
+	return List(w, []string{"TIME (UTC)", "FROM", "TO", "WHY"}, r.Events, func(e views.HAEvent) []string {
+		return []string{e.Time.Format(time.DateTime), cmp.Or(e.From, "-"), cmp.Or(e.To, "-"), e.Why}
+	})
 }

@@ -34,9 +34,7 @@ func HistoryText(w io.Writer, h *views.History) error {
 	var rows [][]string
 	for _, s := range h.Samples {
 		row := []string{s.Start.Local().Format("Jan _2 15:04"), s.Health, fmt.Sprintf("%d of %d", s.ServersUp, s.Servers)}
-		for _, c := range ioCells(&s.IO) {
-			row = append(row, c.Text)
-		}
+		row = append(row, views.Map(ioCells(&s.IO), func(c Cell) string { return c.Text })...)
 		slowest, free := unknown.Text, unknown.Text
 		if s.Slowest != nil {
 			slowest = fmt.Sprintf("%d: %s", s.Slowest.ID, milliseconds(s.Slowest.Latency))

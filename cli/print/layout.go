@@ -44,11 +44,7 @@ func (p *place) cells() []Cell {
 }
 
 func (p *place) row(name string, more ...Cell) Row {
-	level := Plain
-	if p.up < p.servers {
-		level = Warn
-	}
-	return Row{slices.Concat([]Cell{label(name)}, p.cells(), more), level}
+	return Row{slices.Concat([]Cell{label(name)}, p.cells(), more), markLevel(p.up == p.servers)}
 }
 
 // tierBlock sums up the space by tier.

@@ -45,8 +45,5 @@ func expiration(t time.Time) string {
 }
 
 func limit(n uint64) string {
-	if n == 0 {
-		return unlimited
-	}
-	return strconv.FormatUint(n, 10)
+	return yesNo(n == 0, unlimited, strconv.FormatUint(n, 10))
 }

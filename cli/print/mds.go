@@ -15,13 +15,7 @@ func mdsBlock(servers []views.MDS) Block {
 	b := Block{Name: "metadata servers", Columns: []Column{{" ", 0}, {">MDSID", 0}, {"STATUS", 0},
 		{">%CTIME", 3}, {">COMMITS", 4}, {">%CPU", 1}, {">MEM", 2}, {">UPTIME", 1}, {"VERSION", 5}, {"HOST", 0}}}
 	for _, m := range servers {
-		leader, level := "", Plain
-		if m.Leader {
-			leader = "M"
-		}
-		if m.Status == "unavail" {
-			level = Warn
-		}
+		leader, level := yesNo(m.Leader, "M", ""), markLevel(m.Status != "unavail")
 		b.Rows = append(b.Rows, Row{slices.Concat([]Cell{label(leader), number(m.ID), label(m.Status)},
 			mdsLoadCells(m.Load), []Cell{label(m.Version), label(m.Address)}), level})
 	}

@@ -14,39 +14,27 @@ import (
 
 // MappedTable writes them as a table.
 func MappedTable(w io.Writer, all []attach.Status) error {
-	rows := make([][]string, 0, len(all))
-	for _, s := range all {
-		keeper := "none"
-		if s.Kept {
-			keeper = strconv.Itoa(s.Supervisor)
-		}
-		rows = append(rows, []string{s.Device, s.Volume, size.Format(uint64(s.Size)), yesNo(s.ReadOnly, "ro", "rw"),
-			strconv.Itoa(s.Connections), strings.Join(s.Servers, ","), keeper})
-	}
-	return Table(w, []string{"DEVICE", "VOLUME", ">SIZE", "MODE", ">CONNECTIONS", "SERVERS", ">KEEPER"}, rows)
+	return List(w, []string{"DEVICE", "VOLUME", ">SIZE", "MODE", ">CONNECTIONS", "SERVERS", ">KEEPER"}, all, func(s attach.Status) []string {
+		keeper := yesNo(s.Kept, strconv.Itoa(s.Supervisor), "none")
+		return []string{s.Device, s.Volume, size.Format(uint64(s.Size)), yesNo(s.ReadOnly, "ro", "rw"),
+			strconv.Itoa(s.Connections), strings.Join(s.Servers, ","), keeper}
+	})
 }
 
 // OfferedExportTable writes them as a table.
 func OfferedExportTable(w io.Writer, all []nbd.Export) error {
-	rows := make([][]string, 0, len(all))
-	for _, e := range views.OfferedExports(all) {
-		rows = append(rows, []string{e.Name, size.Format(uint64(e.Size)), yesNo(e.ReadOnly, "ro", "rw")})
-	}
-	return Table(w, []string{"EXPORT", ">SIZE", "MODE"}, rows)
+	return List(w, []string{"EXPORT", ">SIZE", "MODE"}, views.OfferedExports(all), func(e views.OfferedExport) []string {
+		return []string{e.Name, size.Format(uint64(e.Size)), yesNo(e.ReadOnly, "ro", "rw")}
+	})
 }
 
 // NBDExportTable writes the exports as a table.
 func NBDExportTable(w io.Writer, all []views.NBDExport) error {
-	rows := make([][]string, 0, len(all))
-	for _, c := range all {
-		rows = append(rows, []string{c.Name, c.Of(), yesNo(c.ReadOnly, "ro", "rw"), cmp.Or(c.Address, orAll(c.Hosts)), orAll(c.Clients)})
-	}
-	return Table(w, []string{"EXPORT", "VOLUME", "MODE", "ON", "TO"}, rows)
+	return List(w, []string{"EXPORT", "VOLUME", "MODE", "ON", "TO"}, all, func(c views.NBDExport) []string {
+		return []string{c.Name, c.Of(), yesNo(c.ReadOnly, "ro", "rw"), cmp.Or(c.Address, orAll(c.Hosts)), orAll(c.Clients)}
+	})
 }
 
 func orAll(list []string) string {
-	if len(list) == 0 {
-		return "all"
-	}
-	return strings.Join(list, ",")
+	return yesNo(len(list) == 0, "all", strings.Join(list, ","))
 }

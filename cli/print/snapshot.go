@@ -17,28 +17,22 @@ import (
 // ExportFileText writes the view.
 func ExportFileText(w io.Writer, e views.ExportFile) error {
 	e = OneLine(e)
-	since := e.Base
-	if since == views.UUIDText(nil) {
-		since = "nothing: it is a full export"
-	}
+	since := yesNo(e.Base == views.UUIDText(nil), "nothing: it is a full export", e.Base)
 	_, err := fmt.Fprintf(w, "Snapshot: %s\nUUID: %s\nCreated: %s UTC\nSize: %s\nSince: %s\nFrom: %d\nData: %s\nZeros: %s\nComplete: %s\n",
-		orDash(e.Name), e.Snapshot, time.Unix(e.Created, 0).UTC().Format("2006-01-02 15:04:05"), size.Format(uint64(e.Size)), since, e.From,
+		orDash(e.Name), e.Snapshot, utcText(e.Created), size.Format(uint64(e.Size)), since, e.From,
 		size.Format(uint64(e.Data)), size.Format(uint64(e.Zeros)), yesNo(e.Complete, "yes", "no"))
 	return err
 }
 
-func createdText(s views.Snapshot) string {
-	return time.Unix(s.Created, 0).UTC().Format("2006-01-02 15:04:05")
-}
+// utcText formats seconds since 1970.
+func utcText(seconds int64) string { return time.Unix(seconds, 0).UTC().Format(time.DateTime) }
 
 // SnapshotTable writes snapshots as a table.
 func SnapshotTable(w io.Writer, snapshots []views.Snapshot) error {
-	rows := make([][]string, 0, len(snapshots))
-	for _, s := range snapshots {
-		rows = append(rows, []string{s.Volume, orDash(s.Name), createdText(s), parentOf(s, snapshots),
-			yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID})
-	}
-	return Table(w, []string{"VOLUME", "NAME", "CREATED (UTC)", "PARENT", "C", "P", ">SIZE", "UUID"}, rows)
+	return List(w, []string{"VOLUME", "NAME", "CREATED (UTC)", "PARENT", "C", "P", ">SIZE", "UUID"}, snapshots, func(s views.Snapshot) []string {
+		return []string{s.Volume, orDash(s.Name), utcText(s.Created), parentOf(s, snapshots),
+			yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID}
+	})
 }
 
 // shortUUID is how many characters of a UUID a table shows.
@@ -64,12 +58,9 @@ func parentOf(s views.Snapshot, listed []views.Snapshot) string {
 // SnapshotText writes all details of a snapshot.
 func SnapshotText(w io.Writer, s views.Snapshot) error {
 	s = OneLine(s)
-	parent := s.Parent
-	if parent == uuid.Nil.String() {
-		parent = "none"
-	}
+	parent := yesNo(s.Parent == uuid.Nil.String(), "none", s.Parent)
 	_, err := fmt.Fprintf(w, "Volume: %s\nName: %s\nUUID: %s\nCreated: %s UTC\nSize: %s\nParent: %s\nCurrent: %s\nProtected: %s\nDescription: %s\n",
-		s.Volume, orDash(s.Name), s.UUID, createdText(s), size.Format(s.Size), parent, yesNo(s.Current, "yes", "no"), yesNo(s.Protected, "yes", "no"),
+		s.Volume, orDash(s.Name), s.UUID, utcText(s.Created), size.Format(s.Size), parent, yesNo(s.Current, "yes", "no"), yesNo(s.Protected, "yes", "no"),
 		cmp.Or(s.Description, "None"))
 	if err == nil && len(s.Clones) > 0 {
 		_, err = fmt.Fprintf(w, "Clones: %s\n", strings.Join(s.Clones, ", "))
@@ -83,18 +74,13 @@ func SnapshotText(w io.Writer, s views.Snapshot) error {
 // LUNSnapshotTable writes the snapshots of LUNs in the format of the administrator's guide. If
 // there are several LUNs, each line begins with the LUN.
 func LUNSnapshotTable(w io.Writer, snapshots []views.Snapshot, several bool) error {
-	header, rows := []string{"CREATED", "C", "UUID", "PARENT_UUID"}, make([][]string, 0, len(snapshots))
+	first := 1
 	if several {
-		header = append([]string{">LUN"}, header...)
+		first = 0
 	}
-	for _, s := range snapshots {
-		row := []string{createdText(s), yesNo(s.Current, "*", ""), s.UUID, s.Parent}
-		if several {
-			row = append([]string{lunOf(s)}, row...)
-		}
-		rows = append(rows, row)
-	}
-	return Table(w, header, rows)
+	return List(w, []string{">LUN", "CREATED", "C", "UUID", "PARENT_UUID"}[first:], snapshots, func(s views.Snapshot) []string {
+		return []string{lunOf(s), utcText(s.Created), yesNo(s.Current, "*", ""), s.UUID, s.Parent}[first:]
+	})
 }
 
 func lunOf(s views.Snapshot) string {
@@ -108,7 +94,7 @@ func lunOf(s views.Snapshot) string {
 func LUNSnapshotText(w io.Writer, s views.Snapshot) error {
 	s = OneLine(s)
 	_, err := fmt.Fprintf(w, "Target: %s\nLUN: %s\nCreated: %s\nParent: %s\nDescription: %s\n",
-		s.Target, lunOf(s), createdText(s), s.Parent, cmp.Or(s.Description, "None"))
+		s.Target, lunOf(s), utcText(s.Created), s.Parent, cmp.Or(s.Description, "None"))
 	return err
 }
 
@@ -120,9 +106,7 @@ func UsageTable(w io.Writer, all []views.Usage) error {
 		}
 		return size.Format(uint64(*n))
 	}
-	rows := make([][]string, 0, len(all))
-	for _, u := range all {
-		rows = append(rows, []string{cmp.Or(u.Name, u.UUID), size.Format(u.Size), size.Format(uint64(u.Data)), known(u.Written), known(u.Space)})
-	}
-	return Table(w, []string{"SNAPSHOT", ">SIZE", ">DATA", ">WRITTEN", ">SPACE"}, rows)
+	return List(w, []string{"SNAPSHOT", ">SIZE", ">DATA", ">WRITTEN", ">SPACE"}, all, func(u views.Usage) []string {
+		return []string{cmp.Or(u.Name, u.UUID), size.Format(u.Size), size.Format(uint64(u.Data)), known(u.Written), known(u.Space)}
+	})
 }

@@ -77,17 +77,6 @@ func verification(s views.Status) string {
 		strings.Trim(strings.ReplaceAll(fmt.Sprint(s.Unreported), " ", ", "), "[]"))
 }
 
-// losses describes n losses of writes that were not flushed. Flushed writes are never lost that
-// way.
-func losses(n uint64) string {
-	return fmt.Sprintf("%d times a chunk lost writes that were not flushed, with the power of all its copies", n)
-}
-
-// lostBlocks describes n blocks without any good copy.
-func lostBlocks(n uint64) string {
-	return fmt.Sprintf("%d blocks of 4 KiB were given up: no good copy of them was left", n)
-}
-
 // less returns the number of chunks in a state without those in a graver one, which count in both.
 func less(n, graver uint64) uint64 { return n - min(n, graver) }
 
@@ -98,4 +87,15 @@ func chunkShare(c views.Chunks, n uint64) string {
 		percent = n * 100 / c.Total
 	}
 	return fmt.Sprintf("%d (%d%%)", n, percent)
+}
+
+// writeLost reports how often writes that were not flushed were lost, and how many blocks have no
+// good replica. Flushed writes are never lost in the first way.
+func writeLost(w io.Writer, losses, blocks uint64) {
+	if losses > 0 {
+		fmt.Fprintf(w, "Losses: %d times a chunk lost writes that were not flushed, with the power of all its copies\n", losses)
+	}
+	if blocks > 0 {
+		fmt.Fprintf(w, "Lost: %d blocks of 4 KiB were given up: no good copy of them was left\n", blocks)
+	}
 }

@@ -128,12 +128,7 @@ func summarizeData(s views.Status, l *summary) {
 }
 
 func writeLosses(w io.Writer, s views.Status) {
-	if s.Losses > 0 {
-		fmt.Fprintf(w, "Losses: %s\n", losses(s.Losses))
-	}
-	if s.Lost > 0 {
-		fmt.Fprintf(w, "Lost: %s\n", lostBlocks(s.Lost))
-	}
+	writeLost(w, s.Losses, s.Lost)
 	if s.Awaiting > 0 {
 		fmt.Fprintf(w, "Bad: %d chunks have bad blocks of which good copies may be on servers that are away\n", s.Awaiting)
 	}
@@ -142,12 +137,7 @@ func writeLosses(w io.Writer, s views.Status) {
 	}
 }
 
-func mark(good bool) string {
-	if good {
-		return "[OK]"
-	}
-	return "[!]"
-}
+func mark(good bool) string { return yesNo(good, "[OK]", "[!]") }
 
 func markLevel(good bool) Level {
 	if good {

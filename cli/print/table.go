@@ -170,11 +170,7 @@ func (b Block) Lines(from, count int) []Line {
 }
 
 func (b Block) titles() []Cell {
-	titles := make([]Cell, 0, len(b.Columns))
-	for _, c := range b.Columns {
-		titles = append(titles, label(strings.TrimPrefix(c.Title, ">")))
-	}
-	return titles
+	return views.Map(b.Columns, func(c Column) Cell { return label(strings.TrimPrefix(c.Title, ">")) })
 }
 
 func (b Block) widths() []int {
@@ -198,8 +194,8 @@ func (b Block) widths() []int {
 func (b Block) write(w io.Writer, limit int) error {
 	var out strings.Builder
 	shown := len(b.Rows)
-	if limit > 0 && shown > limit {
-		shown = limit
+	if limit > 0 {
+		shown = min(shown, limit)
 	}
 	for _, l := range b.Lines(0, shown) {
 		out.WriteString(l.Text + "\n")
@@ -214,16 +210,12 @@ func (b Block) write(w io.Writer, limit int) error {
 // Table writes columns that are separated by spaces, without lines. A column whose name begins with
 // '>' is aligned to the right.
 func Table(w io.Writer, header []string, rows [][]string) error {
-	b := Block{}
-	for _, title := range header {
-		b.Columns = append(b.Columns, Column{Title: title})
-	}
-	for _, row := range rows {
-		r := Row{}
-		for _, cell := range row {
-			r.Cells = append(r.Cells, label(cell))
-		}
-		b.Rows = append(b.Rows, r)
-	}
-	return b.write(w, 0)
+	return List(w, header, rows, func(row []string) []string { return row })
+}
+
+// List writes a Table with a row for each item.
+func List[T any](w io.Writer, header []string, items []T, row func(T) []string) error {
+	columns := views.Map(header, func(title string) Column { return Column{Title: title} })
+	rows := views.Map(items, func(item T) Row { return Row{Cells: views.Map(row(item), label)} })
+	return Block{Columns: columns, Rows: rows}.write(w, 0)
 }

@@ -1,13 +1,12 @@
 package print
 
 import (
+	"cmp"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"pstorage/admin/views"
 )
@@ -36,30 +35,19 @@ func portalsText(t views.Target) string {
 // TargetTable writes a line for each target. If some targets belong to other hosts, it adds their
 // state there.
 func TargetTable(w io.Writer, targets []views.Target) error {
-	header, rows := []string{"IQN ", "STATUS", "LUNs", "HOST", "PORTAL(s)"}, make([][]string, 0, len(targets))
-	remote := slices.ContainsFunc(targets, isRemote)
-	if remote {
+	header := []string{"IQN ", "STATUS", "LUNs", "HOST", "PORTAL(s)"}
+	if slices.ContainsFunc(targets, isRemote) {
 		header = append(header, "STATUS THERE")
 	}
-	for _, t := range targets {
-		row := []string{t.IQN + " ", t.Status, strconv.Itoa(len(t.LUNs)), orDash(t.Host), portalsText(t)}
-		if remote {
-			row = append(row, yesNo(isRemote(t), t.State, ""))
-		}
-		rows = append(rows, row)
-	}
-	return Table(w, header, rows)
+	return List(w, header, targets, func(t views.Target) []string {
+		return []string{t.IQN + " ", t.Status, strconv.Itoa(len(t.LUNs)), orDash(t.Host), portalsText(t), yesNo(isRemote(t), t.State, "")}[:len(header)]
+	})
 }
 
 // isRemote reports whether the target belongs to another host.
 func isRemote(t views.Target) bool { return t.Status != t.State }
 
-func orDash(text string) string {
-	if text == "" {
-		return "-"
-	}
-	return text
-}
+func orDash(text string) string { return cmp.Or(text, "-") }
 
 // mebi is the unit for the sizes of LUNs.
 const mebi = 1 << 20
@@ -114,12 +102,9 @@ func yesNo(is bool, yes, no string) string {
 
 // SessionTable writes a line for each session.
 func SessionTable(w io.Writer, sessions []views.Session) error {
-	rows := make([][]string, 0, len(sessions))
-	for _, s := range sessions {
-		since := time.Unix(s.Since, 0).UTC().Format("2006-01-02 15:04:05")
-		rows = append(rows, []string{s.Initiator, s.Address, since, orDash(s.Account), s.Portal, s.ISID})
-	}
-	return Table(w, []string{"INITIATOR", "ADDRESS", "SINCE (UTC)", "ACCOUNT", "PORTAL", "ISID"}, rows)
+	return List(w, []string{"INITIATOR", "ADDRESS", "SINCE (UTC)", "ACCOUNT", "PORTAL", "ISID"}, sessions, func(s views.Session) []string {
+		return []string{s.Initiator, s.Address, utcText(s.Since), orDash(s.Account), s.Portal, s.ISID}
+	})
 }
 
 // Connected lists the initiators that prevent the stop of a target.
@@ -128,19 +113,11 @@ func Connected(w io.Writer, t views.Target) error {
 	var text strings.Builder
 	text.WriteString("initiators still connected\n")
 	for _, s := range t.Sessions {
-		fmt.Fprintf(&text, " Initiator:   %s (%s)\n", s.Initiator, sessionHost(&s))
+		fmt.Fprintf(&text, " Initiator:   %s (%s)\n", s.Initiator, views.HostOf(s.Address))
 	}
 	fmt.Fprintf(&text, "Unable stop target %s\n", t.IQN)
 	_, err := io.WriteString(w, text.String())
 	return err
-}
-
-// sessionHost returns the address from which the session comes, without the port.
-func sessionHost(s *views.Session) string {
-	if host, _, err := net.SplitHostPort(s.Address); err == nil {
-		return host
-	}
-	return s.Address
 }
 
 // InUse lists the initiators that are logged in to a target, and may use one of its LUNs.
@@ -149,7 +126,7 @@ func InUse(w io.Writer, lun uint32, t views.Target) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "LUN %d may be in use: these initiators are logged in to target %s\n", lun, t.IQN)
 	for _, s := range t.Sessions {
-		fmt.Fprintf(&text, " Initiator:   %s (%s), since %s UTC\n", s.Initiator, sessionHost(&s), time.Unix(s.Since, 0).UTC().Format(time.DateTime))
+		fmt.Fprintf(&text, " Initiator:   %s (%s), since %s UTC\n", s.Initiator, views.HostOf(s.Address), utcText(s.Since))
 	}
 	_, err := io.WriteString(w, text.String())
 	return err

@@ -13,11 +13,9 @@ import (
 
 // QuotaTable writes the quotas that apply.
 func QuotaTable(w io.Writer, quotas []views.Quota) error {
-	rows := make([][]string, 0, len(quotas))
-	for _, q := range quotas {
-		rows = append(rows, []string{q.Folder, size.Format(q.Limit), size.Format(q.Used), size.Format(max(q.Limit, q.Used) - q.Used)})
-	}
-	return Table(w, []string{"FOLDER", ">QUOTA", ">USED", ">FREE"}, rows)
+	return List(w, []string{"FOLDER", ">QUOTA", ">USED", ">FREE"}, quotas, func(q views.Quota) []string {
+		return []string{q.Folder, size.Format(q.Limit), size.Format(q.Used), size.Format(max(q.Limit, q.Used) - q.Used)}
+	})
 }
 
 // volumeReason explains why the volume is not healthy.
@@ -45,7 +43,7 @@ func VolumeTable(w io.Writer, volumes []views.Volume) error {
 		if v.Link != "" {
 			row[0], row[3] = v.Name+" -> "+v.Link, ""
 		} else if !v.Directory {
-			row = []string{v.Name, size.Format(v.Size), strconv.FormatUint(v.Chunks, 10), v.Replicas, v.State(), v.Used()}
+			row = []string{v.Name, size.Format(v.Size), strconv.FormatUint(v.Chunks, 10), v.Replicas, v.State(), v.User()}
 		}
 		if clones {
 			row = append(row, v.CloneOf)
@@ -87,16 +85,13 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	if v.Parent != "" {
 		fmt.Fprintf(&lines, "Reads from: %s%s\n", v.Parent, yesNo(v.Flattening, " (being flattened)", ""))
 	}
-	writeConditions(&lines, v.Conditions)
+	for _, c := range v.Conditions {
+		fmt.Fprintln(&lines, strings.Join(conditionLines(c), "\n"))
+	}
 	if v.Waiting > 0 {
 		fmt.Fprintf(&lines, "Full: %d requests wait for room\n", v.Waiting)
 	}
-	if v.Losses > 0 {
-		fmt.Fprintf(&lines, "Losses: %s\n", losses(v.Losses))
-	}
-	if v.Lost > 0 {
-		fmt.Fprintf(&lines, "Lost: %s\n", lostBlocks(v.Lost))
-	}
+	writeLost(&lines, v.Losses, v.Lost)
 	_, err := io.WriteString(w, lines.String())
 	return err
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/clipperhouse/displaywidth"
 
+	"pstorage/admin/views"
 	"pstorage/cli/print"
 )
 
@@ -85,11 +86,7 @@ var colours = map[print.Level]string{print.Title: "\x1b[7m", print.Good: "\x1b[3
 
 // paint joins the lines, each no wider than the screen, with their colours.
 func paint(lines []print.Line, width int) string {
-	var out strings.Builder
-	for i, l := range lines {
-		if i > 0 {
-			out.WriteByte('\n')
-		}
+	painted := views.Map(lines, func(l print.Line) string {
 		text := cut(l.Text, width)
 		if l.Level == print.Title {
 			text += strings.Repeat(" ", max(width-displaywidth.String(text), 0))
@@ -97,7 +94,7 @@ func paint(lines []print.Line, width int) string {
 		if colour := colours[l.Level]; colour != "" {
 			text = colour + text + "\x1b[m"
 		}
-		out.WriteString(text)
-	}
-	return out.String()
+		return text
+	})
+	return strings.Join(painted, "\n")
 }

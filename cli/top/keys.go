@@ -1,6 +1,8 @@
 package top
 
 import (
+	"slices"
+
 	tea "charm.land/bubbletea/v2"
 
 	"pstorage/cli/print"
@@ -51,9 +53,9 @@ func (m Model) press(key string) (tea.Model, tea.Cmd) {
 		m.show.Volumes = !m.show.Volumes
 	case "t":
 		m.show.History = !m.show.History
-		m.table = m.table.choose(print.HistoryBlock, m.show.History)
+		m.table = choose(print.HistoryBlock, m.show.History)
 	case "e":
-		m.table = m.table.toggle(print.EventBlock)
+		m.table = choose(print.EventBlock, m.table.name != print.EventBlock)
 	default:
 		m.table = m.table.press(key, m.blocks(), m.page())
 	}
@@ -70,19 +72,11 @@ type table struct {
 }
 
 // choose chooses a table that has appeared, so that all of it is seen, or none if it has gone.
-func (t table) choose(name string, shown bool) table {
+func choose(name string, shown bool) table {
 	if shown {
 		return table{name: name}
 	}
 	return table{}
-}
-
-// toggle chooses a table, or none if that one is chosen already.
-func (t table) toggle(name string) table {
-	if t.name == name {
-		return table{}
-	}
-	return table{name: name}
 }
 
 // press handles a key for the chosen table, or for the longest one if none is. It ignores keys that
@@ -124,12 +118,7 @@ func (t table) press(key string, all []print.Block, page int) table {
 
 // index returns the place of the chosen table; negative: none is.
 func (t table) index(all []print.Block) int {
-	for i, b := range all {
-		if b.Name == t.name {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(all, func(b print.Block) bool { return b.Name == t.name })
 }
 
 func longest(all []print.Block) (at int) {

@@ -80,7 +80,7 @@ func verdict(s *views.Status) string {
 }
 
 func allWell(s *views.Status) string {
-	up, _ := s.ChunkServers()
+	up := s.Avail()
 	servers := fmt.Sprintf("All %s are up", Count(up, "chunk server"))
 	switch {
 	case up == 0:

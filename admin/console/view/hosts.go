@@ -35,7 +35,7 @@ func (h *Host) State() string {
 		return "degraded"
 	case h.Node != nil && h.Node.Status != "active":
 		return h.Node.Status
-	case slices.ContainsFunc(h.Disks, func(d views.Disk) bool { return d.Smart.State == "warn" || d.Smart.State == "failing" || d.Slow }):
+	case slices.ContainsFunc(h.Disks, func(d views.Disk) bool { return d.Warns() || d.Slow }):
 		return "disk warning"
 	}
 	return "active"
@@ -85,7 +85,7 @@ func Hosts(s *views.Status, ha views.HA, targets []views.Target) []*Host {
 		return by[name]
 	}
 	for _, server := range s.CS {
-		if server.Status != "dropped" || server.Left > 0 {
+		if server.Present() {
 			h := host(server.Host)
 			h.Servers, h.Location = append(h.Servers, server), server.Location
 		}

@@ -25,14 +25,10 @@ func Select[T any](all []T, search Search, texts func(T) []string) []T {
 	if len(search) == 0 {
 		return slices.Clone(all)
 	}
-	var found []T
-	for _, item := range all {
+	return slices.DeleteFunc(slices.Clone(all), func(item T) bool {
 		text := strings.ToLower(strings.Join(texts(item), " "))
-		if !slices.ContainsFunc(search, func(word string) bool { return !strings.Contains(text, word) }) {
-			found = append(found, item)
-		}
-	}
-	return found
+		return slices.ContainsFunc(search, func(word string) bool { return !strings.Contains(text, word) })
+	})
 }
 
 // Pager says which part of a list a page shows.

@@ -76,9 +76,7 @@ func (s Serving) Ways(v *Volume) (overNBD, overISCSI []Way) {
 	if t, lun := s.TargetOf(v.Name); t != nil {
 		way := Way{Host: cmp.Or(t.HostName, t.Host), Name: t.IQN, LUN: lun, Account: t.Account,
 			Mutual: t.Mutual, Allowed: t.Initiators, Stopped: t.State != "running"}
-		for _, p := range t.Portals {
-			way.Addresses = append(way.Addresses, withPort(p.Address, iscsiPort))
-		}
+		way.Addresses = views.Map(t.Portals, func(p views.Portal) string { return withPort(p.Address, iscsiPort) })
 		return nil, []Way{way}
 	}
 	exports := slices.DeleteFunc(slices.Clone(s.Exports), func(e views.NBDExport) bool { return e.Volume != v.Name || e.Snapshot != "" })
@@ -113,10 +111,9 @@ func (s Serving) isOwnTarget(v *Volume) bool {
 
 // restricts reports whether a volume's exports keep the front end from serving it over iSCSI.
 func (f FrontEnd) restricts(exports []views.NBDExport) bool {
-	var records []*metapb.Export
-	for _, e := range exports {
-		records = append(records, &metapb.Export{Address: e.Address, Clients: e.Clients, Hosts: e.Hosts, ReadOnly: e.ReadOnly})
-	}
+	records := views.Map(exports, func(e views.NBDExport) *metapb.Export {
+		return &metapb.Export{Address: e.Address, Clients: e.Clients, Hosts: e.Hosts, ReadOnly: e.ReadOnly}
+	})
 	return target.Restricted(records, func(e *metapb.Export) bool { return f.isOneOf(e.Hosts) })
 }
 

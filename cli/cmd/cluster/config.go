@@ -58,9 +58,7 @@ func runGetConfig(ctx context.Context, env *cmdutil.Env, _ []string) error {
 }
 
 func parameterTable(w io.Writer, values map[string]string) error {
-	var rows [][]string
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		rows = append(rows, []string{name, values[name]})
-	}
-	return print.Table(w, []string{"PARAMETER", "VALUE"}, rows)
+	return print.List(w, []string{"PARAMETER", "VALUE"}, slices.Sorted(maps.Keys(values)), func(name string) []string {
+		return []string{name, values[name]}
+	})
 }

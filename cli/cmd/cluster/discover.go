@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/discovery"
 )
@@ -101,9 +102,5 @@ func nothingDiscovered(view Discovered) error {
 
 // serverAddresses converts addresses for clients to those that make-mds was given.
 func serverAddresses(clients []string) []string {
-	out := []string{}
-	for _, address := range clients {
-		out = append(out, discovery.ServerAddress(address))
-	}
-	return out
+	return views.Map(clients, discovery.ServerAddress)
 }

@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"pstorage/admin/console/action"
 	"pstorage/admin/size"
 	"pstorage/blockstore/cache"
 	"pstorage/cli/cmdutil"
@@ -119,16 +119,6 @@ func spacesOf(flag string, dirs []string) ([]advice.Space, error) {
 	return spaces, nil
 }
 
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellWord quotes a path for the shell, if it needs that.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
 // AddServers adds the commands that make the chunk servers, or give existing ones their journals.
 func (p *Proposal) AddServers(cluster string) {
 	p.Commands = []string{}
@@ -137,11 +127,11 @@ func (p *Proposal) AddServers(cluster string) {
 		var journal string
 		for _, ssd := range p.SSDs {
 			if i := slices.IndexFunc(ssd.Journals, func(j advice.Journal) bool { return j.Server == server }); i >= 0 {
-				journal = fmt.Sprintf("%s -s %d", shellWord(unusedJournal(ssd.Dir, cluster, &number)), ssd.Journals[i].Size/daemon.Megabyte)
+				journal = fmt.Sprintf("%s -s %d", action.Shell(unusedJournal(ssd.Dir, cluster, &number)), ssd.Journals[i].Size/daemon.Megabyte)
 			}
 		}
 		_, err := cs.LoadIdentity(server.Dir)
-		switch exists, dir := err == nil, shellWord(server.Dir); {
+		switch exists, dir := err == nil, action.Shell(server.Dir); {
 		case exists && journal != "":
 			p.Commands = append(p.Commands,
 				fmt.Sprintf("pstorage -c %s configure-cs -r %s -a %s    # while it is stopped, and after -d if it has a journal", cluster, dir, journal))
@@ -165,11 +155,11 @@ func unusedJournal(ssd, cluster string, number *int) string {
 
 // AddMount adds the command and the fstab line of a mount.
 func (p *Proposal) AddMount(cluster, dir string) {
-	command, options := fmt.Sprintf("pstorage-mount -c %s %s", cluster, shellWord(dir)), host.FstabOptions
+	command, options := fmt.Sprintf("pstorage-mount -c %s %s", cluster, action.Shell(dir)), host.FstabOptions
 	if i := slices.IndexFunc(p.SSDs, func(s advice.Share) bool { return s.Cache > 0 }); i >= 0 {
 		ssd := p.SSDs[i]
 		file := filepath.Join(ssd.Dir, "pstorage-"+cluster+"-cache")
-		command += fmt.Sprintf(" -C %s -R %d", shellWord(file), ssd.Cache/daemon.Megabyte)
+		command += fmt.Sprintf(" -C %s -R %d", action.Shell(file), ssd.Cache/daemon.Megabyte)
 		options += fmt.Sprintf(",cache=%s,cachesize=%d,x-systemd.requires-mounts-for=%s", drive.FstabField(file),
 			ssd.Cache/daemon.Megabyte, drive.FstabField(ssd.Dir))
 		if strings.Contains(file, ",") {

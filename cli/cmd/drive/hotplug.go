@@ -13,8 +13,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
@@ -27,7 +25,6 @@ import (
 // hotplugCluster is the cluster as hotplugd needs it.
 type hotplugCluster struct {
 	env  *cmdutil.Env
-	cmd  *cobra.Command
 	tier int
 	log  *slog.Logger
 }

@@ -2,6 +2,7 @@ package drive
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -35,7 +36,7 @@ An empty disk that is plugged in is partitioned and formatted, and becomes a chu
 chunk server is stopped. A disk that is in use, has other data or belongs to another cluster is left alone.`,
 		Example: "  pstorage hotplugd --dry-run    # what it would do with each disk\n  systemctl enable --now pstorage-hotplugd",
 		Args:    cmdutil.Exactly(),
-		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
+		RunE:    env.RunE(o.run),
 	}
 	cmd.Flags().StringVar(&o.config, "config", "", "`FILE` instead of /etc/pstorage/hotplug.config")
 	cmd.Flags().BoolVarP(&o.dryRun, "dry-run", "n", false, "say what would be done with each disk, and end")
@@ -43,7 +44,7 @@ chunk server is stopped. A disk that is in use, has other data or belongs to ano
 	return cmd
 }
 
-func (o *hotplugdOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error {
+func (o *hotplugdOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	c, err := hotplugConfig(env, o.config)
 	switch {
 	case err != nil:
@@ -58,9 +59,9 @@ func (o *hotplugdOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) 
 		return err
 	}
 	if o.dryRun {
-		return forecastHotplug(env, cmd, c)
+		return forecastHotplug(ctx, env, c)
 	}
-	return runHotplug(env, cmd, c)
+	return runHotplug(ctx, env, c)
 }
 
 // hotplugConfig reads the configuration, and makes its cluster that of the command.
@@ -80,13 +81,13 @@ func hotplugConfig(env *cmdutil.Env, given string) (hotplug.Config, error) {
 	return c, nil
 }
 
-func forecastHotplug(env *cmdutil.Env, cmd *cobra.Command, c hotplug.Config) error {
+func forecastHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) error {
 	logger, err := env.Logger()
 	if err != nil {
 		return err
 	}
-	d := &hotplug.Daemon{Config: c, Cluster: &hotplugCluster{env: env, cmd: cmd}, Fstab: fstab(env), Log: logger}
-	all, err := d.DryRun(cmd.Context())
+	d := &hotplug.Daemon{Config: c, Cluster: &hotplugCluster{env: env}, Fstab: fstab(env), Log: logger}
+	all, err := d.DryRun(ctx)
 	if err != nil {
 		return err
 	}
@@ -95,15 +96,13 @@ func forecastHotplug(env *cmdutil.Env, cmd *cobra.Command, c hotplug.Config) err
 			_, err := fmt.Fprintln(w, "the configuration selects no disk that is present")
 			return err
 		}
-		var rows [][]string
-		for _, f := range all {
-			rows = append(rows, []string{f.Disk, f.Action, f.Reason})
-		}
-		return print.Table(w, []string{"DISK", "ACTION", "REASON"}, rows)
+		return print.List(w, []string{"DISK", "ACTION", "REASON"}, all, func(f hotplug.Forecast) []string {
+			return []string{f.Disk, f.Action, f.Reason}
+		})
 	})
 }
 
-func runHotplug(env *cmdutil.Env, cmd *cobra.Command, c hotplug.Config) error {
+func runHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) error {
 	out := env.Err
 	if c.LogFile != "" {
 		file, err := openLog(c.LogFile)
@@ -127,9 +126,9 @@ func runHotplug(env *cmdutil.Env, cmd *cobra.Command, c hotplug.Config) error {
 		return fmt.Errorf("cannot start: %w", err)
 	}
 	defer lock.Release()
-	ctx, stop := daemon.UntilSignal(cmd.Context())
+	ctx, stop := daemon.UntilSignal(ctx)
 	defer stop()
-	cluster := &hotplugCluster{env: env, cmd: cmd, tier: c.Tier, log: logger}
+	cluster := &hotplugCluster{env: env, tier: c.Tier, log: logger}
 	runner := cluster.runner(ctx)
 	defer runner.Close()
 	d := &hotplug.Daemon{Config: c, Cluster: cluster, Runner: runner, Fstab: fstab(env), Log: logger}

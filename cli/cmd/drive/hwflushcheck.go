@@ -2,6 +2,7 @@ package drive
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,10 +106,7 @@ func flushCheckAddress(address string) string {
 
 // codePath returns the file in which either side keeps the code.
 func codePath(env *cmdutil.Env, o flushCheckOptions) string {
-	if o.codeFile != "" {
-		return o.codeFile
-	}
-	return filepath.Join("/", env.Root(), "var/lib/pstorage/hwflush-check.code")
+	return cmp.Or(o.codeFile, filepath.Join("/", env.Root(), "var/lib/pstorage/hwflush-check.code"))
 }
 
 func loadCode(path string) (flushcheck.Code, error) {

@@ -22,6 +22,7 @@ import (
 	"pstorage/cli/host"
 	"pstorage/meta/discovery"
 	"pstorage/meta/lockfile"
+	"pstorage/meta/retry"
 	"pstorage/target/fuse"
 )
 
@@ -231,19 +232,13 @@ func serveMount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, dir 
 // awaitLock takes the lock of a mount's state. The process of the last mount may still be closing
 // its files.
 func awaitLock(ctx context.Context, path string) (lock *lockfile.Lock, err error) {
-	look := time.NewTicker(100 * time.Millisecond)
-	defer look.Stop()
-	end := time.After(2 * daemon.CloseTimeout)
-	for {
+	for end := time.Now().Add(2 * daemon.CloseTimeout); time.Now().Before(end); {
 		if lock, err = lockfile.Take(path); !errors.Is(err, lockfile.ErrHeld) {
 			return lock, err
 		}
-		select {
-		case <-look.C:
-		case <-end:
-			return nil, fmt.Errorf("the last mount there has not ended: %w", err)
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return nil, err
 		}
 	}
+	return nil, fmt.Errorf("the last mount there has not ended: %w", err)
 }

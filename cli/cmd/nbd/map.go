@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/target/nbd/attach"
@@ -173,9 +174,5 @@ func completeMapped(_ *cobra.Command, args []string, _ string) ([]string, cobra.
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
 	all, _ := h.List()
-	var names []string
-	for _, s := range all {
-		names = append(names, s.Volume)
-	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+	return views.Map(all, func(s attach.Status) string { return s.Volume }), cobra.ShellCompDirectiveNoFileComp
 }

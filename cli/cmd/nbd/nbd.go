@@ -86,7 +86,7 @@ func runList(_ context.Context, env *cmdutil.Env, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return env.Show(views.Mapped(all), func(w io.Writer) error { return print.MappedTable(w, all) })
+	return env.Show(all, func(w io.Writer) error { return print.MappedTable(w, all) })
 }
 
 func listExportsCommand(env *cmdutil.Env) *cobra.Command {

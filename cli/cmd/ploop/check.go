@@ -57,15 +57,9 @@ func (c *command) check(path string, o checkOptions) error {
 	}
 	o.dropInUse = true
 	return c.with(path, func(t *ploop.Tree) error {
-		states := t.States
-		if o.id != "" {
-			id, err := guid(o.id)
-			if err != nil {
-				return err
-			}
-			if states, err = t.Chain(t.Resolve(id)); err != nil {
-				return coded(exitNoSnapshot, err)
-			}
+		states, err := statesUpTo(t, o.id, exitNoSnapshot)
+		if err != nil {
+			return err
 		}
 		for _, s := range states {
 			if err := c.checkImages(filepath.Dir(path), t.Images(s), o); err != nil {

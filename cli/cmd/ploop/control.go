@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"time"
 
+	"pstorage/admin/report"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
@@ -34,20 +34,10 @@ type answer struct {
 	Err  string `json:"error,omitempty"`
 }
 
-// socketOf calls f with a path of the socket that is short enough, however long the directory's is.
-func socketOf(folder string, f func(path string) error) error {
-	dir, err := os.Open(folder)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return f(fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), controlSocket))
-}
-
 // listen takes orders until stop is called.
 func listen(folder string, obey func(order) error) (stop func(), err error) {
 	var listener net.Listener
-	err = socketOf(folder, func(path string) error {
+	err = report.WithShortName(filepath.Join(folder, controlSocket), func(path string) error {
 		listener, err = net.Listen("unix", path)
 		return err
 	})
@@ -86,7 +76,7 @@ func serveOrder(connection net.Conn, obey func(order) error) {
 
 // ask gives an order to the server of a disk.
 func (r *record) ask(ctx context.Context, o order) error {
-	return socketOf(r.folder, func(path string) error {
+	return report.WithShortName(filepath.Join(r.folder, controlSocket), func(path string) error {
 		connection, err := (&net.Dialer{}).DialContext(ctx, "unix", path)
 		if err != nil {
 			return err

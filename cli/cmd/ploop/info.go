@@ -91,11 +91,7 @@ func (c *command) usage(path string, r *record) (u filesystem.Usage, err error) 
 			return filesystem.Mounted(dirs[0])
 		}
 	}
-	err = c.with(path, func(t *ploop.Tree) error {
-		u, err = usageOf(t)
-		return err
-	})
-	return u, err
+	return withResult(c, path, usageOf)
 }
 
 func (c *command) printUsage(u filesystem.Usage) error {

@@ -1,6 +1,7 @@
 package ploop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/moby/sys/mountinfo"
 	"github.com/spf13/cobra"
 
+	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/gpt"
 	"pstorage/target/loop"
@@ -55,10 +57,7 @@ func (c *command) mount(ctx context.Context, files []string, o mountOptions) err
 	if err != nil {
 		return err
 	}
-	err = c.mountDevice(ctx, r, device, o)
-	if closed := device.Close(); err == nil {
-		err = closed
-	}
+	err = cmp.Or(c.mountDevice(ctx, r, device, o), device.Close())
 	if err != nil && a.passing {
 		return errors.Join(err, r.ended(context.WithoutCancel(ctx)))
 	}
@@ -73,12 +72,7 @@ func (c *command) state(path, text string) (id descriptor.GUID, err error) {
 		}
 		return c.resolve(path, id)
 	}
-	tree, err := c.open(path)
-	if err != nil {
-		return "", err
-	}
-	defer tree.Close()
-	chain, err := tree.Chain(descriptor.Top)
+	chain, err := withResult(c, path, func(t *ploop.Tree) ([]descriptor.State, error) { return t.Chain(descriptor.Top) })
 	if err != nil {
 		return "", err
 	}
@@ -139,8 +133,7 @@ func findPartition(device *os.File) (string, error) {
 // tool runs a program of the host. It may exit with codes up to fine.
 func tool(ctx context.Context, code, fine int, line ...string) error {
 	out, err := exec.CommandContext(ctx, line[0], line[1:]...).CombinedOutput()
-	var exit *exec.ExitError
-	if err == nil || errors.As(err, &exit) && exit.ExitCode() >= 0 && exit.ExitCode() <= fine {
+	if exit, ok := errors.AsType[*exec.ExitError](err); err == nil || ok && exit.ExitCode() >= 0 && exit.ExitCode() <= fine {
 		return nil
 	}
 	return coded(code, fmt.Errorf("%s: %w: %s", strings.Join(line, " "), err, strings.TrimSpace(string(out))))
@@ -180,12 +173,7 @@ func (c *command) umountCommand() *cobra.Command {
 
 // filled returns the texts that are not empty.
 func filled(texts ...string) (all []string) {
-	for _, t := range texts {
-		if t != "" {
-			all = append(all, t)
-		}
-	}
-	return all
+	return slices.DeleteFunc(texts, func(t string) bool { return t == "" })
 }
 
 // find returns the mounted disk that is meant.
@@ -215,10 +203,8 @@ func (c *command) find(device, dir, file string) (*record, error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, mounted := range dirs {
-			if same(mounted, dir) {
-				return r, nil
-			}
+		if slices.ContainsFunc(dirs, func(mounted string) bool { return same(mounted, dir) }) {
+			return r, nil
 		}
 	}
 	return nil, coded(exitNotMounted, fmt.Errorf("%s is not mounted", strings.Join(filled(device, dir, file), "")))

@@ -14,23 +14,18 @@ func (c *command) folder(dir string) (ploop.Files, error) {
 	return c.clusters.Directory(c.ctx, dir)
 }
 
-// open opens the disk of a descriptor.
-func (c *command) open(path string) (*ploop.Tree, error) {
+// with calls f with the disk of a descriptor.
+func (c *command) with(path string, f func(*ploop.Tree) error) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	dir, name := filepath.Split(path)
 	folder, err := c.folder(dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return ploop.Open(folder, name, filepath.Clean(dir))
-}
-
-// with calls f with the disk of a descriptor.
-func (c *command) with(path string, f func(*ploop.Tree) error) error {
-	tree, err := c.open(path)
+	tree, err := ploop.Open(folder, name, filepath.Clean(dir))
 	if err != nil {
 		return err
 	}
@@ -66,9 +61,14 @@ func (c *command) openWithin(dir, path string, write bool) (image.File, error) {
 
 // resolve returns the ID of the state that a user's GUID names in a descriptor.
 func (c *command) resolve(path string, name descriptor.GUID) (id descriptor.GUID, err error) {
+	return withResult(c, path, func(t *ploop.Tree) (descriptor.GUID, error) { return t.Resolve(name), nil })
+}
+
+// withResult is with for a function that returns a value.
+func withResult[T any](c *command, path string, f func(*ploop.Tree) (T, error)) (result T, err error) {
 	err = c.with(path, func(t *ploop.Tree) error {
-		id = t.Resolve(name)
-		return nil
+		result, err = f(t)
+		return err
 	})
-	return id, err
+	return result, err
 }

@@ -180,8 +180,7 @@ func (r *record) logTail() string {
 
 // failed returns the error of a server that has said why it ends.
 func failed(err error, said string) error {
-	var exit *exec.ExitError
-	if errors.As(err, &exit) && exit.ExitCode() > 0 {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 		return coded(exit.ExitCode(), errors.New(strings.TrimPrefix(said, "ploop serve: ")))
 	}
 	return fmt.Errorf("the disk's server ended: %w: %s", err, said)

@@ -173,11 +173,7 @@ func (c *command) mergeCommand() *cobra.Command {
 // mergeMounted merges a mounted disk with the snapshot below it, or with all of them.
 func (c *command) mergeMounted(ctx context.Context, path string, r *record, all bool) error {
 	for r != nil {
-		parent := descriptor.None
-		err := c.with(path, func(t *ploop.Tree) error {
-			parent = t.Find(descriptor.Top).Parent
-			return nil
-		})
+		parent, err := withResult(c, path, func(t *ploop.Tree) (descriptor.GUID, error) { return t.Find(descriptor.Top).Parent, nil })
 		if err != nil || parent == descriptor.None {
 			return err
 		}
@@ -190,11 +186,8 @@ func (c *command) mergeMounted(ctx context.Context, path string, r *record, all 
 
 func merge(t *ploop.Tree, id descriptor.GUID, into string, all bool) error {
 	for {
-		if err := t.Merge(id, into); err != nil || !all {
+		if err := t.Merge(id, into); err != nil || !all || t.Find(id).Parent == descriptor.None {
 			return err
-		}
-		if t.Find(id).Parent == descriptor.None {
-			return nil
 		}
 	}
 }
@@ -259,16 +252,11 @@ func (c *command) list(t *ploop.Tree, dir string, o listOptions) error {
 			return coded(exitCreate, fmt.Errorf("unknown field: %s", field))
 		}
 	}
-	states, current := t.States, descriptor.Top
-	if o.id != "" {
-		id, err := guid(o.id)
-		if err != nil {
-			return err
-		}
-		if states, err = t.Chain(t.Resolve(id)); err != nil {
-			return coded(exitCreate, err)
-		}
+	states, err := statesUpTo(t, o.id, exitCreate)
+	if err != nil {
+		return err
 	}
+	current := descriptor.Top
 	if o.onlyHistory {
 		current = t.Find(descriptor.Top).Parent
 	}
@@ -292,6 +280,20 @@ func (c *command) list(t *ploop.Tree, dir string, o listOptions) error {
 			}
 		}
 	}
-	_, err := fmt.Fprint(c.out, b.String())
+	_, err = fmt.Fprint(c.out, b.String())
 	return err
+}
+
+// statesUpTo returns the chain of the snapshot that -u names, or all states without -u. code is the
+// exit code for a snapshot that does not exist.
+func statesUpTo(t *ploop.Tree, text string, code int) ([]descriptor.State, error) {
+	if text == "" {
+		return t.States, nil
+	}
+	id, err := guid(text)
+	if err != nil {
+		return nil, err
+	}
+	states, err := t.Chain(t.Resolve(id))
+	return states, coded(code, err)
 }

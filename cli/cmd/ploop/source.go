@@ -108,25 +108,19 @@ func (c *command) lowestImage(s source) (path string, err error) {
 	if s.Descriptor == "" {
 		return s.Images[0], nil
 	}
-	err = c.with(s.Descriptor, func(t *ploop.Tree) error {
+	return withResult(c, s.Descriptor, func(t *ploop.Tree) (string, error) {
 		chain, err := t.Chain(s.ID)
 		if err != nil {
-			return coded(exitNoSnapshot, err)
+			return "", coded(exitNoSnapshot, err)
 		}
-		path = filepath.Join(filepath.Dir(s.Descriptor), chain[0].File)
-		return nil
+		return filepath.Join(filepath.Dir(s.Descriptor), chain[0].File), nil
 	})
-	return path, err
 }
 
 // openSource opens the images of a source.
 func (c *command) openSource(s source) (disk *image.Disk, err error) {
 	if s.Descriptor != "" {
-		err = c.with(s.Descriptor, func(t *ploop.Tree) error {
-			disk, err = t.Disk(s.ID, !s.ReadOnly)
-			return err
-		})
-		return disk, err
+		return withResult(c, s.Descriptor, func(t *ploop.Tree) (*image.Disk, error) { return t.Disk(s.ID, !s.ReadOnly) })
 	}
 	open := c.openImage
 	if s.Within != "" {

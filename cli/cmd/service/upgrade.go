@@ -17,6 +17,7 @@ import (
 	"pstorage/cli/print"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const allowPauseHelp = "accept that requests wait while a server restarts, if the cluster has too few metadata servers or replicas to go on without it"
@@ -106,7 +107,7 @@ func awaitVerdict(ctx context.Context, env *cmdutil.Env, c upgrade.Cluster, allo
 			fmt.Fprintf(env.Err, "%s; waiting\n", reason)
 			said = reason
 		}
-		if !upgrade.Sleep(ctx, min(s.Interval(), time.Until(end))) {
+		if retry.Sleep(ctx, min(s.Interval(), time.Until(end))) != nil {
 			return v, err
 		}
 	}
