@@ -91,7 +91,7 @@ func (n Notice) String() string {
 // Client administers one cluster. It is safe for concurrent use.
 type Client struct {
 	config  Config
-	silence atomic.Value // string: why the metadata servers have not answered, if that is known
+	silence atomic.Pointer[string] // why the metadata servers do not answer, until a call succeeds
 
 	mu   sync.Mutex
 	conn *Conn
@@ -118,13 +118,19 @@ func (c *Client) Close() error {
 // Call calls f with the connection, and a context that Config.Timeout limits. It is for requests
 // that no operation covers; Explain converts their errors.
 func (c *Client) Call(ctx context.Context, f func(context.Context, *Conn) error) error {
+	if f == nil {
+		return errMissing("function")
+	}
 	conn, err := c.Conn()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
 	defer cancel()
-	return f(ctx, conn)
+	if err = f(ctx, conn); err == nil {
+		c.silence.Store(nil)
+	}
+	return err
 }
 
 // callMeta sends one request within Config.Timeout. It leaves the error to the caller to explain.

@@ -119,6 +119,9 @@ func (c *Client) Events(ctx context.Context, filter EventFilter) ([]views.Event,
 // FollowEvents passes past and then new events to use, until ctx ends or use fails. Once the
 // metadata servers have answered, it outlasts any outage of theirs.
 func (c *Client) FollowEvents(ctx context.Context, filter EventFilter, use func([]views.Event) error) error {
+	if use == nil {
+		return errMissing("function")
+	}
 	request, err := filter.request()
 	if err != nil {
 		return err

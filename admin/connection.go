@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/admin/views"
 	"pstorage/blockstore"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
@@ -108,7 +109,7 @@ func (c *Client) reportUnreachable(s client.Silence) {
 	if c.config.Hint != nil {
 		text += c.config.Hint(s)
 	}
-	if c.silence.Swap(text) == nil {
+	if c.silence.Swap(&text) == nil {
 		c.notify(Waiting, "%s", text)
 	}
 }
@@ -116,11 +117,7 @@ func (c *Client) reportUnreachable(s client.Silence) {
 // unreachableText lists the metadata servers that do not answer, by the addresses that make-mds was
 // given.
 func unreachableText(s client.Silence) string {
-	names := make([]string, len(s.Silent))
-	for i, address := range s.Silent {
-		names[i] = discovery.ServerAddress(address)
-	}
-	silent := strings.Join(names, ", ")
+	silent := strings.Join(views.Map(s.Silent, discovery.ServerAddress), ", ")
 	switch {
 	case s.Known == 1:
 		return fmt.Sprintf("the metadata server at %s does not answer", silent)

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -34,6 +35,31 @@ func TestASubjectIsStrippedFromMessages(t *testing.T) {
 	} {
 		if got := stripSubject("my vol", message); got != want {
 			t.Errorf("%q became %q, want %q", message, got, want)
+		}
+	}
+}
+
+func TestASuccessfulCallClearsTheReasonForUnreachableServers(t *testing.T) {
+	c := New(Config{Dial: func(...client.Option) (*Conn, error) { return &Conn{}, nil }})
+	c.reportUnreachable(client.Silence{Known: 1, Silent: []string{"192.0.2.1:2511"}})
+	for _, result := range []error{context.DeadlineExceeded, nil} {
+		err := c.Call(t.Context(), func(context.Context, *Conn) error { return result })
+		if reason := c.unavailableReason(""); err != result || strings.Contains(reason, "192.0.2.1") != (result != nil) {
+			t.Errorf("after a call that returned %v: %q", err, reason)
+		}
+	}
+}
+
+func TestNilArgumentsAreInvalid(t *testing.T) {
+	c, ctx := New(Config{Dial: func(...client.Option) (*Conn, error) { return &Conn{}, nil }}), t.Context()
+	_, checkErr := CheckExport("file", nil)
+	_, importErr := c.Import(ctx, "v", nil, ImportOptions{})
+	for name, err := range map[string]error{
+		"Call": c.Call(ctx, nil), "FollowEvents": c.FollowEvents(ctx, EventFilter{}, nil),
+		"Export": c.Export(ctx, "v", nil, BackupOptions{}), "CheckExport": checkErr, "Import": importErr,
+	} {
+		if CodeOf(err) != Invalid {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -35,6 +35,9 @@ func (e *Error) Unwrap() error { return e.Err }
 
 var errNoPlan = Errorf(Invalid, "the plan is missing: call the Plan method first")
 
+// errMissing is the error for a nil argument.
+func errMissing(what string) error { return Errorf(Invalid, "the %s must not be nil", what) }
+
 // Errorf formats an error that has a code.
 func Errorf(code Code, format string, args ...any) error {
 	return &Error{code, fmt.Errorf(format, args...)}
@@ -59,8 +62,8 @@ func (c *Client) unavailableReason(said string) string {
 		look = `(is mdsd running, or "pstorage up"? -c names another cluster)`
 	}
 	said, _, _ = strings.Cut(said, "; gave up:") // the time was up then
-	if silence, known := c.silence.Load().(string); known {
-		return silence + " " + look
+	if silence := c.silence.Load(); silence != nil {
+		return *silence + " " + look
 	}
 	if said == "" || strings.Contains(said, "connection error") || strings.Contains(said, "transport") { // messages of the gRPC library, not of a server
 		return fmt.Sprintf("no metadata server answered within %v %s", c.config.Timeout, look)

@@ -40,6 +40,9 @@ func (o BackupOptions) check(name, file string) error {
 // Export writes a snapshot, VOLUME@NAME, to a stream. Given a volume, it takes a snapshot and
 // deletes it afterwards.
 func (c *Client) Export(ctx context.Context, name string, w io.Writer, o BackupOptions) error {
+	if w == nil {
+		return errMissing("writer")
+	}
 	t := &transfer{Client: c, options: o.TransferOptions}
 	if err := o.check(name, ""); err != nil {
 		return err
@@ -146,6 +149,9 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 // CheckExport reads and verifies a whole export, and describes it. With an error, the view has what
 // was read before it. name is the subject of errors.
 func CheckExport(name string, in io.Reader) (view views.ExportFile, err error) {
+	if in == nil {
+		return view, errMissing("reader")
+	}
 	r, err := stream.NewReader(in)
 	if err != nil {
 		return view, explainExport(name, err)

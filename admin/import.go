@@ -49,6 +49,9 @@ type Imported struct {
 // Import creates a volume from an export, or applies an incremental export to one. Until it has
 // ended, no client can open the volume. If it is interrupted, the same call resumes it.
 func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o ImportOptions) (_ *Imported, err error) {
+	if in == nil {
+		return nil, errMissing("reader")
+	}
 	i := &importRun{transfer: &transfer{Client: c, options: o.TransferOptions}, name: o.Name}
 	if i.path, err = volumePath(volume); err != nil {
 		return nil, err
