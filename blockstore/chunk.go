@@ -163,22 +163,13 @@ func (ch *chunkState) awaitsDrop() bool {
 // read found stay: no other change of the map repairs it. ch.mu is held.
 func (ch *chunkState) clearAnsweredDrops() {
 	ch.dropRequests = slices.DeleteFunc(ch.dropRequests, func(c dropRequest) bool {
-		return c.reason != failedSum || !contains(ch.insync, c.vs)
+		return c.reason != failedSum || !slices.Contains(ch.insync, c.vs)
 	})
 }
 
 // has reports whether the server is a member.
 func (ch *chunkState) has(vs *volumeServer) bool {
-	return contains(ch.insync, vs) || contains(ch.syncing, vs)
-}
-
-func contains(list []*volumeServer, vs *volumeServer) bool {
-	for _, o := range list {
-		if o == vs {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(ch.insync, vs) || slices.Contains(ch.syncing, vs)
 }
 
 // members calls f for each member.

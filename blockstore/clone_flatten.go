@@ -171,7 +171,7 @@ func (f *flattener) copyPart(u *parent, at, n int64, pace *time.Time) error {
 	}
 	ctx, cancel := context.WithTimeout(v.filler.ctx, snapshotWait)
 	defer cancel()
-	below := extents{limit: int(roundUp(n)/block.Size) + maxDepth} // a snapshot may end within a block
+	below := extents{limit: int(wholeBlocks(n)/block.Size) + maxDepth} // a snapshot may end within a block
 	if err := u.addExtents(ctx, &below, at, n); err != nil {
 		return err
 	}
@@ -179,7 +179,7 @@ func (f *flattener) copyPart(u *parent, at, n int64, pace *time.Time) error {
 		return errTooMany
 	}
 	for _, x := range below.list {
-		for from, end := x.Offset, roundUp(x.Offset+x.Length); x.Allocated && from < end; {
+		for from, end := x.Offset, wholeBlocks(x.Offset+x.Length); x.Allocated && from < end; {
 			k := min(end-from, wire.MaxData-from%wire.MaxData)
 			copied, err := f.copyUnit(from, k)
 			if err != nil {
@@ -191,8 +191,6 @@ func (f *flattener) copyPart(u *parent, at, n int64, pace *time.Time) error {
 	}
 	return nil
 }
-
-func roundUp(n int64) int64 { return (n + block.Size - 1) &^ (block.Size - 1) }
 
 // copyUnit locks a range, and copies its absent blocks. The parent has data in all of the range.
 func (f *flattener) copyUnit(at, n int64) (copied int64, err error) {
@@ -259,7 +257,7 @@ func (f *flattener) copyReadable(lost []int64, at, n int64) ([]int64, error) {
 	case n == block.Size:
 		return append(lost, at), nil
 	}
-	half := roundUp(n / 2)
+	half := wholeBlocks(n / 2)
 	lost, err := f.copyReadable(lost, at, half)
 	if err != nil {
 		return lost, err

@@ -52,7 +52,7 @@ func (v *Volume) readModifyWrite(r *block.Request, at, n int64) error {
 	} else {
 		copy(whole.Data[in:in+n], r.Data[at-r.Offset:])
 	}
-	if zeroes && isZero(whole.Data) {
+	if zeroes && block.IsZero(whole.Data) {
 		return v.runPart(r, r.Op, at-in, block.Size, nil)
 	}
 	return v.runPart(r, block.Write, at-in, block.Size, whole.Data)
@@ -64,13 +64,4 @@ func part(r *block.Request, at, n int64) []byte {
 		return nil
 	}
 	return r.Data[at-r.Offset:][:n]
-}
-
-func isZero(data []byte) bool {
-	for _, b := range data {
-		if b != 0 {
-			return false
-		}
-	}
-	return true
 }

@@ -3,6 +3,7 @@ package blockstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire"
@@ -155,9 +156,9 @@ func (v *Volume) decideFull(ch *chunkState, f *fragment) verdict {
 	for i := range f.calls {
 		switch c := &f.calls[i]; {
 		case c.Status != wire.OK:
-		case contains(ch.insync, c.vs):
+		case slices.Contains(ch.insync, c.vs):
 			going++
-		case contains(ch.syncing, c.vs):
+		case slices.Contains(ch.syncing, c.vs):
 			coming++
 		}
 	}

@@ -96,7 +96,7 @@ func (r *fakeReplica) differences(w *wire.Call) wire.Status {
 		code, data := chunk.Zeros, r.seen(w.Layer)[no]
 		if bytes.Equal(data, below[no]) {
 			code = chunk.Absent
-		} else if !isZero(data) {
+		} else if !block.IsZero(data) {
 			code = chunk.BlockSum(w.Chunk, no, data)
 		}
 		w.Codes = append(w.Codes, code)

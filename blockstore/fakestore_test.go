@@ -171,7 +171,7 @@ func (r *fakeReplica) read(w *wire.Call) (st wire.Status) {
 			if w.Op == wire.OpRead {
 				w.Aux0, st = uint64(no), wire.Lost
 			}
-		case isZero(data):
+		case block.IsZero(data):
 			code = chunk.Zeros
 		default:
 			code = chunk.BlockSum(w.Chunk, no, data)

@@ -1,6 +1,7 @@
 package blockstore
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -270,10 +271,5 @@ func (v *Volume) isMember(vs *volumeServer) (yes bool) {
 
 // hasUser reports whether a user waits for the round. mu is held.
 func (f *flusher) hasUser() bool {
-	for _, r := range f.round {
-		if r.Flags&internal == 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.round, func(r *block.Request) bool { return r.Flags&internal == 0 })
 }

@@ -1,6 +1,8 @@
 package blockstore
 
 import (
+	"slices"
+
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
@@ -144,7 +146,7 @@ func (v *Volume) writeTo(b *batch, f *fragment, c *call, vs *volumeServer) {
 	v.address(f, c)
 	c.Offset, c.Length = f.offset, f.length
 	c.begin(vs, bytes, f.kind == kindZero || f.flags&wire.FlagSync != 0)
-	if v.opt.leftOut.Has(rules.R4acks) && contains(f.acked, vs) {
+	if v.opt.leftOut.Has(rules.R4acks) && slices.Contains(f.acked, vs) {
 		c.Op, c.Data, c.Sums = wire.OpPing, nil, nil
 	}
 	b.add(vs.link, &c.Call)
@@ -229,11 +231,11 @@ func (b *batch) pick(insync []*volumeServer, f *fragment) (best *volumeServer, e
 	exhausted = true
 	var same *volumeServer
 	for _, vs := range insync {
-		if contains(f.refusedBy, vs) {
+		if slices.Contains(f.refusedBy, vs) {
 			continue
 		}
 		exhausted = false
-		if !vs.link.is(linkUp) || contains(f.unreachable, vs) {
+		if !vs.link.is(linkUp) || slices.Contains(f.unreachable, vs) {
 			continue
 		}
 		if vs.link == b.read {

@@ -184,12 +184,7 @@ func (v *Volume) refreshUndropped(vs *volumeServer, refused []*metapb.Chunk) {
 
 // hasOnlyReplica reports whether the server has the only replica of one of the chunks.
 func (v *Volume) hasOnlyReplica(chunks []*metapb.Chunk, vs *volumeServer) bool {
-	for _, m := range chunks {
-		if len(m.Insync) == 1 && m.Insync[0] == vs.id {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(chunks, func(m *metapb.Chunk) bool { return len(m.Insync) == 1 && m.Insync[0] == vs.id })
 }
 
 func (v *Volume) reasonToDrop(vs *volumeServer) string {

@@ -2,6 +2,7 @@ package blockstore
 
 import (
 	"context"
+	"slices"
 
 	"pstorage/meta/metapb"
 )
@@ -81,7 +82,7 @@ func (v *Volume) applyMap(m *metapb.Chunk) {
 		ch.clearAnsweredDrops()
 	}
 	ch.members(func(vs *volumeServer) {
-		if !contains(old, vs) {
+		if !slices.Contains(old, vs) {
 			vs.link.reconsider() // the metadata servers have seen it lately
 		}
 		if !vs.fenced.Load() {

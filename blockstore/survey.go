@@ -122,7 +122,7 @@ func (s *Snapshot) count(ctx context.Context, layers []uint32, at, n int64, sum 
 
 // shown reports for each block of a range whether it has data.
 func (s *Snapshot) shown(ctx context.Context, at, n int64) ([]bool, error) {
-	blocks := make([]bool, roundUp(n)/block.Size)
+	blocks := make([]bool, wholeBlocks(n)/block.Size)
 	extents, err := s.Extents(ctx, at, n, len(blocks)+maxDepth)
 	for _, x := range extents {
 		for i := (x.Offset - at) / block.Size; x.Allocated && i*block.Size < x.Offset-at+x.Length; i++ {

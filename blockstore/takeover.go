@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // reachTimeout is how long a takeover tries to reach the chunk servers before it takes the lease.
@@ -97,14 +98,10 @@ func (c *Client) awaitServers(ctx context.Context, file *metapb.FileInfo) error 
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(pollLinks)
-	defer tick.Stop()
 	for id := range servers {
 		for l := c.linkTo(id); !l.is(linkUp) && c.reportedUp(id); {
 			l.retry()
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
+			if !retry.Wait(ctx.Done(), pollLinks) {
 				return fmt.Errorf("%w: %d", errUnreachable, id)
 			}
 		}

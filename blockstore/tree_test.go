@@ -319,11 +319,11 @@ func (m *treeModel) extents(d block.Device, want []byte, name string) {
 			m.t.Errorf("%s: an extent begins at %d, expected at %d", name, e.Offset, at)
 			return
 		}
-		if at += e.Length; e.Zero && !isZero(want[e.Offset:at]) {
+		if at += e.Length; e.Zero && !block.IsZero(want[e.Offset:at]) {
 			m.t.Errorf("%s: %d bytes at %d are said to be zeros", name, e.Length, e.Offset)
 		}
 		for b := e.Offset; b < at && !e.Zero; b += block.Size {
-			if isZero(want[b:min(b+block.Size, at)]) {
+			if block.IsZero(want[b:min(b+block.Size, at)]) {
 				m.t.Errorf("%s: the block at %d is said to be data", name, b)
 			}
 		}
@@ -382,7 +382,7 @@ func (m *treeModel) checkChanges(newer, older *modelSnapshot) {
 		switch {
 		case !c.Changed && !bytes.Equal(now, before[at:at+c.Length]):
 			m.t.Errorf("%s: %d bytes at %d are said to be the same", name, c.Length, at)
-		case c.Zero && !isZero(now):
+		case c.Zero && !block.IsZero(now):
 			m.t.Errorf("%s: %d bytes at %d are said to be zeros", name, c.Length, at)
 		}
 		at += c.Length

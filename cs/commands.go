@@ -252,8 +252,7 @@ func (a *attachment) result(id uint64, errs []error) {
 func (a *attachment) fail(id uint64, err error) {
 	a.s.log.Warn("command failed", "id", id, "error", err)
 	r := &metapb.Result{Id: id, Error: err.Error()}
-	var left notWhole
-	if errors.As(err, &left) {
+	if left, ok := errors.AsType[notWhole](err); ok {
 		r.Left = uint64(left)
 	}
 	var corrupt sourceCorrupt

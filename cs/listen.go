@@ -33,13 +33,7 @@ func (s *Server) listenAt(addr string) (net.Listener, error) {
 	return s.guard.Listen(l), nil
 }
 
-func loopback(host string) bool {
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
-}
+func loopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // listenUnix replaces the socket of an earlier process. That process has ended, since this one
 // holds the lock of the folder.

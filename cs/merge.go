@@ -34,9 +34,7 @@ func (m *merger) wanted() {
 // merge merges layers until ctx ends. It works without commands, because the store records which
 // layers are gone.
 func (s *Server) merge(ctx context.Context) {
-	tick := time.NewTicker(mergeInterval)
-	defer tick.Stop()
-	for {
+	pass := func() {
 		ready, _ := s.engine.Unmerged(0)
 		for _, id := range ready {
 			if ctx.Err() != nil {
@@ -44,13 +42,9 @@ func (s *Server) merge(ctx context.Context) {
 			}
 			s.mergeReplica(ctx, id)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.merger.kick:
-		case <-tick.C:
-		}
 	}
+	pass()
+	retry.Every(ctx.Done(), mergeInterval, s.merger.kick, pass)
 }
 
 // mergeReplica merges the layers of one replica. After a failure it is tried again later.

@@ -54,13 +54,7 @@ func beforeAddress(_, _ string, raw syscall.RawConn) error {
 	return errors.Join(controlErr, err)
 }
 
-func loopback(host string) bool {
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
-}
+func loopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // listenUnix listens on a socket that only this user can open, since the protocols have no notion
 // of users.

@@ -1,6 +1,9 @@
 package block
 
-import "fmt"
+import (
+	"bytes"
+	"fmt"
+)
 
 // Check validates a request against a device of the given size, before the device looks at it. A
 // request that it accepts is in range and aligned, and has buffers of the right length. It also
@@ -59,4 +62,9 @@ func (op Op) String() string {
 		return "compare-and-write"
 	}
 	return fmt.Sprintf("operation %d", uint8(op))
+}
+
+// IsZero reports whether data contains only zeros.
+func IsZero(data []byte) bool {
+	return len(data) == 0 || data[0] == 0 && bytes.Equal(data[1:], data[:len(data)-1])
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"pstorage/cs/chunk"
 )
@@ -89,12 +90,7 @@ func decodeHeader(p []byte) (h header, err error) {
 }
 
 func allZero(p []byte) bool {
-	for _, b := range p {
-		if b != 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(p, func(b byte) bool { return b != 0 })
 }
 
 // Record is a change of some blocks in one layer of a chunk.

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -76,13 +77,7 @@ func (s *Store) locked(ids []chunk.ID, make bool) []*replica {
 }
 
 func compareIDs(a, b chunk.ID) int {
-	switch {
-	case a == b:
-		return 0
-	case a.File < b.File, a.File == b.File && a.Index < b.Index:
-		return -1
-	}
-	return 1
+	return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Index, b.Index))
 }
 
 // lockOne returns the replica with ctl held. If the replica was removed during the wait, it is

@@ -12,6 +12,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -70,18 +71,13 @@ func NewDelivery(state State, receivers Receivers) *Delivery {
 func (d *Delivery) Run(ctx context.Context) {
 	var rounds sync.WaitGroup
 	defer rounds.Wait()
-	tick := time.NewTicker(deliverInterval)
-	defer tick.Stop()
-	for {
+	deliver := func() {
 		for _, r := range d.due() {
 			rounds.Go(func() { d.round(ctx, r) })
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
+	deliver()
+	retry.Every(ctx.Done(), deliverInterval, nil, deliver)
 }
 
 // due returns the receivers that nothing is being sent to, and marks them as busy.

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -35,18 +36,12 @@ func (l *Leader) recall(ctx context.Context, f *fsm.File) bool {
 	ctx, cancel := context.WithTimeout(ctx, recallTimeout)
 	defer cancel()
 	defer l.snapshots.Release(h.Id, f.ID)()
-	look := time.NewTicker(recallLook)
-	defer look.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-look.C:
-		}
+	for retry.Wait(ctx.Done(), recallLook) {
 		var now *fsm.File
 		if err := l.View(func(v *fsm.View) (err error) { now, err = v.File(f.ID); return err }); err != nil ||
 			now.Node.Holder == nil || now.Node.Epoch != f.Node.Epoch {
 			return true
 		}
 	}
+	return false
 }

@@ -32,12 +32,7 @@ func (m *metrics) counters() []prometheus.Counter {
 }
 
 // Describe describes the metrics.
-func (e *Engine) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range e.metrics.counters() {
-		c.Describe(ch)
-	}
-	ch <- e.metrics.activeDesc
-}
+func (e *Engine) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(e, ch) }
 
 // Collect collects the metrics.
 func (e *Engine) Collect(ch chan<- prometheus.Metric) {

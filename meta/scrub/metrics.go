@@ -22,11 +22,7 @@ func (m *metrics) all() []prometheus.Counter {
 }
 
 // Describe describes the metrics.
-func (e *Engine) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range e.metrics.all() {
-		c.Describe(ch)
-	}
-}
+func (e *Engine) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(e, ch) }
 
 // Collect collects the metrics.
 func (e *Engine) Collect(ch chan<- prometheus.Metric) {

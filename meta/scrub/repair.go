@@ -153,12 +153,7 @@ func (e *Engine) countRepaired() {
 }
 
 func (e *Engine) allSound(k fsm.ChunkKey, c *fsm.Chunk) bool {
-	for _, s := range c.Insync {
-		if !e.sessions.Sound(s, k) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.Insync, func(s uint32) bool { return !e.sessions.Sound(s, k) })
 }
 
 // Repaired returns how many chunks with bad replicas were made whole.

@@ -15,10 +15,7 @@ func newMetrics() metrics {
 }
 
 // Describe describes the metrics.
-func (e *Engine) Describe(ch chan<- *prometheus.Desc) {
-	e.metrics.taken.Describe(ch)
-	e.metrics.failed.Describe(ch)
-}
+func (e *Engine) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(e, ch) }
 
 // Collect collects the metrics.
 func (e *Engine) Collect(ch chan<- prometheus.Metric) {

@@ -3,6 +3,7 @@ package targets
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -150,12 +151,4 @@ func badSession(s *targetpb.Session) bool {
 	return bad(s.GetInitiator()) || bad(s.GetAddress()) || bad(s.GetAccount()) || bad(s.GetPortal()) || len(s.GetIsid()) > maxISID
 }
 
-func shorten(s string) string {
-	for len(s) > maxText {
-		s = s[:maxText]
-	}
-	for !utf8.ValidString(s) { // it was cut within a character
-		s = s[:len(s)-1]
-	}
-	return s
-}
+func shorten(s string) string { return strings.ToValidUTF8(s[:min(len(s), maxText)], "") }

@@ -89,7 +89,7 @@ func (d *Disk) moveDown(cluster int64) error {
 		return deviceError(err)
 	}
 	var err error
-	if allZero(data) {
+	if block.IsZero(data) {
 		err = d.lower.zeroPart(at, int64(len(data)), false)
 	} else {
 		err = d.lower.writePart(data, at)
@@ -98,15 +98,6 @@ func (d *Disk) moveDown(cluster int64) error {
 		d.table.set(cluster, 0)
 	}
 	return err
-}
-
-func allZero(data []byte) bool {
-	for ; len(data) > len(zeros); data = data[len(zeros):] {
-		if string(data[:len(zeros)]) != string(zeros[:]) {
-			return false
-		}
-	}
-	return string(data) == string(zeros[:len(data)])
 }
 
 // endDrain replaces the top, which is empty, by the image below.

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"iter"
 	"sync/atomic"
+
+	"pstorage/blockstore/block"
 )
 
 // pageEntries is the number of entries in a page of 4 KiB.
@@ -37,7 +39,7 @@ func readEntries(file File, count int64) (e entries, err error) {
 }
 
 func (e *entries) decode(first int64, b []byte) {
-	if allZero(b) {
+	if block.IsZero(b) {
 		return
 	}
 	for i := range len(b) / entrySize {

@@ -103,7 +103,7 @@ func (d *Disk) CopyFrom(ctx context.Context, from *Disk) error {
 			if _, err := from.ReadAt(data, at); err != nil {
 				return err
 			}
-			if allZero(data) {
+			if block.IsZero(data) {
 				continue
 			}
 			if _, err := d.WriteAt(data, at); err != nil {

@@ -1,7 +1,6 @@
 package image
 
 import (
-	"bytes"
 	"sync"
 
 	"pstorage/blockstore/block"
@@ -84,7 +83,7 @@ func (d *Disk) copyUp(cluster, place int64) error {
 		if err := d.readFrom(p, cluster*d.cluster+done, 1); err != nil {
 			return err
 		}
-		if bytes.Equal(p, zeros[:len(p)]) {
+		if block.IsZero(p) {
 			continue
 		}
 		if _, err := d.top().file.WriteAt(p, place+done); err != nil {

@@ -193,12 +193,7 @@ func validName(s string) bool {
 	if s == "" || len(s) > 223 {
 		return false
 	}
-	for _, c := range []byte(s) {
-		if c <= ' ' || c == 0x7f || c == ',' {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc([]byte(s), func(c byte) bool { return c <= ' ' || c == 0x7f || c == ',' })
 }
 
 // named reports whether the initiator has sent the names that must come with the first request.

@@ -22,7 +22,7 @@ func TestUnitOfLargeBlocksCountsInThem(t *testing.T) {
 	r.bad(keyIllegal, ascRange, cdb16(opRead16, 0, testSize/4096, 1), nil)
 	r.good(cdb16(opVerify16, 2, 5, 3), data)
 	r.good(append(cdb16(opCompareAndWrite, 0, 5, 0)[:13], 1, 0, 0), append(bytes.Clone(data[:4096]), make([]byte, 4096)...))
-	if got := r.in(cdb16(opRead16, 0, 5, 1), 4096); !allZero(got) {
+	if got := r.in(cdb16(opRead16, 0, 5, 1), 4096); !block.IsZero(got) {
 		t.Error("COMPARE AND WRITE did not write a block")
 	}
 	r.good(cdb16(opWriteSame16, 0, 8, 2), data[:4096])

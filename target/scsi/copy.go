@@ -263,7 +263,7 @@ func stepCopy(t *Task) bool {
 func (t *Task) copyOut(s *segment, n int64) {
 	c := t.copy
 	t.stage, t.peer = stageWrite, s.to.lu
-	if data := c.buf[:n]; allZero(data) {
+	if data := c.buf[:n]; block.IsZero(data) {
 		t.request(block.WriteZeroes, s.target+c.done, nil, n)
 	} else {
 		t.request(block.Write, s.target+c.done, data, n)

@@ -132,7 +132,7 @@ func TestCopyIsRefusedBeforeAnythingIsCopied(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) { a.bad(x.key, x.code, copyCDB(x.list), x.list) })
 	}
-	if !allZero(a.read(100, 8)) {
+	if !block.IsZero(a.read(100, 8)) {
 		t.Error("something was copied")
 	}
 	a.good(copyCDB(nil), nil)

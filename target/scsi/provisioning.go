@@ -1,7 +1,6 @@
 package scsi
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 
@@ -140,7 +139,7 @@ func prepareWriteSame(t *Task) {
 
 // startWriteSame writes zeros with one request that carries no data, and anything else in pieces.
 func startWriteSame(t *Task) bool {
-	if t.OutLen == 0 || allZero(t.Buf[:t.OutLen]) {
+	if t.OutLen == 0 || block.IsZero(t.Buf[:t.OutLen]) {
 		t.request(block.WriteZeroes, t.offset(), nil, t.lu.inBytes(t.blocks))
 		if t.CDB[1]&flagUnmap == 0 {
 			t.Req.Flags |= block.NoUnmap
@@ -173,8 +172,6 @@ func stepWriteSame(t *Task) bool {
 	t.writeSameNext()
 	return false
 }
-
-func allZero(b []byte) bool { return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1]) }
 
 func prepareLBAStatus(t *Task) {
 	t.lba, t.blocks = t.u64(2), 0

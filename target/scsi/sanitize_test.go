@@ -51,7 +51,7 @@ func TestEraseLeavesZerosAndLetsNothingElseInMeanwhile(t *testing.T) {
 	if task := <-done; task.Status != Good {
 		t.Fatalf("status %02x %s", task.Status, describeSense(task))
 	}
-	if !allZero(other.read(100, 4)) {
+	if !block.IsZero(other.read(100, 4)) {
 		t.Error("the data are still there")
 	}
 }

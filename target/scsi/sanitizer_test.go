@@ -188,7 +188,7 @@ func TestSanitizeGoesOnWithoutItsTask(t *testing.T) {
 	for r.lu.has(sanitizing) {
 		runtime.Gosched()
 	}
-	if !allZero(r.read(100, 4)) {
+	if !block.IsZero(r.read(100, 4)) {
 		t.Error("the data are still there")
 	}
 	if len(done) > 0 {

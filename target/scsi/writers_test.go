@@ -56,7 +56,7 @@ func sanitizeDuring(t *testing.T, write func(*rig) *Task) {
 	if task := <-erased; task.Status != Good {
 		t.Errorf("SANITIZE: %s", describeSense(task))
 	}
-	if !allZero(r.read(0, 5000)) {
+	if !block.IsZero(r.read(0, 5000)) {
 		t.Error("the write came after it")
 	}
 }
@@ -196,7 +196,7 @@ func TestSanitizeWaitsForACopyFromAnotherLogicalUnit(t *testing.T) {
 		if task := <-erased; task.Status != Good {
 			t.Errorf("SANITIZE: %s", describeSense(task))
 		}
-		if !allZero(b.in(cdb16(opRead16, 0, 0, 1), 4096)) || a.lu.writeCount.n.Load()+b.lu.writeCount.n.Load() != 0 {
+		if !block.IsZero(b.in(cdb16(opRead16, 0, 0, 1), 4096)) || a.lu.writeCount.n.Load()+b.lu.writeCount.n.Load() != 0 {
 			t.Error("the copy came after it, or still counts")
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
 	"pstorage/meta"
@@ -187,9 +188,5 @@ func chunkRows(s *meta.State) (rows [][]string) {
 }
 
 func numbers(list []uint32) string {
-	out := make([]string, 0, len(list))
-	for _, n := range list {
-		out = append(out, fmt.Sprint(n))
-	}
-	return strings.Join(out, ",")
+	return strings.Join(views.Map(list, func(n uint32) string { return fmt.Sprint(n) }), ",")
 }

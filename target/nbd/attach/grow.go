@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/meta/retry"
 	"pstorage/target/nbd"
 )
 
@@ -27,14 +28,7 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 	sizes := make(chan int64)
 	known := k.device.Export.Size
 	go func() {
-		ask := time.NewTicker(sizeInterval)
-		defer ask.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-ask.C:
-			}
+		for retry.Wait(ctx.Done(), sizeInterval) {
 			server := k.server.Load()
 			if server == nil {
 				server = &k.want.Servers[0]
