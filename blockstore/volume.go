@@ -228,10 +228,7 @@ func (v *Volume) finishBatch(b *batch) {
 // requestsDone counts n requests as completed.
 func (v *Volume) requestsDone(n int) {
 	if v.inflight.Add(int64(-n)) == 0 && v.closed.Load() {
-		select {
-		case v.drained <- struct{}{}:
-		default:
-		}
+		retry.Wake(v.drained)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
 )
 
 // writeGate counts the writes in flight, and holds new ones back while a snapshot is taken (R11). A
@@ -76,10 +77,7 @@ func (g *writeGate) signalIfShut() {
 }
 
 func (g *writeGate) signal() {
-	select {
-	case g.progress <- struct{}{}:
-	default:
-	}
+	retry.Wake(g.progress)
 }
 
 // shut shuts the gate for a snapshot.

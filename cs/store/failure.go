@@ -7,6 +7,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/retry"
 )
 
 // reporter records and reports bad replicas. It has its own goroutine, so that the requests that
@@ -34,10 +35,7 @@ func (a *reporter) add(t report) {
 	a.mu.Lock()
 	a.queue = append(a.queue, t)
 	a.mu.Unlock()
-	select {
-	case a.kick <- struct{}{}:
-	default:
-	}
+	retry.Wake(a.kick)
 }
 
 // run handles reports until quit is closed, and then those that are left.

@@ -10,6 +10,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/retry"
 )
 
 // checkpointInterval is how long records stay in a journal that is less than half full.
@@ -29,30 +30,19 @@ func newCheckpointer() *checkpointer {
 }
 
 func (k *checkpointer) wanted() {
-	select {
-	case k.kick <- struct{}{}:
-	default:
-	}
+	retry.Wake(k.kick)
 }
 
 func (s *Store) checkpointLoop() {
 	defer close(s.checkpointer.done)
-	ticker := time.NewTicker(checkpointInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-s.checkpointer.quit:
-			return
-		case <-s.checkpointer.kick:
-		case <-ticker.C:
-		}
+	retry.Every(s.checkpointer.quit, checkpointInterval, s.checkpointer.kick, func() {
 		if s.journal.Stats().Used == 0 {
-			continue
+			return
 		}
 		if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
 			s.journal.Refuse(err) // no space can be freed any more
 		}
-	}
+	})
 }
 
 // checkpoint syncs the chunk files and frees the journal's space. If the sync of a replica fails,

@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/retry"
 )
 
 // committer makes changes of the state durable. Its goroutine gathers the changes that have come in
@@ -54,10 +55,7 @@ func (c *committer) submit(then func(error), changes ...disk.Change) *batch {
 	if b == nil {
 		b = &batch{done: make(chan struct{})}
 		c.next = b
-		select {
-		case c.kick <- struct{}{}:
-		default:
-		}
+		retry.Wake(c.kick)
 	}
 	b.changes = append(b.changes, changes...)
 	if then != nil {

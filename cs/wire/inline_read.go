@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pstorage/cs/wire/handoff"
+	"pstorage/meta/retry"
 )
 
 // inlineReads lets the goroutine that waits for a reply read it from the client's connection.
@@ -90,10 +91,7 @@ func (c *Conn) outstanding() int { return len(c.slots) - len(c.free) }
 // calls it, with mu held.
 func (c *Conn) wakeReader() {
 	c.inline.reader, c.inline.call = readerGoroutine, nil
-	select {
-	case c.inline.wake <- struct{}{}:
-	default:
-	}
+	retry.Wake(c.inline.wake)
 }
 
 // Pass implements handoff.Work: the reader goroutine reads the reply instead.

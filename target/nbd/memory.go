@@ -38,10 +38,7 @@ type pendingAllocation struct {
 }
 
 func (w *pendingAllocation) wake() {
-	select {
-	case w.wakeup <- struct{}{}:
-	default:
-	}
+	retry.Wake(w.wakeup)
 }
 
 func newMemory(limit int64, pressure func()) *memory { return &memory{free: limit, pressure: pressure} }

@@ -1,6 +1,10 @@
 package scsi
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"pstorage/meta/retry"
+)
 
 // writeCount counts the commands that may write to an LU's device, so that SANITIZE can wait until
 // there are none. A command that writes counts itself first and then looks for the flag sanitizing.
@@ -35,10 +39,7 @@ func (t *Task) endWriting() {
 	}
 	t.writing = nil
 	if u.writeCount.n.Add(-1) == 0 && u.has(sanitizing) {
-		select {
-		case u.writeCount.drained <- struct{}{}:
-		default:
-		}
+		retry.Wake(u.writeCount.drained)
 	}
 }
 
