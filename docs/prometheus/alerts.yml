@@ -1,5 +1,7 @@
-# Alerts for pstorage, for rule_files of Prometheus (docs/reference/metrics.md). Each cluster is one job, whose name begins with "pstorage".
-# "runbook" is a section of docs/troubleshooting/recovery.md. What the leader reports is taken "by (job)", so that a change of leader starts no alert anew.
+# Prometheus alert rules for pstorage, described in docs/reference/metrics.md.
+# Each cluster must be one job whose name begins with "pstorage".
+# The "runbook" annotation names a page and section in docs/troubleshooting.
+# The leader's metrics are aggregated by job, so that an election does not restart an alert.
 groups:
   - name: pstorage-state
     rules:
@@ -8,41 +10,41 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no metadata server leads, or Prometheus cannot reach it"
-          runbook: recovery.md#most-metadata-servers-are-gone
+          summary: "{{ $labels.job }}: the metadata servers have no leader, or Prometheus cannot reach it"
+          runbook: recovery.md#recover-from-loss-of-quorum
 
       - alert: PstorageFailure
         expr: max by (job, condition) (pstorage_mds_conditions{severity="failure"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: data cannot be read, or the cluster does not repair itself ({{ $labels.condition }})"
-          runbook: recovery.md#reading-stat
+          summary: "{{ $labels.job }}: data is unreadable or automatic recovery has stopped ({{ $labels.condition }})"
+          runbook: problems.md#check-cluster-health
 
       - alert: PstorageRequestsWait
         expr: max by (job, condition) (pstorage_mds_conditions{severity="blocked"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: users' requests wait ({{ $labels.condition }})"
-          runbook: recovery.md#requests-wait-or-are-slow
+          summary: "{{ $labels.job }}: client I/O is blocked ({{ $labels.condition }})"
+          runbook: problems.md#slow-or-blocked-requests
 
       - alert: PstorageDataLost
         expr: sum by (job) (increase(pstorage_mds_scrub_lost_blocks_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: blocks were given up, as no good copy of them was left"
-          runbook: recovery.md#the-last-copy-is-damaged
+          summary: "{{ $labels.job }}: blocks were lost because no good replica remained"
+          runbook: recovery.md#recover-from-data-corruption
 
       - alert: PstorageCopiesMissing
         expr: max by (job) (pstorage_mds_chunks{health="degraded"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} chunks have fewer copies than wanted"
-          runbook: recovery.md#a-server-is-away
+          summary: "{{ $labels.job }}: chunks are missing replicas ({{ $value }} affected)"
+          runbook: problems.md#server-is-down
 
-      # Every condition that has no alert of its own, also those of later versions.
+      # Covers every condition without a dedicated alert, including those added in later versions.
       - alert: PstorageNeedsAttention
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
@@ -50,8 +52,8 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: stat has advice about {{ $labels.condition }}"
-          runbook: recovery.md#reading-stat
+          summary: "{{ $labels.job }}: the condition {{ $labels.condition }} needs attention; run pstorage stat"
+          runbook: problems.md#check-cluster-health
 
   - name: pstorage-servers
     rules:
@@ -60,49 +62,49 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: chunk server {{ $labels.cs }} on {{ $labels.host }} is not heard of"
-          runbook: recovery.md#a-server-is-away
+          summary: "{{ $labels.job }}: chunk server {{ $labels.cs }} on {{ $labels.host }} is unreachable"
+          runbook: problems.md#server-is-down
 
       - alert: PstorageMetadataServerDown
         expr: max by (job, mds) (pstorage_mds_metadata_server_up) == 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: metadata server {{ $labels.mds }} is not heard of"
-          runbook: recovery.md#a-server-is-away
+          summary: "{{ $labels.job }}: metadata server {{ $labels.mds }} is unreachable"
+          runbook: problems.md#server-is-down
 
       - alert: PstorageScrapeFails
         expr: up{job=~"pstorage.*"} == 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the metrics page at {{ $labels.instance }} does not answer"
-          runbook: recovery.md#a-server-is-away
+          summary: "{{ $labels.job }}: the metrics endpoint at {{ $labels.instance }} is not responding"
+          runbook: problems.md#server-is-down
 
   - name: pstorage-disks
     rules:
-      # A new leader needs some seconds to hear of all disks: the range keeps the alert firing meanwhile.
+      # The range keeps the alert firing while a new leader collects the disk reports.
       - alert: PstorageDiskDying
         expr: max by (job, host, disk, serial) (max_over_time(pstorage_disk_smart_state{state=~"warn|failing"}[5m])) == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: S.M.A.R.T. warns of {{ $labels.disk }} on {{ $labels.host }}, serial {{ $labels.serial }}"
-          runbook: recovery.md#a-disk-is-dying
+          summary: "{{ $labels.job }}: disk {{ $labels.disk }} on {{ $labels.host }} (serial {{ $labels.serial }}) has a S.M.A.R.T. warning"
+          runbook: problems.md#disk-errors
 
       - alert: PstorageDiskErrors
         expr: sum by (job, cs) (increase(pstorage_cs_disk_errors_total[1h]) + increase(pstorage_cs_bad_blocks_total[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the disk of chunk server {{ $labels.cs }} has failed requests, or returned wrong data"
-          runbook: recovery.md#a-disk-is-dying
+          summary: "{{ $labels.job }}: the disk of chunk server {{ $labels.cs }} has I/O or checksum errors"
+          runbook: problems.md#disk-errors
 
       - alert: PstorageDiskSlow
         expr: max by (job, host, disk) (pstorage_disk_slow) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $labels.disk }} on {{ $labels.host }} is much slower than equal disks"
-          runbook: recovery.md#a-disk-is-slow
+          summary: "{{ $labels.job }}: disk {{ $labels.disk }} on {{ $labels.host }} is much slower than comparable disks"
+          runbook: problems.md#slow-or-blocked-requests
 
   - name: pstorage-space
     rules:
@@ -111,10 +113,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: no more than a tenth of the space is left"
-          runbook: recovery.md#all-disks-are-full
+          summary: "{{ $labels.job }}: the cluster has 10% or less free space"
+          runbook: problems.md#low-space
 
-      # The second condition keeps the first import into an empty cluster from raising it.
+      # The second clause prevents an alert during the initial import into an empty cluster.
       - alert: PstorageSpaceRunsOut
         expr: >-
           predict_linear(max by (job) (pstorage_mds_space_bytes{kind="allocatable"})[12h:5m], 4 * 86400) < 0
@@ -122,8 +124,8 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: full within four days, if data go on growing so fast"
-          runbook: recovery.md#all-disks-are-full
+          summary: "{{ $labels.job }}: the cluster will be full within four days at the current growth rate"
+          runbook: problems.md#low-space
 
       - alert: PstorageChunkServerFull
         expr: max by (job, cs) (pstorage_cs_space_bytes{kind="free"} / ignoring (kind) pstorage_cs_space_bytes{kind="total"}) < 0.03
@@ -131,7 +133,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the disk of chunk server {{ $labels.cs }} is nearly full"
-          runbook: recovery.md#one-disk-is-full
+          runbook: problems.md#low-space
 
   - name: pstorage-clients
     rules:
@@ -139,24 +141,24 @@ groups:
         expr: sum by (job, volume) (increase(pstorage_volume_errors_total[10m])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: requests to the volume {{ $labels.volume }} fail"
-          runbook: recovery.md#requests-fail
+          summary: "{{ $labels.job }}: requests to volume {{ $labels.volume }} are failing"
+          runbook: problems.md#requests-fail
 
       - alert: PstorageRequestsSlow
         expr: max by (job) (pstorage_mds_client_latency_seconds) > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: clients' requests take {{ $value | humanizeDuration }} on average"
-          runbook: recovery.md#requests-wait-or-are-slow
+          summary: "{{ $labels.job }}: average client latency is {{ $value | humanizeDuration }}"
+          runbook: problems.md#slow-or-blocked-requests
 
       - alert: PstorageReadCacheDown
         expr: pstorage_read_cache_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: the front end at {{ $labels.instance }} works without its read cache"
-          runbook: recovery.md#a-read-cache-has-failed
+          summary: "{{ $labels.job }}: the front end at {{ $labels.instance }} is running without its read cache"
+          runbook: problems.md#read-cache-is-down
 
   - name: pstorage-high-availability
     rules:
@@ -165,20 +167,20 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} resources are {{ $labels.state }}, and no host serves them"
-          runbook: recovery.md#a-resource-has-moved-or-is-not-served
+          summary: "{{ $labels.job }}: resources are {{ $labels.state }} and no host is serving them ({{ $value }} affected)"
+          runbook: problems.md#resource-failed-over-or-is-not-served
 
       - alert: PstorageFailover
         expr: sum by (job, reason) (increase(pstorage_mds_ha_decisions_total{reason=~"node-silent|failed"}[15m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: resources had to leave their host ({{ $labels.reason }})"
-          runbook: recovery.md#a-resource-has-moved-or-is-not-served
+          summary: "{{ $labels.job }}: resources failed over to another host ({{ $labels.reason }})"
+          runbook: problems.md#resource-failed-over-or-is-not-served
 
       - alert: PstorageNodeSilent
         expr: max by (job) (pstorage_mds_ha_nodes{state="silent"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} hosts that should take over from others are not heard of"
-          runbook: recovery.md#a-server-is-away
+          summary: "{{ $labels.job }}: high-availability hosts are unreachable ({{ $value }} affected)"
+          runbook: problems.md#server-is-down

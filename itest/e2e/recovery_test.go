@@ -17,9 +17,9 @@ import (
 	"pstorage/itest/harness/expected"
 )
 
-// These tests do what docs/troubleshooting/recovery.md says, with real processes.
-// TestRunbookNamesWhatExists checks that the page names only tests, commands and options that
-// exist.
+// These tests carry out the procedures of docs/troubleshooting with real processes.
+// TestRunbookNamesWhatExists checks that every procedure has a test, and that the pages name only
+// commands and options that exist.
 
 // runbook is a cluster with a volume of three copies in use, and the data that the volume must
 // have.
@@ -326,11 +326,39 @@ func TestRunbookFullCluster(t *testing.T) {
 	b.use(100)
 }
 
-// A runbook that names a command, an option or a test that does not exist is worse than none.
+// runbookTests lists the tests that cover each section of the troubleshooting pages.
+var runbookTests = map[string][]string{
+	"Check cluster health":                      {"TestRunbookLostDisk"},
+	"Server is down":                            {"TestRunbookLostDisk", "TestPrometheusSeesAClusterAndItsTroubles"},
+	"Slow or blocked requests":                  {"TestRunbookFullCluster", "TestADiskThatIsMuchSlowerThanItsEqualsIsNamedUntilItKeepsUp"},
+	"Clients cannot reach a chunk server":       {"TestAServerThatAnswersNoClientIsTakenBackMoreAndMoreSeldom"},
+	"Requests fail":                             {"TestRunbookFullCluster"},
+	"Disk errors":                               {"TestADyingDiskIsShownUntilItIsReplaced"},
+	"Low space":                                 {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
+	"Read cache is down":                        {"TestAnSSDThatFailsCostsTheCacheAndNothingElse"},
+	"Resource failed over or is not served":     {"TestWhatWorksNowhereIsBrokenUntilItIsCleanedUp"},
+	"Clock skew":                                {"TestStoppedLeaderStopsNoWriter"},
+	"Daemon or command is refused":              {"TestADiskThatIsNotMountedIsAskedFor"},
+	"Restart after a power outage":              {"TestRunbookColdStartInAnyOrder", "TestKilledClusterHasEveryAcknowledgedWrite"},
+	"Recover from a network partition":          {"TestRunbookSplitNetwork"},
+	"Recover from loss of quorum":               {"TestOneMetadataServerGoesOnWhenTwoAreLost"},
+	"Back up and restore the metadata":          {"TestRunbookForgetfulMajority", "TestRunbookForgetfulMajorityAlone", "TestRunbookRestoredMetadataServer"},
+	"Recover lost chunks":                       {"TestRunbookAllCopiesLost"},
+	"Recover from data corruption":              {"TestRunbookLastCopyDamaged", "TestNothingIsGivenUpWhileServersAreAway"},
+	"Check and repair a chunk server offline":   {"TestStoppedServerIsCheckedRepairedAndHealed"},
+	"Recover from a journal failure":            {"TestALostJournalIsRefusedAndItsReplicasAreRebuilt", "TestAServerThatReplaysItsJournalIsShown"},
+	"Recover a cloned or restored chunk server": {"TestACopyOfAChunkServerIsRefused", "TestARestoredChunkServerServesNothingOld"},
+}
+
+// A runbook that names a command or an option that does not exist is worse than none.
 func TestRunbookNamesWhatExists(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/troubleshooting/recovery.md")
-	must(t, err)
+	var text []byte
+	for _, name := range []string{"problems.md", "recovery.md"} {
+		page, err := os.ReadFile("../../docs/troubleshooting/" + name)
+		must(t, err)
+		text = append(text, page...)
+	}
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
 	// tests that need virtual time, or servers that answer as the test says
@@ -348,7 +376,7 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 	sections := strings.Split(string(text), "\n## ")[1:]
 	for _, section := range sections {
 		title, _, _ := strings.Cut(section, "\n")
-		named := regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(section, -1)
+		named := runbookTests[title]
 		if len(named) == 0 {
 			t.Errorf("%s: no test does it", title)
 		}

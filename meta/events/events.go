@@ -10,7 +10,7 @@
 //
 //	l.Report(events.Event{Code: "ha-resource-moved", Objects: []string{name}, What: "moves to node b"})
 //
-// Either has a row in Kinds, and one in docs/how-to/monitoring.md.
+// Either has a row in Kinds, and one in docs/reference/events.md.
 //
 // # DESIGN
 //

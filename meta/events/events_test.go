@@ -299,14 +299,14 @@ func TestEventsAreListed(t *testing.T) {
 }
 
 func TestTheManualHasEveryEvent(t *testing.T) {
-	page, err := os.ReadFile("../../docs/how-to/monitoring.md")
+	page, err := os.ReadFile("../../docs/reference/events.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "### All events")
+	_, table, _ := strings.Cut(string(page), "## All events")
 	for _, k := range Kinds {
 		if !strings.Contains(table, "`"+k.Code+"`") || k.IsCondition() != strings.Contains(table, "`"+k.Code+"`\\*") {
-			t.Errorf("docs/how-to/monitoring.md lacks %s, or has it wrong whether it is a condition", k.Code)
+			t.Errorf("docs/reference/events.md lacks %s, or has it wrong whether it is a condition", k.Code)
 		}
 	}
 }

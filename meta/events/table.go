@@ -58,7 +58,7 @@ const (
 // ClusterHealth is the event of the health of the whole cluster.
 const ClusterHealth = "cluster-health"
 
-// Kinds has all events. docs/how-to/monitoring.md explains them to administrators.
+// Kinds has all events. docs/reference/events.md explains them to administrators.
 var Kinds = []Kind{
 	{Code: "leader-changed", System: Journal, Object: health.MetadataServer},
 	{Code: "metadata-server-down", System: Journal, Severity: Error, Object: health.MetadataServer, Settles: restart, Ended: "heard of again"},

@@ -208,7 +208,7 @@ type Event struct {
 	Severity      Event_Severity `protobuf:"varint,3,opt,name=severity,proto3,enum=pstorage.meta.v1.Event_Severity" json:"severity,omitempty"`
 	System        string         `protobuf:"bytes,4,opt,name=system,proto3" json:"system,omitempty"` // the part of the cluster, as people read it: MDS, HA, ...
 	Message       string         `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
-	Code          string         `protobuf:"bytes,6,opt,name=code,proto3" json:"code,omitempty"`       // the name by which programs know it; docs/how-to/monitoring.md has all
+	Code          string         `protobuf:"bytes,6,opt,name=code,proto3" json:"code,omitempty"`       // the name by which programs know it; docs/reference/events.md has all
 	Kind          string         `protobuf:"bytes,7,opt,name=kind,proto3" json:"kind,omitempty"`       // of the objects, as in Condition
 	Objects       []string       `protobuf:"bytes,8,rep,name=objects,proto3" json:"objects,omitempty"` // some of them if there are many
 	Count         uint64         `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`    // how often it has happened since first_unix_ms

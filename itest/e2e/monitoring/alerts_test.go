@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	docs       = "../../../docs/"
-	alertsFile = docs + "prometheus/alerts.yml"
+	docs        = "../../../docs/"
+	alertsFile  = docs + "prometheus/alerts.yml"
+	metricsPage = docs + "reference/metrics.md"
 )
 
 func must(t *testing.T, err error) {
@@ -66,10 +67,14 @@ func alerts(t *testing.T) map[string]string {
 
 func TestEachAlertHasItsSectionInTheRunbook(t *testing.T) {
 	t.Parallel()
-	sections := map[string]string{}
-	for _, section := range strings.Split(read(t, docs+"recovery.md"), "\n## ")[1:] {
-		title, text, _ := strings.Cut(section, "\n")
-		sections["recovery.md#"+strings.NewReplacer(" ", "-", ",", "", "'", "").Replace(strings.ToLower(title))] = text
+	sections, runbook := map[string]string{}, ""
+	for _, name := range []string{"problems.md", "recovery.md"} {
+		page := read(t, docs+"troubleshooting/"+name)
+		runbook += page
+		for _, section := range strings.Split(page, "\n## ")[1:] {
+			title, text, _ := strings.Cut(section, "\n")
+			sections[name+"#"+strings.NewReplacer(" ", "-", ",", "", "'", "").Replace(strings.ToLower(title))] = text
+		}
 	}
 	rules := alerts(t)
 	for name, rule := range rules {
@@ -77,11 +82,11 @@ func TestEachAlertHasItsSectionInTheRunbook(t *testing.T) {
 		if !strings.Contains(sections[link], "`"+name+"`") {
 			t.Errorf("%s links to %q, which is no section that names it", name, link)
 		}
-		if !strings.Contains(read(t, docs+"metrics.md"), "[`"+name+"`]("+link+")") {
+		if !strings.Contains(read(t, metricsPage), "[`"+name+"`](../troubleshooting/"+link+")") {
 			t.Errorf("metrics.md does not list %s with its section", name)
 		}
 	}
-	for _, name := range matches("`(Pstorage\\w+)`", read(t, docs+"recovery.md")+read(t, docs+"metrics.md")) {
+	for _, name := range matches("`(Pstorage\\w+)`", runbook+read(t, metricsPage)) {
 		if rules[name] == "" {
 			t.Errorf("there is no alert %s", name)
 		}

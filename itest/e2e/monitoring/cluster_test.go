@@ -89,7 +89,7 @@ func (p *prometheus) fillsDashboard() error {
 // checkPages checks that the daemons' metrics keep to Prometheus's conventions and are documented,
 // and that alerts use no others.
 func checkPages(t *testing.T, c *cluster.Cluster) {
-	served, manual := map[string]bool{}, read(t, docs+"metrics.md")+read(t, docs+"cache.md")
+	served, manual := map[string]bool{}, read(t, metricsPage)+read(t, docs+"how-to/read-cache.md")
 	for _, daemon := range []*cluster.Process{c.MDS[0], c.CS[0], c.Targets} {
 		page, err := get("http://" + daemon.MetricsAddress() + "/metrics")
 		must(t, err)
