@@ -72,7 +72,7 @@ func (m *multipathDisk) boot(ctx context.Context, j *runner) (err error) {
 // recommendedSettings returns the options that give a guest the documented iscsid.conf and
 // multipath.conf.
 func (j *runner) recommendedSettings() (options []string, err error) {
-	for name, heading := range map[string]string{"iscsid.conf": "## Linux: open-iscsi", "multipath.conf": "### multipath.conf"} {
+	for name, heading := range map[string]string{"iscsid.conf": "### Linux (open-iscsi)", "multipath.conf": "### Linux multipath"} {
 		path := filepath.Join(j.dir, name)
 		if err := writeRecommended(heading, path); err != nil {
 			return nil, err

@@ -36,8 +36,8 @@ func (j *runner) withNFSHosts(ctx context.Context, do func(context.Context, *clu
 		runTail(ctx, "make", "--assume-old=build", "install", "DESTDIR="+root),
 		runTail(ctx, "cp", j.binary, filepath.Join(root, "usr/local/bin/pstorage")),
 		runTail(ctx, "tar", "-C", root, "-cf", files[0], "."),
-		writeExample(ploopDocs, "### On each host", files[1]),
-		writeExample(ploopDocs, "### Once", files[2]),
+		writeExample(ploopDocs, "### Prepare each host", files[1]),
+		writeExample(ploopDocs, "### Create the resource", files[2]),
 	)
 	if err != nil {
 		return "", err

@@ -19,7 +19,7 @@ func TestEncryptionAsDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir, script := t.TempDir(), ""
-	_, section, _ := strings.Cut(string(text), "### Encryption")
+	_, section, _ := strings.Cut(string(text), "## Encrypt NBD with TLS")
 	for line := range strings.Lines(section) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
 			script += command
