@@ -25,6 +25,7 @@ var allowed = map[string][]string{
 	"blockstore/clock":      nil,
 	"cs/wire/polling":       nil,
 	"meta/lockfile":         nil,
+	"meta/english":          nil,
 	"meta/retry":            nil,
 	"meta/smallfile":        nil,
 	"cs/wire/handoff":       nil,
@@ -80,7 +81,7 @@ var allowed = map[string][]string{
 }
 
 // allMayUse lists what every part may import.
-var allMayUse = []string{"meta/lockfile", "meta/retry", "meta/smallfile"}
+var allMayUse = []string{"meta/english", "meta/lockfile", "meta/retry", "meta/smallfile"}
 
 // testsMayUse lists what tests of every part may import as well.
 var testsMayUse = []string{"cs/disk/disktest", "cs/store", "itest", "blockstore/blocktest", "blockstore/block", "backup"}
