@@ -241,7 +241,7 @@ func TestAClientDestroysNeitherSnapshotsNorQuotas(t *testing.T) {
 	}
 	wantCode(t, "an ordinary file", remove(files, "file"), codes.OK)
 	wantCode(t, "an administrator", remove(metapb.NewFilesClient(admin), "db"), codes.OK)
-	for _, want := range []string{"file file: was removed; asked from guest", "volume db: was removed, with its snapshots; asked from host"} {
+	for _, want := range []string{"File file was deleted; requested from guest", "Volume db was deleted, with its snapshots; requested from host"} {
 		await(t, "the event "+want, func() bool {
 			list, _ := metapb.NewEventsClient(admin).ListEvents(ctx, &metapb.ListEventsRequest{Limit: 100})
 			return slices.ContainsFunc(list.GetEvents(), func(e *metapb.Event) bool { return strings.Contains(e.Message, want) })

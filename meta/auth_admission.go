@@ -98,9 +98,9 @@ func (m *membership) admit(ctx context.Context, who join.Applicant) (*join.Issue
 	if _, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_AdmitNode{AdmitNode: c}}); err != nil {
 		return nil, err
 	}
-	m.t.log.Info("a machine has got a certificate", "machine", id.Machine, "node", id.Node, "roles", roles, "renewal", c.Renewal)
+	m.t.log.Info("certificate issued", "machine", id.Machine, "node", id.Node, "roles", roles, "renewal", c.Renewal)
 	if !c.Renewal {
-		m.t.tell(event("node-joined", "has joined the cluster, with the roles "+roles.String(), id.Machine))
+		m.t.tell(event("node-joined", "{has|have} joined the cluster with the roles "+roles.String(), id.Machine))
 	}
 	return &join.Issued{Certificate: certificate, Authorities: j.told()}, nil
 }
@@ -144,20 +144,20 @@ func (m *membership) certify() {
 		return
 	}
 	if err := m.admitFounder(); err != nil {
-		m.t.log.Warn("the machine that created the cluster cannot be recorded", "error", err)
+		m.t.log.Warn("cannot record the host that created the cluster", "error", err)
 		return
 	}
 	c := &fsmpb.SetAuthority{}
 	if j := m.t.protection.now.Load(); len(j.Certificate) > 0 {
 		c.Authority, c.Mode = &fsmpb.Authority{Certificate: j.Certificate, Sealed: j.Sealed}, j.Mode
 	} else if c.Authority, err = newAuthority(m.t.key, m.t.identity); err != nil {
-		m.t.log.Debug("the cluster gets no certificate authority yet", "error", err)
+		m.t.log.Debug("certificate authority not created yet", "error", err)
 		return
 	}
 	if _, err = m.t.Propose(m.alive, &fsmpb.Command{Command: &fsmpb.Command_SetAuthority{SetAuthority: c}}); err == nil {
 		err = m.t.protection.follow(m.t.View)
 	}
 	if err != nil {
-		m.t.log.Warn("the cluster's certificate authority cannot be kept", "error", err)
+		m.t.log.Warn("cannot store the certificate authority", "error", err)
 	}
 }

@@ -112,8 +112,8 @@ func (c *copiedNodes) conditions(_ *fsm.View, add func(health.Condition)) {
 	for _, b := range c.nodes {
 		if at := b.alive(); at != nil {
 			add(health.Condition{Code: "node-duplicate", Severity: health.Warning, Kind: health.Host, Object: b.machine,
-				What:   fmt.Sprintf("%d machines use its certificate: %s", len(at), strings.Join(at, ", ")),
-				Advice: "on the copy, run auth-node --new, and restart its daemons"})
+				What:   fmt.Sprintf("{shares|share} a certificate with a clone: %d hosts use it (%s)", len(at), strings.Join(at, ", ")),
+				Advice: "run auth-node --new on the clone, and restart its daemons"})
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (m *membership) admitFounder() error {
 	node := &fsmpb.CertifiedNode{Id: f.Node[:], Machine: f.Machine, Roles: trust.Everything.String()}
 	_, err := m.t.Propose(m.alive, &fsmpb.Command{Command: &fsmpb.Command_AdmitNode{AdmitNode: &fsmpb.AdmitNode{Node: node, Now: time.Now().Unix()}}})
 	if err == nil {
-		m.t.tell(event("node-joined", "has joined the cluster, with the roles "+node.Roles, f.Machine))
+		m.t.tell(event("node-joined", "{has|have} joined the cluster with the roles "+node.Roles, f.Machine))
 	}
 	if errors.Is(err, fsm.ErrExists) || errors.Is(err, fsm.ErrRevoked) {
 		return nil

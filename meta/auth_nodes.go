@@ -45,7 +45,7 @@ func (m *membership) protect(ctx context.Context, c *fsmpb.Command) error {
 		return err
 	}
 	if err := m.t.protection.follow(m.t.View); err != nil {
-		m.t.log.Warn("whom the cluster talks to cannot be kept", "error", err)
+		m.t.log.Warn("cannot store the authentication mode", "error", err)
 	}
 	return nil
 }
@@ -58,10 +58,10 @@ func (m *membership) SetProtection(ctx context.Context, in *metapb.SetProtection
 		return m.encryptData(ctx, !*in.Crc)
 	}
 	if in.Mode != fsm.ModeBoth && in.Mode != fsm.ModeClosed {
-		return nil, status.Errorf(codes.InvalidArgument, "mode %d: metadata servers that prove who they are go on doing so", in.Mode)
+		return nil, status.Errorf(codes.InvalidArgument, "mode %d: authentication between metadata servers cannot be disabled", in.Mode)
 	}
 	if _, proven := transport.PeerOf(ctx); in.Mode == fsm.ModeClosed && !proven {
-		return nil, status.Error(codes.FailedPrecondition, "this machine could not reach the cluster any more: let it join first (auth-node)")
+		return nil, status.Error(codes.FailedPrecondition, "this host would lose access to the cluster; run auth-node on it first")
 	}
 	for {
 		var have uint32
@@ -111,7 +111,7 @@ func (m *membership) checkAuthenticated(ctx context.Context) error {
 		since = *ended
 	}
 	if time.Since(since) < returnTimeout {
-		return fmt.Errorf("machines come back that have joined: %w", leader.ErrNotYet)
+		return fmt.Errorf("waiting for authenticated hosts to reconnect: %w", leader.ErrNotYet)
 	}
 	if len(m.t.unauthenticated.list()) == 0 {
 		return nil
@@ -122,7 +122,7 @@ func (m *membership) checkAuthenticated(ctx context.Context) error {
 	}
 	if who := m.t.unauthenticated.list(); len(who) > 0 {
 		return status.Errorf(codes.FailedPrecondition,
-			"machines that have not joined would be cut off: %s (auth-node lets them join; -f cuts them off)", strings.Join(who, ", "))
+			"hosts that have not joined would lose access: %s; run auth-node on them, or use -f to proceed", strings.Join(who, ", "))
 	}
 	return nil
 }
@@ -142,11 +142,11 @@ func (m *membership) dataExposed(ctx context.Context) error {
 			return nil
 		case late && len(servers) > 0:
 			return status.Errorf(codes.FailedPrecondition,
-				"chunk servers would be cut off that cannot prove who they are: %s (upgrade them, and let their machines join with auth-node; -f cuts them off)",
+				"chunk servers that cannot authenticate would lose access: %s; upgrade them and run auth-node on their hosts, or use -f to proceed",
 				numbers(servers))
 		case late:
 			return status.Errorf(codes.FailedPrecondition,
-				"machines that read or write data would be cut off: %s (upgrade what runs there, and let them join with auth-node; -f cuts them off)",
+				"hosts that are reading or writing data would lose access: %s; upgrade them and run auth-node on them, or use -f to proceed",
 				strings.Join(hosts, ", "))
 		}
 		if err := retry.Sleep(ctx, followPoll); err != nil {
@@ -173,7 +173,7 @@ func (m *membership) allFollow() error {
 	return m.t.View(func(v *fsm.View) error {
 		for _, member := range v.MetadataServers() {
 			if n := fsm.MemberNumber(member.Id); !m.up(n) || serverID(n) != m.t.node.id && m.provedBy(n) != revision {
-				return fmt.Errorf("metadata server %d, at %s, has not confirmed that it can prove who it is: %w", n, member.Address, leader.ErrNotYet)
+				return fmt.Errorf("metadata server %d at %s has not confirmed that it can authenticate: %w", n, member.Address, leader.ErrNotYet)
 			}
 		}
 		return nil

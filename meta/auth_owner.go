@@ -49,7 +49,8 @@ func (m *membership) own(ctx context.Context, server uint32) error {
 		return nil // its session reports other problems
 	case owner != nil && !peer.Roles.Any(trust.Admin):
 		return status.Errorf(codes.PermissionDenied,
-			"chunk server %d belongs to machine %q (%x), not to %v: if its disk was moved, revoke the old machine, or let the new one join with the role admin",
+			"chunk server %d belongs to host %q (%x), not to %v; if its disk was moved, revoke the old host, or join the new "+
+				"host with the admin role",
 			server, owner.Machine, owner.Id, peer)
 	}
 	_, err := m.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_BindServer{BindServer: &fsmpb.BindServer{Id: server,

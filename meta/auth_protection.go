@@ -218,9 +218,9 @@ func (p *protection) allCredentials() ([]*trust.Credentials, error) {
 		case err == nil:
 			own = append(own, c)
 		case i == 0:
-			return nil, fmt.Errorf("the metadata server cannot prove who it is: %w", err)
+			return nil, fmt.Errorf("the metadata server cannot load its credentials: %w", err)
 		default:
-			p.log.Debug("no certificate by another authority", "error", err) // that has expired
+			p.log.Debug("no certificate from the other authority", "error", err) // that has expired
 		}
 	}
 	p.own = own
@@ -328,7 +328,7 @@ func (p *protection) follow(view func(func(*fsm.View) error) error) error {
 		p.endpoint.EndPlain()
 	}
 	if ended := p.endpoint.Recheck(); ended > 0 {
-		p.log.Info("connections were ended that may not be any more", "connections", ended)
+		p.log.Info("closed connections that are no longer authorized", "connections", ended)
 	}
 	return keepJudgement(p.dir, next)
 }
@@ -380,7 +380,7 @@ func (s *Server) judge(ctx context.Context) {
 	defer close(s.judged)
 	for {
 		if err := s.protection.follow(s.View); err != nil {
-			s.log.Warn("whom the cluster talks to cannot be kept", "error", err)
+			s.log.Warn("cannot store the authentication mode", "error", err)
 		}
 		select {
 		case <-ctx.Done():

@@ -23,11 +23,11 @@ import (
 // of its own. So it has to be removed first, unless the request is forced.
 func (m *membership) RevokeNode(ctx context.Context, in *metapb.RevokeNodeRequest) (*metapb.RevokeNodeReply, error) {
 	if peer, proven := transport.PeerOf(ctx); proven && string(peer.Node[:]) == string(in.Id) {
-		return nil, status.Error(codes.FailedPrecondition, "a machine cannot revoke itself: do it on another one")
+		return nil, status.Error(codes.FailedPrecondition, "a host cannot revoke itself; run the command on another host")
 	}
 	if who := m.runsOn(in.Id); len(who) > 0 && !in.Force {
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"a metadata server runs there, and would go on: remove it first (rm-mds %s), or revoke the machine all the same (-f)", strings.Join(who, " "))
+			"a metadata server runs on that host; remove it first (rm-mds %s), or use -f to revoke the host anyway", strings.Join(who, " "))
 	}
 	servers, err := m.storedOn(ctx, in.Id)
 	if err != nil && !in.Force {
@@ -36,8 +36,8 @@ func (m *membership) RevokeNode(ctx context.Context, in *metapb.RevokeNodeReques
 	for _, s := range servers {
 		if s.Lost > 0 && !in.Force {
 			return nil, status.Errorf(codes.FailedPrecondition,
-				"%d chunks have their only good copies on chunk server %[2]d there: "+
-					"move them away first (rm-cs --wait %[2]d), or revoke the machine all the same (-f)", s.Lost, s.Id)
+				"%d chunks have their only valid replicas on chunk server %[2]d of that host; drain it first (rm-cs --wait "+
+					"%[2]d), or use -f to revoke the host anyway", s.Lost, s.Id)
 		}
 	}
 	c, reply := &fsmpb.RevokeNode{Id: in.Id, Now: time.Now().Unix()}, &metapb.RevokeNodeReply{Servers: servers}
@@ -108,7 +108,7 @@ func (m *membership) place() {
 	})
 	for _, c := range found {
 		if _, err := m.t.Propose(m.alive, &fsmpb.Command{Command: &fsmpb.Command_BindMember{BindMember: c}}); err != nil {
-			m.t.log.Warn("on which machine a metadata server runs cannot be kept", "server", strconv.FormatUint(c.Id, 10), "error", err)
+			m.t.log.Warn("cannot record the host of a metadata server", "server", strconv.FormatUint(c.Id, 10), "error", err)
 		}
 	}
 }

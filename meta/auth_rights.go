@@ -144,10 +144,10 @@ func permitted(ctx context.Context, method string) error {
 	need, served := rights[method]
 	switch {
 	case !served:
-		return status.Errorf(codes.PermissionDenied, "nobody may ask for %s", method)
+		return status.Errorf(codes.PermissionDenied, "no role is permitted to call %s", method)
 	case !peer.Roles.Any(need):
 		return status.Errorf(codes.PermissionDenied,
-			"%v may not do that: it has the roles %v, and needs one of %v (list-nodes shows who has it)", peer, peer.Roles, need)
+			"%v is not permitted to do this: it has the roles %v and needs one of %v (list-nodes shows the roles of all hosts)", peer, peer.Roles, need)
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (s *Server) permitted(ctx context.Context, method string) error {
 
 func (s *Server) logRefusal(ctx context.Context, err error) error {
 	if caller, known := grpcpeer.FromContext(ctx); status.Code(err) == codes.PermissionDenied && known {
-		s.refusals.Say("a request was refused", caller.Addr, err)
+		s.refusals.Say("request denied", caller.Addr, err)
 	}
 	return err
 }

@@ -73,7 +73,7 @@ func (m *membership) goOn() {
 		return
 	}
 	if err := m.rotate(m.alive, nil); err != nil && !errors.Is(err, fsm.ErrConflict) {
-		m.t.log.Warn("the change of the certificate authority does not go on", "error", err)
+		m.t.log.Warn("CA rotation is stalled", "error", err)
 	}
 }
 
@@ -105,18 +105,18 @@ func (m *membership) authorityConditions(_ *fsm.View, add func(health.Condition)
 	step := ""
 	switch {
 	case j.Next != nil:
-		step = "a new certificate authority is made known, and will sign"
+		step = "a new certificate authority is being distributed and will start signing"
 	case j.Leaving:
-		step = "a new certificate authority signs, and the old one will not be accepted any more"
+		step = "the new certificate authority is active, and the old one will be retired"
 	}
 	if step != "" {
-		when := "in a moment"
+		when := "shortly"
 		if err := m.allFollow(); err != nil {
-			when = "when all metadata servers are up and know it"
+			when = "when all metadata servers are up and have received it"
 		} else if late := m.late(); len(late) > 0 {
-			when = "when these machines have renewed their certificates, or are off: " + strings.Join(late[:min(len(late), maxLate)], ", ")
+			when = "when these hosts have renewed their certificates or are shut down: " + strings.Join(late[:min(len(late), maxLate)], ", ")
 			if more := len(late) - maxLate; more > 0 {
-				when += fmt.Sprintf(", and %d more", more)
+				when += fmt.Sprintf(" and %d more", more)
 			}
 		}
 		add(health.Condition{Code: "authority-change", Severity: health.Warning, What: step + " " + when})
@@ -125,7 +125,7 @@ func (m *membership) authorityConditions(_ *fsm.View, add func(health.Condition)
 	if c, err := x509.ParseCertificate(j.Certificate); err == nil && time.Until(c.NotAfter) < expiryNotice {
 		add(health.Condition{Code: "authority-expires", Severity: health.Warning,
 			What: "the certificate authority expires on " + c.NotAfter.UTC().Format(time.DateOnly) +
-				", and all machines' certificates with it", Advice: "run rotate-ca"})
+				", and so do all host certificates", Advice: "run rotate-ca"})
 	}
 }
 

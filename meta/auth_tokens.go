@@ -26,7 +26,8 @@ func (m *membership) CreateToken(ctx context.Context, in *metapb.CreateTokenRequ
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	if in.Seconds <= 0 || in.Seconds > int64(maxTokenTime/time.Second) {
-		return nil, status.Errorf(codes.InvalidArgument, "a token can be valid for 1s to %v, not for %v", maxTokenTime, time.Duration(in.Seconds)*time.Second)
+		return nil, status.Errorf(codes.InvalidArgument, "the lifetime of a token must be between 1s and %v, not %v",
+			maxTokenTime, time.Duration(in.Seconds)*time.Second)
 	}
 	now := time.Now().Unix()
 	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds}

@@ -351,7 +351,7 @@ func TestNobodyIsRemovedWhoIsNeededForAMajority(t *testing.T) {
 	down, needed := (leader+1)%3, (leader+2)%3
 	c.stop(down)
 	_, err := c.client().RemoveMds(within(t), &metapb.RemoveMdsRequest{Id: uint64(needed + 1)})
-	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "1 of the 2 others") {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "1 of the 2 remaining voters") {
 		t.Fatalf("%v, want a refusal", err)
 	}
 	// The server that is down can be removed, then the other.

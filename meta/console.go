@@ -86,7 +86,7 @@ func (c *Console) Certificate(hosts []string) (*tls.Certificate, error) {
 		return nil, err
 	}
 	if err := keepWebsite(p.dir, c.website); err != nil {
-		p.log.Warn("the console's certificate cannot be kept for the next start", "error", err)
+		p.log.Warn("cannot store the console certificate", "error", err)
 	}
 	return c.website, nil
 }
@@ -151,7 +151,7 @@ func (c *Console) credentials() (*trust.Credentials, error) {
 // request was made; empty if it was not.
 func consoleUser(ctx context.Context) string {
 	if names := metadata.ValueFromIncomingContext(ctx, client.UserHeader); len(names) > 0 {
-		return fmt.Sprintf(", at the console by %.64s", names[0])
+		return fmt.Sprintf(", in the console by %.64s", names[0])
 	}
 	return ""
 }

@@ -88,7 +88,7 @@ func orNothing(dir string, fill func() error) error {
 func makeJoined(dir string, o JoinOptions, reply *metapb.JoinMdsReply) error {
 	cluster, err := uuid.FromBytes(reply.ClusterId)
 	if err != nil || reply.Id == 0 {
-		return fmt.Errorf("the cluster answers with number %d and cluster %x: %w", reply.Id, reply.ClusterId, ErrIdentity)
+		return fmt.Errorf("the cluster returned server ID %d and cluster ID %x: %w", reply.Id, reply.ClusterId, ErrIdentity)
 	}
 	store, err := raftstore.Open(filepath.Join(dir, raftFile))
 	if err != nil {
@@ -139,14 +139,14 @@ func newFolder(dir string) (*lockfile.Lock, error) {
 // emptyDir fails if there is more in the folder than a lock file.
 func emptyDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make metadata server: %w", err)
+		return fmt.Errorf("create metadata server: %w", err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("make metadata server: %w", err)
+		return fmt.Errorf("create metadata server: %w", err)
 	}
 	if slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() != lockFile }) {
-		return fmt.Errorf("make metadata server in %s: %w", dir, ErrNotEmpty)
+		return fmt.Errorf("create metadata server in %s: %w", dir, ErrNotEmpty)
 	}
 	return nil
 }

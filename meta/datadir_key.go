@@ -94,7 +94,7 @@ type clusterKey struct {
 func loadKey(dir string, log *slog.Logger) *clusterKey {
 	key, err := readKey(dir)
 	if err != nil {
-		log.Error("the key of the cluster cannot be read; another metadata server has to hand it over", "folder", dir, "error", err)
+		log.Error("cannot read the cluster key; waiting to receive it from another metadata server", "dir", dir, "error", err)
 	}
 	return &clusterKey{dir: dir, key: key, unreadable: err}
 }
@@ -184,7 +184,7 @@ func (t *term) introduceKey(ctx context.Context) error {
 	}
 	mark, err := t.key.own()
 	if err != nil {
-		t.log.Error("no key for the cluster could be made", "error", err)
+		t.log.Error("cannot create the cluster key", "error", err)
 		return nil
 	}
 	_, err = t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetKey{SetKey: &fsmpb.SetKey{Mark: mark}}})
@@ -195,7 +195,7 @@ func (t *term) introduceKey(ctx context.Context) error {
 func (t *term) exchangeKey(in *metapb.PresentMdsRequest, out *metapb.PresentMdsReply) {
 	mark := t.keyMark()
 	if err := t.key.take(in.Key, mark); err != nil {
-		t.log.Warn("the cluster's key cannot be kept", "error", err)
+		t.log.Warn("cannot store the cluster key", "error", err)
 	}
 	key, err := t.Key()
 	has := bytes.Equal(in.KeyMark, mark)

@@ -90,7 +90,7 @@ func setConfig(l *leader.Leader, ctx context.Context, in *metapb.SetConfigReques
 			_, err = host.Choose(back)
 		}
 		if errors.Is(err, networks.ErrNone) {
-			return nil, status.Errorf(codes.FailedPrecondition, "the leading metadata server could not start there again: %v", err)
+			return nil, status.Errorf(codes.FailedPrecondition, "the metadata leader would be unable to restart with this network: %v", err)
 		}
 	}
 	return l.SetConfig(ctx, in)

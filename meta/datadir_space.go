@@ -89,15 +89,15 @@ func (m *membership) fullDisks(v *fsm.View, add func(health.Condition)) {
 		id := fsm.MemberNumber(member.Id)
 		severity := spaceSeverity(m.diskOf(id))
 		c := health.Condition{Code: "metadata-disk-full", Severity: severity, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10), Step: uint8(severity),
-			What:   "disk is low on space. A metadata server stops when its disk is full",
-			Advice: "free space on the file system of its directory (list-services), or replace the server (make-mds, then rm-mds)"}
+			What:   "{is|are} low on disk space. A metadata server stops when its disk is full",
+			Advice: "free some space on the file system of the server's directory (list-services), or replace the server (make-mds, then rm-mds)"}
 		switch {
 		case severity == health.Healthy:
 			continue
 		case !m.up(id):
-			c.What = "disk was full or almost full when the server went down"
+			c.What = "{was|were} out of disk space, or nearly so, before going down"
 		case severity == health.Degraded:
-			c.What = "disk is full or almost full. The server is about to stop, and the cluster stops without a quorum"
+			c.What = "{is|are} almost out of disk space and about to stop. The cluster stops if it loses quorum"
 		}
 		add(c)
 	}

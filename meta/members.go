@@ -88,7 +88,7 @@ func (m *membership) PresentMds(ctx context.Context, in *metapb.PresentMdsReques
 	var have *fsmpb.Member
 	err := m.t.View(func(v *fsm.View) (err error) {
 		if name, id := v.Cluster(); !bytes.Equal(id, in.ClusterId) {
-			return fmt.Errorf("this is the cluster %s (%x), not the one of metadata server %d (%x): %w", name, id, in.Id, in.ClusterId, fsm.ErrInvalid)
+			return fmt.Errorf("this is cluster %s (%x), but metadata server %d belongs to cluster %x: %w", name, id, in.Id, in.ClusterId, fsm.ErrInvalid)
 		}
 		have, err = v.Member(in.Id)
 		return err
@@ -124,12 +124,12 @@ func (m *membership) addressOf(have *fsmpb.Member, in *metapb.PresentMdsRequest)
 		return have.Address, nil
 	}
 	if serverID(in.Id) == m.t.node.id {
-		return "", fmt.Errorf("metadata server %d leads, at %s; the one at %s is a copy of it: %w", in.Id, have.Address, in.Address, fsm.ErrInvalid)
+		return "", fmt.Errorf("metadata server %d is the leader at %s; the server at %s is a duplicate: %w", in.Id, have.Address, in.Address, fsm.ErrInvalid)
 	}
 	err := m.t.View(func(v *fsm.View) error {
 		for _, other := range v.MetadataServers() {
 			if other.Id != have.Id && other.Address == in.Address {
-				return fmt.Errorf("metadata server %s has the address %s: %w", other.Id, in.Address, fsm.ErrInvalid)
+				return fmt.Errorf("metadata server %s already uses the address %s: %w", other.Id, in.Address, fsm.ErrInvalid)
 			}
 		}
 		return nil
@@ -144,7 +144,7 @@ func (m *membership) addressOf(have *fsmpb.Member, in *metapb.PresentMdsRequest)
 			m.copies[in.Id] = &copied{address: in.Address, first: time.Now()}
 		}
 		m.copies[in.Id].last = time.Now()
-		return "", fmt.Errorf("metadata server %d may still run at %s: %w", in.Id, have.Address, leader.ErrNotYet)
+		return "", fmt.Errorf("metadata server %d may still be running at %s: %w", in.Id, have.Address, leader.ErrNotYet)
 	}
 	delete(m.copies, in.Id)
 	return in.Address, nil
@@ -158,7 +158,8 @@ func (m *membership) duplicates(_ *fsm.View, add func(health.Condition)) {
 	for id, c := range m.copies {
 		if h := m.reports[id]; h != nil && h.at.After(c.first) && time.Since(c.last) <= upFor {
 			add(health.Condition{Code: "metadata-server-duplicate", Severity: health.Warning, Kind: health.MetadataServer, Object: strconv.FormatUint(id, 10),
-				What: fmt.Sprintf("runs at %s, and a copy of its folder at %s", h.from, c.address), Advice: "stop the copy, and delete its folder"})
+				What: fmt.Sprintf("{is|are} running at %s, and a duplicate is running at %s", h.from, c.address), Advice: "stop the duplicate, and " +
+					"delete its directory"})
 		}
 	}
 }
@@ -210,7 +211,7 @@ func (m *membership) JoinMds(ctx context.Context, in *metapb.JoinMdsRequest) (*m
 		return nil, err
 	}
 	if m.t.Verifying() { // only this server knows of that, and another may lead once it has joined
-		return nil, leader.Status(fmt.Errorf("another metadata server can join when volumes can be opened again, after the recovery: %w", leader.ErrNotYet))
+		return nil, leader.Status(fmt.Errorf("a metadata server cannot join until the recovered metadata is reconciled: %w", leader.ErrNotYet))
 	}
 	c := &fsmpb.JoinMember{Address: in.Address, ClientAddress: in.ClientAddress, Version: in.Version,
 		Level: in.Level, Nonce: in.Nonce, Replaces: m.neverRun(in.Address)}
@@ -255,17 +256,17 @@ func (m *membership) admissible(ctx context.Context, in *metapb.JoinMdsRequest) 
 	case err != nil:
 		return leader.Status(err)
 	case name != in.Cluster:
-		return status.Errorf(codes.InvalidArgument, "this is the cluster %s, not %s", name, in.Cluster)
+		return status.Errorf(codes.InvalidArgument, "this is cluster %s, not %s", name, in.Cluster)
 	case password != nil && in.Password == "":
-		return status.Errorf(codes.PermissionDenied, "the cluster %s has a password, and none was given", name)
+		return status.Errorf(codes.PermissionDenied, "cluster %s requires a password", name)
 	case password != nil && !m.t.passwords.match(in.Password, password):
-		return status.Errorf(codes.PermissionDenied, "that is not the password of the cluster %s", name)
+		return status.Errorf(codes.PermissionDenied, "wrong password for cluster %s", name)
 	}
 	if err := checkFixed(in.Address); err != nil {
 		return leader.Status(fmt.Errorf("%w: %w", err, fsm.ErrInvalid))
 	}
 	if err := checkFixed(m.t.config.Address); err != nil {
-		return status.Errorf(codes.FailedPrecondition, "metadata server %s cannot have others beside it: %v", m.t.node.id, err)
+		return status.Errorf(codes.FailedPrecondition, "no server can join metadata server %s: %v", m.t.node.id, err)
 	}
 	return nil
 }
@@ -274,7 +275,7 @@ func (m *membership) admissible(ctx context.Context, in *metapb.JoinMdsRequest) 
 func checkFixed(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "0" {
-		return fmt.Errorf("%q is no fixed address, IP:PORT", address)
+		return fmt.Errorf("%q is not a fixed address in the form IP:PORT", address)
 	}
 	return nil
 }
@@ -314,7 +315,7 @@ func (m *membership) RemoveMds(ctx context.Context, in *metapb.RemoveMdsRequest)
 	}
 	if serverID(in.Id) == m.t.node.id {
 		if err := m.t.node.raft.LeadershipTransfer().Error(); err != nil {
-			return nil, status.Errorf(codes.Unavailable, "metadata server %d leads and cannot hand over: %v", in.Id, err)
+			return nil, status.Errorf(codes.Unavailable, "metadata server %d is the leader and cannot transfer leadership: %v", in.Id, err)
 		}
 		return nil, m.t.notLeader() // the client asks the new one
 	}
@@ -338,7 +339,7 @@ func (m *membership) removable(ctx context.Context, in *metapb.RemoveMdsRequest)
 	case err != nil:
 		return err
 	case members == 1:
-		return fmt.Errorf("metadata server %d: %w: the cluster would be gone", in.Id, fsm.ErrLastMember)
+		return fmt.Errorf("metadata server %d: %w: this would destroy the cluster", in.Id, fsm.ErrLastMember)
 	case in.Force:
 		return nil
 	}
@@ -347,11 +348,11 @@ func (m *membership) removable(ctx context.Context, in *metapb.RemoveMdsRequest)
 		return nil
 	}
 	if time.Since(m.began) < upFor {
-		return status.Error(codes.Unavailable, "this leader has not heard from all metadata servers yet")
+		return status.Error(codes.Unavailable, "not all metadata servers have reported to the new leader yet")
 	}
 	return status.Errorf(codes.FailedPrecondition,
-		"without metadata server %d, %d of the %d others that vote would be up, and %d are needed: "+
-			"start them or remove those that are lost first (force does it all the same)",
+		"without metadata server %d, only %d of the %d remaining voters would be up, but a quorum is %d; start them or remove "+
+			"the lost ones first, or force the removal",
 		in.Id, left.up, left.voters, left.voters/2+1)
 }
 

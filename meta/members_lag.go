@@ -61,11 +61,11 @@ func (m *membership) lagging(_ *fsm.View, add func(health.Condition)) {
 		}
 		c := health.Condition{Code: "metadata-server-lagging", Severity: health.Degraded, Kind: health.MetadataServer,
 			Object: strconv.FormatUint(id, 10), Since: h.at.Add(-length),
-			What:   fmt.Sprintf("lags behind the log by %d entries: fewer others may fail before everything stops", h.behind),
-			Advice: "look at its disk (%CTIME), its load and its network"}
+			What:   fmt.Sprintf("{is|are} %d log entries behind the leader, which puts the quorum at risk", h.behind),
+			Advice: "check the server's disk (%CTIME), load and network"}
 		if h.lag.silence >= lagTime {
-			c.What = fmt.Sprintf("runs, and gets no commits: the leader's do not arrive at %s", h.from)
-			c.Advice = "look at the network from the leader to that address and port: firewalls, routes"
+			c.What = fmt.Sprintf("{is|are} running but not receiving commits from the leader at %s", h.from)
+			c.Advice = "check firewalls and routes from the leader to that address and port"
 		}
 		add(c)
 	}

@@ -39,18 +39,18 @@ func (s *Server) presence(ctx context.Context) {
 			known = now
 			c, _ = client.New(append(slices.Clone(known), s.ClientAddr()), s.reach()...)
 			if err := writePeers(s.config.Dir, known); err != nil {
-				s.log.Warn("the addresses of the other metadata servers cannot be kept", "error", err)
+				s.log.Warn("cannot store the addresses of the other metadata servers", "error", err)
 			}
 		}
 		if err := s.node.machine.Broken(); err != nil {
 			s.breakDown(fmt.Errorf("metadata server %d: %w", s.identity.Node, err))
 		}
 		if err := s.routes.prune(s.node.servers()); err != nil {
-			s.log.Warn("what is known of moved metadata servers cannot be kept", "error", err)
+			s.log.Warn("cannot store the new addresses of moved metadata servers", "error", err)
 		}
 		s.noteNetworks()
 		if err := s.remember(); err != nil {
-			s.log.Warn("what is committed cannot be kept", "error", err)
+			s.log.Warn("cannot store the commit position", "error", err)
 		}
 		s.disk.Store(keepSpare(s.config.Dir, diskSpace(s.config.Dir)))
 		if c != nil && !s.Leading() {
@@ -69,7 +69,7 @@ func (s *Server) presence(ctx context.Context) {
 
 func (s *Server) noteNetworks() {
 	if err := s.keepNetworks(); err != nil {
-		s.log.Warn("the cluster's networks cannot be kept", "error", err)
+		s.log.Warn("cannot store the cluster's networks", "error", err)
 	}
 }
 
@@ -106,12 +106,12 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 	reply, err := c.PresentMds(metadata.AppendToOutgoingContext(ctx, position.Header, s.saysSeen()), in)
 	switch {
 	case err != nil:
-		s.log.Debug("the leader does not answer", "error", err)
+		s.log.Debug("leader is not responding", "error", err)
 	case reply.Removed:
 		s.breakDown(errors.Join(s.removedError(), markRemoved(s.config.Dir)))
 	default:
 		if err := s.key.takeReply(reply, s.keyMark()); err != nil {
-			s.log.Warn("the cluster's key cannot be kept", "error", err)
+			s.log.Warn("cannot store the cluster key", "error", err)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 func (s *Server) removedError() error { return removedError(s.config.Dir, s.identity) }
 
 func removedError(dir string, id *identity) error {
-	return fmt.Errorf("metadata server %d of cluster %s: %w; what is in %s is of no more use (make-mds makes a new server in an empty folder)",
+	return fmt.Errorf("metadata server %d of cluster %s: %w; the contents of %s are obsolete (make-mds creates a new server in an empty directory)",
 		id.Node, id.Cluster, fsm.ErrRemoved, dir)
 }
 

@@ -58,11 +58,11 @@ type change struct {
 }
 
 const (
-	addNonvoter = "add a metadata server that has no vote yet"
-	follow      = "follow a metadata server to its new address"
-	addVoter    = "give a metadata server its vote"
+	addNonvoter = "add a non-voting metadata server"
+	follow      = "update the address of a metadata server"
+	addVoter    = "promote a metadata server to voter"
 	removePeer  = "remove a metadata server"
-	handOver    = "hand leadership over, to be removed"
+	handOver    = "transfer leadership before removal"
 )
 
 // decide returns the next step. Adding a server never loses the majority: it gets its vote when it

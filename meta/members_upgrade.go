@@ -29,9 +29,9 @@ func (m *membership) raise() {
 		return
 	}
 	if _, err := m.t.Propose(m.alive, &fsmpb.Command{Command: &fsmpb.Command_RaiseLevel{RaiseLevel: &fsmpb.RaiseLevel{Level: goal}}}); err != nil {
-		m.t.log.Warn("the level of the metadata cannot be raised", "level", goal, "error", err)
+		m.t.log.Warn("cannot raise the metadata level", "level", goal, "error", err)
 		return
 	}
-	m.t.log.Info("all metadata servers have the new version", "level", goal)
-	m.t.tell(event("metadata-upgraded", "all metadata servers have the new version; the old one does not start any more"))
+	m.t.log.Info("all metadata servers are upgraded", "level", goal)
+	m.t.tell(event("metadata-upgraded", "all metadata servers are upgraded, and the previous version can no longer be started"))
 }

@@ -176,12 +176,12 @@ func (o *offline) replay() error {
 		return err
 	}
 	if first > o.last.Index+1 {
-		return fmt.Errorf("the log begins at entry %d, the state ends at %d: %w", first, o.last.Index, raftstore.ErrCorrupt)
+		return fmt.Errorf("the log starts at entry %d, but the state ends at entry %d: %w", first, o.last.Index, raftstore.ErrCorrupt)
 	}
 	for i := o.last.Index + 1; i <= last; i++ {
 		var l raft.Log
 		if err := o.store.GetLog(i, &l); err != nil {
-			o.problem = fmt.Sprintf("entries from %d to %d cannot be read: %v", i, last, err)
+			o.problem = fmt.Sprintf("entries %d to %d cannot be read: %v", i, last, err)
 			return nil
 		}
 		if l.Type == raft.LogConfiguration {

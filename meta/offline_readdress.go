@@ -20,7 +20,7 @@ import (
 )
 
 // ErrUnknownNumber: no metadata server of the cluster has the number.
-var ErrUnknownNumber = errors.New("the cluster has no metadata server of this number")
+var ErrUnknownNumber = errors.New("the cluster has no metadata server with this ID")
 
 // AddressOf returns the address at which other metadata servers reach the one in a folder.
 func AddressOf(dir string) (string, error) {
@@ -118,7 +118,7 @@ func agree(ctx context.Context, id *identity, address string, others []string, r
 	case reply.Removed:
 		return fsm.ErrRemoved
 	case reply.Address != address:
-		return errors.New("the metadata server that leads is of an earlier version: bring it up to date first")
+		return errors.New("the metadata leader runs an older version; upgrade it first")
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func possible(all map[uint64]Relocation, to map[uint64]string) error {
 	taken := map[string]uint64{}
 	for n, at := range all {
 		if other := taken[at.To]; other != 0 {
-			return fmt.Errorf("metadata servers %d and %d would both be at %s: %w", min(n, other), max(n, other), at.To, fsm.ErrInvalid)
+			return fmt.Errorf("metadata servers %d and %d would both use %s: %w", min(n, other), max(n, other), at.To, fsm.ErrInvalid)
 		}
 		taken[at.To] = n
 	}

@@ -99,7 +99,7 @@ func forgetOthers(id *identity, store *raftstore.Store, snapshots raft.SnapshotS
 		return err
 	}
 	if len(list) == 0 {
-		return fmt.Errorf("no snapshot was made: %w", fsm.ErrCorrupt)
+		return fmt.Errorf("no snapshot was created: %w", fsm.ErrCorrupt)
 	}
 	data, err := proto.Marshal(&fsmpb.Command{Command: &fsmpb.Command_Recovered{Recovered: &fsmpb.Recovered{Id: id.Node, Skip: skip}}})
 	if err != nil {

@@ -192,7 +192,7 @@ func TestADumpOfADamagedCopySaysWhatIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, err := Dump(dir, false)
-	if err != nil || !strings.Contains(s.Problem, "entries from 7") || len(s.Servers) != 2 {
+	if err != nil || !strings.Contains(s.Problem, "entries 7 to") || len(s.Servers) != 2 {
 		t.Fatalf("%+v, %v", s, err)
 	}
 	if err := Recover(dir); !errors.Is(err, fsm.ErrCorrupt) {

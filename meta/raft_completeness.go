@@ -59,7 +59,7 @@ func (s *Server) clusterID() string { return hex.EncodeToString(s.identity.Clust
 func (s *Server) openSeen() (err error) {
 	s.seen, err = position.Open(filepath.Join(s.config.Dir, seenFile))
 	if errors.Is(err, position.ErrCorrupt) {
-		s.log.Warn("what this server has seen committed is not known any more", "error", err)
+		s.log.Warn("the last known commit position was lost", "error", err)
 		err = nil
 	}
 	return err
@@ -116,7 +116,7 @@ func (s *Server) prove(ctx context.Context) {
 		if leader, _ := s.node.raft.LeaderWithID(); (leader == "" || s.node.alone()) && time.Since(asked) >= askInterval {
 			asked = time.Now()
 			if s.askAll(ctx) {
-				s.proven("nobody who could know more does")
+				s.proven("no member has a newer log")
 				return
 			}
 		}
@@ -140,10 +140,10 @@ func (s *Server) proven(why string) {
 // proof returns the reason why the log is known to be complete without asking others, or "".
 func (s *Server) proof() string {
 	if s.underRecovery() {
-		return "they were recovered"
+		return "the metadata was recovered"
 	}
 	if s.config.LeftOut.Has(rules.R14) {
-		return "a test wants it so"
+		return "forced by a test"
 	}
 	led := s.node.transport.led.Load()
 	if led == nil || led.index == 0 || s.node.raft.CommitIndex() < led.index {
@@ -152,7 +152,7 @@ func (s *Server) proof() string {
 	if p, err := s.node.history.at(led.index); err != nil || p.Term != led.term { // the leader itself has committed nothing in its term yet
 		return ""
 	}
-	return "this server has all that the leader has committed"
+	return "this server has all entries that the leader has committed"
 }
 
 // askAll asks every server that could know more, when this server has no leader. It tells whether
@@ -160,16 +160,16 @@ func (s *Server) proof() string {
 func (s *Server) askAll(ctx context.Context) bool {
 	own, err := s.node.history.end()
 	if err != nil {
-		s.log.Error("the log cannot be read", "error", err)
+		s.log.Error("cannot read the Raft log", "error", err)
 		return false
 	}
 	if !s.node.votes() {
-		s.floor.waitsFor("it waits for a leader that gives it a vote")
+		s.floor.waitsFor("waiting to be promoted to voter by a leader")
 		return false
 	}
 	others := s.askOthers(ctx)
 	if others.leader {
-		s.floor.waitsFor("it waits for the leader that others know to say what is committed")
+		s.floor.waitsFor("waiting for the current leader to report its commit position")
 		return false
 	}
 	if silent := s.silent(others); silent != "" {
@@ -182,7 +182,7 @@ func (s *Server) askAll(ctx context.Context) bool {
 	}
 	s.floor.knows(others.reach, others.term)
 	if !markOf(own).reaches(others.reach) {
-		s.floor.waitsFor("it waits for another metadata server, which has more, to be elected")
+		s.floor.waitsFor("waiting for a metadata server with a newer log to be elected")
 		return false
 	}
 	if lack := s.floor.lack(); lack != "" {
@@ -259,7 +259,7 @@ func (s *Server) silent(a replies) string {
 	if len(missing) == 0 || time.Since(s.began) >= patience {
 		return ""
 	}
-	return fmt.Sprintf("it waits for %s to say what they have seen, for up to %v", strings.Join(missing, ", "), patience)
+	return fmt.Sprintf("waiting for the commit position of %s for up to %v", strings.Join(missing, ", "), patience)
 }
 
 // remember stores the committed position for the next start, and the names of the chunk servers

@@ -140,7 +140,7 @@ func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
 	c.start(1)
 	c.start(2)
 	w.says(c)
-	const why = "as if a folder was restored from an older copy"
+	const why = "as if its directory had been restored from a backup"
 	await(t, "the change is missed", func() bool { return strings.Contains(c.refusal(), why) })
 	time.Sleep(3 * electionTimeout) // an election would have been over by then
 	for _, s := range c.up() {
@@ -165,7 +165,9 @@ func TestWhoKnowsMoreKeepsIt(t *testing.T) {
 	c.create("/other")
 	c.start(0)
 	await(t, "nobody leads", func() bool { return !c.running[1].Leading() && !c.running[2].Leading() && !c.running[0].Leading() })
-	await(t, "they say why", func() bool { return strings.Contains(c.refusal(), "as if a folder was restored from an older copy") })
+	await(t, "they say why", func() bool {
+		return strings.Contains(c.refusal(), "as if its directory had been restored from a backup")
+	})
 	c.keptPrecious(0)
 }
 
@@ -214,6 +216,8 @@ func TestNoSnapshotReplacesWhatAMemberKnowsBetter(t *testing.T) {
 		c.compact(i)
 	}
 	c.start(0)
-	await(t, "they say why", func() bool { return strings.Contains(c.refusal(), "as if a folder was restored from an older copy") })
+	await(t, "they say why", func() bool {
+		return strings.Contains(c.refusal(), "as if its directory had been restored from a backup")
+	})
 	c.keptPrecious(0)
 }

@@ -263,7 +263,7 @@ func tcpTransport(address string, e *transport.Endpoint, log hclog.Logger) (*raf
 		return nil, fmt.Errorf("listen on %s for metadata servers: %w", address, err)
 	}
 	if at, ok := cmp.Or(advertise, inner.Addr()).(*net.TCPAddr); !ok || at.IP == nil || at.IP.IsUnspecified() {
-		return nil, errors.Join(fmt.Errorf("listen on %s for metadata servers: others cannot be told that address", address), inner.Close())
+		return nil, errors.Join(fmt.Errorf("listen on %s for metadata servers: the address cannot be advertised to peers", address), inner.Close())
 	}
 	return raft.NewNetworkTransportWithLogger(streamlayer.New(e, inner, advertise), raftConnections, raftTimeout, log), nil
 }

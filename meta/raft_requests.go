@@ -72,7 +72,7 @@ func (g *raftTransport) refuse(rpc raft.RPC) bool {
 		if known := g.floor.committed(); m.LastLogIndex < known {
 			_, _ = io.Copy(io.Discard, rpc.Reader)
 			rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: m.RPCHeader},
-				fmt.Errorf("a snapshot up to entry %d, and %d were committed: %w", m.LastLogIndex, known, raftstore.ErrCommitted))
+				fmt.Errorf("the snapshot ends at entry %d, but entry %d was committed: %w", m.LastLogIndex, known, raftstore.ErrCommitted))
 			return true
 		}
 	case *raft.AppendEntriesRequest:
@@ -82,7 +82,7 @@ func (g *raftTransport) refuse(rpc raft.RPC) bool {
 }
 
 // errWithheld: this server leads, and misses entries that others have seen committed.
-var errWithheld = errors.New("this metadata server lacks changes that were committed, and leads no more")
+var errWithheld = errors.New("this metadata server lacks committed changes and has stepped down")
 
 const (
 	// claimPause is how often a leader checks whether a member has reported what it has seen
@@ -92,7 +92,7 @@ const (
 )
 
 // errNoClaim: a member has not reported what it has seen committed.
-var errNoClaim = errors.New("the metadata server has not said what it has seen committed, and gets no snapshot before")
+var errNoClaim = errors.New("the metadata server must report its commit position before it can receive a snapshot")
 
 // awaitClaim waits until a member that needs a snapshot has reported what it has seen committed.
 // The snapshot will replace all that the member has. If the member has seen more than this server

@@ -58,7 +58,7 @@ func (t *term) EndVerification() error { return os.Remove(filepath.Join(t.config
 func (t *term) Committed() *metapb.Position {
 	p, err := t.node.history.committed()
 	if err != nil {
-		t.log.Error("what is committed cannot be told", "error", err)
+		t.log.Error("cannot determine the commit position", "error", err)
 		return nil
 	}
 	return toMessage(p)
@@ -80,7 +80,7 @@ func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 		return nil, err
 	}
 	if len(data) > maxEntry {
-		return nil, fmt.Errorf("an entry of %d bytes, at most %d: %w", len(data), maxEntry, fsm.ErrInvalid)
+		return nil, fmt.Errorf("an entry of %d bytes exceeds the maximum of %d: %w", len(data), maxEntry, fsm.ErrInvalid)
 	}
 	if ctx.Err() != nil {
 		return nil, ctx.Err()

@@ -17,7 +17,7 @@ import (
 const preVotePause = 50 * time.Millisecond
 
 // errShut: this server sends nothing to the others any more.
-var errShut = errors.New("this metadata server has failed and sends nothing")
+var errShut = errors.New("this metadata server has failed and stopped sending")
 
 // raftTransport is Raft's transport, with a way to shut it: then it sends nothing any more. A
 // leader whose disk hangs goes on sending heartbeats, since the goroutines that send them need no

@@ -59,11 +59,11 @@ func (m mark) reaches(other mark) bool {
 }
 
 // errUnproven: this server neither votes nor stands for election.
-var errUnproven = errors.New("this metadata server may lack changes that were committed")
+var errUnproven = errors.New("this metadata server may lack committed changes")
 
 func newVoteFloor(log *slog.Logger, seen *position.Record) *voteFloor {
 	return &voteFloor{log: log, seen: seen, changed: make(chan struct{}, 1), received: map[string]*receivedClaim{},
-		spoke: map[string]time.Time{}, waits: "it has just been started"}
+		spoke: map[string]time.Time{}, waits: "it has just started"}
 }
 
 // begin gives the floor the log that it compares claims with.
@@ -123,7 +123,7 @@ func (f *voteFloor) lacks(h *receivedClaim) bool {
 	}
 	holds, err := f.history.holds(h.Position)
 	if err != nil {
-		f.log.Error("the log cannot be compared with what others have seen", "error", err)
+		f.log.Error("cannot compare the log with the commit positions of other servers", "error", err)
 	}
 	h.held = holds
 	return !holds
@@ -219,9 +219,8 @@ func (f *voteFloor) describe(missing []position.Claim) string {
 		others = fmt.Sprintf(" and %d others", n)
 	}
 	end, _ := f.history.end()
-	return fmt.Sprintf("changes up to %v were seen by %s%s, and here they end with %v, as if "+
-		"a folder was restored from an older copy: start the metadata server that is missing; "+
-		"if it is lost for good, go on with mds-recover", newest.Position, newest.Who, others, end)
+	return fmt.Sprintf("changes up to %v were seen by %s%s, but this server's log ends at %v, as if its directory had been "+
+		"restored from a backup; start the missing metadata server, or run mds-recover if it is permanently lost", newest.Position, newest.Who, others, end)
 }
 
 // vote tells whether the floor allows a vote for a candidate. If only the term prevents that, it
@@ -248,7 +247,7 @@ func (f *voteFloor) prove(why string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.proven, f.waits = true, ""
-	f.log.Info("the metadata are known to be complete", "because", why)
+	f.log.Info("metadata verified as complete", "reason", why)
 	f.signal()
 }
 
@@ -274,6 +273,6 @@ func (f *voteFloor) waitsFor(what string) {
 	defer f.mu.Unlock()
 	if f.waits != what {
 		f.waits = what
-		f.log.Warn("this metadata server does not vote yet", "why", what)
+		f.log.Warn("this metadata server is not voting yet", "reason", what)
 	}
 }

@@ -19,7 +19,7 @@ func TestEventsOutliveTheirLeader(t *testing.T) {
 			return err == nil && slices.ContainsFunc(r.Events, func(e *metapb.Event) bool { return strings.Contains(e.Message, text) })
 		}
 	}
-	const setting = "mds.wd.max_offline_cs is 7 now, and was 2; set from 127.0.0.1"
+	const setting = "mds.wd.max_offline_cs was changed from 2 to 7; requested from 127.0.0.1"
 	await(t, "the setting is in the log", has(setting))
 	c.stop(c.leader())
 	await(t, "the next leader goes on with the log", has("metadata server "))
@@ -42,7 +42,7 @@ func TestWhatAdministratorsChangeIsOnRecord(t *testing.T) {
 	await(t, "the next leader has the events", func() bool {
 		r, err := c.client().ListEvents(within(t), &metapb.ListEventsRequest{})
 		text := r.String()
-		return err == nil && strings.Contains(text, "metadata server 3: was made") &&
-			strings.Contains(text, "volume v: was removed; asked from 127.0.0.1") && !strings.Contains(text, "missing")
+		return err == nil && strings.Contains(text, "Metadata server 3 was created") &&
+			strings.Contains(text, "Volume v was deleted; requested from 127.0.0.1") && !strings.Contains(text, "missing")
 	})
 }

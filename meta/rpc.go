@@ -75,7 +75,7 @@ func (s *Server) containStream(srv any, stream grpc.ServerStream, info *grpc.Str
 
 func (s *Server) recovered(method string, err *error) {
 	if r := recover(); r != nil {
-		s.log.Error("a request has failed an assertion", "method", method, "panic", r, "stack", string(debug.Stack()))
+		s.log.Error("assertion failed in a request", "method", method, "panic", r, "stack", string(debug.Stack()))
 		*err = status.Errorf(codes.Internal, "%s: %v", method, r)
 	}
 }

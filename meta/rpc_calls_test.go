@@ -92,7 +92,7 @@ func TestACallMeantForAnotherClusterIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = c.Remove(within(t), &metapb.RemoveRequest{Path: "/" + name + "f"})
-		if status.Code(err) != want || want != codes.OK && !strings.Contains(err.Error(), "is of cluster pcs1, not of pcs2") {
+		if status.Code(err) != want || want != codes.OK && !strings.Contains(err.Error(), "belongs to cluster pcs1, not pcs2") {
 			t.Errorf("for cluster %q: %v", name, err)
 		}
 		orders, err := c.Orders(within(t), &metapb.OrdersRequest{Client: &metapb.Client{Id: slices.Repeat([]byte{7}, 16), Host: "h"}})

@@ -37,7 +37,7 @@ func (s *Server) checkClusterStream(srv any, stream grpc.ServerStream, _ *grpc.S
 func (s *Server) checkCluster(ctx context.Context) error {
 	for _, name := range metadata.ValueFromIncomingContext(ctx, client.ClusterHeader) {
 		if name != s.identity.Cluster {
-			return status.Errorf(codes.InvalidArgument, "the metadata server at %s is of cluster %s, not of %s", s.ClientAddr(), s.identity.Cluster, name)
+			return status.Errorf(codes.InvalidArgument, "the metadata server at %s belongs to cluster %s, not %s", s.ClientAddr(), s.identity.Cluster, name)
 		}
 	}
 	return nil

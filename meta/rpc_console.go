@@ -22,7 +22,7 @@ type consoleService struct {
 func (c consoleService) MakeLink(ctx context.Context, _ *metapb.MakeLinkRequest) (*metapb.MakeLinkReply, error) {
 	link := c.server.link.Load()
 	if link == nil {
-		return nil, status.Errorf(codes.FailedPrecondition, "metadata server %d serves no console", c.server.identity.Node)
+		return nil, status.Errorf(codes.FailedPrecondition, "metadata server %d does not serve a console", c.server.identity.Node)
 	}
 	peer, proven := transport.PeerOf(ctx)
 	revoked := func() bool { return proven && c.server.protection.revoked(peer.Node) }
@@ -33,11 +33,11 @@ func consoleEvent(req any) (none events.Event) {
 	const code = "console-access"
 	switch in := req.(type) {
 	case *metapb.SetConsoleAccountRequest:
-		return event(code, "the console's account "+in.Name+either(in.Create, " was created", " was changed"))
+		return event(code, "console account "+in.Name+either(in.Create, " was created", " was changed"))
 	case *metapb.DeleteConsoleAccountRequest:
-		return event(code, "the console's account "+in.Name+" was deleted")
+		return event(code, "console account "+in.Name+" was deleted")
 	case *metapb.MakeLinkRequest:
-		return event(code, "a link was made that signs in to the console")
+		return event(code, "a console sign-in link was created")
 	}
 	return none
 }

@@ -44,7 +44,7 @@ const partSize = 64 << 10
 // report sends this process's report about itself.
 func (s *Server) report(stream grpc.ServerStreamingServer[metapb.ReportPart]) error {
 	if s.config.Report == nil {
-		return status.Error(codes.Unimplemented, "this metadata server makes no reports")
+		return status.Error(codes.Unimplemented, "this metadata server does not support reports")
 	}
 	buffered := bufio.NewWriterSize(&partWriter{stream}, partSize)
 	err := s.config.Report(buffered)

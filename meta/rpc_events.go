@@ -34,7 +34,7 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 	case *hapb.Node: // requests may name it by its identity
 		e.Objects = []string{cmp.Or(r.Name, r.Id)}
 	}
-	e.What += "; asked from " + caller(ctx) + consoleUser(ctx)
+	e.What += "; requested from " + caller(ctx) + consoleUser(ctx)
 	l.Report(e)
 	return reply, nil
 }
@@ -80,16 +80,16 @@ func volumeEvent(req any) (none events.Event) {
 	switch in := req.(type) {
 	case *metapb.CreateRequest:
 		if !in.Directory {
-			return event("volume-created", "was created", named(in.Path)...)
+			return event("volume-created", "{was|were} created", named(in.Path)...)
 		}
 	case *metapb.RemoveRequest:
-		return event("volume-removed", either(in.Force, "was removed by force", "was removed"), named(in.Path)...)
+		return event("volume-removed", either(in.Force, "{was|were} forcibly deleted", "{was|were} deleted"), named(in.Path)...)
 	case *metapb.ResizeRequest:
-		return event("volume-changed", fmt.Sprintf("was resized to %d bytes", in.Size), named(in.Path)...)
+		return event("volume-changed", fmt.Sprintf("{was|were} resized to %d bytes", in.Size), named(in.Path)...)
 	case *metapb.SetAttributesRequest:
-		return event("volume-changed", "its attributes were set", named(in.Path)...)
+		return event("volume-changed", "attributes were changed", named(in.Path)...)
 	case *metapb.SetQuotaRequest:
-		return event("quota-set", either(in.Limit == 0, "its quota was removed", fmt.Sprintf("its quota was set to %d bytes", in.Limit)), named(in.Path)...)
+		return event("quota-set", either(in.Limit == 0, "the quota was removed", fmt.Sprintf("the quota was set to %d bytes", in.Limit)), named(in.Path)...)
 	}
 	return none
 }
@@ -98,13 +98,13 @@ func volumeEvent(req any) (none events.Event) {
 func (s *Server) removalEvent(req any) (none events.Event) {
 	switch in := req.(type) {
 	case *metapb.RemoveNameRequest:
-		if e := s.entryEvent(in.Folder, in.Name, "was removed"); e.Code != "" {
+		if e := s.entryEvent(in.Folder, in.Name, "{was|were} deleted"); e.Code != "" {
 			return e
 		}
-		return event("file-removed", "was removed", in.Name) // if it succeeds, the name has just appeared
+		return event("file-removed", "{was|were} deleted", in.Name) // if it succeeds, the name has just appeared
 	case *metapb.RenameRequest:
 		if in.How == metapb.RenameRequest_REPLACE && (in.Folder != in.NewFolder || in.Name != in.NewName) {
-			return s.entryEvent(in.NewFolder, in.NewName, "was replaced by a rename")
+			return s.entryEvent(in.NewFolder, in.NewName, "{was|were} replaced by a rename")
 		}
 	}
 	return none
@@ -141,13 +141,13 @@ func (s *Server) snapshotEvent(req any) (none events.Event) {
 		if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok {
 			label, path = s.snapshotNamed(id)
 		}
-		return event("volume-created", "was cloned from "+named(path)[0]+"@"+label, named(in.NewPath)...)
+		return event("volume-created", "{was|were} cloned from "+named(path)[0]+"@"+label, named(in.NewPath)...)
 	case *metapb.DeleteSnapshotRequest:
 		label, path := s.snapshotNamed(in.Id)
 		return event("snapshot-deleted", "snapshot "+label+" was deleted", named(path)...)
 	case *metapb.SwitchSnapshotRequest:
 		label, path := s.snapshotNamed(in.Id)
-		return event("snapshot-switched", "was set back to snapshot "+label, named(path)...)
+		return event("snapshot-switched", "{was|were} rolled back to snapshot "+label, named(path)...)
 	}
 	return none
 }
@@ -170,23 +170,23 @@ func (s *Server) snapshotNamed(id []byte) (label, path string) {
 
 // removals says what the actions of rm-cs do.
 var removals = map[metapb.RemoveServersRequest_Action]string{
-	metapb.RemoveServersRequest_RELEASE: "to be removed, once the data are elsewhere",
-	metapb.RemoveServersRequest_FORCE:   "to be removed by force",
-	metapb.RemoveServersRequest_CANCEL:  "not to be removed after all",
+	metapb.RemoveServersRequest_RELEASE: "{is|are} being drained for removal",
+	metapb.RemoveServersRequest_FORCE:   "{is|are} being forcibly removed",
+	metapb.RemoveServersRequest_CANCEL:  "{is|are} no longer being removed",
 }
 
 func serverEvent(req any) (none events.Event) {
 	switch in := req.(type) {
 	case *metapb.CreateServerRequest:
-		return event("chunk-server-added", "was made")
+		return event("chunk-server-added", "{was|were} created")
 	case *metapb.RemoveServersRequest:
 		if what := removals[in.Action]; what != "" {
 			return event("chunk-server-releasing", what, numbered(in.Ids...)...)
 		}
 	case *metapb.JoinMdsRequest:
-		return event("metadata-server-added", "was made, at "+in.Address)
+		return event("metadata-server-added", "{was|were} created at "+in.Address)
 	case *metapb.RemoveMdsRequest:
-		return event("metadata-server-removed", "was removed", numbered(in.Id)...)
+		return event("metadata-server-removed", "{was|were} removed", numbered(in.Id)...)
 	}
 	return none
 }
@@ -196,17 +196,17 @@ func (s *Server) trustEvent(req any) (none events.Event) {
 	case *metapb.RevokeNodeRequest:
 		var machine string
 		_ = s.View(func(v *fsm.View) error { machine = v.CertifiedNode(in.Id).GetMachine(); return nil }) // without a state, the request fails
-		return event("node-revoked", "was revoked", machine)
+		return event("node-revoked", "{was|were} revoked", machine)
 	case *metapb.CreateTokenRequest:
-		return event("token-made", "a token was made, by which a machine can join with the roles "+in.Roles)
+		return event("token-made", "a join token was created with the roles "+in.Roles)
 	case *metapb.RevokeTokenRequest:
 		return event("token-revoked", "token "+join.TokenID(in.Id)+" was revoked")
 	case *metapb.SetProtectionRequest:
 		if in.Crc != nil {
-			return event("protection-changed", "encrypt-data is "+either(in.GetCrc(), "off", "on"))
+			return event("protection-changed", "the setting encrypt-data is now "+either(in.GetCrc(), "off", "on"))
 		}
 		if in.Mode != fsm.ModeBoth { // a step on the way
-			return event("protection-changed", "require-auth is "+either(in.Mode == fsm.ModeClosed, "on", "off"))
+			return event("protection-changed", "the setting require-auth is now "+either(in.Mode == fsm.ModeClosed, "on", "off"))
 		}
 	}
 	return none
@@ -216,19 +216,19 @@ func targetEvent(req any) (none events.Event) {
 	const code = "target-changed"
 	switch in := req.(type) {
 	case *targetpb.CreateTargetRequest:
-		return event(code, "was created", in.Name)
+		return event(code, "{was|were} created", in.Name)
 	case *targetpb.DeleteTargetRequest:
-		return event(code, "was deleted, with its LUNs", in.Name)
+		return event(code, "{was|were} deleted, with all LUNs", in.Name)
 	case *targetpb.AddLunRequest:
 		return event(code, fmt.Sprintf("LUN %d was added", in.Number), in.Name)
 	case *targetpb.RemoveLunRequest:
 		return event(code, fmt.Sprintf("LUN %d was removed", in.Number), in.Name)
 	case *targetpb.RegisterTargetRequest:
-		return event(code, either(in.Host == "", "was unregistered", "was registered on host "+in.Host), in.Name)
+		return event(code, either(in.Host == "", "{was|were} unregistered", "{was|were} registered on host "+in.Host), in.Name)
 	case *targetpb.StartTargetRequest:
-		return event(code, "was started", in.Name)
+		return event(code, "{was|were} started", in.Name)
 	case *targetpb.StopTargetRequest:
-		return event(code, "was stopped", in.Name)
+		return event(code, "{was|were} stopped", in.Name)
 	}
 	return none
 }
@@ -237,16 +237,16 @@ func nodeEvent(req any) (none events.Event) {
 	const code = "ha-node-changed"
 	switch in := req.(type) {
 	case *hapb.JoinRequest:
-		return event(code, "takes part in high availability", in.Name)
+		return event(code, "{has|have} joined the HA cluster", in.Name)
 	case *hapb.LeaveRequest:
-		return event(code, "takes no part in high availability any more", in.Node)
+		return event(code, "{has|have} left the HA cluster", in.Node)
 	case *hapb.DrainRequest:
-		return event(code, either(in.Undo, "is not drained any more", "is drained"), in.Node)
+		return event(code, either(in.Undo, "{is|are} no longer drained", "{is|are} drained"), in.Node)
 	case *hapb.SetResourceRequest:
-		what := either(in.Create, "was added", either(in.GetResource().GetStopped(), "was set, and is stopped", "was set"))
+		what := either(in.Create, "{was|were} added", either(in.GetResource().GetStopped(), "{was|were} updated and stopped", "{was|were} updated"))
 		return event("ha-resource-changed", what, in.GetResource().GetName())
 	case *hapb.DeleteResourceRequest:
-		return event("ha-resource-changed", "was deleted", in.Name)
+		return event("ha-resource-changed", "{was|were} deleted", in.Name)
 	}
 	return none
 }
@@ -257,7 +257,7 @@ func licenseEvent(req any) (none events.Event) {
 		return none
 	}
 	if l, err := license.Parse(in.Text); err == nil {
-		return event("license-changed", "license "+l.KeyNumber+" of provider "+l.Fingerprint()+" was loaded")
+		return event("license-changed", "license "+l.KeyNumber+" from provider "+l.Fingerprint()+" was loaded")
 	}
 	return event("license-changed", "the license was removed")
 }

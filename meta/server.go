@@ -226,7 +226,7 @@ func (s *Server) Failed() <-chan struct{} { return s.failed }
 func (s *Server) fail(err error) {
 	s.once.Do(func() {
 		s.failure = err
-		s.log.Error("the metadata server cannot go on", "error", err)
+		s.log.Error("fatal error; stopping the metadata server", "error", err)
 		close(s.failed)
 	})
 }
@@ -327,7 +327,7 @@ func (s *Server) follow(ctx context.Context) {
 			continue // wait for the next change
 		}
 		if err := s.begin(ctx); err != nil {
-			s.log.Warn("cannot begin to lead", "error", err)
+			s.log.Warn("cannot assume leadership", "error", err)
 			if s.node.raft.State() == raft.Leader {
 				retry = time.After(beginRetry)
 			}
@@ -340,7 +340,7 @@ func (s *Server) depose() {
 		l.end()
 		l.Close()
 		l.ha.Wait()
-		s.log.Info("leads no more")
+		s.log.Info("leadership lost")
 	}
 }
 
@@ -349,7 +349,7 @@ func (s *Server) depose() {
 func (s *Server) mustStop() bool {
 	if err := s.floor.mayLead(); err != nil {
 		if s.Leading() {
-			s.log.Error("leads no more", "error", err)
+			s.log.Error("leadership lost", "error", err)
 		}
 		s.depose()
 		return false
@@ -390,7 +390,8 @@ func (s *Server) begin(ctx context.Context) error {
 	l.Watch(delivery.Conditions)
 	go delivery.Run(alive)
 	s.leader.Store(&leading{l, t.members, served, deciding, end})
-	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)}, What: "leads, at " + s.ClientAddr()})
+	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
+		What: "{is|are} now the leader, at " + s.ClientAddr()})
 	s.log.Info("leads", "term", t.number, "clients", s.ClientAddr())
 	return nil
 }
@@ -407,7 +408,7 @@ func (s *Server) handOver() {
 	default:
 	}
 	if err := s.node.raft.LeadershipTransfer().Error(); err != nil {
-		s.log.Info("leadership could not be handed over", "error", err)
+		s.log.Info("leadership transfer failed", "error", err)
 	}
 }
 

@@ -51,13 +51,13 @@ func (s *Server) refused(who net.Addr, why error) {
 		errors.Is(why, join.ErrNotNow) || errors.Is(why, join.ErrElsewhere) {
 		return
 	}
-	s.tell(event("node-refused", "was refused: "+status.Convert(why).Message(), hostOf(who)))
+	s.tell(event("node-refused", "{was|were} refused: "+status.Convert(why).Message(), hostOf(who)))
 }
 
 // resynced reports a metadata server that has got the whole state, as the log does not reach back
 // far enough for it. A new one has to begin so, and one that was stopped for a while may have to.
 func (s *Server) resynced(id raft.ServerID) {
-	s.tell(event("metadata-server-resync", "was too far behind for the log, and has got the whole state", string(id)))
+	s.tell(event("metadata-server-resync", "{was|were} too far behind the log and received a full copy of the metadata", string(id)))
 }
 
 // setConfig sets parameters, and reports what has changed.
@@ -69,7 +69,8 @@ func (s *Server) setConfig(l *leader.Leader, ctx context.Context, in *metapb.Set
 	}
 	for _, name := range slices.Sorted(maps.Keys(in.Set)) {
 		if was, is := before[name], out.Config[name]; was != is {
-			l.Report(events.Event{Code: "setting-changed", What: fmt.Sprintf("%s is %s now, and was %s; set from %s", name, quoted(is), quoted(was), caller(ctx))})
+			l.Report(events.Event{Code: "setting-changed", What: fmt.Sprintf("parameter %s was changed from %s to %s; requested from %s",
+				name, quoted(was), quoted(is), caller(ctx))})
 		}
 	}
 	return out, nil

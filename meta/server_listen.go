@@ -68,7 +68,7 @@ func nextPort(address string) (string, error) {
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || n == 65535 {
-		return "", fmt.Errorf("port of address %q has none after it", address)
+		return "", fmt.Errorf("address %q: the next port is out of range", address)
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(n+1, 10)), nil
 }
@@ -96,7 +96,7 @@ func (s *Server) checkAddress(address string) error {
 func (s *Server) diskFailed(n *node, err error) {
 	err = fmt.Errorf("metadata server %d in %s: %w", s.identity.Node, s.config.Dir, err)
 	if errors.Is(err, raftstore.ErrHangs) && n.alone() {
-		s.log.Error("the disk is slow", "error", err)
+		s.log.Error("disk is slow", "error", err)
 		return
 	}
 	n.transport.shut()

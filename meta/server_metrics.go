@@ -22,11 +22,12 @@ type metrics struct {
 
 func newMetrics(s *Server) *metrics {
 	return &metrics{
-		server:  s,
-		applied: prometheus.NewCounter(prometheus.CounterOpts{Name: "pstorage_mds_raft_applies_total", Help: "Entries that this server has proposed and applied."}),
-		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "pstorage_mds_rpc_seconds", Help: "Time to answer requests.",
+		server: s,
+		applied: prometheus.NewCounter(prometheus.CounterOpts{Name: "pstorage_mds_raft_applies_total", Help: "Raft entries that this server " +
+			"has proposed and applied."}),
+		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "pstorage_mds_rpc_seconds", Help: "Request latency.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 9)}, []string{"method", "code"}),
-		leading: prometheus.NewDesc("pstorage_mds_leader", "1 on the metadata server that leads.", nil, nil),
+		leading: prometheus.NewDesc("pstorage_mds_leader", "1 on the metadata leader.", nil, nil),
 		index:   prometheus.NewDesc("pstorage_mds_raft_index", "Index of the last Raft entry applied.", nil, nil),
 	}
 }

@@ -97,9 +97,9 @@ func newProtection(p *metapb.Protection) *Protection {
 // DataProtection says in words how data are protected on the network.
 func DataProtection(crc bool) string {
 	if crc {
-		return "data between machines that have joined are authenticated, not encrypted"
+		return "data between hosts that have joined is authenticated but not encrypted"
 	}
-	return "data between machines that have joined are encrypted"
+	return "data between hosts that have joined is encrypted"
 }
 
 // Scrubbing is how much the chunk servers have verified since their start.
@@ -134,5 +134,5 @@ func (d Dates) String() string {
 	case d.Never == 0:
 		return date
 	}
-	return fmt.Sprintf("%s (%d never)", date, d.Never)
+	return fmt.Sprintf("%s (%d never scrubbed)", date, d.Never)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 )
 
@@ -152,14 +153,13 @@ func (r Recovery) Text() string {
 	var parts []string
 	switch {
 	case r.Stopped:
-		return fmt.Sprintf("stopped: more chunk servers or hosts are offline than "+
-			"mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow; %d chunks wait", r.Queued)
+		return fmt.Sprintf("suspended because too many chunk servers or hosts are offline; chunks waiting: %d", r.Queued)
 	case r.Queued+r.Releasing+r.Rebuilding+r.Moving > 0:
-		parts = append(parts, fmt.Sprintf("%d chunks to be rebuilt (%d under way), %d to be released, %d being moved%s",
-			r.Queued, r.Rebuilding, r.Releasing, r.Moving, pace))
+		parts = append(parts, fmt.Sprintf("%s to rebuild (%d in progress), %d to release, %d being moved%s",
+			english.Count(r.Queued, "chunk"), r.Rebuilding, r.Releasing, r.Moving, pace))
 	}
 	if r.Merging > 0 {
-		parts = append(parts, fmt.Sprintf("%d deleted snapshots being merged", r.Merging))
+		parts = append(parts, "merging "+english.Count(r.Merging, "deleted snapshot"))
 	}
 	return strings.Join(parts, "; ")
 }

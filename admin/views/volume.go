@@ -74,7 +74,7 @@ func NewVolume(f *metapb.FileInfo) Volume {
 			view.CloneOf = view.Parent
 		}
 	}
-	view.Conditions = Map(f.GetConditions(), newCondition)
+	view.Conditions = newConditions(f.GetConditions())
 	view.Quotas = Map(f.GetQuotas(), newQuota)
 	if i := f.GetIncoming(); i != nil {
 		view.Import = &Import{UUIDText(i.GetSnapshot()), UUIDText(i.GetBase()), i.GetUpto()}

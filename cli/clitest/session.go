@@ -73,6 +73,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 
 // FakeMeta is a namespace in memory.
 type FakeMeta struct {
+	Conditions []*metapb.Condition
 	metapb.MetaClient
 	Files map[string]*metapb.FileInfo
 	Err   error
@@ -215,7 +216,10 @@ func (f *FakeMeta) List(_ context.Context, r *metapb.ListRequest, _ ...grpc.Call
 }
 
 func (f *FakeMeta) Status(context.Context, *metapb.StatusRequest, ...grpc.CallOption) (*metapb.StatusReply, error) {
-	out := &metapb.StatusReply{Cluster: "pcs1", Files: uint64(len(f.Files)), Mds: f.Mds}
+	out := &metapb.StatusReply{Cluster: "pcs1", Files: uint64(len(f.Files)), Mds: f.Mds, Conditions: f.Conditions}
+	if len(f.Conditions) > 0 {
+		out.Health = f.Conditions[0].Severity
+	}
 	for _, s := range f.Servers {
 		if s.Releasing {
 			s.State, s.Releasing = metapb.Server_DROPPED, false

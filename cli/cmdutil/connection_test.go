@@ -41,7 +41,7 @@ func TestACommandForOneClusterDoesNothingToAnother(t *testing.T) {
 		t.Fatal(code, said)
 	}
 	for _, line := range []string{"rm demo --yes", "ls", "iscsi list", "rm-cs -f 1025", "targetd --nbd= --iscsi="} {
-		if code, said := run("-c pcs1 " + line); code != cmdutil.ExitUsage || !strings.Contains(said, "is of cluster pcs2, not of pcs1") {
+		if code, said := run("-c pcs1 " + line); code != cmdutil.ExitUsage || !strings.Contains(said, "belongs to cluster pcs2, not pcs1") {
 			t.Errorf("%s: exit %d, %s", line, code, said)
 		}
 	}

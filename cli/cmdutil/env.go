@@ -186,3 +186,11 @@ func (env *Env) OutIsTerminal() bool {
 	f, ok := print.Unescaped(env.Out).(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
+
+// OutWidth returns the number of columns of standard output, or 0 if it is not a terminal.
+func (env *Env) OutWidth() (width int) {
+	if f, ok := print.Unescaped(env.Out).(*os.File); ok {
+		width, _, _ = term.GetSize(int(f.Fd())) // fails for pipes and files
+	}
+	return max(width, 0)
+}

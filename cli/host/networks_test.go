@@ -33,7 +33,7 @@ func TestANewMetadataServerChoosesItsAddress(t *testing.T) {
 		t.Errorf("exit %d: %s%s", made.Code, made.Out, made.Err)
 	}
 	for args, want := range map[string]string{
-		"-I --net-back 10.0.0.1/8":                     "the network is 10.0.0.0/8",
+		"-I --net-back 10.0.0.1/8":                     "specify the network 10.0.0.0/8",
 		"-I --net-back 203.0.113.0/24":                 "this host has no address in the back network 203.0.113.0/24",
 		"-I --net-back 203.0.113.0/24 -a 198.51.100.1": "198.51.100.1 is not in the back network",
 		"--net-back 203.0.113.0/24":                    "set-config net.back=CIDR",

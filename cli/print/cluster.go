@@ -8,6 +8,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
 // chunkStatesLine lists the states in which chunks are; "": all are healthy.
@@ -28,14 +29,29 @@ func chunkStatesLine(n *views.ChunkStates, c views.Chunks) string {
 	return "States: " + strings.Join(parts, ", ")
 }
 
-// conditionLines returns the problem, and what to do about it.
-func conditionLines(c views.Condition) []string {
-	out := []string{fmt.Sprintf("  %s for %s: %s%s", c.Severity, views.Age(now().Sub(time.Unix(c.Since, 0))),
-		views.Printable(c.Subject()), views.Printable(c.What))}
-	if c.Advice != "" {
-		out = append(out, "    -> "+views.Printable(c.Advice))
+// problemLines returns a root cause, its effects, and what to do.
+func problemLines(p views.Problem) []Line {
+	out := []Line{{"  " + withAge(p.Condition), levelOf(p.Worst)}}
+	for _, effect := range p.Effects {
+		text := effect.Text()
+		if effect.Severity != p.Severity {
+			text = withAge(effect)
+		}
+		out = append(out, Line{"    - " + text, levelOf(effect.Severity)})
+	}
+	for _, advice := range p.Remedies() {
+		out = append(out, Line{"    -> " + views.Printable(advice), Plain})
 	}
 	return out
+}
+
+func withAge(c views.Condition) string {
+	return fmt.Sprintf("%s for %s: %s", c.Severity, views.Age(now().Sub(time.Unix(c.Since, 0))), c.Text())
+}
+
+// conditionLines returns the text of a condition on its own.
+func conditionLines(c views.Condition) []string {
+	return views.Map(problemLines(views.Problem{Condition: c, Worst: c.Severity}), func(l Line) string { return l.Text })
 }
 
 // now is the time from which ages are computed. Tests replace it.
@@ -58,7 +74,7 @@ func writeNetworks(w io.Writer, all []views.Network) {
 			shown, more = shown[:maxShown], fmt.Sprintf(" and %d more", len(shown)-maxShown)
 		}
 		if len(shown) == 0 {
-			shown = []string{"nobody is reached there"}
+			shown = []string{"no addresses"}
 		}
 		fmt.Fprintf(w, "%s: %s%s\n", what, strings.Join(shown, ", "), more)
 	}
@@ -73,6 +89,6 @@ func writeProtection(w io.Writer, p *views.Protection) {
 
 func writeScrubbing(w io.Writer, s views.Status) {
 	v := s.Scrubbing
-	fmt.Fprintf(w, "Verified: %d replicas (%s), %d bad blocks (%d mended), %d chunks repaired; longest ago: %s\n",
-		v.Replicas, size.Format(v.Bytes), v.Bad, v.Repaired, s.Repaired, v.Dates)
+	fmt.Fprintf(w, "Scrub: %s verified (%s), %s (%d repaired), %s repaired; oldest: %s\n", english.Count(v.Replicas, "replica"),
+		size.Format(v.Bytes), english.Count(v.Bad, "bad block"), v.Repaired, english.Count(s.Repaired, "chunk"), v.Dates)
 }

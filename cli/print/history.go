@@ -15,18 +15,18 @@ import (
 func forecastText(f *views.Forecast) string {
 	switch {
 	case f == nil:
-		return "Forecast: none before an hour has passed with all copies and the same servers"
+		return "Forecast: available after one hour of stable, fully replicated operation"
 	case f.PerDay < 0:
-		return fmt.Sprintf("Forecast: %s a day become free", size.Format(uint64(-f.PerDay)))
+		return fmt.Sprintf("Forecast: usage is falling by %s per day", size.Format(uint64(-f.PerDay)))
 	case f.Full.IsZero():
-		return fmt.Sprintf("Forecast: %s a day are taken: not full within ten years", size.Format(uint64(f.PerDay)))
+		return fmt.Sprintf("Forecast: usage is growing by %s per day; not full within ten years", size.Format(uint64(f.PerDay)))
 	}
 	left := f.Full.Sub(now())
 	within := fmt.Sprintf("%.0f days", left.Hours()/24)
 	if left < 48*time.Hour {
 		within = views.Age(left)
 	}
-	return fmt.Sprintf("Forecast: %s a day are taken: full in %s, on %s", size.Format(uint64(f.PerDay)), within, f.Full.Local().Format(time.DateOnly))
+	return fmt.Sprintf("Forecast: usage is growing by %s per day; full in %s, on %s", size.Format(uint64(f.PerDay)), within, f.Full.Local().Format(time.DateOnly))
 }
 
 // HistoryText writes a line for each step, and the forecast.
@@ -95,7 +95,7 @@ func historyBlock(s views.Status) Block {
 	h := s.History
 	if h == nil || len(h.Samples) == 0 || h.Step == 0 {
 		return Block{Name: HistoryBlock, Columns: []Column{{"HISTORY", 0}},
-			Rows: []Row{{Cells: []Cell{label("none yet, or the metadata servers are of an earlier version")}}}}
+			Rows: []Row{{Cells: []Cell{label("no history yet, or the metadata servers run an older version")}}}}
 	}
 	span := fmt.Sprintf("since %s, in steps of %d min", shortTime(h.Samples[0].Start, now()), h.Step/60)
 	b := Block{Name: HistoryBlock, Note: forecastText(h.Forecast),

@@ -13,7 +13,7 @@ import (
 
 // ioText is the line of stat.
 func ioText(io *views.IO) string {
-	return fmt.Sprintf("read %s/s (%.0f ops/s), write %s/s (%.0f ops/s), %s ms",
+	return fmt.Sprintf("read %s/s (%.0f IOPS), write %s/s (%.0f IOPS), latency %s ms",
 		size.Format(io.ReadBytes), io.Reads, size.Format(io.WriteBytes), io.Writes, latencies(io).Text)
 }
 

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -41,7 +42,7 @@ func files() []*metapb.FileInfo {
 		{Path: "/a-rather-long-name", Id: 2, Size: 1536 << 30, Effective: effective, Clean: true, Chunks: 1200, DegradedChunks: 3},
 		{Path: "/hurt", Id: 3, Size: 512, Effective: effective, Chunks: 1, UnwritableChunks: 1, DegradedChunks: 1, Conditions: []*metapb.Condition{
 			{Code: "chunks-blocked", Severity: metapb.Condition_BLOCKED, Kind: "volume", Objects: []string{"hurt"},
-				Count: 1, What: "writes to parts wait", SinceUnix: 1700000000}}},
+				Count: 1, What: "has chunks with fewer than 2 replicas", SinceUnix: 1700000000}}},
 		{Path: "/gone", Id: 4, Size: 512, Effective: effective, Chunks: 1, LostChunks: 1},
 	}
 }
@@ -87,17 +88,19 @@ func status() *metapb.StatusReply {
 			{Tier: new(uint32), Domain: "host", Available: 60 << 30, Capacity: 80 << 30}},
 		Health: metapb.Condition_BLOCKED, Conditions: []*metapb.Condition{
 			{Code: "no-room", Severity: metapb.Condition_BLOCKED, Kind: "volume", Objects: []string{"db", "logs"},
-				Count: 2, What: "writes wait for room", Advice: "add chunk servers", SinceUnix: 1700000000},
+				Count: 2, What: "have writes that are waiting for free space", Cause: 2,
+				Summary: "Volumes db, logs have writes that are waiting for free space.", Advice: "Add chunk servers.", SinceUnix: 1700000000},
 			{Code: "chunk-server-offline", Severity: metapb.Condition_DEGRADED, Kind: "chunk server",
-				Objects: []string{"1026"}, Count: 1, What: "not heard of", SinceUnix: 1699990000},
-			{Code: "room-scarce", Severity: metapb.Condition_WARNING, Count: 1, What: "room is scarce", SinceUnix: 1700000100},
+				Objects: []string{"1026"}, Count: 1, What: "is offline",
+				Summary: "Chunk server 1026 is offline.", Advice: "Start the chunk server.", SinceUnix: 1699990000},
+			{Code: "room-scarce", Severity: metapb.Condition_WARNING, Count: 1, What: "the cluster is low on space", SinceUnix: 1700000100},
 		},
 	}
 }
 
 func summaryOf(s views.Status) string {
 	var text strings.Builder
-	for _, l := range Summary(s, true) {
+	for _, l := range slices.Concat(Summary(s, true)) {
 		text.WriteString(l.Text + "\n")
 	}
 	return text.String()
@@ -113,16 +116,16 @@ func TestPrintedFormIsStable(t *testing.T) {
 		"volumes.json": func(b *bytes.Buffer) error { return JSON(b, volumes()) },
 		"attr.txt":     func(b *bytes.Buffer) error { return VolumeAttributes(b, views.NewVolume(files()[1])) },
 		"attr-dir.txt": func(b *bytes.Buffer) error { return VolumeAttributes(b, views.NewVolume(files()[0])) },
-		"status.txt":   func(b *bytes.Buffer) error { return StatusText(b, views.NewStatus(status()), 0) },
+		"status.txt":   func(b *bytes.Buffer) error { return StatusText(b, views.NewStatus(status()), Screen{Width: 100}) },
 		"status.json":  func(b *bytes.Buffer) error { return JSON(b, views.NewStatus(status())) },
 		"stopped.txt": func(b *bytes.Buffer) error {
-			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "pcs1", Recovery: &metapb.Recovery{Stopped: true, Queued: 4}}), 0)
+			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "pcs1", Recovery: &metapb.Recovery{Stopped: true, Queued: 4}}), Screen{Width: 100})
 		},
 		"recovered.txt": func(b *bytes.Buffer) error {
-			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "pcs1", Verifying: true, Unheard: []uint32{1026, 1027}}), 0)
+			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "pcs1", Verifying: true, Unheard: []uint32{1026, 1027}}), Screen{Width: 100})
 		},
 		"empty.txt": func(b *bytes.Buffer) error {
-			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "new"}), 0)
+			return StatusText(b, views.NewStatus(&metapb.StatusReply{Cluster: "new"}), Screen{Width: 100})
 		},
 		"empty.json": func(b *bytes.Buffer) error { return JSON(b, []views.Volume(nil)) },
 	} {

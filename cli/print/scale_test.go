@@ -59,7 +59,7 @@ func BenchmarkStatOfALargeCluster(b *testing.B) {
 			b.Fatalf("%d clients, %v", len(reply.GetInUse()), err)
 		}
 		out.Reset()
-		if err := StatusText(&out, views.NewStatus(reply), terminalRows); err != nil {
+		if err := StatusText(&out, views.NewStatus(reply), Screen{Rows: terminalRows, Width: 100}); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -96,4 +96,20 @@ func serve(b *testing.B, leader metapb.MetaServer) metapb.MetaClient {
 	}
 	b.Cleanup(func() { conn.Close() })
 	return metapb.NewMetaClient(conn)
+}
+
+func TestStatFitsItsWidthUnlessItIsWide(t *testing.T) {
+	widest := func(screen Screen) (n int) {
+		var out strings.Builder
+		if err := StatusText(&out, views.NewStatus(status()), screen); err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.SplitSeq(out.String(), "\n") {
+			n = max(n, len(line))
+		}
+		return n
+	}
+	if fitted, wide := widest(Screen{Rows: 20, Width: 100}), widest(Screen{}); fitted > 100 || wide <= 100 {
+		t.Errorf("%d columns by default, %d with --wide", fitted, wide)
+	}
 }

@@ -1,11 +1,15 @@
 package print
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 	"strings"
 
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
 // scarceShare: space is low when no more than a tenth of the disks is free, as for the metadata
@@ -39,14 +43,40 @@ func Blocks(s views.Status, o Options) (out []Block) {
 	return out
 }
 
-// StatusText writes the output of stat, with at most so many rows of each table; 0: all. Then
-// it leaves out events: a program that searches the text shall find only what holds now.
-func StatusText(w io.Writer, s views.Status, limit int) error {
+// Screen limits the output of stat. Zero means no limit.
+type Screen struct {
+	Rows  int // of each table. Without a limit, events are omitted: a script should find only the current state.
+	Width int
+}
+
+// StatusText writes the output of stat.
+func StatusText(w io.Writer, s views.Status, screen Screen) error {
 	s = OneLine(s)
+	width, narrowed := cmp.Or(screen.Width, math.MaxInt), false
 	var out strings.Builder
-	for _, l := range Summary(s, true) {
+	for _, l := range WrapAll(slices.Concat(Summary(s, true)), width) {
 		out.WriteString(l.Text + "\n")
 	}
+	for _, all := range statusBlocks(s, screen.Rows > 0) {
+		b := all.Fit(width)
+		if b.Name == EventBlock {
+			b = b.Fold(width)
+		}
+		narrowed = narrowed || len(b.Columns) < len(all.Columns)
+		out.WriteString("\n")
+		if err := b.write(&out, screen.Rows); err != nil {
+			return err
+		}
+	}
+	if narrowed && screen.Rows > 0 {
+		out.WriteString("\nSome columns are hidden. Use --wide to show them.\n")
+	}
+	_, err := io.WriteString(w, out.String())
+	return err
+}
+
+// statusBlocks returns the tables of stat.
+func statusBlocks(s views.Status, withEvents bool) []Block {
 	blocks := Blocks(s, Options{Disks: disksDegraded(s)})
 	if tiers := tierBlock(s); len(tiers.Rows) > 1 {
 		blocks = append(blocks, tiers)
@@ -54,26 +84,34 @@ func StatusText(w io.Writer, s views.Status, limit int) error {
 	if places := placeBlock(s); located(s) {
 		blocks = append(blocks, places)
 	}
-	if events := eventBlock(s); limit > 0 && len(events.Rows) > 0 {
+	if events := eventBlock(s); withEvents && len(events.Rows) > 0 {
 		blocks = append(blocks, events)
 	}
-	for _, b := range blocks {
-		out.WriteString("\n")
-		if err := b.write(&out, limit); err != nil {
-			return err
+	return blocks
+}
+
+// CheckLine returns the one line of stat --check, in the format of monitoring plugins.
+func CheckLine(verdict string, s views.Status) string {
+	text := fmt.Sprintf("%s: cluster '%s' is %s.", verdict, views.Printable(s.Cluster), strings.Replace(s.State(), "failure", "in failure", 1))
+	if s.State() == "unknown" {
+		text = fmt.Sprintf("%s: the health of cluster '%s' is not known yet.", verdict, views.Printable(s.Cluster))
+	}
+	if problems := s.Problems(); len(problems) > 0 {
+		text += " " + strings.ReplaceAll(problems[0].Text(), "|", "/") // "|" would start the performance data
+		if len(problems) > 1 {
+			text += " (" + english.Count(len(problems)-1, "more problem") + ")"
 		}
 	}
-	_, err := io.WriteString(w, out.String())
-	return err
+	return text
 }
 
 // verification explains why volumes cannot be opened.
 func verification(s views.Status) string {
 	if len(s.Unreported) == 0 {
-		return "Recovered: no volume opens before the chunk servers have said what the metadata lack, which they are doing"
+		return "Recovered: volumes cannot be opened until the metadata has been reconciled with the chunk servers"
 	}
-	return fmt.Sprintf("Recovered: no volume opens before the chunk servers %s have said what the metadata lack: "+
-		"start them, or drop those that are lost for good with rm-cs -f",
+	return fmt.Sprintf("Recovered: volumes cannot be opened until these chunk servers report their replicas: %s. Start them, "+
+		"or remove permanently lost servers with rm-cs -f.",
 		strings.Trim(strings.ReplaceAll(fmt.Sprint(s.Unreported), " ", ", "), "[]"))
 }
 
@@ -93,9 +131,9 @@ func chunkShare(c views.Chunks, n uint64) string {
 // good replica. Flushed writes are never lost in the first way.
 func writeLost(w io.Writer, losses, blocks uint64) {
 	if losses > 0 {
-		fmt.Fprintf(w, "Losses: %d times a chunk lost writes that were not flushed, with the power of all its copies\n", losses)
+		fmt.Fprintf(w, "Losses: unflushed writes were lost %s because all replicas of a chunk lost power\n", english.Count(losses, "time"))
 	}
 	if blocks > 0 {
-		fmt.Fprintf(w, "Lost: %d blocks of 4 KiB were given up: no good copy of them was left\n", blocks)
+		fmt.Fprintf(w, "Lost: %s of 4 KiB, for which no valid replica was left\n", english.Count(blocks, "block"))
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
 // summary collects the lines before the tables.
@@ -30,9 +31,9 @@ func (l *summary) more(write func(io.Writer)) {
 	}
 }
 
-// Summary returns the lines before the tables. The first ones say what is wrong, since when, whom
-// it concerns, and what to do. all: also what is no news.
-func Summary(s views.Status, all bool) []Line {
+// Summary returns the lines before the tables: the health with each problem and what to do about
+// it, and then the cluster's figures. all includes the lines that are rarely of interest.
+func Summary(s views.Status, all bool) (health, figures []Line) {
 	l := &summary{all: all}
 	for _, m := range s.MDS {
 		if m.Leader {
@@ -40,14 +41,14 @@ func Summary(s views.Status, all bool) []Line {
 		}
 	}
 	l.add(levelOf(s.State()), "Cluster '%s': %s", s.Cluster, s.State())
-	for _, c := range s.Conditions {
-		for i, text := range conditionLines(c) {
-			l.lines = append(l.lines, Line{text, []Level{levelOf(c.Severity), Plain}[min(i, 1)]})
-		}
+	for _, p := range s.Problems() {
+		l.lines = append(l.lines, problemLines(p)...)
 	}
+	health, l.lines = l.lines, nil
+	summarizeSpace(s, l)
 	summarizeServers(s, l)
 	summarizeData(s, l)
-	return l.lines
+	return health, l.lines
 }
 
 // levelOf returns that of a severity or of a health.
@@ -61,19 +62,25 @@ func levelOf(severity string) Level {
 	return Warn
 }
 
-func summarizeServers(s views.Status, l *summary) {
+func summarizeSpace(s views.Status, l *summary) {
 	ample, allocatable := s.Space.Free > s.Space.Total/scarceShare, ""
 	if a := s.Allocatable; a != nil {
-		ample = ample && a.Free > a.Total/scarceShare
+		ample = ample && a.Free > a.Total/scarceShare && !s.Underreplicated()
 		allocatable = fmt.Sprintf("allocatable %s of %s, ", size.Format(a.Free), size.Format(a.Total))
 	}
 	l.add(markLevel(ample), "Space: %s %sfree %s of %s", mark(ample), allocatable, size.Format(s.Space.Free), size.Format(s.Space.Total))
+	if s.IO != nil {
+		l.add(Plain, "IO: %s", ioText(s.IO))
+	}
 	if s.Verifying {
 		l.add(Bad, "%s", verification(s))
 	}
 	if s.Waiting.Requests > 0 {
-		l.add(Bad, "Full: %d requests to %d volumes wait for room", s.Waiting.Requests, s.Waiting.Volumes)
+		l.add(Bad, "Full: %s to %s waiting for free space", english.Count(s.Waiting.Requests, "request"), english.Count(s.Waiting.Volumes, "volume"))
 	}
+}
+
+func summarizeServers(s views.Status, l *summary) {
 	uptime := ""
 	if s.Led > 0 {
 		uptime = ", epoch uptime: " + views.Uptime(s.Led)
@@ -95,9 +102,6 @@ func summarizeServers(s views.Status, l *summary) {
 				fmt.Fprintf(w, ",  %d max", r.Max)
 			}
 		})
-	}
-	if s.IO != nil {
-		l.add(Plain, "IO: %s", ioText(s.IO))
 	}
 }
 
@@ -122,18 +126,19 @@ func summarizeData(s views.Status, l *summary) {
 		for _, c := range s.CS {
 			replicas += c.Replicas
 		}
-		fmt.Fprintf(w, "FS:  %s in %d files, %d chunks, %s used on disk, %d clients, %d chunk replicas",
-			size.Format(s.Size), s.Files, c.Total, size.Format(s.Space.Used), s.Clients, replicas)
+		fmt.Fprintf(w, "FS:  %s in %s, %s, %s used on disk, %s, %s",
+			size.Format(s.Size), english.Count(s.Files, "file"), english.Count(c.Total, "chunk"), size.Format(s.Space.Used),
+			english.Count(s.Clients, "client"), english.Count(replicas, "chunk replica"))
 	})
 }
 
 func writeLosses(w io.Writer, s views.Status) {
 	writeLost(w, s.Losses, s.Lost)
 	if s.Awaiting > 0 {
-		fmt.Fprintf(w, "Bad: %d chunks have bad blocks of which good copies may be on servers that are away\n", s.Awaiting)
+		fmt.Fprintf(w, "Corrupt: %s cannot be repaired while chunk servers are down\n", english.Count(s.Awaiting, "chunk"))
 	}
 	if n := len(s.NotJoined); n > 0 {
-		fmt.Fprintf(w, "Not joined: %d machines that use the cluster: run auth-node on %s; then require-auth on\n", n, strings.Join(s.NotJoined, ", "))
+		fmt.Fprintf(w, "Not joined: %s. Run auth-node on %s, and then require-auth on.\n", english.Count(n, "host"), strings.Join(s.NotJoined, ", "))
 	}
 }
 

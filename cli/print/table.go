@@ -201,7 +201,7 @@ func (b Block) write(w io.Writer, limit int) error {
 		out.WriteString(l.Text + "\n")
 	}
 	if left := len(b.Rows) - shown; left > 0 {
-		out.WriteString("... and " + strconv.Itoa(left) + " more " + b.Name + " (\"pstorage stat | less\" shows all, and so does top)\n")
+		out.WriteString("... and " + strconv.Itoa(left) + " more " + b.Name + " (use top or \"pstorage stat | less\" to see all)\n")
 	}
 	_, err := io.WriteString(w, out.String())
 	return err

@@ -1,7 +1,6 @@
 package top
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/clipperhouse/displaywidth"
@@ -43,51 +42,13 @@ func share(space, besides int, all []print.Block, chosen int) []int {
 	return got
 }
 
-// wrap breaks a line that is wider than the screen between words.
-func wrap(l print.Line, width int) (out []print.Line) {
-	indent := strings.Repeat(" ", len(l.Text)-len(strings.TrimLeft(l.Text, " "))+4)
-	for line := l.Text; ; {
-		head := cut(line, width)
-		if head == line {
-			return append(out, print.Line{Text: line, Level: l.Level})
-		}
-		if at := strings.LastIndexByte(head, ' '); at > len(indent) {
-			head = head[:at]
-		}
-		out = append(out, print.Line{Text: strings.TrimRight(head, " "), Level: l.Level})
-		line = indent + strings.TrimLeft(line[len(head):], " ")
-		if width <= 2*len(indent) {
-			return out // nobody can read that
-		}
-	}
-}
-
-// fold breaks the texts of a table's last column that do not fit the screen into several rows.
-func fold(b print.Block, width int) print.Block {
-	last, rows := len(b.Columns)-1, b.Rows
-	width = max(width-b.Start(last), 1)
-	b.Rows = nil
-	for _, r := range rows {
-		cells := slices.Clone(r.Cells)
-		for _, l := range wrap(print.Line{Text: cells[last].Text}, width) {
-			cells[last].Text = l.Text
-			b.Rows = append(b.Rows, print.Row{Cells: cells, Level: r.Level})
-			cells = make([]print.Cell, len(cells))
-		}
-	}
-	return b
-}
-
-// cut returns as much of the beginning of a text as fits.
-func cut(text string, width int) string { return displaywidth.TruncateString(text, width, "") }
-
 // colours are the codes (SGR) of the moods.
 var colours = map[print.Level]string{print.Title: "\x1b[7m", print.Good: "\x1b[32m", print.Warn: "\x1b[33m", print.Bad: "\x1b[1;31m"}
 
 // paint joins the lines, each no wider than the screen, with their colours.
 func paint(lines []print.Line, width int) string {
 	painted := views.Map(lines, func(l print.Line) string {
-		text := cut(l.Text, width)
+		text := displaywidth.TruncateString(l.Text, width, "")
 		if l.Level == print.Title {
 			text += strings.Repeat(" ", max(width-displaywidth.String(text), 0))
 		}

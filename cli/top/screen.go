@@ -25,13 +25,7 @@ func (m Model) screen() []print.Line {
 	if m.at.IsZero() {
 		return out
 	}
-	for _, l := range print.Summary(m.last, m.detail) {
-		out = append(out, wrap(l, m.width)...)
-	}
-	if limit := max(m.height/2, m.height-12); len(out) > limit && !m.detail {
-		left := len(out) - limit + 1
-		out = append(out[:limit-1], print.Line{Text: fmt.Sprintf("... and %d more lines (V)", left), Level: print.Warn})
-	}
+	out = m.summary(out)
 	all := m.blocks()
 	gap := 0 // lines between tables
 	if m.height >= roomy {
@@ -50,6 +44,28 @@ func (m Model) screen() []print.Line {
 	return append(out[:max(m.height-1, 0)], m.bottom(all))
 }
 
+// essential is the number of figures, space and I/O, that stay on the screen however many problems
+// there are.
+const essential = 2
+
+// summary appends the health and the figures to out. If space is short, the problems give way.
+func (m Model) summary(out []print.Line) []print.Line {
+	health, figures := print.Summary(m.last, m.detail)
+	out = append(out, print.WrapAll(health, m.width)...)
+	limit := max(m.height/2, m.height-8)
+	if m.detail {
+		limit = m.height - 1
+	}
+	if len(out)+len(print.WrapAll(figures, m.width)) > limit {
+		figures = figures[:min(len(figures), essential)]
+	}
+	figures = print.WrapAll(figures, m.width)
+	if fits := max(limit-len(figures), 2); len(out) > fits {
+		out = append(out[:fits-1], print.Line{Text: fmt.Sprintf("  ... and %d more lines (pstorage stat shows all)", len(out)-fits+1), Level: print.Warn})
+	}
+	return append(out, figures...)
+}
+
 // blocks returns the tables, the chosen one as the user has sorted it. Only if that is the table
 // of events does a long message get several lines.
 func (m Model) blocks() []print.Block {
@@ -61,7 +77,7 @@ func (m Model) blocks() []print.Block {
 			all[i] = all[i].Sorted(at, m.table.reverse)
 		}
 		if all[i].Name == print.EventBlock {
-			all[i] = fold(all[i], m.width)
+			all[i] = all[i].Fold(m.width)
 		}
 	}
 	return all
@@ -75,18 +91,18 @@ func (m Model) age() []print.Line {
 	}
 	if now.Sub(since) < stale && m.trouble == nil {
 		if m.at.IsZero() {
-			return []print.Line{{Text: "asking the metadata servers of " + m.cluster + " ..."}}
+			return []print.Line{{Text: "connecting to the metadata servers of " + m.cluster + " ..."}}
 		}
 		return nil
 	}
-	text := fmt.Sprintf("No metadata server has answered for %s", views.Age(now.Sub(since)))
+	text := fmt.Sprintf("No metadata server has responded for %s", views.Age(now.Sub(since)))
 	if !m.at.IsZero() {
-		text += fmt.Sprintf(": this is how it was at %s", m.at.Format(time.TimeOnly))
+		text += fmt.Sprintf("; showing the status as of %s", m.at.Format(time.TimeOnly))
 	}
 	if m.trouble != nil {
 		text += " (" + m.trouble.Error() + ")"
 	}
-	return wrap(print.Line{Text: text, Level: print.Bad}, m.width)
+	return print.Wrap(print.Line{Text: text, Level: print.Bad}, m.width)
 }
 
 // draw returns a table with so many lines below its title.
@@ -114,7 +130,7 @@ func (m Model) draw(b print.Block, lines int) []print.Line {
 func (m Model) page() int { return max(m.height/2, 1) }
 
 func (m Model) bottom(all []print.Block) print.Line {
-	text := "?: keys  e: events  Tab: choose a table  q: quit"
+	text := "?: keys  e: events  Tab: select a table  q: quit"
 	if i := m.table.index(all); i >= 0 {
 		text = "?: keys  Tab: next table  Esc: back  " + all[i].Name
 		if m.table.column != "" {
@@ -125,9 +141,9 @@ func (m Model) bottom(all []print.Block) print.Line {
 }
 
 func (m Model) helpText() []print.Line {
-	out := []print.Line{{Text: "pstorage top: the cluster " + m.cluster + ", as it is now", Level: print.Title}, {}}
+	out := []print.Line{{Text: "pstorage top: live status of cluster " + m.cluster, Level: print.Title}, {}}
 	for _, k := range keys {
-		out = append(out, wrap(print.Line{Text: fmt.Sprintf("  %-10s %s", k.key, k.does)}, m.width)...)
+		out = append(out, print.Wrap(print.Line{Text: fmt.Sprintf("  %-10s %s", k.key, k.does)}, m.width)...)
 	}
-	return append(out, print.Line{}, print.Line{Text: "Rates and times are averages of 20 seconds. \"-\": not reported."})
+	return append(out, print.Line{}, print.Line{Text: "Rates and latencies are 20-second averages. \"-\" means not reported."})
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,8 +31,8 @@ func cluster(servers, clients int) views.Status {
 		Conditions: []*metapb.Condition{
 			{Code: "chunk-server-offline", Severity: metapb.Condition_DEGRADED, Kind: "chunk server",
 				Objects: []string{"1025", "1026"}, Count: 2, SinceUnix: time.Now().Unix() - 8000,
-				What:   "not heard of for longer than mds.wd.offline_tout; what they had is copied to others",
-				Advice: "start them, or drop those that are lost for good with rm-cs -f"}},
+				What: "are offline", Summary: "Chunk servers 1025, 1026 are offline. The missing replicas are being rebuilt.",
+				Advice: "Start the chunk servers, or remove permanently lost servers with rm-cs -f."}},
 		Mds: []*metapb.Mds{{Id: 1, Leader: true, State: metapb.Mds_AVAIL, Address: "10.30.17.38:2510",
 			Version: "0.2", Load: &metapb.MdsLoad{UptimeSeconds: 999999, Memory: 64 << 20, Cpu: .07, Commits: 42}},
 			{Id: 2, State: metapb.Mds_AVAIL, Address: "10.30.45.12:2510", Version: "0.2", Load: &metapb.MdsLoad{UptimeSeconds: 99999, Memory: 50 << 20}}},
@@ -58,8 +59,8 @@ func cluster(servers, clients int) views.Status {
 		s.InUse = append(s.InUse, &metapb.ActiveClient{Id: fmt.Sprintf("%08x-0000", i), Host: fmt.Sprint("node-", i),
 			Leases: 2, Io: io, Volumes: []*metapb.ActiveVolume{{Path: fmt.Sprint("/vm", i), Io: io}, {Path: fmt.Sprint("/idle", i), Io: &metapb.IO{}}}})
 	}
-	for i, text := range []string{"metadata server 1: leads, at 10.30.17.38:2511",
-		"host host0: not heard of, with chunk servers 1025, 1026 and everything else that runs there"} {
+	for i, text := range []string{"Metadata server 1 is now the leader, at 10.30.17.38:2511",
+		"Host host0 is down or unreachable (chunk servers 1025, 1026; metadata server 3; targetd)"} {
 		at := time.Date(2025, 12, 24, 3, i, 0, 0, time.Local).UnixMilli()
 		s.Events = append(s.Events, &metapb.Event{Number: uint64(i + 1), TimeUnixMs: at, System: "MDS", Severity: metapb.Event_Severity(i), Message: text, Count: 1})
 	}
@@ -152,12 +153,12 @@ func TestTheLastPictureStaysWhenNobodyAnswers(t *testing.T) {
 		t.Errorf("after 2 s:\n%s", m.text())
 	}
 	later(9 * time.Second)
-	if text := m.text(); !strings.HasPrefix(text, "No metadata server has answered for 9s: this is how it was at "+at.Format(time.TimeOnly)) ||
+	if text := m.text(); !strings.HasPrefix(text, "No metadata server has responded for 9s; showing the status as of "+at.Format(time.TimeOnly)) ||
 		!strings.Contains(text, "Cluster 'pcs1': degraded") {
 		t.Errorf("after 9 s:\n%s", text)
 	}
-	next, cmd := m.Update(answer{err: errors.New("is mdsd running?"), at: at.Add(15 * time.Second)})
-	if m = next.(Model); !strings.Contains(m.text(), "is mdsd") || cmd == nil {
+	next, cmd := m.Update(answer{err: errors.New("timeout"), at: at.Add(15 * time.Second)})
+	if m = next.(Model); !strings.Contains(m.text(), "(timeout)") || cmd == nil {
 		t.Errorf("after an error:\n%s", m.text())
 	}
 	next, cmd = m.Update(answer{status: cluster(2, 1), at: at.Add(20 * time.Second)})
@@ -169,11 +170,11 @@ func TestTheLastPictureStaysWhenNobodyAnswers(t *testing.T) {
 
 func TestNothingIsKnownAtFirst(t *testing.T) {
 	m := New(t.Context(), "pcs1", nil)
-	if text := m.text(); !strings.HasPrefix(text, "asking the metadata servers of pcs1") {
+	if text := m.text(); !strings.HasPrefix(text, "connecting to the metadata servers of pcs1") {
 		t.Errorf("%s", text)
 	}
 	m.now = func() time.Time { return m.began.Add(time.Minute) }
-	if text := m.text(); !strings.HasPrefix(text, "No metadata server has answered for 1m 0s") {
+	if text := m.text(); !strings.HasPrefix(text, "No metadata server has responded for 1m 0s") {
 		t.Errorf("%s", text)
 	}
 }
@@ -190,5 +191,15 @@ func TestKeysReachTheModel(t *testing.T) {
 	}
 	if _, cmd := m.Update(tea.KeyPressMsg{Code: 'q', Text: "q"}); cmd == nil {
 		t.Error("q does nothing")
+	}
+}
+
+func TestSpaceAndIOStayOnASmallScreen(t *testing.T) {
+	s := cluster(8, 3)
+	s.Conditions = slices.Repeat(s.Conditions, 30)
+	for _, m := range []Model{shown(s, 80, 24), press(shown(s, 80, 24), "V")} {
+		if text := m.text(); !strings.Contains(text, "\nSpace: ") || !strings.Contains(text, "\nIO: ") || !strings.Contains(text, "more lines") {
+			t.Errorf("with 30 problems:\n%s", text)
+		}
 	}
 }

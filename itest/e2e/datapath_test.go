@@ -69,7 +69,7 @@ func TestDataAreProtectedWhileTheyAreUsed(t *testing.T) {
 	s, err := session(ctx, c, anonymous, access.Rules{}) // an open cluster serves everybody
 	must(t, err)
 	began := time.Now()
-	if err := c.Protect(ctx); err == nil || !strings.Contains(err.Error(), "machines that read or write data would be cut off: 127.0.0.1") {
+	if err := c.Protect(ctx); err == nil || !strings.Contains(err.Error(), "hosts that are reading or writing data would lose access: 127.0.0.1") {
 		t.Errorf("the cluster is closed although a machine would be cut off: %v", err)
 	}
 	s.Close(nil)
@@ -91,7 +91,7 @@ func TestDataAreProtectedWhileTheyAreUsed(t *testing.T) {
 			return err
 		})
 	}
-	refused("a machine that has not joined", anonymous, access.Rules{}, "the connection is plain")
+	refused("a machine that has not joined", anonymous, access.Rules{}, "the connection is unauthenticated")
 	refused("another cluster's machine", trusttest.New(t, "other").Join("other", trust.Everything), closed, "bad certificate")
 	refused("a machine that may only look", joined(t, ctx, c, "viewer", "viewer"), closed, "the roles viewer")
 
@@ -116,7 +116,7 @@ func TestDataAreProtectedWhileTheyAreUsed(t *testing.T) {
 		}
 	}
 	command(t, c, "encrypt-data", "on")
-	ends("data have to be encrypted")
+	ends("the cluster requires data encryption")
 	goesOn(began, "no encryption, and again")
 	s, err = session(ctx, c, user, closed)
 	must(t, err)

@@ -13,7 +13,7 @@ import (
 )
 
 // forgot is in every answer of metadata servers that lack committed changes.
-const forgot = "restored from an older copy"
+const forgot = "restored from a backup"
 
 // copyMDS copies the folder of a stopped metadata server.
 func (b *runbook) copyMDS(i int) (copied string) {

@@ -108,7 +108,7 @@ func TestInitiatorsAreToldThatTheClusterFillsUp(t *testing.T) {
 		}
 		return nil
 	})
-	if log, err := os.ReadFile(c.MDS[0].Log()); err != nil || !strings.Contains(string(log), "room is scarce") {
+	if log, err := os.ReadFile(c.MDS[0].Log()); err != nil || !strings.Contains(string(log), "event=room-scarce") {
 		t.Errorf("the metadata server has not logged it: %v", err)
 	}
 }

@@ -67,7 +67,7 @@ func TestAClonedHostTakesNothingFromTheOriginal(t *testing.T) {
 	}
 	clone.serve()
 	for _, h := range []*iscsiHost{here, clone} {
-		h.untilWarned("serves no iSCSI targets")
+		h.untilWarned("cannot serve iSCSI targets")
 	}
 	if a := clone.run("", "stop", "-t", iqnMoved); a.code != 5 {
 		t.Errorf("stop on the clone: exit %d, %s%s", a.code, a.out, a.err)

@@ -56,7 +56,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 	says(5, "does not include snapshots", "snapshot", "create", "v")
 
 	sign("theirs")
-	says(5, "this one is by", "update-license")
+	says(5, "the new one is from", "update-license")
 	sign("ours", "--capacity", "1T")
 	says(0, "1TB capacity", "update-license")
 	says(0, "capacity=1024\n", "view-license")

@@ -193,7 +193,7 @@ func TestJoiningTakesThePassword(t *testing.T) {
 	}
 	c.MDS = append(c.MDS, nil)
 	must(t, c.StartMDS(newContext(t), 0))
-	for why, args := range map[string][]string{"is not the password": {"--password-file", bad}, "none was given": nil} {
+	for why, args := range map[string][]string{"wrong password": {"--password-file", bad}, "requires a password": nil} {
 		if out, err := make("2", args...); err == nil || !strings.Contains(out, why) {
 			t.Errorf("%v: %s", err, out)
 		}

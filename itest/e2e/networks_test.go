@@ -171,7 +171,7 @@ func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
 		must(t, network.Host(i).Alias(moved(i)))
 	}
 	command(t, c, "set-config", "net.back=10.88.0.0/24")
-	if out := command(t, c, "stat"); strings.Count(out, "reached outside the back network") != 2 {
+	if out := command(t, c, "stat"); strings.Count(out, "an address outside the back network") != 2 {
 		t.Errorf("stat does not warn of servers that have to move:\n%s", out)
 	}
 	for _, p := range c.MDS { // a power cut: none can ask another whether it may move

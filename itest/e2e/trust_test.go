@@ -47,7 +47,7 @@ func TestOnlyMachinesThatHaveJoinedAreAnswered(t *testing.T) {
 	token := all[0].paste(t, ctx, "pstorage -c pcs1 make-token --roles client")
 	all[2].paste(t, ctx, "echo "+strings.TrimSpace(token)+
 		" >/run/token; pstorage -c pcs1 -b 10.30.100.101 auth-node --token-file /run/token; pstorage -c pcs1 stat")
-	refused(2, "pstorage -c pcs1 auth-node --token-file /run/token", "the token is unknown, was used or has expired")
+	refused(2, "pstorage -c pcs1 auth-node --token-file /run/token", "the token is unknown, already used or expired")
 	refused(2, "pstorage -c pcs1 rm-cs -f 1025", "the roles client")
 	all[0].paste(t, ctx, "pstorage -c pcs1 revoke-node host3")
 	refused(2, "pstorage -c pcs1 stat", "the node was revoked")

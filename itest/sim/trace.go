@@ -26,7 +26,7 @@ type trace struct {
 }
 
 // assertion is the message that servers log when an assertion has failed.
-const assertion = "an assertion has failed"
+const assertion = "assertion failed"
 
 type event struct {
 	at   time.Time

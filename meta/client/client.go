@@ -73,7 +73,7 @@ const (
 )
 
 // ErrNoServers: the list of metadata servers is empty.
-var ErrNoServers = errors.New("no metadata server is named")
+var ErrNoServers = errors.New("no metadata server was specified")
 
 // Client is a connection to a cluster. It may be used from any goroutine.
 type Client struct {

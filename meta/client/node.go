@@ -66,7 +66,7 @@ func (m *member) follow(now *metapb.MembersReply) {
 	servers := slices.DeleteFunc(append([]string{now.GetLeader()}, now.GetClientAddresses()...), func(a string) bool { return a == "" })
 	err = join.Follow(ctx, m.file, m.Endpoint, servers, now.GetAuthorities())
 	if err != nil && !errors.Is(err, fs.ErrPermission) { // a user who may read the credentials, and not write them
-		m.Log.Warn("the machine's certificate could not be renewed, as the cluster's authority changes", "error", err)
+		m.Log.Warn("cannot renew the host certificate during CA rotation", "error", err)
 	}
 }
 

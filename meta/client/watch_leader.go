@@ -30,7 +30,7 @@ const (
 )
 
 // errMoved ends an attempt, since another server leads now.
-var errMoved = errors.New("another metadata server leads now")
+var errMoved = errors.New("another metadata server is now the leader")
 
 // attempt makes one call to a server. If the server was stopped or cut off, it does not answer,
 // while its connection seems alive for long. So when the answer takes long, the client asks the

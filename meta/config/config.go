@@ -21,7 +21,7 @@ import (
 // Errors of Check.
 var (
 	ErrUnknown = errors.New("no such parameter")
-	ErrValue   = errors.New("bad value of a parameter")
+	ErrValue   = errors.New("invalid parameter value")
 )
 
 // Names of the parameters for the cluster's networks.
@@ -96,7 +96,7 @@ func number(least, limit int, put func(*Settings, int)) func(*Settings, string) 
 	return func(s *Settings, text string) error {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < least || n > limit {
-			return fmt.Errorf("%q: a number from %d to %d: %w", text, least, limit, ErrValue)
+			return fmt.Errorf("%q must be a number from %d to %d: %w", text, least, limit, ErrValue)
 		}
 		put(s, n)
 		return nil
@@ -106,7 +106,7 @@ func number(least, limit int, put func(*Settings, int)) func(*Settings, string) 
 func word(put func(*Settings, string), words ...string) func(*Settings, string) error {
 	return func(s *Settings, text string) error {
 		if !slices.Contains(words, text) {
-			return fmt.Errorf("%q: one of %s: %w", text, strings.Join(words, ", "), ErrValue)
+			return fmt.Errorf("%q must be one of %s: %w", text, strings.Join(words, ", "), ErrValue)
 		}
 		put(s, text)
 		return nil
@@ -120,7 +120,7 @@ func period(put func(*Settings, time.Duration)) func(*Settings, string) error {
 	return func(s *Settings, text string) error {
 		d, err := parsePeriod(text)
 		if err != nil || d < 0 || d > maxPeriod {
-			return fmt.Errorf("%q: a time like 30s, 5min, 2h, 1d: %w", text, ErrValue)
+			return fmt.Errorf("%q must be a duration such as 30s, 5min, 2h or 1d: %w", text, ErrValue)
 		}
 		put(s, d)
 		return nil

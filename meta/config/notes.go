@@ -19,21 +19,24 @@ const (
 // its full effect.
 var limits = map[string]func(s Settings) string{
 	"mds.alloc.fill_margin": func(s Settings) string {
-		return when(s.FillMargin < keptFree, "chunk servers keep %d percent free in any case: less has no effect", keptFree)
+		return when(s.FillMargin < keptFree, "chunk servers always keep %d percent free, so a lower value has no effect", keptFree)
 	},
 	"mds.wd.offline_tout": func(s Settings) string {
-		return when(s.OfflineAfter < soonestAway*time.Second, "a chunk server is away when nothing was heard of it for %d s: less has no effect", soonestAway)
+		return when(s.OfflineAfter < soonestAway*time.Second, "a chunk server is considered unreachable only after %d s, so a "+
+			"lower value has no effect", soonestAway)
 	},
 	"mds.wd.takeover_tout": func(s Settings) string {
-		return when(s.TakeOverAfter < soonestTaken*time.Second, "volumes are taken over after %d s at the soonest: less has no effect", soonestTaken)
+		return when(s.TakeOverAfter < soonestTaken*time.Second, "volumes are taken over after %d s at the earliest, so a "+
+			"lower value has no effect", soonestTaken)
 	},
 	"mds.wd.recovery_streams": func(s Settings) string {
-		return when(s.RecoveryStreams > mostStreams, "no more than %d chunks are copied to a server at a time: more has hardly an effect", mostStreams)
+		return when(s.RecoveryStreams > mostStreams, "a chunk server receives at most %d chunks at a time, so a higher value "+
+			"has little effect", mostStreams)
 	},
 	"mds.wd.verify_chunks": func(s Settings) string {
 		limit := s.VerifyRate * 60 / usualChunk
 		return when(s.VerifyRate > 0 && uint64(s.VerifyChunks) > max(limit, 1),
-			"mds.wd.verify_rate lets through about %d chunks of 64 MiB a minute: more has no effect", limit)
+			"mds.wd.verify_rate allows about %d chunks of 64 MiB per minute, so a higher value has no effect", limit)
 	},
 }
 

@@ -23,7 +23,7 @@ const (
 	// fewestToCompare is how many hosts it takes to tell what is usual.
 	fewestToCompare = 3
 
-	linkAdvice = "look at its cable and its port of the switch (ethtool, ip -s link), and at its load"
+	linkAdvice = "check the host's cable, switch port and load (ethtool, ip -s link)"
 )
 
 // host sums up the daemons of a machine that answer.
@@ -117,11 +117,11 @@ func (r *Registry) slowTrips(all []*host, warn warner) {
 	slow := slices.DeleteFunc(slices.Clone(all), func(h *host) bool { return h.trip == 0 || h.name == r.here })
 	if others := len(all) - 1; len(slow) > 1 && 2*len(slow) > others {
 		warn("network-slow", r.here,
-			fmt.Sprintf("its network is slow: %d of %d other hosts take long to answer the leading metadata server there", len(slow), others), linkAdvice)
+			fmt.Sprintf("{has|have} a slow network: %d of %d other hosts are slow to answer the metadata leader on this host", len(slow), others), linkAdvice)
 		return
 	}
 	for _, h := range slow {
-		warn("network-slow", h.name, fmt.Sprintf("its network is slow: a probe takes %v, and took %v", rounded(h.trip), rounded(h.usual)), linkAdvice)
+		warn("network-slow", h.name, fmt.Sprintf("{has|have} a slow network: the round-trip time is %v, up from %v", rounded(h.trip), rounded(h.usual)), linkAdvice)
 	}
 }
 
@@ -135,7 +135,7 @@ func slowLinks(all []*host, warn warner) {
 		case l.HalfDuplex:
 			warn("link-slow", h.name, fmt.Sprintf("%s runs at half duplex", l.Link), linkAdvice)
 		case len(all) >= fewestToCompare && l.LinkMbits <= usual/slowerLink:
-			warn("link-slow", h.name, fmt.Sprintf("%s runs at %d Mbit/s, and most hosts of chunk servers have %d", l.Link, l.LinkMbits, usual), linkAdvice)
+			warn("link-slow", h.name, fmt.Sprintf("%s runs at %d Mbit/s, while most storage hosts run at %d Mbit/s", l.Link, l.LinkMbits, usual), linkAdvice)
 		}
 	}
 }
@@ -154,8 +154,8 @@ func wrongClocks(all []*host, warn warner) {
 			way = "behind"
 		}
 		if by.Abs()-h.doubt-right.doubt >= wrongClock {
-			warn("clock-wrong", h.name, fmt.Sprintf("its clock is %v %s the others", by.Abs().Round(time.Second), way),
-				"have it synchronized (timedatectl, chronyc tracking): logs, schedules and certificates go by it")
+			warn("clock-wrong", h.name, fmt.Sprintf("{has|have} a clock that is %v %s the other hosts", by.Abs().Round(time.Second), way),
+				"synchronize the clock (timedatectl, chronyc tracking); logs, schedules and certificates depend on it")
 		}
 	}
 }
@@ -163,8 +163,8 @@ func wrongClocks(all []*host, warn warner) {
 func expiringCertificates(all []*host, warn warner) {
 	for _, h := range all {
 		if end := time.Unix(h.expires, 0); h.expires != 0 && time.Until(end) < expiryNotice {
-			warn("certificate-expires", h.name, "its certificate expires on "+end.UTC().Format(time.DateOnly)+", and is not renewed",
-				"its daemons' logs say why; any pstorage command that root runs there tries it at once")
+			warn("certificate-expires", h.name, "{has|have} a certificate that expires on "+end.UTC().Format(time.DateOnly)+" and has not been renewed",
+				"check the daemon logs for the cause; any pstorage command run as root on the host retries the renewal")
 		}
 	}
 }

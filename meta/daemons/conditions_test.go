@@ -87,7 +87,9 @@ func (s *site) within(d time.Duration, want string) {
 	s.t.Helper()
 	time.Sleep(d)
 	var have []string
-	s.list.Conditions(nil, func(c health.Condition) { have = append(have, c.Object+": "+c.What) })
+	s.list.Conditions(nil, func(c health.Condition) {
+		have = append(have, health.Describe(c.Kind, []string{c.Object}, 1, "", c.What))
+	})
 	slices.Sort(have)
 	if got := strings.Join(have, "; "); got != want {
 		s.t.Errorf("%q, want %q", got, want)
@@ -98,7 +100,7 @@ func TestASlowNetworkIsFoundAndForgotten(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.hosts[2].set(func(m *machine) { m.trip = 400 * time.Millisecond })
 		s.within(1500*time.Millisecond, "") // a hiccup is nothing
-		s.within(4*time.Second, "h2: its network is slow: a probe takes 400ms, and took 200µs")
+		s.within(4*time.Second, "host h2 has a slow network: the round-trip time is 400ms, up from 200µs")
 		s.hosts[2].set(func(m *machine) { m.trip = time.Millisecond })
 		s.within(10*time.Second, "")
 	})
@@ -122,7 +124,7 @@ func TestANarrowLinkIsFoundWhileClientsWait(t *testing.T) {
 			s.list.Waited(700 * time.Millisecond)
 			time.Sleep(time.Second)
 		}
-		s.within(0, "h2: its network is slow: a probe takes 42ms, and took 200µs")
+		s.within(0, "host h2 has a slow network: the round-trip time is 42ms, up from 200µs")
 	})
 }
 
@@ -131,7 +133,7 @@ func TestIfMostAreSlowItIsTheLeadersNetwork(t *testing.T) {
 		for _, m := range s.hosts[1:] {
 			m.set(func(m *machine) { m.trip = 100 * time.Millisecond })
 		}
-		s.within(5*time.Second, "h0: its network is slow: 4 of 4 other hosts take long to answer the leading metadata server there")
+		s.within(5*time.Second, "host h0 has a slow network: 4 of 4 other hosts are slow to answer the metadata leader on this host")
 	})
 }
 
@@ -149,7 +151,7 @@ func TestALinkBelowTheOthersIsNamed(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.hosts[1].set(func(m *machine) { m.mbits = 100 })
 		s.hosts[2].set(func(m *machine) { m.mbits = 100_000 })
-		s.within(2*time.Second, "h1: eth0 runs at 100 Mbit/s, and most hosts of chunk servers have 10000")
+		s.within(2*time.Second, "host h1: eth0 runs at 100 Mbit/s, while most storage hosts run at 10000 Mbit/s")
 	})
 }
 
@@ -157,18 +159,18 @@ func TestTheClockThatDiffersFromMostIsWrong(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.hosts[3].set(func(m *machine) { m.ahead = -90 * time.Second })
 		s.hosts[4].set(func(m *machine) { m.ahead = time.Second })
-		s.within(2*time.Second, "h3: its clock is 1m30s behind the others")
+		s.within(2*time.Second, "host h3 has a clock that is 1m30s behind the other hosts")
 		for _, m := range s.hosts[1:] {
 			m.set(func(m *machine) { m.ahead = -time.Hour })
 		}
-		s.within(2*time.Second, "h0: its clock is 1h0m0s ahead of the others")
+		s.within(2*time.Second, "host h0 has a clock that is 1h0m0s ahead of the other hosts")
 	})
 }
 
 func TestACertificateThatIsNotRenewedIsNamedAMonthBefore(t *testing.T) {
 	atSite(t, func(s *site) {
 		s.hosts[1].set(func(m *machine) { m.expires = time.Now().AddDate(0, 0, 20) })
-		s.within(2*time.Second, "h1: its certificate expires on 2000-01-21, and is not renewed")
+		s.within(2*time.Second, "host h1 has a certificate that expires on 2000-01-21 and has not been renewed")
 		s.hosts[1].set(func(m *machine) { m.expires = time.Now().AddDate(0, 0, 90) })
 		s.within(2*time.Second, "")
 	})

@@ -141,7 +141,7 @@ func (r *Registry) pass(ctx context.Context, a *daemonSession, stream grpc.BidiS
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-r.deposed:
-			return status.Error(codes.Unavailable, "this metadata server does not lead any more")
+			return status.Error(codes.Unavailable, "this metadata server is no longer the leader")
 		}
 		if m.Report == 0 && m.Probe == 0 {
 			continue
@@ -202,11 +202,11 @@ func (r *Registry) want(a *daemonSession) (end func()) {
 func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*daemonSession, error) {
 	for _, text := range []string{d.GetId(), d.GetKind(), d.GetName(), d.GetHost()} {
 		if text == "" || len(text) > maxText || !utf8.ValidString(text) {
-			return nil, status.Error(codes.InvalidArgument, "a daemon has to say who it is")
+			return nil, status.Error(codes.InvalidArgument, "the daemon did not identify itself")
 		}
 	}
 	if len(d.Version) > maxText || len(d.Metrics) > maxText || proto.Size(d) > maxDescription {
-		return nil, status.Error(codes.InvalidArgument, "a daemon says too much")
+		return nil, status.Error(codes.InvalidArgument, "the daemon's message is too large")
 	}
 	d = proto.CloneOf(d)
 	d.SilentUnix, d.Metrics = 0, reachable(ctx, d.Metrics)
@@ -218,7 +218,7 @@ func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*daemonSession,
 		r.known[k] = a
 		return a, nil
 	}
-	return nil, status.Errorf(codes.ResourceExhausted, "%d daemons attend already", maxDaemons)
+	return nil, status.Errorf(codes.ResourceExhausted, "the maximum of %d daemons is already connected", maxDaemons)
 }
 
 func keyOf(d *metapb.Daemon) key { return key{d.GetKind(), d.GetHost(), d.GetName()} }
@@ -282,7 +282,7 @@ func (r *Registry) find(id string) (*daemonSession, error) {
 			return a, nil
 		}
 	}
-	return nil, status.Error(codes.NotFound, "the daemon does not attend")
+	return nil, status.Error(codes.NotFound, "the daemon is not connected")
 }
 
 // Report asks a daemon for a report, and passes it on.
@@ -311,7 +311,7 @@ func (r *Registry) Report(ctx context.Context, id string, send func(*metapb.Repo
 				return err
 			}
 		case <-a.gone:
-			return status.Error(codes.Unavailable, "the daemon has gone meanwhile")
+			return status.Error(codes.Unavailable, "the daemon has disconnected")
 		case <-ctx.Done():
 			return status.FromContextError(ctx.Err()).Err()
 		}

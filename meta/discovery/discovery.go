@@ -48,11 +48,11 @@ const (
 
 // Errors that callers distinguish.
 var (
-	ErrName    = errors.New("bad cluster name: a-z, A-Z, 0-9, - and _ are allowed")
+	ErrName    = errors.New("invalid cluster name: use only letters, digits, - and _")
 	ErrUnknown = errors.New("no metadata server is known")
-	ErrNotNow  = errors.New("the name servers cannot tell now")
+	ErrNotNow  = errors.New("the DNS servers are temporarily unavailable")
 	ErrMany    = fmt.Errorf("more than %d metadata servers", maxServers)
-	ErrAddress = errors.New("bad address of a metadata server: HOST or HOST:PORT (example: 10.30.100.101:2510)")
+	ErrAddress = errors.New("invalid metadata server address: use HOST or HOST:PORT (example: 10.30.100.101:2510)")
 )
 
 // CheckName fails if a cluster cannot have the name.

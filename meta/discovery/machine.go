@@ -17,7 +17,7 @@ import (
 const machineIDSize = 8
 
 // ErrMachineID: the file for the machine's identity has no valid one.
-var ErrMachineID = errors.New("no identity of a machine: 16 hexadecimal digits")
+var ErrMachineID = errors.New("invalid host ID: expected 16 hexadecimal digits")
 
 // machineFile holds the identity that this machine has in all its clusters:
 // ROOT/var/lib/pstorage/host.id, 16 hexadecimal digits. No cluster has such a name.
@@ -58,7 +58,7 @@ func readMachineID(paths Layout) (string, error) {
 	}
 	id := strings.TrimSpace(text)
 	if raw, err := hex.DecodeString(id); err != nil || len(raw) != machineIDSize {
-		return "", fmt.Errorf("%s: %w (remove the file, and another is made)", paths.machineFile(), ErrMachineID)
+		return "", fmt.Errorf("%s: %w (delete the file to generate a new one)", paths.machineFile(), ErrMachineID)
 	}
 	return id, nil
 }

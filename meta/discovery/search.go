@@ -24,8 +24,8 @@ const (
 )
 
 var (
-	errNobody = errors.New("nobody answers")
-	errNone   = errors.New("there are none")
+	errNobody = errors.New("no response")
+	errNone   = errors.New("none found")
 )
 
 // Attempt is the result of one way to find clusters, or the metadata servers of one.

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrValue: a file for a single value has several.
-var ErrValue = errors.New("there are several values, and one is wanted (# begins a comment)")
+var ErrValue = errors.New("expected one value but found several (# starts a comment)")
 
 // lines returns the lines of a text without comments. A comment begins with a # at the beginning of
 // a word.

@@ -27,13 +27,14 @@ func (r *Registry) conditions() (all []health.Condition) {
 	defer r.mu.Unlock()
 	for _, d := range r.list() {
 		if state := d.Smart.GetState(); state >= metapb.Smart_WARN {
-			c := condition(d, SmartCode, "S.M.A.R.T. warns: "+strings.Join(d.Smart.Findings, ", "))
+			c := condition(d, SmartCode, "{has|have} S.M.A.R.T. warnings: "+strings.Join(d.Smart.Findings, ", "))
 			c.Step, c.Advice = uint8(state), replacement(d)
 			all = append(all, c)
 		}
 		if l := r.slow[place{d.Host, d.Name}]; d.Slow {
-			c := condition(d, SlowCode, fmt.Sprintf("slow: a transfer takes %.0f ms, and %.1f ms on equal disks", l.latency.Seconds()*1000, l.usual.Seconds()*1000))
-			c.Since, c.Advice = l.first, "look at the kernel's log, at its cable, and at what else uses it; if nothing is found, "+replacement(d)
+			c := condition(d, SlowCode, fmt.Sprintf("{is|are} slow: a request takes %.0f ms, compared with %.1f ms on similar "+
+				"disks", l.latency.Seconds()*1000, l.usual.Seconds()*1000))
+			c.Since, c.Advice = l.first, "check the kernel log, the cable and other users of the disk; if you find no cause, "+replacement(d)
 			all = append(all, c)
 		}
 	}
@@ -90,18 +91,18 @@ func replacement(d *metapb.Disk) string {
 	}
 	var steps []string
 	if ids, used := servers["chunks"]; used {
-		steps = append(steps, "move its data away (rm-cs"+ids+")")
+		steps = append(steps, "migrate its data (rm-cs"+ids+")")
 	} else if _, used := servers["journal"]; used {
-		steps = append(steps, "drop its write journals (configure-cs -d)")
+		steps = append(steps, "remove its write journals (configure-cs -d)")
 	}
 	if _, used := servers["metadata"]; used {
 		steps = append(steps, "move the metadata server (make-mds, then rm-mds)")
 	}
 	if _, used := servers["cache"]; used {
-		steps = append(steps, "put the read cache elsewhere")
+		steps = append(steps, "move the read cache")
 	}
 	if len(steps) == 0 {
-		return "replace it"
+		return "replace the disk"
 	}
-	return strings.Join(steps, ", ") + ", and replace it"
+	return strings.Join(steps, ", ") + ", and replace the disk"
 }

@@ -47,7 +47,7 @@ const (
 )
 
 // ErrLimit is the refusal of a report that is too large, or one too many.
-var ErrLimit = errors.New("too much is reported about disks")
+var ErrLimit = errors.New("the disk report exceeds the limits")
 
 // Registry has the last report of each daemon. The zero value is ready for use, from any goroutine.
 type Registry struct {
@@ -73,7 +73,7 @@ type place struct{ host, name string }
 func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 	tooLarge := func(d *metapb.Disk) bool { return proto.Size(d) > maxDiskBytes }
 	if len(in.Disks) > MaxPerReport || len(in.Host)+len(in.Daemon) > maxNameBytes || slices.ContainsFunc(in.Disks, tooLarge) {
-		return fmt.Errorf("a report has at most %d disks, of %d bytes each: %w", MaxPerReport, maxDiskBytes, ErrLimit)
+		return fmt.Errorf("a report may have at most %d disks of %d bytes each: %w", MaxPerReport, maxDiskBytes, ErrLimit)
 	}
 	for _, d := range in.Disks {
 		d.Host, d.Slow = in.Host, false

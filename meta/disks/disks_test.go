@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/meta/health"
 	"pstorage/meta/metapb"
 )
 
@@ -34,7 +35,7 @@ func (r *Registry) receive(t *testing.T, host, daemon string, disks ...*metapb.D
 func (r *Registry) said(after time.Duration) (out string) {
 	time.Sleep(after)
 	for _, c := range r.conditions() {
-		out += fmt.Sprintf("%s %s: %s -> %s\n", c.Code, c.Object, c.What, c.Advice)
+		out += fmt.Sprintf("%s %s: %s -> %s\n", c.Code, c.Object, health.Describe("", nil, 1, "", c.What), c.Advice)
 	}
 	return out
 }
@@ -45,8 +46,8 @@ func TestADiskOfSeveralDaemonsIsOneConditionWithAllItsUses(t *testing.T) {
 	r.receive(t, "a", "csd 1", disk("S1", metapb.Smart_WARN, use("journal", 1025)))
 	r.receive(t, "a", "mdsd", &metapb.Disk{Name: "sda", Uses: []*metapb.DiskUse{use("metadata", 3)}})
 	r.receive(t, "b", "csd 1", disk("S2", metapb.Smart_OK, use("chunks", 1027)))
-	want := "disk-smart a:sda: S.M.A.R.T. warns: 8 pending sectors (M, serial S1, write journal of 1025, write journal of 1026, metadata server 3)" +
-		" -> drop its write journals (configure-cs -d), move the metadata server (make-mds, then rm-mds), and replace it\n"
+	want := "disk-smart a:sda: has S.M.A.R.T. warnings: 8 pending sectors (M, serial S1, write journal of 1025, write journal of 1026, metadata server 3)" +
+		" -> remove its write journals (configure-cs -d), move the metadata server (make-mds, then rm-mds), and replace the disk\n"
 	if got := r.said(0); got != want || len(r.List()) != 2 {
 		t.Errorf("%d disks, and\n%swant\n%s", len(r.List()), got, want)
 	}
@@ -161,7 +162,7 @@ func TestADiskThatIsMuchSlowerThanItsEqualsIsNamedUntilItKeepsUp(t *testing.T) {
 		if got := r.run(t, lasting/2, usual, slow, usual) + r.run(t, lasting/2, usual, usual, usual) + r.run(t, lasting/2, usual, slow, usual); got != "" {
 			t.Errorf("after short stalls: %s", got)
 		}
-		want := "disk-slow h1:sda: slow: a transfer takes 90 ms, and 8.0 ms on equal disks (M, chunk server 1026)"
+		want := "disk-slow h1:sda: is slow: a request takes 90 ms, compared with 8.0 ms on similar disks (M, chunk server 1026)"
 		if got := r.run(t, lasting, usual, slow, usual); !strings.HasPrefix(got, want) || strings.Count(got, "\n") != 1 {
 			t.Errorf("%s, want %s", got, want)
 		}

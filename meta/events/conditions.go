@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/meta/english"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 )
@@ -29,6 +30,7 @@ type fact struct {
 	follows  bool   // it stands without an event of its own
 	grade    uint64 // rises as the condition gets graver
 	severity Severity
+	host     string
 	what     string
 	since    time.Time
 }
@@ -132,7 +134,7 @@ func (f *fact) become(k key, facts map[key]*fact, stands map[key]*fsmpb.Standing
 }
 
 func factOf(c health.Condition) *fact {
-	f := &fact{kind: KindOf(c.Code), of: c.Kind, what: c.What, since: c.Since, follows: c.Follows, grade: gradeOf(c)}
+	f := &fact{kind: KindOf(c.Code), of: c.Kind, host: c.Host, what: c.What, since: c.Since, follows: c.Follows, grade: gradeOf(c)}
 	f.severity = f.kind.Severity
 	if c.Severity == health.Blocked || c.Severity == health.Failure {
 		f.severity = Error
@@ -159,7 +161,7 @@ func gradeOf(c health.Condition) uint64 {
 // united makes one fact of all, as grave as the gravest.
 func united(all []*fact) *fact {
 	worst := *slices.MaxFunc(all, func(a, b *fact) int { return cmp.Compare(a.grade, b.grade) })
-	worst.objects, worst.together = nil, true
+	worst.objects, worst.host, worst.together = nil, "", true
 	for _, f := range all {
 		if f.grade == worst.grade {
 			worst.objects = append(worst.objects, f.objects...)
@@ -173,8 +175,8 @@ func united(all []*fact) *fact {
 // begin adds the facts that are new or have become graver. Equal ones are one event.
 func (r *record) begin(facts map[key]*fact, stands map[key]*fsmpb.StandingCondition) {
 	type sentence struct {
-		code, of, what string
-		severity       Severity
+		code, of, host, what string
+		severity             Severity
 	}
 	groups := map[sentence][]*fact{}
 	for k, f := range facts {
@@ -182,7 +184,7 @@ func (r *record) begin(facts map[key]*fact, stands map[key]*fsmpb.StandingCondit
 		case f.follows && (was == nil || f.grade != was.Grade):
 			r.stand(f, 0)
 		case was == nil || f.grade > was.Grade:
-			s := sentence{f.kind.Code, f.of, f.what, f.severity}
+			s := sentence{f.kind.Code, f.of, f.host, f.what, f.severity}
 			groups[s] = append(groups[s], f)
 		case f.grade < was.Grade: // it is said when it gets graver again
 			r.stand(f, 0)
@@ -195,7 +197,7 @@ func (r *record) begin(facts map[key]*fact, stands map[key]*fsmpb.StandingCondit
 		}
 		slices.Sort(objects)
 		e := &fsmpb.Event{Time: r.now.UnixMilli(), Code: s.code, Severity: uint32(s.severity), System: group[0].kind.System, Kind: s.of,
-			Objects: fitting(objects), Message: subject(s.of, objects) + s.what}
+			Objects: fitting(objects), Message: eventText(s.of, objects, s.host, s.what)}
 		if r.waits(e) {
 			continue // the conditions are still new the next time
 		}
@@ -238,7 +240,7 @@ func (r *record) end(facts map[key]*fact, stands map[key]*fsmpb.StandingConditio
 		}
 		slices.Sort(objects)
 		e := &fsmpb.Event{Time: r.now.UnixMilli(), Code: n.code, System: kind.System, Kind: n.of, Objects: fitting(objects), Ended: true}
-		e.Message = subject(n.of, objects) + r.ended(kind) + " (after " + age(r.now.Sub(time.UnixMilli(began))) + ")"
+		e.Message = eventText(n.of, objects, "", r.ended(kind)) + " (after " + english.Duration(r.now.Sub(time.UnixMilli(began))) + ")"
 		if r.waits(e) {
 			continue
 		}
@@ -250,28 +252,12 @@ func (r *record) end(facts map[key]*fact, stands map[key]*fsmpb.StandingConditio
 // ended returns what is said when a condition has ended.
 func (r *record) ended(k Kind) string {
 	if k.Code == ClusterHealth {
-		return fmt.Sprintf("%s, with %d active chunk servers", k.Ended, r.servers.Active)
+		return fmt.Sprintf("%s; active chunk servers: %d", k.Ended, r.servers.Active)
 	}
 	return k.Ended
 }
 
-// subject names the objects: "volumes a, b: ".
-func subject(kind string, objects []string) string {
-	if kind == "" || len(objects) == 0 {
-		return ""
-	}
-	return health.Name(kind, objects) + ": "
-}
-
-// age returns a duration as people say it.
-func age(d time.Duration) string {
-	switch {
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%d s", max(int(d.Seconds()), 1))
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", int(d.Hours()))
-	}
-	return fmt.Sprintf("%d days", int(d.Hours()/24))
+// eventText returns the text of an event.
+func eventText(kind string, objects []string, host, what string) string {
+	return english.Capital(health.Describe(kind, objects, uint64(len(objects)), host, what))
 }

@@ -186,14 +186,14 @@ func (d *Delivery) Conditions(_ *fsm.View, add func(health.Condition)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := health.Condition{Code: "delivery-failing", Severity: health.Warning,
-		Advice: "mend that on the host of the leading metadata server: the events of the last day are delivered then"}
+		Advice: "fix the receiver on the host of the metadata leader; the events of the last 24 hours are then delivered"}
 	if d.wrong != nil {
-		c.What = fmt.Sprintf("events are not delivered: %v", d.wrong)
+		c.What = fmt.Sprintf("events cannot be delivered: %v", d.wrong)
 		add(c)
 	}
 	for _, name := range slices.Sorted(maps.Keys(d.couriers)) {
 		if err := d.couriers[name].failure; err != nil {
-			c.Kind, c.Object, c.What = "receiver", name, fmt.Sprintf("gets no events: %v", err)
+			c.Kind, c.Object, c.What = "receiver", name, fmt.Sprintf("{is|are} not receiving events: %v", err)
 			add(c)
 		}
 	}

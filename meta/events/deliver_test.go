@@ -66,7 +66,7 @@ func TestAReceiverGetsEachEventThroughFailuresAndElections(t *testing.T) {
 		c.deliver(d, time.Second)
 		entries := c.entries
 		c.deliver(d, time.Minute)
-		if got := strings.Join(in.got, " "); got != "a b c" || c.entries != entries {
+		if got := strings.Join(in.got, " "); got != "A B C" || c.entries != entries {
 			t.Errorf("got %q; %d entries while nothing happened", got, c.entries-entries)
 		}
 	})
@@ -84,7 +84,7 @@ func TestWhoWasAlarmedHearsOfTheEnd(t *testing.T) {
 		c.deliver(d, 5*time.Second)
 		c.holding = nil
 		c.deliver(d, 5*time.Second)
-		if got := strings.Join(in.got, "|"); got != "disk 1: bad|disk 1: has room again (after 6 s)" {
+		if got := strings.Join(in.got, "|"); got != "Disk 1: bad|Disk 1 has free space again (after 6 s)" {
 			t.Errorf("got %q", got)
 		}
 	})

@@ -214,7 +214,7 @@ func (l *Log) Write(ctx context.Context) {
 	l.queue, l.lost = nil, 0
 	l.mu.Unlock()
 	if lost > 0 {
-		l.log.Warn("events were lost, as there were too many at once", "events", lost)
+		l.log.Warn("events dropped because the queue was full", "events", lost)
 	}
 	var r *record
 	err := l.state.View(func(v *fsm.View) error {
@@ -232,7 +232,7 @@ func (l *Log) Write(ctx context.Context) {
 		_, err = l.state.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RecordEvents{RecordEvents: r.entry}})
 	}
 	if errors.Is(err, fsm.ErrInvalid) { // an assertion has failed; trying again would not help
-		l.log.Error("events cannot be kept", "error", err)
+		l.log.Error("cannot store events", "error", err)
 		return
 	}
 	if err == nil {

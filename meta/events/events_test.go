@@ -120,14 +120,14 @@ func TestAConditionIsAnEventWhenItBeginsAndWhenItEnds(t *testing.T) {
 	run(t, fsm.Level, func(c *cluster) {
 		c.begins(code, health.Degraded, "1", "2")
 		c.pass(2 * time.Second)
-		c.says(code, "disks 1, 2: bad !")
-		c.says(ClusterHealth, "the cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
+		c.says(code, "Disks 1, 2: bad !")
+		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers !")
 		c.pass(time.Minute)
 		c.holding = nil
 		c.pass(2 * time.Second)
-		c.says(code, "disks 1, 2: bad", "disks 1, 2: does not report failures any more (after 63 s)")
-		c.says(ClusterHealth, "the cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers",
-			"the cluster is healthy, with 3 active chunk servers (after 63 s)")
+		c.says(code, "Disks 1, 2: bad", "Disks 1, 2 have stopped reporting failures (after 63 s)")
+		c.says(ClusterHealth, "The cluster is degraded, with 3 active, 0 inactive and 0 offline chunk servers",
+			"The cluster is healthy; active chunk servers: 3 (after 63 s)")
 		if c.entries != 2 {
 			t.Errorf("%d entries", c.entries)
 		}
@@ -165,7 +165,7 @@ func TestANewLeaderRepeatsNothing(t *testing.T) {
 		if c.entries != before {
 			t.Errorf("%v", c.list(&metapb.ListEventsRequest{}))
 		}
-		c.says("chunk-server-offline", "disk 1: bad !")
+		c.says("chunk-server-offline", "Disk 1: bad !")
 	})
 }
 
@@ -176,8 +176,8 @@ func TestWhatLastsTakesThePlaceOfItsBeginning(t *testing.T) {
 		c.holding = nil
 		c.begins("chunk-server-offline", health.Degraded, "1")
 		c.pass(time.Minute)
-		c.says("chunk-server-down", "disk 1: bad")
-		c.says("chunk-server-offline", "disk 1: bad !")
+		c.says("chunk-server-down", "Disk 1: bad")
+		c.says("chunk-server-offline", "Disk 1: bad !")
 	})
 }
 
@@ -187,7 +187,7 @@ func TestAConditionThatGetsGraverIsSaidAgain(t *testing.T) {
 			c.holding = health.List{{Code: "room-scarce", Severity: s, What: health.Word(s)}}
 			c.pass(time.Minute)
 		}
-		c.says("room-scarce", "warning", "blocked !")
+		c.says("room-scarce", "Warning", "Blocked !")
 		if last := c.list(&metapb.ListEventsRequest{}).Events; last[len(last)-1].Severity != Info { // the cluster is healthy again
 			t.Errorf("%v", last)
 		}
@@ -210,7 +210,7 @@ func TestWhatFlapsIsOneLineAndFewEntries(t *testing.T) {
 		if len(list) != 3 || c.entries > 60 {
 			t.Errorf("%d entries for %v", c.entries, list)
 		}
-		c.says("setting-changed", "a is 1 ×1800")
+		c.says("setting-changed", "A is 1 ×1800")
 	})
 }
 
@@ -226,7 +226,7 @@ func TestManyObjectsAreOneCondition(t *testing.T) {
 		c.pass(time.Minute)
 		c.holding = nil
 		c.pass(time.Minute)
-		c.says(code, "disk 0: bad", "disks 0, 001, 002, 003, 004 and 92 more: bad", "does not report failures any more (after 77 s)")
+		c.says(code, "Disk 0: bad", "Disks 0, 001, 002, 003, 004 and 92 more: bad", "Every affected disk has stopped reporting failures (after 77 s)")
 	})
 }
 
@@ -238,7 +238,7 @@ func TestNothingIsLostWhileItCannotBeWritten(t *testing.T) {
 		c.pass(time.Minute)
 		c.refuses = nil
 		c.pass(time.Second)
-		c.says("setting-changed", "a is 1 ×2")
+		c.says("setting-changed", "A is 1 ×2")
 	})
 	run(t, fsm.Level-1, func(c *cluster) { // the others are not upgraded yet
 		c.log.Report(Event{Code: "setting-changed", What: "a is 1"})
@@ -251,7 +251,7 @@ func TestNothingIsLostWhileItCannotBeWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.pass(time.Second)
-		c.says("setting-changed", "a is 1")
+		c.says("setting-changed", "A is 1")
 	})
 }
 
@@ -284,8 +284,8 @@ func TestEventsAreListed(t *testing.T) {
 		c.log.Report(Event{Code: "setting-changed", What: "c", Severity: Error})
 		c.pass(2 * time.Second)
 		for want, in := range map[string]*metapb.ListEventsRequest{
-			"1a 2metadata server 1: b 3c ": {}, "3c ": {After: 2}, " 3c": {Limit: 1}, "2metadata server 1: b 3c": {Least: Warning},
-			"2metadata server 1: b": {Systems: []string{Journal}}, "3c": {SinceUnixMs: middle},
+			"1A 2Metadata server 1: b 3C ": {}, "3C ": {After: 2}, " 3C": {Limit: 1}, "2Metadata server 1: b 3C": {Least: Warning},
+			"2Metadata server 1: b": {Systems: []string{Journal}}, "3C": {SinceUnixMs: middle},
 		} {
 			have := ""
 			for _, e := range c.list(in).Events {

@@ -27,7 +27,7 @@ const (
 )
 
 // tooMany stands for the events beyond the hourly bound of their kind.
-const tooMany = "more than are listed"
+const tooMany = "too many to list"
 
 // record is one entry for the log, as it is made.
 type record struct {
@@ -129,9 +129,9 @@ func (r *record) add(h happened) {
 // event returns the record of what was reported.
 func (h happened) event() *fsmpb.Event {
 	kind := KindOf(h.Code)
-	text := subject(kind.Object, h.Objects) + h.What
+	text := eventText(kind.Object, h.Objects, "", h.What)
 	if h.What == tooMany {
-		text = "events " + h.Code + ": " + tooMany
+		text = "Further " + h.Code + " events are " + tooMany
 	}
 	e := &fsmpb.Event{Time: h.at.UnixMilli(), Code: h.Code, Severity: uint32(max(h.Severity, kind.Severity)), System: kind.System, Kind: kind.Object,
 		Objects: fitting(h.Objects), Message: shorten(text, maxText), Count: h.count}

@@ -47,7 +47,7 @@ func (tx *txn) setAccount(c *fsmpb.SetAccount) (*fsmpb.Account, error) {
 		return nil, fmt.Errorf("account %s: %w", c.User, ErrUnknownAccount)
 	}
 	if n := len(keysWith(tx.accounts, nil)); c.Create && n >= maxAccounts {
-		return nil, fmt.Errorf("%d accounts, no more than %d: %w", n, maxAccounts, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d accounts is reached: %w", maxAccounts, ErrInvalid)
 	}
 	a := &fsmpb.Account{User: c.User, Sealed: c.Sealed, Changed: c.Changed, Revision: tx.count(lastTargetKey)}
 	tx.putMessage(tx.accounts, []byte(c.User), a)
@@ -60,7 +60,7 @@ func checkAccount(c *fsmpb.SetAccount) error {
 		bad = bad || r < ' ' || r == 0x7f
 	}
 	if bad || len(c.Sealed) == 0 || len(c.Sealed) > maxSealed {
-		return fmt.Errorf("account %q: a name has 1 to %d bytes that can be printed: %w", shorten(c.User), maxUser, ErrInvalid)
+		return fmt.Errorf("account %q: the name must be 1 to %d bytes of printable text: %w", shorten(c.User), maxUser, ErrInvalid)
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ func (tx *txn) reserved(file uint64) *fsmpb.Reservations {
 // and follow the same revision, the holder has lost the answer and repeats its call; that succeeds.
 func (tx *txn) saveReservations(c *fsmpb.SaveReservations) (*fsmpb.Reservations, error) {
 	if len(c.State) > maxReservations {
-		return nil, fmt.Errorf("reservations of file %d: %d bytes, at most %d: %w", c.File, len(c.State), maxReservations, ErrInvalid)
+		return nil, fmt.Errorf("reservations of file %d: %d bytes exceed the maximum of %d: %w", c.File, len(c.State), maxReservations, ErrInvalid)
 	}
 	if err := errors.Join(checkPorts(c.Outsiders.GetPorts(), MaxOutsiders), checkPorts(c.Known.GetPorts(), MaxKnownInitiators)); err != nil {
 		return nil, fmt.Errorf("reservations of file %d: %w", c.File, err)
@@ -124,7 +124,7 @@ func (tx *txn) saveReservations(c *fsmpb.SaveReservations) (*fsmpb.Reservations,
 // returns the stored mark.
 func (tx *txn) setKey(c *fsmpb.SetKey) ([]byte, error) {
 	if len(c.Mark) != KeyMarkSize {
-		return nil, fmt.Errorf("a mark of %d bytes: %w", len(c.Mark), ErrInvalid)
+		return nil, fmt.Errorf("key mark of %d bytes: %w", len(c.Mark), ErrInvalid)
 	}
 	if have := tx.cluster.Get(keyKey); have != nil {
 		return slices.Clone(have), nil

@@ -27,14 +27,15 @@ func checkAttributes(a *fsmpb.Attributes) error {
 	case a.GetNorm() > MaxReplicas || a.GetMin() > MaxReplicas,
 		a.GetNorm() != 0 && a.GetMin() > a.GetNorm(),
 		(a.GetNorm() == 0) != (a.GetMin() == 0):
-		return fmt.Errorf("replicas %d:%d: norm and min go from 1 to %d, norm not under min: %w", a.GetNorm(), a.GetMin(), MaxReplicas, ErrInvalid)
+		return fmt.Errorf("replicas %d:%d: norm and min must be between 1 and %d, and norm must be at least min: %w",
+			a.GetNorm(), a.GetMin(), MaxReplicas, ErrInvalid)
 	case a.GetFailureDomain() != "" && !slices.Contains(topology.Domains, a.GetFailureDomain()):
-		return fmt.Errorf("failure-domain %q: it is %s: %w", shorten(a.GetFailureDomain()), strings.Join(topology.Domains, ", "), ErrInvalid)
+		return fmt.Errorf("failure-domain %q: must be one of %s: %w", shorten(a.GetFailureDomain()), strings.Join(topology.Domains, ", "), ErrInvalid)
 	case a.GetTier() > Tiers:
-		return fmt.Errorf("tier %d: it is 0 to 3: %w", a.GetTier()-1, ErrInvalid)
+		return fmt.Errorf("tier %d: must be between 0 and 3: %w", a.GetTier()-1, ErrInvalid)
 	}
 	if c := a.GetChunkSize(); c != 0 && (c < MinChunkSize || c > MaxChunkSize || c&(c-1) != 0) {
-		return fmt.Errorf("chunk-size %d: it is a power of two from 1 MiB to 256 MiB: %w", c, ErrInvalid)
+		return fmt.Errorf("chunk-size %d: must be a power of two between 1 MiB and 256 MiB: %w", c, ErrInvalid)
 	}
 	return nil
 }
@@ -70,7 +71,7 @@ func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
 	for depth := 0; parent != 0; depth++ {
 		n := tx.node(parent)
 		if n == nil || depth > MaxDepth {
-			tx.fail(fmt.Errorf("node %d has no way to the root: %w", parent, ErrCorrupt))
+			tx.fail(fmt.Errorf("node %d is not connected to the root: %w", parent, ErrCorrupt))
 			break
 		}
 		inherit(a, n.Own)
@@ -113,7 +114,7 @@ func (tx *txn) setAttributes(c *fsmpb.SetAttributes) (*File, error) {
 		return nil, err
 	}
 	if size := c.Attributes.GetChunkSize(); !n.Directory && size != 0 && size != n.ChunkSize {
-		return nil, fmt.Errorf("%s: the chunk size of a volume is fixed: %w", c.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s: the chunk size of a volume cannot be changed: %w", c.Path, ErrInvalid)
 	}
 	files := tx.filesUnder(id, n)
 	old := map[uint64]Policy{}

@@ -117,7 +117,7 @@ func (tx *txn) setProtection(c *fsmpb.SetProtection) error {
 
 func checkCertifiedNode(n *fsmpb.CertifiedNode) error {
 	if len(n.GetId()) != nodeIDSize || n.GetMachine() == "" || n.GetRoles() == "" || max(len(n.GetMachine()), len(n.GetRoles())) > MaxHost {
-		return fmt.Errorf("node %x, machine %q: %w", n.GetId(), shorten(n.GetMachine()), ErrInvalid)
+		return fmt.Errorf("node %x, host %q: %w", n.GetId(), shorten(n.GetMachine()), ErrInvalid)
 	}
 	return nil
 }
@@ -132,9 +132,9 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 	have := tx.certifiedNode(n.Id)
 	switch {
 	case have != nil && have.Revoked != 0:
-		return fmt.Errorf("machine %q: %w", have.Machine, ErrRevoked)
+		return fmt.Errorf("host %q: %w", have.Machine, ErrRevoked)
 	case c.Renewal && have == nil:
-		return fmt.Errorf("machine %q: %w", shorten(n.Machine), ErrUnknownNode)
+		return fmt.Errorf("host %q: %w", shorten(n.Machine), ErrUnknownNode)
 	case !c.Renewal && have != nil:
 		return fmt.Errorf("node %x: %w", n.Id, ErrExists)
 	}
@@ -142,7 +142,7 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 		return err
 	}
 	if have == nil && !tx.roomForNode(c.Now) {
-		return fmt.Errorf("%d nodes have certificates, no more than that: %w", tx.certifiedLimit(), ErrInvalid)
+		return fmt.Errorf("the maximum of %d hosts with certificates is reached: %w", tx.certifiedLimit(), ErrInvalid)
 	}
 	if len(c.Token) > 0 {
 		tx.delete(tx.tokens, c.Token)
@@ -228,7 +228,7 @@ func (tx *txn) bindServer(c *fsmpb.BindServer) error {
 	case tx.certifiedNode(c.Node) == nil:
 		return fmt.Errorf("node %x: %w", c.Node, ErrUnknownNode)
 	case !bytes.Equal(s.Node, c.Before):
-		return fmt.Errorf("chunk server %d is node %x's: %w", c.Id, s.Node, ErrConflict)
+		return fmt.Errorf("chunk server %d belongs to node %x: %w", c.Id, s.Node, ErrConflict)
 	}
 	s.Node = c.Node
 	tx.putMessage(tx.servers, serverKey(c.Id), s)
@@ -238,7 +238,7 @@ func (tx *txn) bindServer(c *fsmpb.BindServer) error {
 func (v *View) checkCertified() error {
 	for _, key := range keysWith(v.certified, nil) {
 		if n := v.certifiedNode(key); n == nil || !bytes.Equal(n.Id, key) || checkCertifiedNode(n) != nil {
-			return fmt.Errorf("node %x is not as nodes are kept: %w", key, ErrCorrupt)
+			return fmt.Errorf("invalid record of node %x: %w", key, ErrCorrupt)
 		}
 	}
 	return nil

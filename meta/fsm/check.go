@@ -43,7 +43,7 @@ type derived struct {
 func (d *derived) chunk(v *View, k ChunkKey, c *Chunk) error {
 	n := v.node(k.File)
 	if n == nil || n.Directory {
-		return fmt.Errorf("chunk %d.%d is of no file: %w", k.File, k.Index, ErrCorrupt)
+		return fmt.Errorf("chunk %d.%d belongs to no file: %w", k.File, k.Index, ErrCorrupt)
 	}
 	if len(c.Insync) == 0 || c.Version == 0 {
 		return fmt.Errorf("chunk %d.%d has no replica in sync, or no version: %w", k.File, k.Index, ErrCorrupt)

@@ -42,7 +42,7 @@ func (tx *txn) parent(n *fsmpb.Node) *fsmpb.Snapshot {
 	}
 	s := tx.snapshot(n.ParentSnapshot)
 	if s == nil {
-		tx.fail(fmt.Errorf("snapshot %s is a file's parent, and not there: %w", snapshotName(n.ParentSnapshot), ErrCorrupt))
+		tx.fail(fmt.Errorf("parent snapshot %s is missing: %w", snapshotName(n.ParentSnapshot), ErrCorrupt))
 	}
 	return s
 }
@@ -140,9 +140,9 @@ func (tx *txn) cloneable(id []byte, own *fsmpb.Attributes) (*fsmpb.Snapshot, *fs
 	case err != nil:
 		return nil, nil, err
 	case size != 0 && size != of.ChunkSize:
-		return nil, nil, fmt.Errorf("the chunk size of a clone is its parent's: %w", ErrInvalid)
+		return nil, nil, fmt.Errorf("a clone must have the chunk size of its parent: %w", ErrInvalid)
 	case tx.depth(s.File) >= MaxParents:
-		return nil, nil, fmt.Errorf("a clone of %s: %w", tx.pathOf(s.File), ErrTooDeep)
+		return nil, nil, fmt.Errorf("cannot clone %s: %w", tx.pathOf(s.File), ErrTooDeep)
 	}
 	return s, of, nil
 }

@@ -46,13 +46,13 @@ func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAcco
 	have := tx.consoleAccount(want.GetName())
 	switch {
 	case !consoleName.MatchString(want.GetName()):
-		return nil, fmt.Errorf("a name has 1 to 64 letters, digits and . _ @ -, and begins with a letter or digit: %w", ErrInvalid)
+		return nil, fmt.Errorf("the name must have 1 to 64 letters, digits or . _ @ -, and must start with a letter or digit: %w", ErrInvalid)
 	case c.Create && have != nil && !bytes.Equal(have.Hash, want.Hash):
 		return nil, fmt.Errorf("account %s: %w", want.Name, ErrExists)
 	case !c.Create && have == nil:
 		return nil, fmt.Errorf("account %s: %w", want.Name, ErrUnknownAccount)
 	case have == nil && len(keysWith(tx.cluster, []byte(consolePrefix))) >= maxConsoleAccounts:
-		return nil, fmt.Errorf("the console has at most %d accounts: %w", maxConsoleAccounts, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d console accounts is reached: %w", maxConsoleAccounts, ErrInvalid)
 	}
 	next := &fsmpb.ConsoleAccount{Name: want.Name, Role: cmp.Or(want.Role, have.GetRole()), Hash: want.Hash, Changed: want.Changed}
 	if len(next.Hash) == 0 {

@@ -46,9 +46,9 @@ func (tx *txn) writeContent(c *fsmpb.WriteContent) (*File, error) {
 	case err != nil:
 		return nil, err
 	case n.Small == 0 || n.Small != c.Revision:
-		return nil, fmt.Errorf("%s: revision %d, and not %d: %w", tx.pathOf(c.Id), n.Small, c.Revision, ErrStale)
+		return nil, fmt.Errorf("%s: revision %d, expected %d: %w", tx.pathOf(c.Id), n.Small, c.Revision, ErrStale)
 	case n.Epoch != c.Epoch:
-		return nil, fmt.Errorf("%s was opened: %w", tx.pathOf(c.Id), ErrConflict)
+		return nil, fmt.Errorf("%s was opened concurrently: %w", tx.pathOf(c.Id), ErrConflict)
 	case size > MaxSmall || size > n.Size && number(tx.cluster.Get(contentsKey))+size-n.Size > MaxContents:
 		return nil, fmt.Errorf("%s: %d bytes: %w", tx.pathOf(c.Id), size, ErrNotSmall)
 	}

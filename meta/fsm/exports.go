@@ -39,24 +39,24 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 		return nil, err
 	}
 	if n.Directory || n.Target != "" {
-		return nil, fmt.Errorf("%s is a folder, or the volume of an iSCSI target: %w", e.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s is a directory or belongs to an iSCSI target: %w", e.Path, ErrInvalid)
 	}
 	if err := tx.checkExportAddress(e); err != nil {
 		return nil, err
 	}
 	have := tx.export(e.Name)
 	if movesVolume(e) && !movesVolume(have) {
-		if err := tx.claimVolume(e.Path, ExportResource+e.Name, "leave out --address, or export a snapshot"); err != nil {
+		if err := tx.claimVolume(e.Path, ExportResource+e.Name, "omit --address, or export a snapshot"); err != nil {
 			return nil, err
 		}
 	}
 	switch {
 	case have != nil && (have.Path != e.Path || have.Snapshot != e.Snapshot):
-		return nil, fmt.Errorf("export %s, of %s: %w", e.Name, have.Path, ErrExists)
+		return nil, fmt.Errorf("export %s (of %s): %w", e.Name, have.Path, ErrExists)
 	case have != nil:
 		e.Created = have.Created
 	case len(keysWith(tx.exports, nil)) >= maxExports:
-		return nil, fmt.Errorf("there are %d exports, no more than that: %w", maxExports, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d exports is reached: %w", maxExports, ErrInvalid)
 	}
 	tx.putMessage(tx.exports, []byte(e.Name), e)
 	return e, nil
@@ -72,7 +72,7 @@ func (tx *txn) checkExportAddress(e *fsmpb.Export) error {
 		return err
 	}
 	if owner := tx.addressOwner(ip, ExportResource+e.Name); owner != "" {
-		return fmt.Errorf("address %s is that of %s: %w", ip, owner, ErrExists)
+		return fmt.Errorf("address %s belongs to %s: %w", ip, owner, ErrExists)
 	}
 	e.Address = kept
 	return nil
@@ -93,7 +93,7 @@ func checkExport(e *fsmpb.Export) error {
 		bad = bad || len(list) > maxExportFor || slices.ContainsFunc(list, func(s string) bool { return !printable(s) })
 	}
 	if bad {
-		return fmt.Errorf("export %q: names have 1 to %d bytes that can be printed, at most %d hosts and clients are named: %w",
+		return fmt.Errorf("export %q: names must be 1 to %d bytes of printable text, and at most %d hosts and clients may be listed: %w",
 			shorten(e.GetName()), maxExportName, maxExportFor, ErrInvalid)
 	}
 	return nil
@@ -118,7 +118,7 @@ func (v *View) checkExports() error {
 	for _, key := range keysWith(v.exports, nil) {
 		e := v.export(string(key))
 		if e == nil || e.Name != string(key) || checkExport(e) != nil {
-			return fmt.Errorf("export %q is not as exports are kept: %w", key, ErrCorrupt)
+			return fmt.Errorf("invalid record of export %q: %w", key, ErrCorrupt)
 		}
 	}
 	return nil

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 
+	"pstorage/meta/english"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -27,7 +28,7 @@ func (tx *txn) checkFlatten(file uint64, cancel bool) (*fsmpb.Node, error) {
 	switch {
 	case err != nil || len(n.ParentSnapshot) == 0 || cancel:
 	case len(n.Layers) > 1:
-		err = fmt.Errorf("%s has %d: %w", tx.pathOf(file), len(n.Layers)-1, ErrHasSnapshots)
+		err = fmt.Errorf("%s has %s: %w", tx.pathOf(file), english.Count(len(n.Layers)-1, "snapshot"), ErrHasSnapshots)
 	case n.Incoming != nil: // an import ends with a snapshot
 		err = fmt.Errorf("%s: %w", tx.pathOf(file), ErrImporting)
 	}

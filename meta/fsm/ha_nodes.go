@@ -46,7 +46,7 @@ func (tx *txn) setServingNode(c *fsmpb.SetServingNode) error {
 	case n == nil && c.Settings == nil:
 		return fmt.Errorf("node %s: %w", shorten(c.Id), ErrUnknownNode)
 	case n == nil && len(keysWith(tx.serving, nil)) >= maxServingNodes:
-		return fmt.Errorf("%d nodes take part, no more than that: %w", maxServingNodes, ErrInvalid)
+		return fmt.Errorf("the maximum of %d HA nodes is reached: %w", maxServingNodes, ErrInvalid)
 	case n == nil:
 		n = &fsmpb.ServingNode{Id: c.Id}
 	}
@@ -74,7 +74,7 @@ func checkServingNode(n *fsmpb.ServingNode) error {
 		bad = bad || !printable(text)
 	}
 	if bad {
-		return fmt.Errorf("node %q: it needs a name and an identity, at most %d roles and %d addresses: %w", shorten(s.GetName()), maxRoles, maxOwn, ErrInvalid)
+		return fmt.Errorf("node %q must have a name, an ID, and at most %d roles and %d addresses: %w", shorten(s.GetName()), maxRoles, maxOwn, ErrInvalid)
 	}
 	return nil
 }

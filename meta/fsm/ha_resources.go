@@ -163,7 +163,7 @@ func (tx *txn) setResource(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
 		r = &fsmpb.Resource{Name: c.Name}
 	}
 	if tx.resourceRecord(c.Name) == nil && len(keysWith(tx.resources, nil)) >= maxResources {
-		return nil, fmt.Errorf("%d resources, no more than that: %w", maxResources, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d resources is reached: %w", maxResources, ErrInvalid)
 	}
 	if err := tx.claimVolumes(r, s); err != nil {
 		return nil, err
@@ -187,7 +187,7 @@ func checkResource(r *fsmpb.Resource, derived bool) error {
 		bad = bad || !printable(node)
 	}
 	if bad || !derived && len(s.GetParts()) == 0 {
-		return fmt.Errorf("resource %q: it needs a name of 1 to %d bytes that can be printed, and 1 to %d parts: %w",
+		return fmt.Errorf("resource %q must have a name of 1 to %d bytes of printable text, and 1 to %d components: %w",
 			shorten(r.GetName()), maxExportName, maxParts, ErrInvalid)
 	}
 	for _, p := range s.GetParts() {
@@ -209,7 +209,7 @@ func checkPart(p *fsmpb.Part) error {
 		bad = bad || err != nil
 	}
 	if bad {
-		return fmt.Errorf("part %d, %q: %w", p.GetKind(), shorten(p.GetName()), ErrInvalid)
+		return fmt.Errorf("component %d, %q: %w", p.GetKind(), shorten(p.GetName()), ErrInvalid)
 	}
 	return nil
 }
@@ -238,7 +238,7 @@ func (tx *txn) checkAddresses(r *fsmpb.Resource) error {
 			return err
 		}
 		if owner := tx.addressOwner(ip, r.Name); owner != "" {
-			return fmt.Errorf("address %s is that of %s: %w", ip, owner, ErrExists)
+			return fmt.Errorf("address %s belongs to %s: %w", ip, owner, ErrExists)
 		}
 	}
 	return nil
@@ -332,14 +332,14 @@ func (tx *txn) registeredElsewhere(target string) {
 func (v *View) checkServing() error {
 	for _, key := range keysWith(v.serving, nil) {
 		if n := v.servingNode(string(key)); n == nil || n.Id != string(key) || checkServingNode(n) != nil {
-			return fmt.Errorf("node %q is not as serving nodes are kept: %w", key, ErrCorrupt)
+			return fmt.Errorf("invalid record of node %q: %w", key, ErrCorrupt)
 		}
 	}
 	for _, key := range keysWith(v.resources, nil) {
 		r := v.resourceRecord(string(key))
 		derived := strings.HasPrefix(string(key), TargetResource) || strings.HasPrefix(string(key), ExportResource)
 		if r == nil || r.Name != string(key) || checkResource(r, derived) != nil || v.checkAddresses(r) != nil {
-			return fmt.Errorf("resource %q is not as resources are kept: %w", key, ErrCorrupt)
+			return fmt.Errorf("invalid record of resource %q: %w", key, ErrCorrupt)
 		}
 	}
 	return nil

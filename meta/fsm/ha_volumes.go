@@ -78,7 +78,7 @@ func (tx *txn) claimVolume(volume, resource, advice string) error {
 	}
 	for _, owner := range tx.volumeOwners()[volume] {
 		if owner != resource {
-			return fmt.Errorf("%s moves with resource %s, and only one host at a time can open it; %s: %w", volume, owner, advice, ErrInUse)
+			return fmt.Errorf("%s belongs to HA resource %s, and only one host at a time can open it; %s: %w", volume, owner, advice, ErrInUse)
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func checkHost(h *fsmpb.Host) error {
 		}
 	}
 	if h.GetId() == "" || h.GetName() == "" {
-		return fmt.Errorf("host %q without a name or an identity: %w", shorten(h.GetName()), ErrInvalid)
+		return fmt.Errorf("host %q has no name or no ID: %w", shorten(h.GetName()), ErrInvalid)
 	}
 	return nil
 }
@@ -98,13 +98,13 @@ func (tx *txn) roomForHost() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%d hosts have targets, no more than that: %w", maxHosts, ErrInvalid)
+	return fmt.Errorf("the maximum of %d hosts with targets is reached: %w", maxHosts, ErrInvalid)
 }
 
 func (v *View) checkHosts() error {
 	for _, key := range keysWith(v.hosts, nil) {
 		if h := v.host(string(key)); h == nil || h.Id != string(key) || checkHost(h) != nil {
-			return fmt.Errorf("host %q is not as hosts are kept: %w", key, ErrCorrupt)
+			return fmt.Errorf("invalid record of host %q: %w", key, ErrCorrupt)
 		}
 	}
 	return nil

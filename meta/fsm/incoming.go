@@ -28,7 +28,7 @@ func checkIncoming(i *fsmpb.Incoming) error {
 	case len(i.GetSnapshot()) != SnapshotIDSize || bytes.Equal(i.Snapshot, none):
 		return fmt.Errorf("import of snapshot %x: %w", i.GetSnapshot(), ErrInvalid)
 	case len(i.Base) != 0 && (len(i.Base) != SnapshotIDSize || bytes.Equal(i.Base, none) || bytes.Equal(i.Base, i.Snapshot)):
-		return fmt.Errorf("import of an increment to %x: %w", i.Base, ErrInvalid)
+		return fmt.Errorf("incremental import based on %x: %w", i.Base, ErrInvalid)
 	case i.Upto > i.Size || i.Size > MaxSize:
 		return fmt.Errorf("import of %d bytes of %d: %w", i.Upto, i.Size, ErrInvalid)
 	}
@@ -78,11 +78,11 @@ func (tx *txn) beginIncoming(c *fsmpb.SetIncoming, n *fsmpb.Node) error {
 	case !bytes.Equal(tx.equals(c.File, n), c.Incoming.Base):
 		return fmt.Errorf("%s: snapshot %s: %w", path, snapshotName(c.Incoming.Base), ErrNoBase)
 	case n.Small != 0 || n.Capacity > n.Size:
-		return fmt.Errorf("%s has its length from a mount: %w", path, ErrInUse)
+		return fmt.Errorf("the size of %s is controlled by a mount: %w", path, ErrInUse)
 	case c.Incoming.Size < n.Size:
 		return fmt.Errorf("%s has %d bytes and cannot shrink to %d bytes: %w", path, n.Size, c.Incoming.Size, ErrInvalid)
 	case n.Target != "" && c.Incoming.Size != n.Size:
-		return fmt.Errorf("%s is a LUN of target %s, which has to grow to %d bytes first: %w", path, n.Target, c.Incoming.Size, ErrInUse)
+		return fmt.Errorf("%s is a LUN of target %s; grow the LUN to %d bytes first: %w", path, n.Target, c.Incoming.Size, ErrInUse)
 	}
 	if err := tx.charge(n.Parent, n.Size, c.Incoming.Size); err != nil {
 		return fmt.Errorf("%s: %w", path, err)

@@ -47,7 +47,7 @@ func (tx *txn) touch(folder uint64, now int64) {
 func (tx *txn) newPath(folder uint64, name string) (string, error) {
 	switch n := tx.node(folder); {
 	case n == nil:
-		return "", fmt.Errorf("folder %d: %w", folder, ErrNotFound)
+		return "", fmt.Errorf("directory %d: %w", folder, ErrNotFound)
 	case !n.Directory:
 		return "", fmt.Errorf("%s: %w", tx.pathOf(folder), ErrNotFolder)
 	case len(name) > MaxName:
@@ -72,7 +72,7 @@ func (tx *txn) entry(folder uint64, name string, id uint64) (uint64, *fsmpb.Node
 	have := number(tx.names.Get(nameKeyOf(folder, name)))
 	n := tx.node(have)
 	if n == nil || id != 0 && id != have {
-		return 0, nil, fmt.Errorf("%s in folder %d: %w", shorten(name), folder, ErrNotFound)
+		return 0, nil, fmt.Errorf("%s in directory %d: %w", shorten(name), folder, ErrNotFound)
 	}
 	return have, n, nil
 }
@@ -229,7 +229,7 @@ func (tx *txn) removable(id uint64, n *fsmpb.Node, c *fsmpb.RemoveName) error {
 		return err
 	}
 	if _, folder, err := tx.find(removedFolder); err == nil && !folder.Directory {
-		return fmt.Errorf("%s is no folder: %w", removedFolder, ErrInUse)
+		return fmt.Errorf("%s is not a directory: %w", removedFolder, ErrInUse)
 	}
 	return nil
 }

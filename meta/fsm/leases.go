@@ -22,7 +22,7 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 	case n.Link != "":
 		return nil, fmt.Errorf("%s is a symbolic link: %w", tx.pathOf(c.File), ErrInvalid)
 	case n.ReplacedBy != 0:
-		return nil, fmt.Errorf("file %d: another has its name by now: %w", c.File, ErrConflict)
+		return nil, fmt.Errorf("file %d was replaced: %w", c.File, ErrConflict)
 	case n.Epoch != c.Epoch:
 		return nil, fmt.Errorf("file %d: epoch %d, expected %d: %w", c.File, n.Epoch, c.Epoch, ErrConflict)
 	}

@@ -16,11 +16,11 @@ func (tx *txn) setLength(c *fsmpb.SetLength) (*File, error) {
 	path := tx.pathOf(c.File)
 	switch {
 	case n.Link != "" || c.Size > max(c.Size, c.Capacity) || max(c.Size, c.Capacity) > MaxSize:
-		return nil, fmt.Errorf("%s: %d bytes, a capacity of %d: a file has at most %d bytes: %w", path, c.Size, c.Capacity, uint64(MaxSize), ErrInvalid)
+		return nil, fmt.Errorf("%s: size %d, capacity %d: the maximum file size is %d bytes: %w", path, c.Size, c.Capacity, uint64(MaxSize), ErrInvalid)
 	case n.Small != 0 && !c.Moved && c.Size != n.Size:
-		return nil, fmt.Errorf("%s: its content is not in chunks: %w", path, ErrInvalid)
+		return nil, fmt.Errorf("%s is not stored in chunks: %w", path, ErrInvalid)
 	case n.Target != "" && max(c.Size, c.Capacity) != n.Size:
-		return nil, fmt.Errorf("%s is a LUN of target %s, which sets its size: %w", path, n.Target, ErrInUse)
+		return nil, fmt.Errorf("%s is a LUN of target %s, which controls its size: %w", path, n.Target, ErrInUse)
 	case n.Incoming != nil:
 		return nil, fmt.Errorf("%s: %w", path, ErrImporting)
 	}

@@ -194,7 +194,7 @@ func (tx *txn) commonLevel() uint64 {
 // may have joined after the leader has checked it.
 func (tx *txn) raiseLevel(c *fsmpb.RaiseLevel) error {
 	if common := tx.commonLevel(); c.Level > common {
-		return fmt.Errorf("level %d, a metadata server knows no more than %d: %w", c.Level, common, ErrConflict)
+		return fmt.Errorf("level %d: a metadata server supports only level %d: %w", c.Level, common, ErrConflict)
 	}
 	if c.Level > tx.level() {
 		tx.setLevel(c.Level)
@@ -219,7 +219,7 @@ func (tx *txn) checkLevel(c *fsmpb.Command) error {
 		return nil
 	}
 	if have := tx.level(); need > have {
-		return fmt.Errorf("it needs level %d, the cluster has %d: %w", need, have, ErrLevel)
+		return fmt.Errorf("this feature requires metadata level %d, but the cluster is at level %d: %w", need, have, ErrLevel)
 	}
 	return nil
 }
@@ -227,7 +227,7 @@ func (tx *txn) checkLevel(c *fsmpb.Command) error {
 // checkKnown fails if this version does not understand the state.
 func (tx *txn) checkKnown(knows uint64) error {
 	if have := tx.level(); have > knows {
-		return fmt.Errorf("the cluster's metadata have level %d, this program knows %d: %w", have, knows, ErrNewer)
+		return fmt.Errorf("the cluster metadata is at level %d, but this version supports only level %d: %w", have, knows, ErrNewer)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (v *View) License() *license.License {
 func (tx *txn) setLicense(c *fsmpb.SetLicense) error {
 	switch present := string(tx.cluster.Get(licenseKey)); {
 	case present != c.Replaces && !c.Force:
-		return fmt.Errorf("another license was loaded meanwhile: %w", ErrConflict)
+		return fmt.Errorf("another license was loaded concurrently: %w", ErrConflict)
 	case c.Text == "":
 		tx.delete(tx.cluster, licenseKey)
 	default:

@@ -16,7 +16,7 @@ func checkServer(s *fsmpb.Server) error {
 		return fmt.Errorf("chunk server %q on %q: %w", shorten(s.Address), shorten(s.Host), ErrInvalid)
 	}
 	if s.Tier >= Tiers {
-		return fmt.Errorf("chunk server on %q: tier %d: it is 0 to %d: %w", s.Host, s.Tier, Tiers-1, ErrInvalid)
+		return fmt.Errorf("chunk server on %q: tier %d: must be between 0 and %d: %w", s.Host, s.Tier, Tiers-1, ErrInvalid)
 	}
 	if s.Location != "" {
 		if err := topology.CheckLocation(s.Location); err != nil {
@@ -108,7 +108,7 @@ func (tx *txn) dropServer(c *fsmpb.DropServer) error {
 	}
 	tx.storeBlocks()
 	if !c.Force && (!s.Releasing || len(keysWith(tx.replicas, serverKey(c.Id))) > 0) {
-		return fmt.Errorf("chunk server %d is not released: %w", c.Id, ErrConflict)
+		return fmt.Errorf("chunk server %d is not being released: %w", c.Id, ErrConflict)
 	}
 	for _, key := range keysWith(tx.garbage, serverKey(c.Id)) {
 		tx.delete(tx.garbage, key)

@@ -24,7 +24,7 @@ var imageElement = regexp.MustCompile(`<File>([^<]*)</File>`)
 func (v *View) CheckLUNStopped(f *File) error {
 	for t := range v.targetsUsing(f) {
 		if t.Enabled && t.Host != "" {
-			return fmt.Errorf("%s: %w: target %s serves it: stop the target first", f.Path, ErrInUse, t.Name)
+			return fmt.Errorf("%s: %w by target %s; stop the target first", f.Path, ErrInUse, t.Name)
 		}
 	}
 	return nil
@@ -36,7 +36,7 @@ func (v *View) CheckNotLUNDisk(f *File) error {
 		return nil
 	}
 	for t := range v.targetsUsing(f) {
-		return fmt.Errorf("%s: %w: a LUN of target %s shows this ploop disk: remove the LUN first", f.Path, ErrInUse, t.Name)
+		return fmt.Errorf("%s: %w as a ploop disk by a LUN of target %s; remove the LUN first", f.Path, ErrInUse, t.Name)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (tx *txn) newLunSize(c *fsmpb.AddLun) (uint64, error) {
 		return c.Size, nil
 	}
 	if c.Size != 0 {
-		return 0, fmt.Errorf("LUN %d: it begins as large as the snapshot: %w", c.Number, ErrInvalid)
+		return 0, fmt.Errorf("LUN %d: a cloned LUN starts with the size of its snapshot: %w", c.Number, ErrInvalid)
 	}
 	s, _, err := tx.cloneable(c.Snapshot, c.Attributes)
 	if err != nil {
@@ -73,7 +73,7 @@ func (tx *txn) checkDisk(c *fsmpb.AddLun) error {
 	case err != nil:
 		return err
 	case n.Directory || n.Link != "" || len(c.Snapshot) > 0 || len(c.Disk) > MaxLink:
-		return fmt.Errorf("%s is no disk that a LUN can show: %w", shorten(c.Disk), ErrInvalid)
+		return fmt.Errorf("%s cannot be served as a LUN: %w", shorten(c.Disk), ErrInvalid)
 	}
 	return tx.claimVolume(c.Disk, TargetResource+c.Name, "use a snapshot of the disk")
 }
@@ -81,20 +81,20 @@ func (tx *txn) checkDisk(c *fsmpb.AddLun) error {
 func checkLun(t *fsmpb.Target, l *fsmpb.Lun, size uint64) error {
 	switch {
 	case l.Number > maxLunNumber:
-		return fmt.Errorf("LUN %d: 0 to %d: %w", l.Number, maxLunNumber, ErrInvalid)
+		return fmt.Errorf("LUN %d: the number must be between 0 and %d: %w", l.Number, maxLunNumber, ErrInvalid)
 	case lunOf(t, l.Number) != nil:
 		return fmt.Errorf("LUN %d: %w", l.Number, ErrExists)
 	case len(t.Luns) >= maxLuns:
-		return fmt.Errorf("%d LUNs, no more than %d: %w", len(t.Luns), maxLuns, ErrInvalid)
+		return fmt.Errorf("the maximum of %d LUNs is reached: %w", maxLuns, ErrInvalid)
 	case l.BlockSize != sector && l.BlockSize != block:
-		return fmt.Errorf("LUN %d: blocks of %d bytes: %d or %d: %w", l.Number, l.BlockSize, sector, block, ErrInvalid)
+		return fmt.Errorf("LUN %d: block size %d: must be %d or %d: %w", l.Number, l.BlockSize, sector, block, ErrInvalid)
 	}
 	return checkLunSize(l, size)
 }
 
 func checkLunSize(l *fsmpb.Lun, size uint64) error {
 	if size == 0 || size > MaxSize || size%uint64(l.BlockSize) != 0 {
-		return fmt.Errorf("LUN %d: a size of %d bytes: it is blocks of %d bytes, and at most %d bytes: %w", l.Number, size, l.BlockSize, uint64(MaxSize), ErrInvalid)
+		return fmt.Errorf("LUN %d: size %d: must be a multiple of %d bytes and at most %d bytes: %w", l.Number, size, l.BlockSize, uint64(MaxSize), ErrInvalid)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (tx *txn) createVolume(target string, c *fsmpb.AddLun, size uint64) (*File,
 		return nil, err
 	}
 	if _, _, err := tx.find(in.Path); err == nil {
-		return nil, fmt.Errorf("%s is there already, and no LUN of target %s: %w", in.Path, target, ErrExists)
+		return nil, fmt.Errorf("%s is not a LUN of target %s: %w", in.Path, target, ErrExists)
 	}
 	var missing []string
 	folder := uint64(Root)
@@ -115,7 +115,7 @@ func (tx *txn) createVolume(target string, c *fsmpb.AddLun, size uint64) (*File,
 		case err != nil:
 			missing = append(missing, path)
 		case !n.Directory:
-			return nil, fmt.Errorf("%s is no directory: %w", path, ErrExists)
+			return nil, fmt.Errorf("%s is not a directory: %w", path, ErrExists)
 		default:
 			folder = id
 		}
@@ -166,7 +166,7 @@ func (tx *txn) lunVolume(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch,
 		tx.fail(fmt.Errorf("target %s: LUN %d: %w: %w", t.Name, l.Number, err, ErrCorrupt))
 		return nil, err
 	case seen.GetFile() != l.File || seen.GetEpoch() != n.Epoch:
-		return nil, fmt.Errorf("target %s: LUN %d was opened: %w", t.Name, l.Number, ErrConflict)
+		return nil, fmt.Errorf("target %s: LUN %d was opened concurrently: %w", t.Name, l.Number, ErrConflict)
 	}
 	if err = tx.unprotected(l.File); err == nil {
 		err = tx.uncloned(l.File, going...)
@@ -205,7 +205,7 @@ func (tx *txn) growLun(c *fsmpb.GrowLun) (*fsmpb.Target, error) {
 		return nil, fmt.Errorf("target %s: %w", t.Name, err)
 	}
 	if n.Disk != "" {
-		return nil, fmt.Errorf("target %s: LUN %d is as large as the disk %s: %w", t.Name, c.Number, n.Disk, ErrInvalid)
+		return nil, fmt.Errorf("target %s: LUN %d takes its size from the disk %s: %w", t.Name, c.Number, n.Disk, ErrInvalid)
 	}
 	if c.Size < n.Size {
 		return nil, fmt.Errorf("target %s: LUN %d has %d bytes and cannot shrink to %d bytes: %w", t.Name, c.Number, n.Size, c.Size, ErrInvalid)

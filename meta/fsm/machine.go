@@ -217,7 +217,7 @@ func (tx *txn) applyAll(logs []*raft.Log, responses []any, knows uint64) error {
 	applied := number(tx.cluster.Get(appliedKey))
 	for i, l := range logs {
 		if l.Index <= applied {
-			return fmt.Errorf("entry %d comes after entry %d: %w", l.Index, applied, ErrCorrupt)
+			return fmt.Errorf("entry %d follows entry %d: %w", l.Index, applied, ErrCorrupt)
 		}
 		applied = l.Index
 		if l.Type != raft.LogCommand {
@@ -248,7 +248,7 @@ func (tx *txn) apply(l *raft.Log) (any, error) {
 		return nil, err
 	}
 	if c.Term != 0 && c.Term != l.Term {
-		return nil, fmt.Errorf("judged in term %d, proposed in %d: %w", c.Term, l.Term, ErrTerm)
+		return nil, fmt.Errorf("validated in term %d, proposed in term %d: %w", c.Term, l.Term, ErrTerm)
 	}
 	if c.Request != nil {
 		return tx.applyOnce(&c, l.Index)

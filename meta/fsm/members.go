@@ -112,7 +112,7 @@ func (tx *txn) joinMember(c *fsmpb.JoinMember) (*fsmpb.Member, error) {
 		return nil, fmt.Errorf("metadata server at %q: %w", shorten(c.Address), ErrInvalid)
 	}
 	if have := tx.level(); max(FirstLevel, c.Level) < have {
-		return nil, fmt.Errorf("metadata server at %q knows level %d, the cluster has %d: %w", shorten(c.Address), c.Level, have, ErrNewer)
+		return nil, fmt.Errorf("the metadata server at %q supports level %d, but the cluster is at level %d: %w", shorten(c.Address), c.Level, have, ErrNewer)
 	}
 	all := tx.memberList()
 	for _, m := range all {
@@ -120,11 +120,11 @@ func (tx *txn) joinMember(c *fsmpb.JoinMember) (*fsmpb.Member, error) {
 		case bytes.Equal(m.Nonce, c.Nonce):
 			return m, nil
 		case m.Address == c.Address && n != c.Replaces:
-			return nil, fmt.Errorf("metadata server %d has the address %s: %w", n, m.Address, ErrExists)
+			return nil, fmt.Errorf("metadata server %d already uses the address %s: %w", n, m.Address, ErrExists)
 		}
 	}
 	if len(all) >= MaxMembers {
-		return nil, fmt.Errorf("%d metadata servers, no more than %d: %w", len(all), MaxMembers, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d metadata servers is reached: %w", MaxMembers, ErrInvalid)
 	}
 	if c.Replaces != 0 {
 		tx.delete(tx.members, memberKey(c.Replaces))

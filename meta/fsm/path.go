@@ -9,7 +9,7 @@ import (
 // splitPath returns the components of an absolute path; none for "/".
 func splitPath(path string) ([]string, error) {
 	if len(path) > MaxPath || !strings.HasPrefix(path, "/") {
-		return nil, fmt.Errorf("path %q: not absolute, or too long: %w", shorten(path), ErrInvalid)
+		return nil, fmt.Errorf("path %q is not absolute or is too long: %w", shorten(path), ErrInvalid)
 	}
 	trimmed := strings.TrimSuffix(path[1:], "/")
 	if trimmed == "" {
@@ -17,7 +17,7 @@ func splitPath(path string) ([]string, error) {
 	}
 	parts := strings.Split(trimmed, "/")
 	if len(parts) > MaxDepth {
-		return nil, fmt.Errorf("path %q: deeper than %d: %w", shorten(path), MaxDepth, ErrInvalid)
+		return nil, fmt.Errorf("path %q has more than %d levels: %w", shorten(path), MaxDepth, ErrInvalid)
 	}
 	for _, name := range parts {
 		if err := checkName(name); err != nil {
@@ -33,7 +33,7 @@ func checkName(name string) error {
 		bad = bad || r < ' ' || r == 0x7f
 	}
 	if bad {
-		return fmt.Errorf("name %q: it has 1 to %d bytes that can be printed, and is neither . nor ..: %w", shorten(name), MaxName, ErrInvalid)
+		return fmt.Errorf("name %q: must be 1 to %d bytes of printable text, and neither \".\" nor \"..\": %w", shorten(name), MaxName, ErrInvalid)
 	}
 	return nil
 }
@@ -71,7 +71,7 @@ func (tx *txn) pathOf(id uint64) string {
 	for id != Root {
 		n := tx.node(id)
 		if n == nil || len(parts) > MaxDepth {
-			tx.fail(fmt.Errorf("node %d has no way to the root: %w", id, ErrCorrupt))
+			tx.fail(fmt.Errorf("node %d is not connected to the root: %w", id, ErrCorrupt))
 			return ""
 		}
 		parts = append(parts, n.Name)

@@ -29,7 +29,7 @@ func (m *Machine) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // errReplaced: the state was replaced before the snapshot of the old one was streamed out.
-var errReplaced = errors.New("the metadata were replaced meanwhile")
+var errReplaced = errors.New("the metadata was replaced concurrently")
 
 // snapshot is a read transaction. It lasts until it is released, or until the state is replaced
 // before Raft has begun to stream it out.

@@ -21,7 +21,7 @@ type QuotaError struct {
 }
 
 func (e *QuotaError) Error() string {
-	return fmt.Sprintf("%v: folder %s may hold volumes of %d bytes together, and holds %d bytes; %d bytes more do not fit",
+	return fmt.Sprintf("%v: directory %s has a quota of %d bytes, of which %d are used; cannot add %d bytes",
 		ErrQuota, e.Path, e.Limit, e.Used, e.More)
 }
 
@@ -35,7 +35,7 @@ func (tx *txn) limits(directory uint64, yield func(id uint64, n *fsmpb.Node) boo
 	for depth := 0; directory != 0; depth++ {
 		n := tx.node(directory)
 		if n == nil || depth > MaxDepth {
-			tx.fail(fmt.Errorf("node %d has no way to the root: %w", directory, ErrCorrupt))
+			tx.fail(fmt.Errorf("node %d is not connected to the root: %w", directory, ErrCorrupt))
 			return
 		}
 		if n.Quota != nil && !yield(directory, n) {
@@ -117,13 +117,13 @@ func (tx *txn) setQuota(c *fsmpb.SetQuota) (*File, error) {
 		return nil, err
 	}
 	if !n.Directory {
-		return nil, fmt.Errorf("%s is no folder: %w", c.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s is not a directory: %w", c.Path, ErrInvalid)
 	}
 	n.Quota = nil
 	if c.Limit > 0 {
 		used, fits := tx.sizeBelow(id)
 		if !fits {
-			return nil, fmt.Errorf("%s holds volumes of more bytes than can be counted: %w", c.Path, ErrInvalid)
+			return nil, fmt.Errorf("the total size of the volumes in %s is too large: %w", c.Path, ErrInvalid)
 		}
 		n.Quota = &fsmpb.Quota{Limit: c.Limit, Used: used}
 	}

@@ -19,9 +19,9 @@ func (tx *txn) rotateAuthority(c *fsmpb.RotateAuthority) error {
 	case p.Authority == nil:
 		return ErrNoAuthority
 	case c.Generation != p.Generation:
-		return fmt.Errorf("generation %d of the authorities is over: %w", c.Generation, ErrConflict)
+		return fmt.Errorf("CA generation %d is outdated: %w", c.Generation, ErrConflict)
 	case c.Next != nil && (p.Next != nil || p.Leaving):
-		return fmt.Errorf("the certificate authority is being changed: %w", ErrExists)
+		return fmt.Errorf("a CA rotation is in progress: %w", ErrExists)
 	case c.Next != nil:
 		if err := checkAuthority(c.Next); err != nil {
 			return err
@@ -32,7 +32,7 @@ func (tx *txn) rotateAuthority(c *fsmpb.RotateAuthority) error {
 	case p.Leaving:
 		p.Leaving = false
 	default:
-		return fmt.Errorf("the certificate authority is not being changed: %w", ErrInvalid)
+		return fmt.Errorf("no CA rotation is in progress: %w", ErrInvalid)
 	}
 	p.Generation++
 	tx.putProtection(p)

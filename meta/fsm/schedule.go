@@ -20,9 +20,9 @@ func (tx *txn) setSchedule(c *fsmpb.SetSchedule) (*File, error) {
 	kept := uint64(s.GetHourly()) + uint64(s.GetDaily()) + uint64(s.GetWeekly())
 	switch {
 	case n.Directory:
-		return nil, fmt.Errorf("%s is a folder: %w", c.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s is a directory: %w", c.Path, ErrInvalid)
 	case kept > MaxScheduled:
-		return nil, fmt.Errorf("%s: a schedule keeps %d snapshots at most, not %d: %w", c.Path, MaxScheduled, kept, ErrInvalid)
+		return nil, fmt.Errorf("%s: a schedule can retain at most %d snapshots, not %d: %w", c.Path, MaxScheduled, kept, ErrInvalid)
 	case kept == 0:
 		s = nil
 	}

@@ -45,7 +45,7 @@ func (tx *txn) snapshotsOf(file uint64) (out []*fsmpb.Snapshot) {
 	for k, id := c.Seek(prefix); k != nil && bytes.HasPrefix(k, prefix); k, id = c.Next() {
 		s := tx.snapshot(id)
 		if s == nil {
-			tx.fail(fmt.Errorf("file %d: layer %x is of no snapshot: %w", file, k[8:], ErrCorrupt))
+			tx.fail(fmt.Errorf("file %d: layer %x belongs to no snapshot: %w", file, k[8:], ErrCorrupt))
 			return nil
 		}
 		out = append(out, s)
@@ -102,7 +102,7 @@ func (tx *txn) checkTakes(c *fsmpb.TakeSnapshots) ([]*fsmpb.Node, error) {
 		if slices.ContainsFunc(c.Files[:i], func(o *fsmpb.TakeSnapshot) bool {
 			return o.File == f.File || bytes.Equal(o.Snapshot.GetId(), f.Snapshot.GetId())
 		}) {
-			return nil, fmt.Errorf("snapshot %s of file %d is asked for twice: %w", snapshotName(f.Snapshot.GetId()), f.File, ErrInvalid)
+			return nil, fmt.Errorf("snapshot %s of file %d is requested twice: %w", snapshotName(f.Snapshot.GetId()), f.File, ErrInvalid)
 		}
 		n, err := tx.checkTake(f)
 		if err != nil {
@@ -124,7 +124,7 @@ func (tx *txn) takenBefore(c *fsmpb.TakeSnapshots) (*Taken, error) {
 		}
 		n, err := tx.fileNode(s.File)
 		if err == nil && s.Deleting {
-			return nil, fmt.Errorf("snapshot %s was given up, or deleted: %w", snapshotName(s.Id), ErrUnknownSnapshot)
+			return nil, fmt.Errorf("snapshot %s was aborted or deleted: %w", snapshotName(s.Id), ErrUnknownSnapshot)
 		}
 		if err != nil || s.File != f.File {
 			return nil, fmt.Errorf("snapshot %s: %w", snapshotName(s.Id), ErrExists)
@@ -149,7 +149,7 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	last := n.Layers[len(n.Layers)-1]
 	switch {
 	case f.Pending && (f.Idle || len(f.Snapshot.GetOrigin()) > 0):
-		return nil, fmt.Errorf("%s: a snapshot without a holder, or that ends an import, is flushed when it is taken: %w", tx.pathOf(f.File), ErrInvalid)
+		return nil, fmt.Errorf("%s: a snapshot of a closed volume or of an import must already be flushed: %w", tx.pathOf(f.File), ErrInvalid)
 	case n.Small != 0 || f.GetLength() > charged(n):
 		return nil, fmt.Errorf("%s: a snapshot of %d bytes, small: %v: %w", tx.pathOf(f.File), f.GetLength(), n.Small != 0, ErrConflict)
 	case n.Flattening:
@@ -160,7 +160,7 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 		return nil, fmt.Errorf("file %d: layer %d, expected %d: %w", f.File, last, f.Snapshot.GetLayer(), ErrConflict)
 	}
 	if have := tx.countSnapshots(f.File, n); have >= MaxSnapshots || last == math.MaxUint32 {
-		return nil, fmt.Errorf("%s has %d, no more than %d: %w", tx.pathOf(f.File), have, MaxSnapshots, ErrTooMany)
+		return nil, fmt.Errorf("%s has %d snapshots, and the maximum is %d: %w", tx.pathOf(f.File), have, MaxSnapshots, ErrTooMany)
 	}
 	if err := tx.mayImport(f.File, n, f.Snapshot.Origin); err != nil {
 		return nil, err
@@ -177,17 +177,17 @@ func (tx *txn) still(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	}
 	n, err := tx.namedNode(f.File)
 	if err == nil && (n.Holder != nil || !n.Clean || n.Epoch != f.Epoch) {
-		err = fmt.Errorf("file %d: epoch %d, expected %d, and nobody's: %w", f.File, n.Epoch, f.Epoch, ErrConflict)
+		err = fmt.Errorf("file %d: epoch %d, expected %d with no lease holder: %w", f.File, n.Epoch, f.Epoch, ErrConflict)
 	}
 	return n, err
 }
 
 func (tx *txn) checkNames(file uint64, s *fsmpb.Snapshot) error {
 	if len(s.Id) != SnapshotIDSize || bytes.Equal(s.Id, make([]byte, SnapshotIDSize)) {
-		return fmt.Errorf("a snapshot's id %x: %w", s.Id, ErrInvalid)
+		return fmt.Errorf("snapshot ID %x: %w", s.Id, ErrInvalid)
 	}
 	if len(s.Description) > MaxDescription || !utf8.ValidString(s.Description) {
-		return fmt.Errorf("a description of %d bytes, at most %d: %w", len(s.Description), MaxDescription, ErrInvalid)
+		return fmt.Errorf("the description has %d bytes, and the maximum is %d: %w", len(s.Description), MaxDescription, ErrInvalid)
 	}
 	if s.Name == "" {
 		return nil
@@ -208,7 +208,7 @@ func CheckSnapshotName(name string) error {
 		return err
 	}
 	if _, isID := ParseSnapshotID(name); isID || bytes.ContainsAny([]byte(name), "@/") {
-		return fmt.Errorf("name %q of a snapshot: it is no UUID, and has no @ or /: %w", shorten(name), ErrInvalid)
+		return fmt.Errorf("snapshot name %q: must not be a UUID or contain @ or /: %w", shorten(name), ErrInvalid)
 	}
 	return nil
 }
@@ -279,7 +279,7 @@ func (tx *txn) merged(c *fsmpb.Merged) (*File, error) {
 	}
 	s := tx.snapshot(tx.layers.Get(layerKey(c.File, c.Layer)))
 	if s == nil || !s.Deleting {
-		return nil, fmt.Errorf("layer %d of file %d is of no deleted snapshot: %w", c.Layer, c.File, ErrConflict)
+		return nil, fmt.Errorf("layer %d of file %d does not belong to a deleted snapshot: %w", c.Layer, c.File, ErrConflict)
 	}
 	if tx.needed(s) {
 		return nil, fmt.Errorf("layer %d of file %d has children: %w", c.Layer, c.File, ErrInUse)

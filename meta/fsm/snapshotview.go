@@ -146,7 +146,7 @@ func (v *View) CheckSnapshots(c *fsmpb.TakeSnapshots) (*Taken, error) {
 func (v *View) leadsBack(c *fsmpb.TakeSnapshots) error {
 	for _, f := range c.Files {
 		if f.Snapshot.Scheduled == 0 && len(f.Snapshot.Origin) == 0 && v.depth(f.File) >= MaxParents {
-			return fmt.Errorf("%s could not be switched back to it: %w", v.pathOf(f.File), ErrTooDeep)
+			return fmt.Errorf("%s could not be rolled back to this snapshot: %w", v.pathOf(f.File), ErrTooDeep)
 		}
 	}
 	return nil
@@ -170,7 +170,7 @@ func (v *View) AllSnapshots(yield func(*fsmpb.Snapshot) bool) {
 	for k, id := c.First(); k != nil; k, id = c.Next() {
 		s := v.snapshot(id)
 		if s == nil {
-			v.fail(fmt.Errorf("layer %x is of no snapshot: %w", k, ErrCorrupt))
+			v.fail(fmt.Errorf("layer %x belongs to no snapshot: %w", k, ErrCorrupt))
 			return
 		}
 		if !yield(s) {

@@ -111,7 +111,7 @@ func (tx *txn) checkSwitch(c *fsmpb.SwitchSnapshot) (*fsmpb.Snapshot, *fsmpb.Nod
 	case !n.Clean:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrUnclean)
 	case n.Target != "" && tx.target(n.Target).GetEnabled():
-		return nil, nil, fmt.Errorf("%s is a LUN of target %s, which has to be stopped first: %w", tx.pathOf(c.File), n.Target, ErrInUse)
+		return nil, nil, fmt.Errorf("%s is a LUN of target %s; stop the target first: %w", tx.pathOf(c.File), n.Target, ErrInUse)
 	case tx.depth(s.File) >= MaxParents:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrTooDeep)
 	}
@@ -190,7 +190,7 @@ func (tx *txn) emptied(c *fsmpb.Emptied) (*File, error) {
 		return nil, err
 	}
 	if n.ReplacedBy == 0 {
-		return nil, fmt.Errorf("%s has its name still: %w", tx.pathOf(c.File), ErrInvalid)
+		return nil, fmt.Errorf("%s is still linked: %w", tx.pathOf(c.File), ErrInvalid)
 	}
 	n.Emptying = false
 	tx.putRetired(c.File, n)

@@ -34,7 +34,8 @@ func TargetName(name string) (string, error) {
 		full = TargetPrefix + full
 	}
 	if len(full) > maxTargetName || !iqnName.MatchString(full) && !euiName.MatchString(full) && !naaName.MatchString(full) {
-		return "", fmt.Errorf("target name %q: it is letters, digits, dots, hyphens and colons after %s, or a whole iqn., eui. or naa. name of at most %d bytes: %w",
+		return "", fmt.Errorf("target name %q: use letters, digits, dots, hyphens and colons, which are appended to %s, or a "+
+			"full iqn., eui. or naa. name of at most %d bytes: %w",
 			shorten(name), TargetPrefix, maxTargetName, ErrInvalid)
 	}
 	return full, nil
@@ -68,7 +69,7 @@ func portalAddress(address string) (kept string, ip netip.Addr, err error) {
 	}
 	ip = ip.Unmap()
 	if err != nil || ip.Zone() != "" || ip.IsUnspecified() || ip.IsMulticast() {
-		return "", ip, fmt.Errorf("portal %q: it is IP or IP:PORT, the address of one machine: %w", shorten(address), ErrInvalid)
+		return "", ip, fmt.Errorf("portal %q: must be a unicast address in the form IP or IP:PORT: %w", shorten(address), ErrInvalid)
 	}
 	if port == 0 {
 		return ip.String(), ip, nil

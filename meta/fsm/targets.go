@@ -75,7 +75,7 @@ func (tx *txn) createTarget(c *fsmpb.CreateTarget) (*fsmpb.Target, error) {
 		return nil, fmt.Errorf("target %s: %w", t.Name, ErrExists)
 	}
 	if n := len(keysWith(tx.targets, nil)); n >= MaxTargets {
-		return nil, fmt.Errorf("%d targets, no more than %d: %w", n, MaxTargets, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d targets is reached: %w", MaxTargets, ErrInvalid)
 	}
 	if err := tx.checkTargetName(t.Name); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (tx *txn) checkedTarget(in *fsmpb.Target) (t *fsmpb.Target, err error) {
 // even with another port: addresses move with their target.
 func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 	if len(t.Portals) == 0 || len(t.Portals) > maxPortals {
-		return fmt.Errorf("%d portals: 1 to %d: %w", len(t.Portals), maxPortals, ErrInvalid)
+		return fmt.Errorf("%d portals: a target must have 1 to %d: %w", len(t.Portals), maxPortals, ErrInvalid)
 	}
 	own := map[netip.Addr][]string{} // with the portals there
 	for _, p := range t.Portals {
@@ -129,23 +129,23 @@ func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 			return err
 		}
 		if p.Group = max(p.Group, 1); p.Group > maxGroup {
-			return fmt.Errorf("portal %s: group %d: 1 to %d: %w", p.Address, p.Group, maxGroup, ErrInvalid)
+			return fmt.Errorf("portal %s: group %d: must be between 1 and %d: %w", p.Address, p.Group, maxGroup, ErrInvalid)
 		}
 		if there := own[ip]; len(there) > 0 && (p.Address == ip.String() || slices.Contains(there, ip.String()) || slices.Contains(there, p.Address)) {
-			return fmt.Errorf("portal %s is there twice: %w", p.Address, ErrInvalid)
+			return fmt.Errorf("portal %s is listed twice: %w", p.Address, ErrInvalid)
 		}
 		own[ip] = append(own[ip], p.Address)
 	}
 	for _, other := range tx.targetList() {
 		for _, p := range other.Portals {
 			if _, ip, err := portalAddress(p.Address); err == nil && other.Name != t.Name && len(own[ip]) > 0 {
-				return fmt.Errorf("address %s is of target %s: a target has addresses of its own: %w", ip, other.Name, ErrExists)
+				return fmt.Errorf("address %s belongs to target %s, and targets cannot share an address: %w", ip, other.Name, ErrExists)
 			}
 		}
 	}
 	for ip := range own {
 		if owner := tx.otherAddressOwner(ip, TargetResource+t.Name); owner != "" {
-			return fmt.Errorf("address %s is that of %s: %w", ip, owner, ErrExists)
+			return fmt.Errorf("address %s belongs to %s: %w", ip, owner, ErrExists)
 		}
 	}
 	return nil
@@ -153,7 +153,7 @@ func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 
 func checkInitiators(t *fsmpb.Target) (err error) {
 	if len(t.Initiators) > maxInitiators {
-		return fmt.Errorf("%d initiators, at most %d: %w", len(t.Initiators), maxInitiators, ErrInvalid)
+		return fmt.Errorf("%d initiators exceed the maximum of %d: %w", len(t.Initiators), maxInitiators, ErrInvalid)
 	}
 	for i, name := range t.Initiators {
 		if t.Initiators[i], err = initiatorName(name); err != nil {
@@ -173,7 +173,7 @@ func checkGroups(t *fsmpb.Target) error {
 		case !slices.ContainsFunc(t.Portals, func(p *fsmpb.Portal) bool { return p.Group == g.Id }):
 			return fmt.Errorf("group %d has no portal: %w", g.Id, ErrInvalid)
 		case i > 0 && t.Groups[i-1].Id == g.Id:
-			return fmt.Errorf("group %d is there twice: %w", g.Id, ErrInvalid)
+			return fmt.Errorf("group %d is listed twice: %w", g.Id, ErrInvalid)
 		case g.State > maxGroupState && g.State != transitioningState:
 			return fmt.Errorf("group %d: state %d: %w", g.Id, g.State, ErrInvalid)
 		}
@@ -183,7 +183,7 @@ func checkGroups(t *fsmpb.Target) error {
 
 func (tx *txn) checkAccounts(t *fsmpb.Target) error {
 	if t.Mutual != "" && (t.Account == "" || t.Account == t.Mutual) {
-		return fmt.Errorf("it proves itself (%s) only to who has proved himself, and with another account: %w", shorten(t.Mutual), ErrInvalid)
+		return fmt.Errorf("mutual CHAP (%s) requires initiator CHAP with a different account: %w", shorten(t.Mutual), ErrInvalid)
 	}
 	for _, user := range []string{t.Account, t.Mutual} {
 		if user != "" && tx.account(user) == nil {
@@ -196,11 +196,11 @@ func (tx *txn) checkAccounts(t *fsmpb.Target) error {
 func checkPlace(t *fsmpb.Target) error {
 	switch {
 	case t.Enabled && t.Host == "":
-		return fmt.Errorf("registered on no node, it cannot be started: %w", ErrInvalid)
+		return fmt.Errorf("the target is not registered on a node and cannot be started: %w", ErrInvalid)
 	case len(t.Host) > MaxHost || !utf8.ValidString(t.Host):
 		return fmt.Errorf("node %q: %w", shorten(t.Host), ErrInvalid)
 	case len(t.Comment) > maxComment || !utf8.ValidString(t.Comment):
-		return fmt.Errorf("a comment of %d bytes, at most %d: %w", len(t.Comment), maxComment, ErrInvalid)
+		return fmt.Errorf("the comment has %d bytes, and the maximum is %d: %w", len(t.Comment), maxComment, ErrInvalid)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (tx *txn) deleteTarget(c *fsmpb.DeleteTarget) error {
 		return err
 	}
 	if t.Enabled {
-		return fmt.Errorf("target %s is started: %w", t.Name, ErrInUse)
+		return fmt.Errorf("target %s is running: %w", t.Name, ErrInUse)
 	}
 	nodes, all := make([]*fsmpb.Node, len(t.Luns)), make([]uint64, len(t.Luns))
 	for i, l := range t.Luns {

@@ -71,14 +71,14 @@ func (v *View) checkTargets() error {
 	for _, t := range v.targetList() {
 		now, err := v.checkedTarget(t)
 		if err != nil || !proto.Equal(t, now) {
-			return fmt.Errorf("target %s is not as targets are kept: %v: %w", t.Name, err, ErrCorrupt)
+			return fmt.Errorf("invalid record of target %s: %v: %w", t.Name, err, ErrCorrupt)
 		}
 		if t.Revision == 0 || t.Revision > last || len(t.Luns) > maxLuns {
 			return fmt.Errorf("target %s: revision %d of %d, %d LUNs: %w", t.Name, t.Revision, last, len(t.Luns), ErrCorrupt)
 		}
 		for i, l := range t.Luns {
 			if i > 0 && t.Luns[i-1].Number >= l.Number || volumes[l.File] != "" {
-				return fmt.Errorf("target %s: LUN %d on file %d is there twice: %w", t.Name, l.Number, l.File, ErrCorrupt)
+				return fmt.Errorf("target %s: LUN %d on file %d is listed twice: %w", t.Name, l.Number, l.File, ErrCorrupt)
 			}
 			volumes[l.File] = t.Name
 		}
@@ -90,14 +90,14 @@ func (v *View) checkTargets() error {
 func (v *View) checkVolumes(volumes map[uint64]string) (err error) {
 	v.Files(func(id uint64, n *fsmpb.Node) bool {
 		if n.Target != volumes[id] || n.Target != "" && n.Directory {
-			err = fmt.Errorf("file %d is of target %q, and LUN of %q: %w", id, n.Target, volumes[id], ErrCorrupt)
+			err = fmt.Errorf("file %d belongs to target %q but is a LUN of %q: %w", id, n.Target, volumes[id], ErrCorrupt)
 		}
 		delete(volumes, id)
 		return err == nil
 	})
 	for file, target := range volumes {
 		if err == nil {
-			err = fmt.Errorf("target %s: LUN on file %d, which is not there: %w", target, file, ErrCorrupt)
+			err = fmt.Errorf("target %s: file %d of a LUN is missing: %w", target, file, ErrCorrupt)
 		}
 	}
 	v.Reserved(func(file uint64, r *fsmpb.Reservations) {

@@ -40,7 +40,7 @@ func (tx *txn) addToken(c *fsmpb.AddToken) error {
 		return ErrNoAuthority
 	}
 	if issuer := tx.certifiedNode(t.Issuer); issuer.GetRevoked() != 0 { // the request was already under way
-		return fmt.Errorf("machine %q: %w", issuer.Machine, ErrRevoked)
+		return fmt.Errorf("host %q: %w", issuer.Machine, ErrRevoked)
 	}
 	if have := tx.token(t.Id); have != nil && !bytes.Equal(have.Hash, t.Hash) {
 		return fmt.Errorf("token %x: %w", t.Id, ErrExists)
@@ -53,7 +53,7 @@ func (tx *txn) addToken(c *fsmpb.AddToken) error {
 		}
 	}
 	if left := len(all) - len(expired); left >= maxTokens {
-		return fmt.Errorf("%d tokens are not used yet, no more than that: %w", left, ErrInvalid)
+		return fmt.Errorf("the maximum of %d unused tokens is reached: %w", left, ErrInvalid)
 	}
 	for _, key := range expired {
 		tx.delete(tx.tokens, key)

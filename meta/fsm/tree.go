@@ -17,7 +17,7 @@ func (tx *txn) create(c *fsmpb.CreateNode) (*File, error) {
 		return nil, fmt.Errorf("%s: %w", c.Path, ErrExists)
 	}
 	if in := tx.node(parent); in == nil || !in.Directory {
-		return nil, fmt.Errorf("%s is in no folder: %w", c.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s has no parent directory: %w", c.Path, ErrInvalid)
 	}
 	if err := checkCreation(c); err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func checkCreation(c *fsmpb.CreateNode) error {
 		return err
 	}
 	if c.Size > MaxSize || c.Directory && c.Size != 0 {
-		return fmt.Errorf("%s: %d bytes are too much: a volume has at most %d bytes: %w", c.Path, c.Size, uint64(MaxSize), ErrInvalid)
+		return fmt.Errorf("%s: size %d exceeds the maximum volume size of %d bytes: %w", c.Path, c.Size, uint64(MaxSize), ErrInvalid)
 	}
 	return checkNewIncoming(c)
 }
@@ -56,13 +56,13 @@ func (tx *txn) resize(c *fsmpb.Resize) (*File, error) {
 	}
 	switch {
 	case n.Directory:
-		return nil, fmt.Errorf("%s is a folder: %w", c.Path, ErrInvalid)
+		return nil, fmt.Errorf("%s is a directory: %w", c.Path, ErrInvalid)
 	case n.Small != 0 || n.Link != "" || n.Capacity > n.Size || n.Holder.GetLengths():
-		return nil, fmt.Errorf("%s has its length from a mount, which has to set it: %w", c.Path, ErrInUse)
+		return nil, fmt.Errorf("the size of %s is controlled by a mount; resize it there: %w", c.Path, ErrInUse)
 	case c.Size < n.Size:
 		return nil, fmt.Errorf("%s has %d bytes and cannot shrink to %d bytes: %w", c.Path, n.Size, c.Size, ErrInvalid)
 	case c.Size > MaxSize:
-		return nil, fmt.Errorf("%s: %d bytes are too much: a volume has at most %d bytes: %w", c.Path, c.Size, uint64(MaxSize), ErrInvalid)
+		return nil, fmt.Errorf("%s: size %d exceeds the maximum volume size of %d bytes: %w", c.Path, c.Size, uint64(MaxSize), ErrInvalid)
 	case n.Incoming != nil:
 		return nil, fmt.Errorf("%s: %w", c.Path, ErrImporting)
 	}
@@ -99,9 +99,9 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 	case n.Directory && !tx.isEmpty(id):
 		return nil, fmt.Errorf("%s: %w", c.Path, ErrNotEmpty)
 	case n.Target != "":
-		return nil, fmt.Errorf("%s is a LUN of target %s, and goes with that: %w", c.Path, n.Target, ErrInUse)
+		return nil, fmt.Errorf("%s is a LUN of target %s; remove the LUN instead: %w", c.Path, n.Target, ErrInUse)
 	case !n.Directory && n.Epoch != c.Epoch && !c.Force:
-		return nil, fmt.Errorf("%s was opened: %w", c.Path, ErrConflict)
+		return nil, fmt.Errorf("%s was opened concurrently: %w", c.Path, ErrConflict)
 	}
 	if err := tx.unprotected(id); err != nil && !c.Force {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)

@@ -68,7 +68,7 @@ func (v *View) checkRetired(id uint64, n *fsmpb.Node) error {
 	if slices.ContainsFunc(v.snapshotsOf(id), v.needed) {
 		return nil
 	}
-	return fmt.Errorf("retired state %d is kept for nothing: %w", id, ErrCorrupt)
+	return fmt.Errorf("retired state %d is unreferenced: %w", id, ErrCorrupt)
 }
 
 // checkVolume: no two snapshots of a volume have one name.

@@ -67,7 +67,7 @@ func (v *View) Entry(folder uint64, name string) (*File, error) {
 // Page returns up to limit entries of a directory, sorted by name, that come after a name.
 func (v *View) Page(folder uint64, after string, limit int) (out []*File, err error) {
 	if n := v.node(folder); !n.GetDirectory() {
-		return nil, fmt.Errorf("folder %d: %w", folder, ErrNotFolder)
+		return nil, fmt.Errorf("directory %d: %w", folder, ErrNotFolder)
 	}
 	v.cacheDirectories()
 	c, prefix := v.names.Cursor(), nodeKey(folder)

@@ -56,7 +56,7 @@ func (s *Service) nodeNamed(name string) (id string, err error) {
 			return id, nil
 		}
 	}
-	return "", fmt.Errorf("%q takes no part in high availability: %w", name, fsm.ErrUnknownNode)
+	return "", fmt.Errorf("%q is not an HA node: %w", name, fsm.ErrUnknownNode)
 }
 
 // nameOf returns a node's name for people. s.mu is held.
@@ -71,7 +71,7 @@ func (s *Service) nameOf(node string) string {
 // role admin adds is unapproved, until an admin machine repeats the call.
 func (s *Service) Join(ctx context.Context, in *hapb.JoinRequest) (*hapb.Node, error) {
 	if in.HostId == "" || in.Name == "" {
-		return nil, leader.Status(refused("the host has no identity or no name: start pstorage-targetd there first"))
+		return nil, leader.Status(refused("the host has no ID or no name; start pstorage-targetd on it first"))
 	}
 	next := &fsmpb.NodeSettings{Name: in.Name, Roles: in.Roles, Priority: in.Priority, Joined: time.Now().Unix()}
 	peer, proven := transport.PeerOf(ctx)
@@ -86,7 +86,7 @@ func (s *Service) Join(ctx context.Context, in *hapb.JoinRequest) (*hapb.Node, e
 		case id == in.HostId:
 			next.Joined, next.Unapproved = n.GetSettings().GetJoined(), restricted && n.GetSettings().GetUnapproved()
 		case n.GetSettings().GetName() == in.Name:
-			err = refused("another host called %s takes part: give one of them another name, or have the other one leave", in.Name)
+			err = refused("another HA node is already named %s; rename one of the hosts, or remove the other node", in.Name)
 		}
 	}
 	s.mu.Unlock()
@@ -124,9 +124,9 @@ func (s *Service) mayLeave(node string, force bool) error {
 		switch {
 		case r.Node != node || r.GetSettings().GetStopped():
 		case !force:
-			return refused("node %s has %s: drain it first", s.nameOf(node), r.Name)
+			return refused("node %s runs %s; drain the node first", s.nameOf(node), r.Name)
 		case s.life(node) != decide.Dead && !strings.HasPrefix(r.Name, fsm.TargetResource):
-			return refused("node %s is alive, and has %s: move or stop that first", s.nameOf(node), r.Name)
+			return refused("node %s is up and runs %s; move or stop the resource first", s.nameOf(node), r.Name)
 		}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (s *Service) DeleteResource(ctx context.Context, in *hapb.DeleteResourceReq
 	r := s.resources[in.Name]
 	if err == nil && r != nil && !strings.HasPrefix(r.Name, fsm.TargetResource) &&
 		!strings.HasPrefix(r.Name, fsm.ExportResource) && (!r.GetSettings().GetStopped() || !s.gone(r)) {
-		err = refused("resource %s runs: stop it first", r.Name)
+		err = refused("resource %s is running; stop it first", r.Name)
 	}
 	s.mu.Unlock()
 	if err == nil {
@@ -227,13 +227,13 @@ func (s *Service) begin(name, to string, force bool) (*move, error) {
 	case r.Node == to && to != "":
 		return nil, nil
 	case s.moves[name] != nil || s.isProposed(name):
-		return nil, fmt.Errorf("resource %s is being moved already: %w", name, leader.ErrNotYet)
+		return nil, fmt.Errorf("resource %s is already being moved: %w", name, leader.ErrNotYet)
 	}
 	node, excuse := decide.Choose(s.state(), s.describeResource(r, time.Now()), to)
 	if node == "" {
 		return nil, refused("resource %s: %s", name, excuse)
 	}
-	m := &move{from: r.Node, to: node, why: "by request", kind: fsm.Planned, force: force, began: time.Now(), done: make(chan struct{})}
+	m := &move{from: r.Node, to: node, why: "requested by an administrator", kind: fsm.Planned, force: force, began: time.Now(), done: make(chan struct{})}
 	s.moves[name] = m
 	s.pushAll()
 	retry.Wake(s.wake)
@@ -248,7 +248,7 @@ func (s *Service) CleanupBroken(ctx context.Context, in *hapb.CleanupBrokenReque
 	for name, r := range s.resources {
 		if r.Broken != "" && !s.isProposed(name) && (in.Name == "" || in.Name == name) {
 			s.proposed[name] = false
-			entries = append(entries, s.entry(name, r.Node, "by request", fsm.Mended))
+			entries = append(entries, s.entry(name, r.Node, "requested by an administrator", fsm.Mended))
 		}
 	}
 	if err == nil && in.Name != "" && s.resources[in.Name] == nil {

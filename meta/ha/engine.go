@@ -70,7 +70,7 @@ func (s *Service) pause() time.Duration {
 // round looks once, and does what is to be done.
 func (s *Service) round(ctx context.Context) {
 	if err := s.read(); err != nil {
-		s.log.Warn("high availability: the metadata cannot be read", "error", err)
+		s.log.Warn("HA: cannot read the metadata", "error", err)
 		return
 	}
 	s.mu.Lock()
@@ -152,7 +152,7 @@ func (s *Service) own(x *session) (out []netip.Addr) {
 func (s *Service) recordAttendance(ctx context.Context, all []*fsmpb.SetServingNode) {
 	for _, c := range all {
 		if _, err := s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetServingNode{SetServingNode: c}}); err != nil && ctx.Err() == nil {
-			s.log.Warn("high availability: what a node said is not kept", "node", c.Id, "error", err)
+			s.log.Warn("HA: cannot store a node's report", "node", c.Id, "error", err)
 		}
 	}
 	if len(all) > 0 {
@@ -235,14 +235,14 @@ func (s *Service) takeOver(all []outcome) {
 func (s *Service) note(resource string, e *fsmpb.ResourceEvent) {
 	s.tally.count(e.Kind)
 	s.report(resource, e)
-	level, what := s.log.Info, "resource goes to another node"
+	level, what := s.log.Info, "moving resource to another node"
 	switch e.Kind {
 	case fsm.Broke:
 		level, what = s.log.Error, "resource is broken"
 	case fsm.Lost, fsm.Unfit:
 		level = s.log.Warn
 	case fsm.Mended:
-		what = "resource is tried again"
+		what = "retrying resource"
 	}
 	level(what, "resource", resource, "from", s.nameOf(e.From), "to", s.nameOf(e.To), "reason", e.Why)
 }
@@ -253,8 +253,8 @@ func (s *Service) decide() (out []*fsmpb.PlaceResource) {
 	s.watchFailures()
 	result := decide.Decide(s.state())
 	if result.Waits != "" && s.waits == "" {
-		s.log.Warn("high availability waits", "reason", result.Waits)
-		s.leader.Report(events.Event{Code: "ha-waits", What: "nothing is taken from silent nodes for now: " + result.Waits})
+		s.log.Warn("failover is suspended", "reason", result.Waits)
+		s.leader.Report(events.Event{Code: "ha-waits", What: "failover from unreachable nodes is suspended: " + result.Waits})
 	}
 	s.waiting, s.waits = result.Waiting, result.Waits
 	for _, d := range result.Decisions {
@@ -317,7 +317,7 @@ func (s *Service) state() decide.State {
 		if since, fails := s.failing[name]; fails && time.Since(since) >= failTimeout {
 			d.Failure = s.sessions[r.Node].serving(name).GetFailure()
 			if d.Failure == "" {
-				d.Failure = "it does not say why"
+				d.Failure = "no reason was reported"
 			}
 		}
 		d.Restarts = s.restartsSince(r.Node, arrival(r))

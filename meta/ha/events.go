@@ -12,13 +12,13 @@ func (s *Service) report(resource string, e *fsmpb.ResourceEvent) {
 	from, to := s.nameOf(e.From), s.nameOf(e.To)
 	switch e.Kind {
 	case fsm.Placed:
-		s.tell("ha-resource-placed", resource, "is given to node "+to)
+		s.tell("ha-resource-placed", resource, "{is|are} assigned to node "+to)
 	case fsm.Planned:
-		s.tell("ha-resource-moved", resource, "moves from node "+from+" to node "+to+": "+e.Why)
+		s.tell("ha-resource-moved", resource, "{is|are} moving from node "+from+" to node "+to+": "+e.Why)
 	case fsm.Lost, fsm.Unfit:
-		s.tell("ha-failover", resource, "fails over from node "+from+" to node "+to+": "+e.Why)
+		s.tell("ha-failover", resource, "{is|are} failing over from node "+from+" to node "+to+": "+e.Why)
 	case fsm.Mended:
-		s.tell("ha-resource-retried", resource, "is tried again: "+e.Why)
+		s.tell("ha-resource-retried", resource, "{is|are} being retried: "+e.Why)
 	}
 }
 

@@ -32,29 +32,29 @@ func TestDecisionsAreEventsWithTheirReasons(t *testing.T) {
 		time.Sleep(time.Minute)
 		l.resource("r", 1)
 		first, _ := l.served("r", time.Second)
-		l.logged(events.Info, "resource r: is given to node node-"+first)
+		l.logged(events.Info, "Resource r is assigned to node node-"+first)
 
 		l.boxes[first].set(func() { l.boxes[first].cut = true })
-		l.logged(events.Warning, "resource r: fails over from node node-"+first)
-		l.logged(events.Warning, "host node-"+first+": is silent")
+		l.logged(events.Warning, "Resource r is failing over from node node-"+first)
+		l.logged(events.Warning, "Host node-"+first+" is not sending HA heartbeats")
 		l.boxes[first].set(func() { l.boxes[first].cut = false })
-		l.logged(events.Info, "host node-"+first+": heard of again")
+		l.logged(events.Info, "Host node-"+first+" is reachable again")
 
 		if err := l.move("r", "node-"+first); err != nil {
 			t.Fatal(err)
 		}
-		l.logged(events.Info, "to node node-"+first+": by request")
+		l.logged(events.Info, "to node node-"+first+": requested by an administrator")
 
 		for _, b := range l.boxes {
 			b.set(func() { b.fails["s"] = true })
 		}
 		l.resource("s", 2)
 		time.Sleep(time.Minute)
-		l.logged(events.Error, "resource s: is broken")
+		l.logged(events.Error, "Resource s is broken")
 		if _, err := l.now().CleanupBroken(context.Background(), &hapb.CleanupBrokenRequest{}); err != nil {
 			t.Fatal(err)
 		}
-		l.logged(events.Info, "resource s: is tried again")
+		l.logged(events.Info, "Resource s is being retried")
 	})
 }
 
@@ -64,6 +64,6 @@ func TestADrainedNodeIsSwitchedOffWithoutAnAlarm(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.boxes["a"].set(func() { l.boxes["a"].cut = true })
-		l.logged(events.Info, "host node-a: is silent")
+		l.logged(events.Info, "Host node-a is not sending HA heartbeats")
 	})
 }

@@ -25,7 +25,7 @@ func TestAResourceFailsOverWhenItsDestinationDies(t *testing.T) {
 		time.Sleep(time.Second)
 		to.end()
 		l.served("r", leader.NodeLease+time.Second)
-		if err := <-moved; err == nil || !strings.Contains(err.Error(), "silent") {
+		if err := <-moved; err == nil || !strings.Contains(err.Error(), "unreachable") {
 			t.Errorf("the move ends with %v", err)
 		}
 	})
@@ -119,7 +119,7 @@ func TestTheStatusNamesAnAddressThatCannotMove(t *testing.T) {
 			l.served(name, time.Second)
 		}
 		time.Sleep(time.Second)
-		if r := l.status("pinned"); r.Status != hapb.Resource_ACTIVE || !strings.Contains(r.Reason, "10.0.0.201 is host node-b's own") {
+		if r := l.status("pinned"); r.Status != hapb.Resource_ACTIVE || !strings.Contains(r.Reason, "10.0.0.201 is a fixed address of host node-b") {
 			t.Errorf("on a host's address: %v", r)
 		}
 		if r := l.status("moves"); r.Reason != "" {

@@ -83,7 +83,7 @@ func (s *Service) Attend(stream grpc.BidiStreamingServer[hapb.FromNode, hapb.ToN
 func (s *Service) open(ctx context.Context, first *hapb.FromNode) (*session, error) {
 	h := first.GetHello()
 	if !isText(h.GetHostId()) || !isText(h.GetName()) || !isText(h.GetPlace()) || len(h.GetClient()) != fsm.ClientIDSize || len(h.GetVersion()) > maxText {
-		return nil, status.Errorf(codes.InvalidArgument, "node %.60q says hello without its identity, place, name or client", h.GetName())
+		return nil, status.Errorf(codes.InvalidArgument, "node %.60q connected without an ID, location, name or client", h.GetName())
 	}
 	x := &session{node: h.HostId, hello: h, push: make(chan struct{}, 1), changed: map[string]uint64{}}
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
@@ -111,14 +111,14 @@ func (s *Service) mayConnect(h *hapb.Hello) error {
 	old := s.sessions[h.HostId]
 	switch {
 	case old == nil && len(s.sessions) >= maxSessions:
-		return status.Errorf(codes.ResourceExhausted, "%d nodes attend already", maxSessions)
+		return status.Errorf(codes.ResourceExhausted, "the maximum of %d nodes is already connected", maxSessions)
 	case old == nil:
 		return nil
 	case old.hello.Place == h.Place && old.hello.Incarnation > h.Incarnation:
-		return status.Errorf(codes.FailedPrecondition, "node %s: a later process of it attends", h.Name)
+		return status.Errorf(codes.FailedPrecondition, "node %s: a newer process is already connected", h.Name)
 	case old.hello.Place != h.Place && s.leader.NodeLeft(h.HostId) > 0:
 		return status.Errorf(codes.Unavailable,
-			"node %s: one with the same identity, at %s, was heard a moment ago; if this is a copy of that, give it an identity of its own (pstorage host-id --new)",
+			"node %s: another node with the same ID is active at %s; if this host is a clone, give it a new ID (pstorage host-id --new)",
 			h.Name, old.address)
 	}
 	return nil
@@ -189,7 +189,7 @@ func checkMessage(x *session, m *hapb.FromNode) error {
 			slices.ContainsFunc(r.GetClients(), func(c string) bool { return !isText(c) })
 	}
 	if bad {
-		return status.Errorf(codes.InvalidArgument, "node %s: message %d, after %d, is beyond the limits", x.hello.Name, m.Number, x.number)
+		return status.Errorf(codes.InvalidArgument, "node %s: message %d (after %d) exceeds the limits", x.hello.Name, m.Number, x.number)
 	}
 	return nil
 }

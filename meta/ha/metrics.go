@@ -10,9 +10,10 @@ import (
 )
 
 var (
-	decisionsDesc = prometheus.NewDesc("pstorage_mds_ha_decisions_total", "Decisions of this leader about resources, by their reason.", []string{"reason"}, nil)
-	nodesDesc     = prometheus.NewDesc("pstorage_mds_ha_nodes", "Nodes that take part in high availability, by state.", []string{"state"}, nil)
-	resourcesDesc = prometheus.NewDesc("pstorage_mds_ha_resources", "Resources by state.", []string{"state"}, nil)
+	decisionsDesc = prometheus.NewDesc("pstorage_mds_ha_decisions_total", "Placement decisions of this leader about HA "+
+		"resources, by reason.", []string{"reason"}, nil)
+	nodesDesc     = prometheus.NewDesc("pstorage_mds_ha_nodes", "HA nodes by state.", []string{"state"}, nil)
+	resourcesDesc = prometheus.NewDesc("pstorage_mds_ha_resources", "HA resources by state.", []string{"state"}, nil)
 )
 
 // reasons names the kinds of events.

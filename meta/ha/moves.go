@@ -83,8 +83,8 @@ func (s *Service) end(name string, m *move, err error) {
 		close(m.done)
 	}
 	if err != nil {
-		s.log.Info("resource is not moved", "resource", name, "to", s.nameOf(m.to), "reason", err)
-		s.tell("ha-move-failed", name, "its move to node "+s.nameOf(m.to)+" has failed: "+err.Error())
+		s.log.Info("resource move failed", "resource", name, "to", s.nameOf(m.to), "reason", err)
+		s.tell("ha-move-failed", name, "the move to node "+s.nameOf(m.to)+" failed: "+err.Error())
 	}
 }
 
@@ -112,13 +112,13 @@ func (s *Service) obstacle(name string, m *move) error {
 	}
 	switch {
 	case r == nil || r.GetSettings().GetStopped():
-		return errors.New("it was stopped or deleted meanwhile")
+		return errors.New("it was stopped or deleted during the move")
 	case r.Node != at:
-		return fmt.Errorf("it went to node %s meanwhile", s.nameOf(r.Node))
+		return fmt.Errorf("it failed over to node %s during the move", s.nameOf(r.Node))
 	case s.life(m.to) == decide.Dead, m.phase != arriving && s.life(m.to) != decide.Alive:
-		return fmt.Errorf("node %s is silent", s.nameOf(m.to))
+		return fmt.Errorf("node %s is unreachable", s.nameOf(m.to))
 	case m.drain && m.phase == preparing && !s.nodes[m.from].GetDrained():
-		return fmt.Errorf("node %s is not drained any more", s.nameOf(m.from))
+		return fmt.Errorf("node %s is no longer drained", s.nameOf(m.from))
 	}
 	return nil
 }
@@ -169,7 +169,7 @@ func (s *Service) handed(name string, m *move) bool {
 // retry has the present node serve on, and tries the move again later. s.mu is held.
 func (s *Service) retry(name string, m *move, failure string) {
 	if m.tries++; m.done != nil && m.tries >= handOvers {
-		s.end(name, m, fmt.Errorf("node %s could not hand it over in time, and serves on: %s", s.nameOf(m.from), failure))
+		s.end(name, m, fmt.Errorf("node %s could not release it in time and continues to serve it: %s", s.nameOf(m.from), failure))
 		return
 	}
 	m.enter(preparing)
@@ -182,7 +182,7 @@ func (s *Service) placed(name string, err error) {
 	switch {
 	case m == nil:
 		if err != nil {
-			s.log.Warn("a decision is not taken over; the next one follows", "resource", name, "error", err)
+			s.log.Warn("cannot commit a placement decision; retrying", "resource", name, "error", err)
 		}
 	case err != nil || m.done == nil:
 		s.end(name, m, err)
@@ -198,8 +198,8 @@ func (s *Service) arrive(name string, m *move) {
 	case last.GetState() == hapb.Serving_SERVING && last.GetGeneration() == s.resources[name].Generation:
 		s.end(name, m, nil)
 	case last.GetState() == hapb.Serving_FAILED && last.GetGeneration() == s.resources[name].Generation:
-		s.end(name, m, fmt.Errorf("it went to node %s, and does not work there: %s", s.nameOf(m.to), last.GetFailure()))
+		s.end(name, m, fmt.Errorf("it moved to node %s but failed there: %s", s.nameOf(m.to), last.GetFailure()))
 	case time.Since(m.began) >= timeOf(s.resources[name])+arriveTimeout:
-		s.end(name, m, fmt.Errorf("it went to node %s, which has not started it yet", s.nameOf(m.to)))
+		s.end(name, m, fmt.Errorf("it moved to node %s, which has not started it yet", s.nameOf(m.to)))
 	}
 }

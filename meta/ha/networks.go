@@ -116,7 +116,8 @@ func (s *Service) isolatedNodes(add func(health.Condition)) {
 			if works && m.isolated && !reported[m.node] {
 				reported[m.node] = true
 				add(health.Condition{Code: "ha-node-isolated", Severity: health.Degraded, Kind: health.Host, Object: s.nameOf(m.node),
-					What: "is cut off from the network " + network.String() + ": nobody answers it there", Advice: "check its cable, and the port and VLAN of the switch"})
+					What: "{is|are} cut off from the network " + network.String() + ": no neighbor responds", Advice: "check the cable, the switch " +
+						"port and its VLAN"})
 			}
 		}
 	}

@@ -133,7 +133,7 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_WAITING, s.waiting[r.Name]
 	}
 	if r.Node == "" {
-		return hapb.Resource_STARTING, "it gets a node soon"
+		return hapb.Resource_STARTING, "it will be assigned to a node shortly"
 	}
 	return hapb.Resource_STARTING, cmp.Or(last.GetFailure(), "node "+s.nameOf(r.Node)+" has not started it yet")
 }
@@ -144,7 +144,7 @@ func (s *Service) pinned(r *fsmpb.Resource) string {
 	own := s.own(s.sessions[r.Node])
 	for _, ip := range addressesOf(r) {
 		if slices.Contains(own, ip) {
-			return fmt.Sprintf("it cannot fail over: address %s is host %s's own; use an address that no host has",
+			return fmt.Sprintf("it cannot fail over because address %s is a fixed address of host %s; use an unassigned address",
 				ip, s.nameOf(r.Node))
 		}
 	}
@@ -177,8 +177,8 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 	for id, n := range s.nodes {
 		if s.life(id) == decide.Dead {
 			add(health.Condition{Code: "ha-node-silent", Severity: health.Degraded, Kind: health.Host, Object: n.GetSettings().GetName(), Planned: n.Drained,
-				What:   "is silent: others serve what it had, as far as they can",
-				Advice: "start pstorage-targetd there; if the host does not come back: shaman leave -N " + id + " --force"})
+				What:   "{is|are} not sending HA heartbeats. Resources fail over to other nodes where possible",
+				Advice: "start pstorage-targetd on the host; if the host is permanently lost, run shaman leave -N " + id + " --force"})
 		}
 	}
 	s.isolatedNodes(add)
@@ -186,15 +186,16 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		c := health.Condition{Kind: health.Resource, Object: name}
 		switch status, why := s.statusOf(r); status {
 		case hapb.Resource_BROKEN:
-			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "is broken: "+why, "mend that, and run: shaman cleanup-broken"
+			c.Code, c.Severity, c.What, c.Advice = "ha-resource-broken", health.Blocked, "{is|are} broken: "+why, "fix the cause, and run shaman "+
+				"cleanup-broken"
 		case hapb.Resource_WAITING:
-			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "waits for a node: "+why
+			c.Code, c.Severity, c.What = "ha-resource-waiting", health.Blocked, "{is|are} waiting for a node: "+why
 		default:
 			if _, fails := s.failing[name]; !fails {
 				continue
 			}
 			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
-			c.What = "does not work on node " + s.nameOf(r.Node) + ": " + s.sessions[r.Node].serving(name).GetFailure()
+			c.What = "{has|have} failed on node " + s.nameOf(r.Node) + ": " + s.sessions[r.Node].serving(name).GetFailure()
 		}
 		add(c)
 	}
@@ -205,8 +206,8 @@ func (s *Service) unapprovedNodes(add func(health.Condition)) {
 	for _, n := range s.nodes {
 		if set := n.GetSettings(); set.GetUnapproved() && len(s.secrets) > 0 {
 			add(health.Condition{Code: "ha-node-unapproved", Severity: health.Warning, Kind: health.Host, Object: set.GetName(),
-				What:   "joined without the role admin, so targets with CHAP accounts do not fail over to it",
-				Advice: "approve it on a machine with the role admin: shaman set-roles " + cmp.Or(strings.Join(set.GetRoles(), ","), "all") + " -N " + set.GetName()})
+				What:   "{has|have} joined without the admin role and cannot take over targets with CHAP accounts",
+				Advice: "approve the node from a host with the admin role: shaman set-roles " + cmp.Or(strings.Join(set.GetRoles(), ","), "all") + " -N " + set.GetName()})
 		}
 	}
 }
@@ -219,7 +220,7 @@ func sharedVolumes(v *fsm.View, add func(health.Condition)) {
 	for volume, names := range v.SharedVolumes() {
 		for _, name := range names {
 			add(health.Condition{Code: "ha-volume-shared", Severity: health.Warning, Kind: health.Resource, Object: name,
-				What:   "shares " + volume + " with another resource, but only one host at a time can open it",
+				What:   "{shares|share} " + volume + " with another resource, but only one host at a time can open it",
 				Advice: "keep the volume in one resource, and give the others a snapshot or a clone"})
 		}
 	}

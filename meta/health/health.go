@@ -13,12 +13,12 @@
 //	func (l *Leader) duplicates(_ *fsm.View, add func(health.Condition)) {
 //		for _, d := range l.sessions.Duplicates() {
 //			add(health.Condition{Code: "chunk-server-duplicate", Severity: health.Warning, Kind: health.ChunkServer, Object: fmt.Sprint(d.ID),
-//				What: "started a second time, from a copy of its folder on " + d.Host, Advice: "stop the copy, and delete its folder"})
+//				What: "{has|have} a duplicate on " + d.Host, Advice: "stop the duplicate, and delete its directory"})
 //		}
 //	}
 //
-// The description is read as "KIND OBJECTS: what". So it has no subject, and fits one object as
-// well as many. Programs read codes, kinds and severities, so these never change.
+// Equal conditions of several objects are merged, so the text must fit one object as well as many;
+// see Describe. Programs read codes, kinds and severities, so these never change.
 //
 // # DESIGN
 //
@@ -72,11 +72,14 @@ type Condition struct {
 	Severity Severity
 	Kind     string    // of the object; empty: the whole cluster
 	Object   string    // its name or number, as commands accept it
-	What     string    // the problem, and what the object waits for
-	Advice   string    // for the administrator; empty: the cluster repairs it by itself
+	Host     string    // on which the object runs, if that helps to find it
+	What     string    // the problem, in the form that Describe takes
+	Advice   string    // for the administrator, with english.Agree's forms; empty: the cluster repairs itself
 	Since    time.Time // zero: since the Board first found it
 	Planned  bool      // an administrator has brought it about, or it passes by itself: its event is no alarm
 	Follows  bool      // another condition is its cause, and is the event for both
+	Cause    Identity  // of the root cause, below which it is displayed; zero: none
+	Stuck    bool      // too few chunk servers are available to repair it
 	Step     uint8     // rises as the condition gets worse: each step is an event
 }
 
@@ -89,15 +92,18 @@ type Board struct {
 	mu      sync.Mutex
 	sources []Source
 	explain func(*fsm.View, List) List
-	since   map[identity]time.Time
+	since   map[Identity]time.Time
 }
 
-// identity is the part of a condition that stays the same as long as it holds.
-type identity struct{ code, kind, object string }
+// Identity is the part of a condition that stays the same as long as it holds.
+type Identity struct{ Code, Kind, Object string }
+
+// Identity returns the identity of the condition.
+func (c *Condition) Identity() Identity { return Identity{c.Code, c.Kind, c.Object} }
 
 // NewBoard returns a board with sources.
 func NewBoard(sources ...Source) *Board {
-	return &Board{sources: sources, since: map[identity]time.Time{}}
+	return &Board{sources: sources, since: map[Identity]time.Time{}}
 }
 
 // Watch adds a source.
@@ -144,13 +150,13 @@ func (c *Condition) rank() int {
 func (b *Board) date(all List) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now, since := time.Now(), make(map[identity]time.Time, len(all))
+	now, since := time.Now(), make(map[Identity]time.Time, len(all))
 	for i := range all {
 		c := &all[i]
 		if !c.Since.IsZero() {
 			continue
 		}
-		id := identity{c.Code, c.Kind, c.Object}
+		id := c.Identity()
 		began, known := b.since[id]
 		if !known {
 			began = now

@@ -2,9 +2,10 @@ package health
 
 import (
 	"slices"
-	"strconv"
+
 	"strings"
 
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 )
 
@@ -35,51 +36,94 @@ func (l List) Of(kind string) map[string]List {
 
 // Together merges conditions that say the same of several objects, in the form for clients.
 func (l List) Together() (out []*metapb.Condition) {
-	type sentence struct {
-		code, kind, what, advice string
-		severity                 Severity
-	}
-	groups := map[sentence]*metapb.Condition{}
-	named := map[sentence]map[string]bool{} // a volume's retired states have its name too
-	for _, c := range l {
-		s := sentence{c.Code, c.Kind, c.What, c.Advice, c.Severity}
-		g := groups[s]
-		if g == nil {
-			g = &metapb.Condition{Code: c.Code, Severity: c.Severity, Kind: c.Kind, What: c.What, Advice: c.Advice, SinceUnix: c.Since.Unix()}
-			groups[s], named[s] = g, map[string]bool{}
-			out = append(out, g)
-		}
-		g.SinceUnix = min(g.SinceUnix, c.Since.Unix())
-		if c.Object != "" && named[s][c.Object] {
-			continue
-		}
-		named[s][c.Object] = true
-		g.Count++
-		if c.Object != "" && len(g.Objects) < maxObjects {
-			g.Objects = append(g.Objects, c.Object)
-		}
-	}
-	for _, g := range out {
-		slices.Sort(g.Objects)
+	groups, groupOf := l.merge()
+	for _, g := range groups {
+		c, count := g.first, uint64(g.count)
+		slices.Sort(g.objects)
+		out = append(out, &metapb.Condition{Code: c.Code, Severity: c.Severity, Kind: c.Kind, Objects: g.objects, Count: count, SinceUnix: g.since,
+			What:    agreeVerb(count, c.What),
+			Summary: english.Sentence(Describe(c.Kind, g.objects, count, c.Host, c.What)),
+			Advice:  english.Sentence(english.Agree(count, c.Advice)),
+			Cause:   groupOf[c.Cause],
+		})
 	}
 	return out
+}
+
+// group is a set of conditions that differ only in their objects.
+type group struct {
+	first   *Condition
+	objects []string // at most maxObjects
+	count   int
+	since   int64
+}
+
+// merge returns the groups in the order of the list, and the position of each condition's group,
+// counted from 1.
+func (l List) merge() (groups []group, groupOf map[Identity]uint32) {
+	type text struct {
+		code, kind, host, what, advice string
+		severity                       Severity
+	}
+	type member struct {
+		group  uint32
+		object string
+	}
+	positions, counted, groupOf := map[text]uint32{}, map[member]bool{}, map[Identity]uint32{}
+	for i := range l {
+		c := &l[i]
+		t := text{c.Code, c.Kind, c.Host, c.What, c.Advice, c.Severity}
+		if positions[t] == 0 {
+			groups = append(groups, group{first: c, since: c.Since.Unix()})
+			positions[t] = uint32(len(groups))
+		}
+		m := member{positions[t], c.Object}
+		g := &groups[m.group-1]
+		g.since, groupOf[c.Identity()] = min(g.since, c.Since.Unix()), m.group
+		if c.Object != "" && counted[m] { // a volume's retired states have its name too
+			continue
+		}
+		counted[m] = true
+		g.count++
+		if c.Object != "" && len(g.objects) < maxObjects {
+			g.objects = append(g.objects, c.Object)
+		}
+	}
+	return groups, groupOf
 }
 
 // Word returns the name of a severity, as people and programs read it.
 func Word(s Severity) string { return strings.ToLower(s.String()) }
 
-// maxNamed is how many objects Name names.
-const maxNamed = 5
+// Describe joins objects of one kind, of which there are total, with a statement about them. A
+// statement that starts with the two forms of a verb, such as "{is|are} full", is the predicate of
+// the objects. Any other statement follows a colon.
+func Describe(kind string, objects []string, total uint64, host, what string) string {
+	predicate := strings.HasPrefix(what, "{")
+	if kind == Folder {
+		kind = "directory" // the kind itself is part of the JSON output
+	}
+	switch {
+	case kind != "" && len(objects) == 0 && predicate:
+		return "every affected " + kind + " " + agreeVerb(1, what)
+	case kind == "" || len(objects) == 0:
+		return agreeVerb(total, what)
+	}
+	subject := english.Names(kind, objects, total)
+	if host != "" {
+		subject += " on host " + host
+	}
+	if !predicate {
+		subject += ":"
+	}
+	return subject + " " + agreeVerb(total, what)
+}
 
-// Name names objects of one kind in a sentence: "volumes a, b".
-func Name(kind string, objects []string) string {
-	named := objects[:min(len(objects), maxNamed)]
-	if len(objects) > 1 {
-		kind += "s"
+// agreeVerb resolves only the leading verb, because the rest may quote a user's text.
+func agreeVerb(total uint64, what string) string {
+	if !strings.HasPrefix(what, "{") {
+		return what
 	}
-	text := kind + " " + strings.Join(named, ", ")
-	if more := len(objects) - len(named); more > 0 {
-		text += " and " + strconv.Itoa(more) + " more"
-	}
-	return text
+	end := strings.IndexByte(what, '}') + 1
+	return english.Agree(max(total, 1), what[:end]) + what[end:]
 }

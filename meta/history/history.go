@@ -85,7 +85,7 @@ func (r *Recorder) add(ctx context.Context, now *metapb.Sample) {
 		now = merge(before, now)
 	default:
 		if err := r.write(ctx, before); err != nil {
-			r.log.Debug("a minute is missing from the history", "error", err)
+			r.log.Debug("cannot record a history sample", "error", err)
 		}
 	}
 	r.mu.Lock()

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrStep is the refusal of a step that the history cannot have.
-var ErrStep = errors.New("must be whole minutes, from 1m to 24h")
+var ErrStep = errors.New("must be a whole number of minutes between 1m and 24h")
 
 // CheckStep returns ErrStep unless a sample can stand for that time.
 func CheckStep(step time.Duration) error {

@@ -56,7 +56,7 @@ func (l *Leader) Allocate(ctx context.Context, in *metapb.AllocateRequest) (*met
 		return nil, Status(err)
 	}
 	if len(in.Indices) > maxAllocate {
-		return nil, Status(invalid("%d chunks to allocate, at most %d", len(in.Indices), maxAllocate))
+		return nil, Status(invalid("cannot allocate %d chunks at once; the maximum is %d", len(in.Indices), maxAllocate))
 	}
 	unlock, err := l.files.lock(ctx, in.File)
 	if err != nil {
@@ -91,7 +91,7 @@ func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err e
 		var c fsm.Chunk
 		for _, i := range in.Indices {
 			if uint64(i)*a.file.Policy.ChunkSize >= max(a.file.Node.Size, a.file.Node.Capacity) {
-				return invalid("%s has %d bytes, and no chunk %d", a.file.Path, a.file.Node.Size, i)
+				return invalid("%s has %d bytes, so chunk %d is out of range", a.file.Path, a.file.Node.Size, i)
 			}
 			if !v.Chunk(fsm.ChunkKey{File: in.File, Index: i}, &c) {
 				a.missing[i] = nil
@@ -128,10 +128,11 @@ func (a *allocation) shortage(index uint32, have int) error {
 	}
 	if !a.leader.awaitsServers() {
 		a.leader.reportOf(a.file.ID, "allocation-failed",
-			fmt.Sprintf("failed to allocate %d replicas, each on another %s, for a client on %s: %v; there were places for %d",
+			fmt.Sprintf("cannot allocate %d replicas in separate failure domains (%s) for a client on %s: %v; failure domains available: %d",
 				a.file.Policy.Min, a.domain, a.file.Node.Holder.GetHost(), why, have))
 	}
-	return fmt.Errorf("chunk %d of %s: %w: %d of at least %d, each on another %s", index, a.file.Path, why, have, a.file.Policy.Min, a.domain)
+	return fmt.Errorf("chunk %d of %s: %w: only %d of the required %d replicas can be placed, one per %s",
+		index, a.file.Path, why, have, a.file.Policy.Min, a.domain)
 }
 
 // awaitsServers tells whether some chunk server, which may have room, has not yet had the time to
@@ -192,7 +193,7 @@ func (a *allocation) prepare(ctx context.Context, picks map[uint32][]uint32) {
 	for _, p := range all {
 		for i, err := range p.preparation.Wait(wait) {
 			if err != nil {
-				a.leader.log.Warn("no replica was made", "server", p.session.ID, "file", a.file.ID, "chunk", p.indices[i], "error", err)
+				a.leader.log.Warn("cannot create a replica", "server", p.session.ID, "file", a.file.ID, "chunk", p.indices[i], "error", err)
 				if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil { // the next one would wait as long
 					a.leader.sessions.Unanswered(p.session.ID, sessions.Here)
 				}

@@ -20,7 +20,7 @@ func (l *Leader) Attach(stream grpc.BidiStreamingServer[metapb.FromServer, metap
 		return Status(err)
 	}
 	if l.Verifying() && l.leases.mayBeLive() { // a live holder may still bump versions, which would make the server's report outdated
-		return Status(fmt.Errorf("metadata that were recovered hear nobody before all leases are over: %w", ErrNotYet))
+		return Status(fmt.Errorf("after a metadata recovery, chunk servers can attach only when all leases have expired: %w", ErrNotYet))
 	}
 	return l.sessions.Serve(stream, l)
 }
@@ -55,8 +55,8 @@ func (l *Leader) Registered(ctx context.Context, r *metapb.Register) error {
 		return err
 	}
 	if have.Host != now.Host || now.Location != nil && have.Location != *now.Location {
-		l.log.Info("chunk server stands elsewhere", "server", r.Id, "host", now.Host, "location",
-			now.GetLocation(), "before", have.Host, "location before", have.Location)
+		l.log.Info("chunk server location changed", "server", r.Id, "host", now.Host, "location",
+			now.GetLocation(), "before", have.Host, "previous_location", have.Location)
 		l.recovery.Rescan()
 	}
 	return nil
@@ -91,7 +91,7 @@ func (l *Leader) EndSyncing(ctx context.Context, server uint32) error {
 // BadReplicas handles a chunk server's report that some of its own replicas are damaged. The leader
 // drops them like those that a client reports, at once or as soon as that is safe.
 func (l *Leader) BadReplicas(s *sessions.Session, t *metapb.BadReplicas) {
-	l.log.Warn("chunk server reports bad replicas", "server", s.ID, "file", t.File, "chunks", len(t.Indices), "all", t.All, "what", t.What)
+	l.log.Warn("chunk server reports corrupt replicas", "server", s.ID, "file", t.File, "chunks", len(t.Indices), "all", t.All, "what", t.What)
 	level := sessions.Missing
 	if t.Corrupt {
 		level = sessions.Corrupt
@@ -132,7 +132,7 @@ func (l *Leader) BadReplicas(s *sessions.Session, t *metapb.BadReplicas) {
 func hardError(v *fsm.View, t *metapb.BadReplicas) string {
 	f, err := v.File(t.File)
 	if t.File == 0 || err != nil {
-		return "reports a hard error: " + t.What
+		return "{reports|report} a hard error: " + t.What
 	}
-	return fmt.Sprintf("reports a hard error on %s: %s", f.Path, t.What)
+	return fmt.Sprintf("{reports|report} a hard error on %s: %s", f.Path, t.What)
 }

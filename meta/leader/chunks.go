@@ -22,7 +22,7 @@ const (
 // GetChunks reads a file's map.
 func (l *Leader) GetChunks(ctx context.Context, in *metapb.GetChunksRequest) (*metapb.GetChunksReply, error) {
 	if len(in.Only) > maxChunks {
-		return nil, Status(invalid("%d chunks asked for, at most %d", len(in.Only), maxChunks))
+		return nil, Status(invalid("%d chunks requested; the maximum is %d", len(in.Only), maxChunks))
 	}
 	if err := l.Verify(ctx); err != nil {
 		return nil, Status(err)
@@ -76,9 +76,9 @@ func (l *Leader) Drop(ctx context.Context, in *metapb.DropRequest) (*metapb.Drop
 		return nil, Status(err)
 	}
 	if len(in.Indices) > maxChunks {
-		return nil, Status(invalid("%d chunks to drop, at most %d", len(in.Indices), maxChunks))
+		return nil, Status(invalid("cannot drop %d chunks at once; the maximum is %d", len(in.Indices), maxChunks))
 	}
-	l.log.Info("holder reports a failed replica", "server", in.Server, "file", in.File, "chunks", len(in.Indices), "all", in.All, "reason", in.Reason)
+	l.log.Info("client reports a failed replica", "server", in.Server, "file", in.File, "chunks", len(in.Indices), "all", in.All, "reason", in.Reason)
 	for tries := 0; tries < dropTries; tries++ {
 		out, again, err := l.drop(ctx, in)
 		if err != nil || !again {

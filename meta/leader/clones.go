@@ -75,7 +75,7 @@ func (l *Leader) Flattened(ctx context.Context, in *metapb.FlattenedRequest) (*m
 	if err != nil {
 		return nil, Status(err)
 	}
-	l.log.Info("a clone needs its snapshot no more", "file", f.ID, "path", f.Path)
+	l.log.Info("clone flattened", "file", f.ID, "path", f.Path)
 	l.merge.Kick()
 	return &metapb.FlattenedReply{}, nil
 }

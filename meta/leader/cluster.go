@@ -75,7 +75,7 @@ func countAbsent(v *fsm.View, all []*metapb.Server) {
 // SetConfig sets parameters.
 func (l *Leader) SetConfig(ctx context.Context, in *metapb.SetConfigRequest) (*metapb.SetConfigReply, error) {
 	if len(in.Set) > maxParameters {
-		return nil, Status(invalid("%d parameters at once", len(in.Set)))
+		return nil, Status(invalid("cannot set %d parameters at once", len(in.Set)))
 	}
 	for name, value := range in.Set {
 		if err := config.Check(name, value); err != nil {

@@ -23,24 +23,24 @@ var (
 	// errTooFew: not enough chunk servers are up.
 	errTooFew = errors.New("too few chunk servers are up")
 	// errFull: enough are up, but too few have room.
-	errFull = errors.New("no room in the cluster")
+	errFull = errors.New("the cluster is out of space")
 	// errOld: a newer process of the same client has the lease.
-	errOld = errors.New("a newer process of this client has the lease")
+	errOld = errors.New("a newer process of this client holds the lease")
 	// errKnowsNoClones: the client is too old to read from a clone's parent, and would return zeros.
-	errKnowsNoClones = errors.New("it is a clone, which this client is too old for: install the version that the metadata servers have")
+	errKnowsNoClones = errors.New("this client is too old to open clones; upgrade it to the version of the metadata servers")
 	// errKnowsNoLengths: the client is too old to keep the rules for a file's length.
-	errKnowsNoLengths = errors.New("it is a file of a mount, which this client is too old for: install the version that the metadata servers have")
+	errKnowsNoLengths = errors.New("this client is too old to open files created through a mount; upgrade it to the version of the metadata servers")
 	// errInUse: another client has a live lease, and the caller does not want to wait.
-	errInUse = errors.New("it stays in use")
+	errInUse = errors.New("it is still in use")
 	// errCutOff: a target runs that would not be served any more.
-	errCutOff = errors.New("is in none of these networks: add its network, or stop the target first")
+	errCutOff = errors.New("is outside these networks; add its network, or stop the target first")
 	// ErrNotYet: the request has to wait for something that happens soon.
-	ErrNotYet = errors.New("not yet")
+	ErrNotYet = errors.New("try again shortly")
 	// ErrNoKey: without the cluster's key this server can neither seal nor open the secrets of
 	// accounts.
-	ErrNoKey = errors.New("this metadata server lacks the key of the cluster; another has to hand it over")
+	ErrNoKey = errors.New("this metadata server does not have the cluster key yet; start a metadata server that has it")
 	// ErrDeposed: this server does not lead (any more). The request may have been carried out.
-	ErrDeposed = errors.New("this metadata server does not lead")
+	ErrDeposed = errors.New("this metadata server is not the leader")
 )
 
 var statusCodes = []struct {

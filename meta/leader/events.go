@@ -37,9 +37,10 @@ func (l *Leader) reportLosses(files []*fsmpb.FileChanges, outcomes []fsm.Outcome
 			done := outcomes[0].Err == nil
 			if outcomes = outcomes[1:]; done && c.LostBlocks > 0 {
 				l.reportOf(f.File, "data-lost",
-					"blocks were given up, as no good copy of them was left: reading them fails until they are written again (get-attr counts them)")
+					"{has|have} lost blocks because no valid replica was left. Reads of these blocks fail until they are "+
+						"overwritten (get-attr shows their number)")
 			} else if done && c.Lost {
-				l.reportOf(f.File, "data-lost", "writes that were not flushed may be lost: all copies of a part have lost power at once")
+				l.reportOf(f.File, "data-lost", "{has|have} possibly lost unflushed writes: all replicas of a chunk lost power at the same time")
 			}
 		}
 	}

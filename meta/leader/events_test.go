@@ -123,15 +123,15 @@ func TestADeadHostIsOneEvent(t *testing.T) {
 			if leaderDies {
 				w.Lead()
 			}
-			all := w.says("host-down: host host1: is down, or cut off in one direction or both (chunk servers 1027, 1028)",
-				"cluster-health: the cluster is degraded, with 6 active, 2 inactive")
+			all := w.says("host-down: Host host1 is down or unreachable (chunk servers 1027, 1028)",
+				"cluster-health: The cluster is degraded, with 6 active, 2 inactive")
 			if strings.Contains(strings.Join(all, "\n"), "chunk-server-down") {
 				t.Errorf("its servers are events, too: %q", all)
 			}
 			w.first("host-down")
 			time.Sleep(10 * time.Second)
 			w.start(w.servers[2:4]...)
-			w.says("host-down: host host1: heard of again", "cluster-health: the cluster is healthy, with 8 active")
+			w.says("host-down: Host host1 is reachable again", "cluster-health: The cluster is healthy; active chunk servers: 8")
 			w.first("")
 		})
 	}
@@ -140,7 +140,7 @@ func TestADeadHostIsOneEvent(t *testing.T) {
 func TestOneDeadServerIsNotItsHost(t *testing.T) {
 	watch(t, func(w *watched) {
 		w.servers[2].Stop()
-		w.says("chunk-server-down: chunk server 1027: not heard of")
+		w.says("chunk-server-down: Chunk server 1027 on host host1 is unreachable")
 		w.first("chunk-server-down")
 		time.Sleep(6 * time.Minute)
 		w.says("chunk-server-offline: ", "replication-started: ", "replication-completed: ")
@@ -197,10 +197,10 @@ func TestMaintenanceHidesNoFailure(t *testing.T) {
 		w.stop(w.servers[0])
 		time.Sleep(time.Minute)
 		w.servers[7].Stop()
-		alarm("chunk server 1032: not heard of")
+		alarm("Chunk server 1032 on host host3 is unreachable")
 		w.start(w.servers[7])
 		time.Sleep(4 * time.Minute)
-		alarm("chunk-server-offline: chunk server 1025")
+		alarm("chunk-server-offline: Chunk server 1025")
 
 		w.stop(w.servers[3])
 		w.start(w.servers[3])
@@ -208,19 +208,19 @@ func TestMaintenanceHidesNoFailure(t *testing.T) {
 		w.handOver()
 		time.Sleep(time.Minute)
 		w.servers[3].Stop()
-		alarm("chunk server 1028: not heard of")
+		alarm("Chunk server 1028 on host host1 is unreachable")
 	})
 }
 
 func TestAFullDiskAndAFillingClusterAreEvents(t *testing.T) {
 	watch(t, func(w *watched) {
 		w.servers[1].SetFree(0)
-		w.says("chunk-server-full: chunk server 1026: the disk is full")
+		w.says("chunk-server-full: Chunk server 1026 is full")
 		w.first("chunk-server-full")
 		for _, s := range w.servers {
 			s.SetFree(3 << 37)
 		}
-		w.says("chunk-server-full: chunk server 1026: has room again", "cluster-filled: the cluster is filled up to 81 %")
+		w.says("chunk-server-full: Chunk server 1026 has free space again", "cluster-filled: The cluster is 81% full")
 		w.first("")
 		w.handOver()
 		if all := w.says(); len(all) > 0 {
@@ -238,13 +238,13 @@ func TestAQuotaIsShownWhileItIsInTheWay(t *testing.T) {
 			}
 		}
 		limit(1 << 30)
-		w.says("quota-reached: folder /: the quota is reached")
+		w.says("quota-reached: Directory / has reached the quota")
 		limit(3 << 30)
-		w.says("quota-reached: folder /: the quota is not in the way")
+		w.says("quota-reached: Directory / is no longer limited")
 		if _, err := w.Leader().Resize(t.Context(), &metapb.ResizeRequest{Path: "/f", Size: 4 << 30}); err == nil {
 			t.Fatal("the quota does not hold")
 		}
-		w.says("quota-reached: folder /: the quota has refused")
+		w.says("quota-reached: Directory /: the quota recently prevented")
 		w.first("quota-reached")
 		limit(4 << 30)
 		w.first("")
@@ -258,7 +258,7 @@ func TestHardErrorsAndFailedAllocationsAreEvents(t *testing.T) {
 			t.Fatal("five replicas fit on four hosts")
 		}
 		w.servers[0].Report(&metapb.BadReplicas{File: f.Id, Indices: []uint32{0}, What: "input/output error"})
-		w.says("allocation-failed: volume g: failed to allocate 5 replicas, each on another host",
-			"chunk-server-error: chunk server 1025: reports a hard error on /g: input/output error")
+		w.says("allocation-failed: Volume g: cannot allocate 5 replicas in separate failure domains (host)",
+			"chunk-server-error: Chunk server 1025 reports a hard error on /g: input/output error")
 	})
 }

@@ -30,7 +30,7 @@ const (
 // is either committed before that place, or refused.
 func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.OpenReply, error) {
 	if isSuccessor(in.Client.GetId()) {
-		return nil, Status(invalid("client %x: recovery's own name", in.Client.Id))
+		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
 		err := errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths))
@@ -131,7 +131,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 		return nil, fmt.Errorf("%s: %w", f.Path, err)
 	}
 	if left := l.leases.beginGrant(f.ID, f.Node.Holder, own); left > 0 {
-		return nil, fmt.Errorf("%s: %w: by %s on %q, for %v at least", f.Path, errHeld,
+		return nil, fmt.Errorf("%s: %w (%s on %q) for at least another %v", f.Path, errHeld,
 			clientName(f.Node.Holder.Id), f.Node.Holder.Host, left.Round(time.Millisecond))
 	}
 	defer func() { l.leases.endGrant(f.ID, err == nil) }()
@@ -162,7 +162,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 		return nil, Status(err)
 	}
 	if len(in.Held) > maxHeld {
-		return nil, Status(invalid("%d files in one renewal, at most %d", len(in.Held), maxHeld))
+		return nil, Status(invalid("cannot renew %d files at once; the maximum is %d", len(in.Held), maxHeld))
 	}
 	mine, _, err := l.holds(in)
 	if err != nil {

@@ -23,7 +23,7 @@ const noteInterval = 2 * time.Second
 func (l *Leader) noteChanges(ctx context.Context) {
 	retry.Every(ctx.Done(), noteInterval, nil, func() {
 		if err := l.noteChanged(ctx); err != nil && ctx.Err() == nil {
-			l.log.Warn("how far the chunk servers' folders are cannot be put on record", "error", err)
+			l.log.Warn("cannot record chunk server generations", "error", err)
 		}
 	})
 }
@@ -86,12 +86,13 @@ func (l *Leader) copies(v *fsm.View, add func(health.Condition)) {
 		there := fmt.Sprintf("%s on %s", d.Folder, d.Host)
 		original := fmt.Sprintf("%s on %s", is.Generation.GetFolder(), is.Generation.GetHost())
 		c := health.Condition{Code: "chunk-server-copied", Severity: health.Warning, Kind: health.ChunkServer, Object: number(d.Server), Since: d.Since,
-			What:   fmt.Sprintf("up, from %s; a copy of that folder, %s, is in use too, and refused", original, there),
-			Advice: fmt.Sprintf("stop the process that uses %s, and remove that folder", there)}
+			What:   fmt.Sprintf("{is|are} running from %s. A duplicate in %s was refused", original, there),
+			Advice: fmt.Sprintf("stop the process that uses %s, and delete that directory", there)}
 		if !d.Live {
-			c.What = fmt.Sprintf("away; an old copy of their folder, %s, is in use, and refused: it lacks what was written since %s",
+			c.What = fmt.Sprintf("{is|are} down. An outdated copy in %s was refused because it lacks the data written since %s",
 				there, d.AsOf.UTC().Format(time.DateTime))
-			c.Advice = fmt.Sprintf("start the server from %s; if that is lost for good, stop the other process, and run cs-recover -r %s there", original, d.Folder)
+			c.Advice = fmt.Sprintf("start the server from %s; if that directory is permanently lost, stop the other process "+
+				"and run cs-recover -r %s on its host", original, d.Folder)
 		}
 		add(c)
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/meta/english"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/health"
@@ -101,7 +102,7 @@ func (l *Leader) unreachableServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range v.Servers() {
 		if !s.Dropped && l.sessions.MayComeBack(s.Id) {
 			add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Kind: health.ChunkServer, Object: number(s.Id), Since: l.sessions.DownSince(s.Id),
-				What: "not heard of yet since the leading metadata server has changed; how their data are is known in a few seconds"})
+				What: "{has|have} not yet reconnected after a change of the metadata leader. The health will be known in a few seconds"})
 		}
 	}
 }
@@ -111,11 +112,13 @@ func (l *Leader) recoveredMetadata(v *fsm.View, add func(health.Condition)) {
 		return
 	}
 	c := health.Condition{Code: "metadata-recovered", Severity: health.Failure,
-		What: "the metadata were recovered (mds-recover): no volume opens before the chunk servers have said what is lacking, which they are doing"}
+		What: "the metadata was restored with mds-recover. Volumes cannot be opened until it has been reconciled with the " +
+			"chunk servers, which is in progress"}
 	for _, id := range l.silent(v) {
 		c.Kind, c.Object = health.ChunkServer, number(id)
-		c.What = "not heard of since the metadata were recovered (mds-recover): no volume opens before they have said what is lacking"
-		c.Advice = "start them; drop those that are lost for good with rm-cs -f"
+		c.What = "{has|have} not connected since the metadata was restored with mds-recover. Volumes cannot be opened until " +
+			"all chunk servers have reported their replicas"
+		c.Advice = "start the chunk server{|s}, or remove permanently lost servers with rm-cs -f"
 		add(c)
 	}
 	if c.Object == "" {
@@ -128,41 +131,41 @@ func (l *Leader) stoppedRecovery(v *fsm.View, add func(health.Condition)) {
 	case !l.recovery.Progress().Stopped:
 	case licensedSettings(v).ManualRecovery:
 		add(health.Condition{Code: "recovery-stopped", Severity: health.Failure,
-			What:   "chunk servers are offline, and the license does not include automatic recovery: what they had is not copied to others",
-			Advice: "start them; where they are lost for good, drop them with rm-cs -f"})
+			What:   "chunk servers are offline, and their replicas are not being rebuilt because the license does not include automatic recovery",
+			Advice: "start the chunk servers, or remove permanently lost servers with rm-cs -f"})
 	default:
 		add(health.Condition{Code: "recovery-stopped", Severity: health.Failure,
-			What:   "more chunk servers or hosts are offline than mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow: what they had is not copied to others",
-			Advice: "start them; where they are lost for good, drop them with rm-cs -f, or raise the parameters"})
+			What: "automatic recovery is suspended because too many chunk servers or hosts are offline",
+			Advice: "start the chunk servers, remove permanently lost servers with rm-cs -f, or raise mds.wd.max_offline_cs " +
+				"and mds.wd.max_offline_cs_hosts"})
 	}
 }
 
 // chunkServers reports chunk servers that are missing or failing.
 func (l *Leader) chunkServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range l.servers(v) {
-		c := health.Condition{Severity: health.Degraded, Kind: health.ChunkServer, Object: number(s.Id)}
+		c := health.Condition{Severity: health.Degraded, Kind: health.ChunkServer, Object: number(s.Id), Host: s.Machine}
 		switch {
 		case s.State == metapb.Server_DROPPED, l.sessions.MayComeBack(s.Id):
 			continue
 		case s.State != metapb.Server_ACTIVE && v.Server(s.Id).Incarnation == 0:
-			c.Code, c.What, c.Advice = "chunk-server-unused", "made, and never started", "start them (csd), or remove them with rm-cs"
+			c.Code, c.What, c.Advice = "chunk-server-unused", "{was|were} created but never started", "start the chunk server{|s} with "+
+				"csd, or remove {it|them} with rm-cs"
 			c.Planned = true
 		case s.Replay != nil:
 			c.Planned = true
 			c.Code, c.What, c.Since = "chunk-server-replaying",
-				"started, and not serving before the write journal is replayed (stat shows how far that is)", l.sessions.DownSince(s.Id)
+				"{is|are} replaying the write journal and will serve requests afterward (stat shows the progress)", l.sessions.DownSince(s.Id)
 		case s.State == metapb.Server_INACTIVE:
-			c.Code, c.What, c.Since = "chunk-server-down",
-				"not heard of; what they have is copied to others when they have been away for mds.wd.offline_tout", l.sessions.DownSince(s.Id)
-			c.Advice = "start them, or look at their hosts' network, in both directions"
+			c.Code, c.What, c.Since = "chunk-server-down", unreachable, l.sessions.DownSince(s.Id)
+			c.Advice = "start the chunk server{|s}, or check the host's network"
 		case s.State == metapb.Server_OFFLINE:
-			c.Code, c.What, c.Since = "chunk-server-offline",
-				"not heard of for longer than mds.wd.offline_tout; what they had is copied to others", l.sessions.DownSince(s.Id)
-			c.Advice = "start them, or drop those that are lost for good with rm-cs -f"
+			c.Code, c.What, c.Since = "chunk-server-offline", "{is|are} offline", l.sessions.DownSince(s.Id)
+			c.Advice = "start the chunk server{|s}, or remove permanently lost servers with rm-cs -f"
 		case l.unanswering(s.Id, &c):
 		case s.Failing:
-			c.Code, c.What = "chunk-server-failing", "their disk or write journal fails: their data are copied to others, and they get nothing new"
-			c.Advice = "their log says what has failed: replace it, then start them again"
+			c.Code, c.What = "chunk-server-failing", "{has|have} a failing disk or write journal. Replicas are being moved to other chunk servers"
+			c.Advice = "check the log for the failed device, replace the device, and restart the chunk server{|s}"
 		default:
 			continue
 		}
@@ -173,8 +176,8 @@ func (l *Leader) chunkServers(v *fsm.View, add func(health.Condition)) {
 			continue
 		}
 		add(health.Condition{Code: "client-unreachable", Severity: health.Degraded, Kind: health.Host, Object: client,
-			What:   "volumes are used there, and get no answer from chunk servers on several hosts which others hear of: " + numbers(servers),
-			Advice: "look at this host's network: the largest packets that pass (MTU), lost packets"})
+			What:   "{gets|get} no response from chunk servers that other hosts can reach: " + numbers(servers),
+			Advice: "check the host's network for an MTU mismatch or packet loss"})
 	}
 }
 
@@ -189,13 +192,14 @@ func (l *Leader) unanswering(server uint32, c *health.Condition) bool {
 		return false
 	}
 	c.Code, c.Since = "chunk-server-unanswering", h.Since
-	c.Advice = "look at their hosts' network: the largest packets that pass (MTU), lost packets; " +
-		"and at their disks. A chunk server that is started again is tried at once"
+	c.Advice = "check the network for an MTU mismatch or packet loss, and check the disks. A restarted chunk server is used " +
+		"again immediately"
 	if l.sessions.Held(server) {
-		c.What = fmt.Sprintf("heard of, but %s got no answer: no data are put there before %s", h.Client, h.Until.Format(time.TimeOnly))
+		c.What = fmt.Sprintf("{sends|send} heartbeats but did not respond to %s. No new replicas are placed there until %s", h.Client, h.Until.Format(time.TimeOnly))
 		return true
 	}
-	c.Severity, c.What = health.Warning, fmt.Sprintf("taken back after %s got no answer: the next time they get no data for longer", h.Client)
+	c.Severity, c.What = health.Warning, fmt.Sprintf("{is|are} in use again after failing to respond to %s. Another failure "+
+		"will cause a longer suspension", h.Client)
 	return true
 }
 
@@ -203,21 +207,22 @@ func (l *Leader) metadataServers(_ *fsm.View, add func(health.Condition)) {
 	for _, m := range l.consensus.Metadata() {
 		if m.State == metapb.Mds_UNAVAIL {
 			add(health.Condition{Code: "metadata-server-down", Severity: health.Degraded, Kind: health.MetadataServer, Object: strconv.FormatUint(m.Id, 10),
-				What: "not heard of: fewer others may fail before everything stops", Advice: "start them, or replace those that are lost for good (make-mds, then rm-mds)"})
+				What: unreachable + ". The cluster stops if it loses quorum", Advice: "start the metadata server{|s}, " +
+					"or replace permanently lost servers (make-mds, then rm-mds)"})
 		}
 	}
 }
 
 func (l *Leader) scarceRoom(v *fsm.View, add func(health.Condition)) {
-	c := health.Condition{Code: "room-scarce", Severity: health.Warning, Advice: "add chunk servers, or remove volumes or snapshots"}
+	c := health.Condition{Code: "room-scarce", Severity: health.Warning, Advice: "add chunk servers, or delete volumes or snapshots"}
 	total, free := l.activeSpace(v)
 	switch a := l.allocatable(v); {
 	case a != nil && total > 0 && a.Available == 0 && l.hasPlaces(v): // else it is not room that is lacking
-		c.Severity, c.What = health.Blocked, "room is scarce: none is left for new data with all copies; writes to new parts wait, and fail after a while"
+		c.Severity, c.What = health.Blocked, "the cluster is out of space. Writes that need new chunks wait and eventually fail"
 	case a.GetCapacity() > 0 && a.GetAvailable() <= a.GetCapacity()/lowSpaceShare:
-		c.What = "room is scarce: no more than a tenth of it is left for new data with all copies"
+		c.What = "the cluster is low on space: at most 10% of the allocatable space is left"
 	case total > 0 && free <= total/lowSpaceShare:
-		c.What = "room is scarce: no more than a tenth of the disks is free"
+		c.What = "the cluster is low on space: at most 10% of the disk space is free"
 	default:
 		return
 	}
@@ -227,8 +232,8 @@ func (l *Leader) scarceRoom(v *fsm.View, add func(health.Condition)) {
 func (l *Leader) awaitedBlocks(_ *fsm.View, add func(health.Condition)) {
 	if n := l.scrub.Awaiting(); n > 0 {
 		add(health.Condition{Code: "blocks-bad", Severity: health.Degraded,
-			What:   fmt.Sprintf("%d chunks have bad blocks of which good copies may be on chunk servers that are away", n),
-			Advice: "start these; drop those that are lost for good with rm-cs -f"})
+			What:   fmt.Sprintf("corrupt blocks in %s cannot be repaired while chunk servers that may have valid replicas are down", english.Count(n, "chunk")),
+			Advice: "start the chunk servers, or remove permanently lost servers with rm-cs -f"})
 	}
 }
 

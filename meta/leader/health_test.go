@@ -71,7 +71,7 @@ func TestAClusterWithoutPlacesForCopiesIsNotHealthy(t *testing.T) {
 			c.Add("one")
 		}
 		time.Sleep(time.Second)
-		wantCondition(t, c, health.Blocked, "placement", "f", "2 copies", "another host", "on 1")
+		wantCondition(t, c, health.Blocked, "placement", "f", "minimum is 2 replicas", "only 1 host is")
 		set := func(domain string) {
 			t.Helper()
 			if _, err := c.Leader().SetAttributes(context.Background(),
@@ -80,13 +80,20 @@ func TestAClusterWithoutPlacesForCopiesIsNotHealthy(t *testing.T) {
 			}
 		}
 		set("rack")
-		wantCondition(t, c, health.Blocked, "placement", "f", "2 copies", "another rack", "on 1")
+		wantCondition(t, c, health.Blocked, "placement", "f", "minimum is 2 replicas", "only 1 rack is")
 		set("disk")
 		wantHealthy(t, c)
 		set("host")
 		c.Add("another")
 		time.Sleep(time.Second)
-		wantCondition(t, c, health.Degraded, "placement", "f", "3 copies", "another host", "on 2")
+		if s := wellbeing(t, c); s.Health != health.Degraded || s.Conditions[0].Summary != "Only 2 hosts are available, so new data gets 2 of 3 replicas." {
+			t.Errorf("with the default attributes: %v, %v", s.Health, s.Conditions)
+		}
+		if _, err := c.Leader().SetAttributes(context.Background(),
+			&metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 4, ReplicasMin: 2}}); err != nil {
+			t.Fatal(err)
+		}
+		wantCondition(t, c, health.Degraded, "placement", "f", "2 of 4 replicas")
 	})
 }
 
@@ -164,7 +171,7 @@ func TestWhatAVolumesHolderWaitsForIsTold(t *testing.T) {
 			t.Errorf("since %d, want %d", got, began)
 		}
 		say(&metapb.Held{Waiting: 3})
-		wantCondition(t, c, health.Blocked, "no-room", "f", "room")
+		wantCondition(t, c, health.Blocked, "no-room", "f", "free space")
 		say(&metapb.Held{})
 		wantHealthy(t, c)
 		time.Sleep(7 * time.Second) // its front end has died
@@ -221,6 +228,6 @@ func TestUnverifiedReplicasAreNotReportedAsDown(t *testing.T) {
 		s[1].Start()
 		s[2].Start()
 		time.Sleep(7 * time.Second)
-		wantCondition(t, c, health.Failure, "chunks-offline", "f", "on running chunk servers", fmt.Sprintf("(%d)", s[0].ID))
+		wantCondition(t, c, health.Failure, "chunks-offline", "f", "The available replicas", fmt.Sprintf("on chunk server %d", s[0].ID))
 	})
 }

@@ -266,7 +266,7 @@ func (l *Leader) Rename(ctx context.Context, in *metapb.RenameRequest) (*metapb.
 		}
 		replaced, end, err := l.unnaming(ctx, old, in.Client)
 		if errors.Is(err, fsm.ErrNotFound) { // the client repeats the call, for whatever has the name now
-			err = fmt.Errorf("%s was replaced meanwhile: %w", old.Path, fsm.ErrConflict)
+			err = fmt.Errorf("%s was replaced concurrently: %w", old.Path, fsm.ErrConflict)
 		}
 		if err != nil {
 			return nil, posixStatus(err)

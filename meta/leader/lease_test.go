@@ -172,7 +172,7 @@ func TestAFileInUseIsRemovedOnlyByForce(t *testing.T) {
 		v := c.Client('a', 1).Open("/f")
 		_, err := c.Leader().Remove(context.Background(), &metapb.RemoveRequest{Path: "/f"})
 		wantCode(t, err, codes.FailedPrecondition)
-		if !strings.Contains(err.Error(), "in use") || !strings.Contains(err.Error(), "have it closed there") {
+		if !strings.Contains(err.Error(), "in use") || !strings.Contains(err.Error(), "close it there") {
 			t.Errorf("%v; want to be told what to do", err)
 		}
 		_, err = c.Leader().Remove(context.Background(), &metapb.RemoveRequest{Path: "/f", Force: true})

@@ -17,7 +17,7 @@ func (l *Leader) SetLength(ctx context.Context, in *metapb.SetLengthRequest) (*m
 	}
 	// Not in the state machine, which must apply the logs of older releases as they did.
 	if f, err := l.fileOf(in.File); err == nil && f.Node.Target != "" && in.Size < f.Node.Size {
-		return nil, posixStatus(fmt.Errorf("%s is a LUN of target %s, which sets its size: %w", f.Path, f.Node.Target, fsm.ErrInUse))
+		return nil, posixStatus(fmt.Errorf("%s is a LUN of target %s, which controls its size: %w", f.Path, f.Node.Target, fsm.ErrInUse))
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetLength{SetLength: &fsmpb.SetLength{
 		File: in.File, Epoch: in.Epoch, Client: in.Client.Id, Size: in.Size, Capacity: in.Capacity, Modified: in.Modified, Moved: in.Moved}}})

@@ -97,13 +97,13 @@ func (l *Leader) judgeLicense(v *fsm.View, text string, c *fsmpb.SetLicense) err
 	}
 	present, use := v.License(), l.licensed.now(v)
 	if err := next.MayReplace(present); err != nil && !c.Force {
-		return fmt.Errorf("%w (--force loads it all the same)", err)
+		return fmt.Errorf("%w (use --force to load it anyway)", err)
 	}
 	if status, why := next.Status(use); status == license.Expired || status == license.Invalid {
 		return fmt.Errorf("%w: %s is %s: it %s", license.ErrRefused, next.KeyNumber, status, why)
 	}
 	if err := next.AllowChunks(use, 0); err != nil && present.AllowChunks(use, 0) == nil && !c.Force {
-		return fmt.Errorf("%w; writes to new chunks would fail (--force loads it all the same)", err)
+		return fmt.Errorf("%w; writes to new chunks would fail (use --force to load it anyway)", err)
 	}
 	if c.Text = next.Text; present != nil {
 		c.Replaces = present.Text
@@ -135,7 +135,8 @@ func (l *Leader) licenseConditions(v *fsm.View, add func(health.Condition)) {
 	if present == nil || err != nil {
 		return
 	}
-	c := health.Condition{Code: "license-limit", Severity: health.Warning, Advice: "get a new license from the provider, and run update-license or load-license"}
+	c := health.Condition{Code: "license-limit", Severity: health.Warning, Advice: "obtain a new license from the provider, " +
+		"and run update-license or load-license"}
 	use := l.licensed.now(v)
 	status, why := present.Status(use)
 	switch refused := present.AllowChunks(use, root.Policy.ChunkSize); {

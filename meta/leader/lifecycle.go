@@ -16,7 +16,7 @@ import (
 )
 
 // errShort: the servers that would be left could not hold all replicas.
-var errShort = errors.New("what would be left of the cluster cannot hold everything")
+var errShort = errors.New("the remaining chunk servers cannot hold all data")
 
 // maxRemovals is the most servers of one request.
 const maxRemovals = 1000
@@ -27,9 +27,10 @@ func (l *Leader) dropServer(ctx context.Context, server uint32, force bool) erro
 	if err != nil {
 		return err
 	}
-	gone := events.Event{Code: "chunk-server-removed", Objects: []string{number(server)}, What: "was removed, as no chunk needs it any more"}
+	gone := events.Event{Code: "chunk-server-removed", Objects: []string{number(server)}, What: "{was|were} removed after all " +
+		"replicas had been migrated"}
 	if force {
-		gone.Severity, gone.What = events.Warning, "was dropped by force, with its replicas"
+		gone.Severity, gone.What = events.Warning, "{was|were} forcibly removed, with all replicas"
 	}
 	l.Report(gone)
 	l.sessions.Remove(server)
@@ -50,7 +51,7 @@ func (l *Leader) release(ctx context.Context, server uint32, cancel bool) error 
 func (l *Leader) RemoveServers(ctx context.Context, in *metapb.RemoveServersRequest) (*metapb.RemoveServersReply, error) {
 	ids := slices.Compact(slices.Sorted(slices.Values(in.Ids)))
 	if len(ids) == 0 || len(ids) > maxRemovals {
-		return nil, Status(invalid("%d chunk servers to remove: 1 to %d", len(ids), maxRemovals))
+		return nil, Status(invalid("cannot remove %d chunk servers at once; specify 1 to %d", len(ids), maxRemovals))
 	}
 	out, err := l.removals(ids, in.Action == metapb.RemoveServersRequest_FORCE)
 	if err != nil {
@@ -76,7 +77,7 @@ func (l *Leader) removeOne(ctx context.Context, action metapb.RemoveServersReque
 	case action == metapb.RemoveServersRequest_CANCEL:
 		return l.release(ctx, r.Id, true)
 	case action == metapb.RemoveServersRequest_FORCE && r.State != metapb.Server_ACTIVE:
-		l.log.Warn("a chunk server is dropped by force", "server", r.Id, "replicas", r.Replicas, "degraded", r.Degraded, "lost", r.Lost)
+		l.log.Warn("chunk server forcibly removed", "server", r.Id, "replicas", r.Replicas, "degraded", r.Degraded, "lost", r.Lost)
 		return l.dropServer(ctx, r.Id, true)
 	}
 	return l.release(ctx, r.Id, false)
@@ -99,7 +100,7 @@ func (l *Leader) removals(ids []uint32, again bool) (*metapb.RemoveServersReply,
 				return fmt.Errorf("chunk server %d: %w", id, fsm.ErrDropped)
 			}
 			if l.sessions.MayComeBack(id) { // it may be up, and would be dropped
-				return fmt.Errorf("whether chunk server %d is up: %w", id, ErrNotYet)
+				return fmt.Errorf("the state of chunk server %d is not known yet: %w", id, ErrNotYet)
 			}
 			r := &metapb.Removal{Id: id, State: l.sessions.StateOf(id, set.OfflineAfter)}
 			l.countRemoval(v, r, ids)
@@ -142,7 +143,7 @@ func (l *Leader) countRemoval(v *fsm.View, r *metapb.Removal, ids []uint32) {
 // created and never started does not count, since it may never start.
 func (l *Leader) enough(ids []uint32) error {
 	if l.awaitsServers() {
-		return fmt.Errorf("how much room there is: %w", ErrNotYet)
+		return fmt.Errorf("the free space is not known yet: %w", ErrNotYet)
 	}
 	set := l.Settings()
 	return l.View(func(v *fsm.View) error {
@@ -175,7 +176,7 @@ func placesFor(v *fsm.View, stay []topology.Place, strict bool) (err error) {
 			domain = topology.Disk
 		}
 		if places := topology.Spread(domain, stay); places < int(f.Policy.Norm) {
-			err = fmt.Errorf("%w: %s wants %d replicas, each on another %s, and there would be %d", errShort, f.Path, f.Policy.Norm, domain, places)
+			err = fmt.Errorf("%w: %s needs %d replicas, one per %s, but only %d could be placed", errShort, f.Path, f.Policy.Norm, domain, places)
 		}
 		return err == nil
 	})
@@ -188,7 +189,7 @@ func roomFor(fleet balance.Fleet, ids []uint32, moved uint64) error {
 		free += c.Free
 	}
 	if moved > free {
-		return fmt.Errorf("%w: %d bytes are to be moved, and %d bytes are free", errShort, moved, free)
+		return fmt.Errorf("%w: %d bytes must be moved, but only %d bytes are free", errShort, moved, free)
 	}
 	return nil
 }

@@ -55,15 +55,15 @@ func (r *quotaRefusals) lately(path string, left uint64) bool {
 func (l *Leader) quota(v *fsm.View, id uint64, q *fsmpb.Quota, add func(health.Condition)) {
 	path := v.Path(id)
 	c := health.Condition{Code: "quota-reached", Severity: health.Warning, Kind: health.Folder,
-		Object: path, Advice: "raise it (pstorage quota), or remove volumes there"}
+		Object: path, Advice: "raise the quota (pstorage quota), or delete volumes in the directory"}
 	if path != "/" {
 		c.Object = strings.TrimPrefix(path, "/")
 	}
 	switch {
 	case q.Used >= q.Limit:
-		c.What = "the quota is reached: no volume there can be made, or grow"
+		c.What = "{has|have} reached the quota, so volumes cannot be created or grown there"
 	case l.quotaRefusals.lately(path, q.Limit-q.Used):
-		c.What = "the quota has refused a volume that was to be made, or to grow"
+		c.What = "the quota recently prevented a volume from being created or grown"
 	default:
 		return
 	}
@@ -75,8 +75,8 @@ func (l *Leader) fullServers(v *fsm.View, add func(health.Condition)) {
 	for id, s := range l.sessions.Fleet(v, config.Parse(v.Config())) {
 		if s.Active && !s.Leaving && s.Free == 0 {
 			add(health.Condition{Code: "chunk-server-full", Severity: health.Warning, Kind: health.ChunkServer, Object: number(id),
-				What:   "the disk is full: new data go to others",
-				Advice: "see whether something else fills it (df, du); else add chunk servers, or remove volumes or snapshots"})
+				What:   "{is|are} full. New data is written to other chunk servers",
+				Advice: "check whether other files fill the disk (df, du); otherwise add chunk servers, or delete volumes or snapshots"})
 		}
 	}
 }

@@ -12,16 +12,17 @@ import (
 )
 
 var (
-	filesDesc     = prometheus.NewDesc("pstorage_mds_files", "Files in the cluster.", nil, nil)
-	bytesDesc     = prometheus.NewDesc("pstorage_mds_files_bytes", "Sizes of all files together.", nil, nil)
-	chunkDesc     = prometheus.NewDesc("pstorage_mds_chunks", "Chunks by health; degraded includes unwritable and lost.", []string{"health"}, nil)
-	stateDesc     = prometheus.NewDesc("pstorage_mds_chunk_servers", "Chunk servers by state.", []string{"state"}, nil)
-	healthDesc    = prometheus.NewDesc("pstorage_mds_health", "1 for the cluster's health as it is now, 0 for others.", []string{"health"}, nil)
+	filesDesc  = prometheus.NewDesc("pstorage_mds_files", "Files in the cluster.", nil, nil)
+	bytesDesc  = prometheus.NewDesc("pstorage_mds_files_bytes", "Total size of all files.", nil, nil)
+	chunkDesc  = prometheus.NewDesc("pstorage_mds_chunks", "Chunks by health; degraded includes unwritable and lost.", []string{"health"}, nil)
+	stateDesc  = prometheus.NewDesc("pstorage_mds_chunk_servers", "Chunk servers by state.", []string{"state"}, nil)
+	healthDesc = prometheus.NewDesc("pstorage_mds_health", "1 for the current health of the cluster, 0 for the other "+
+		"values.", []string{"health"}, nil)
 	conditionDesc = prometheus.NewDesc("pstorage_mds_conditions",
-		"Objects that something is the case of which is not as it should be.", []string{"condition", "severity"}, nil)
+		"Number of objects affected by a health condition.", []string{"condition", "severity"}, nil)
 	sinceDesc = prometheus.NewDesc("pstorage_mds_condition_since_seconds",
-		"Since when it is the case, in seconds of Unix time.", []string{"condition", "severity"}, nil)
-	spaceDesc = prometheus.NewDesc("pstorage_mds_space_bytes", "Space of the chunk servers that are up.", []string{"kind"}, nil)
+		"Unix time at which a health condition began.", []string{"condition", "severity"}, nil)
+	spaceDesc = prometheus.NewDesc("pstorage_mds_space_bytes", "Disk space of the chunk servers that are up.", []string{"kind"}, nil)
 )
 
 // Describe describes the metrics.

@@ -19,20 +19,20 @@ func statusDesc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	chunkStateDesc  = statusDesc("mds_chunks_by_state", "Chunks, each in one state.", "state")
-	queuedDesc      = statusDesc("mds_recovery_queued_chunks", "Chunks that wait for replicas, those under way included.")
-	allocatableDesc = statusDesc("mds_allocatable_bytes", "Further data that fit with the default number of copies.", "tier", "failure_domain")
-	capacityDesc    = statusDesc("mds_allocatable_capacity_bytes", "Data that would fit if the servers were empty.", "tier", "failure_domain")
+	chunkStateDesc  = statusDesc("mds_chunks_by_state", "Chunks by state; each chunk is counted once.", "state")
+	queuedDesc      = statusDesc("mds_recovery_queued_chunks", "Chunks waiting to be rebuilt, including those in progress.")
+	allocatableDesc = statusDesc("mds_allocatable_bytes", "Amount of new data that fits with the default number of replicas.", "tier", "failure_domain")
+	capacityDesc    = statusDesc("mds_allocatable_capacity_bytes", "Amount of data that would fit if the cluster were empty.", "tier", "failure_domain")
 
 	clientsDesc        = statusDesc("mds_clients", "Clients that have volumes open.")
-	clientBytesDesc    = statusDesc("mds_client_bytes_per_second", "Throughput of all clients, over the last 20 s.", "op")
-	clientRequestsDesc = statusDesc("mds_client_requests_per_second", "Requests of all clients, over the last 20 s.", "op")
-	clientLatencyDesc  = statusDesc("mds_client_latency_seconds", "Average time of clients' requests, over the last 20 s.")
-	clientLongestDesc  = statusDesc("mds_client_latency_max_seconds", "Longest time of a client's request, over the last 20 s.")
+	clientBytesDesc    = statusDesc("mds_client_bytes_per_second", "Total client throughput over the last 20 s.", "op")
+	clientRequestsDesc = statusDesc("mds_client_requests_per_second", "Total client IOPS over the last 20 s.", "op")
+	clientLatencyDesc  = statusDesc("mds_client_latency_seconds", "Average client latency over the last 20 s.")
+	clientLongestDesc  = statusDesc("mds_client_latency_max_seconds", "Maximum client latency over the last 20 s.")
 
-	serverUpDesc  = statusDesc("mds_chunk_server_up", "1 while a chunk server is heard of.", "cs", "host", "tier")
-	memberUpDesc  = statusDesc("mds_metadata_server_up", "1 while a metadata server is heard of.", "mds")
-	memberLagDesc = statusDesc("mds_metadata_server_lag_entries", "Entries of the log that a metadata server lacked at its last report.", "mds")
+	serverUpDesc  = statusDesc("mds_chunk_server_up", "1 while a chunk server is reachable.", "cs", "host", "tier")
+	memberUpDesc  = statusDesc("mds_metadata_server_up", "1 while a metadata server is reachable.", "mds")
+	memberLagDesc = statusDesc("mds_metadata_server_lag_entries", "Raft log entries by which a metadata server lagged at its last report.", "mds")
 )
 
 // gauges takes metrics that are gauges.
@@ -105,16 +105,16 @@ func diskDesc(name, help string, labels ...string) *prometheus.Desc {
 
 var (
 	diskInfoDesc     = diskDesc("info", "1 for each disk.", "model")
-	diskUseDesc      = diskDesc("use_info", "1 for each thing that the cluster keeps on a disk.", "use", "server")
+	diskUseDesc      = diskDesc("use_info", "1 for each use of a disk by the cluster.", "use", "server")
 	diskCapacityDesc = diskDesc("capacity_bytes", "Size of a disk.")
-	diskSmartDesc    = diskDesc("smart_state", "1 for a disk's state by S.M.A.R.T., 0 for the others.", "state")
-	diskCheckedDesc  = diskDesc("smart_check_timestamp_seconds", "When smartctl last had a result.")
-	diskDefectsDesc  = diskDesc("smart_defects", "A disk's counters that should be 0.", "kind")
+	diskSmartDesc    = diskDesc("smart_state", "1 for the current S.M.A.R.T. state of a disk, 0 for the other states.", "state")
+	diskCheckedDesc  = diskDesc("smart_check_timestamp_seconds", "Unix time of the last smartctl result.")
+	diskDefectsDesc  = diskDesc("smart_defects", "S.M.A.R.T. defect counters of a disk, which should be 0.", "kind")
 	diskCelsiusDesc  = diskDesc("temperature_celsius", "Temperature of a disk at its last check.")
-	diskWearDesc     = diskDesc("wear_ratio", "Share of an SSD's rated endurance that is used.")
-	diskLatencyDesc  = diskDesc("latency_seconds", "Average time of a disk's transfers, over the last 20 s.")
-	diskBusyDesc     = diskDesc("busy_ratio", "Share of the last 20 s in which a disk had something to do.")
-	diskSlowDesc     = diskDesc("slow", "1 while a disk is much slower than equal ones.")
+	diskWearDesc     = diskDesc("wear_ratio", "Fraction of an SSD's rated endurance that has been used.")
+	diskLatencyDesc  = diskDesc("latency_seconds", "Average latency of a disk over the last 20 s.")
+	diskBusyDesc     = diskDesc("busy_ratio", "Utilization of a disk over the last 20 s.")
+	diskSlowDesc     = diskDesc("slow", "1 while a disk is much slower than similar disks.")
 )
 
 func (ch gauges) disk(d *metapb.Disk) {

@@ -32,7 +32,7 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 // use the volume in place of the snapshot. Volumes that have such a name already keep it.
 func newVolume(name string) error {
 	if strings.ContainsRune(path.Base(name), '@') {
-		return invalid("%s: what follows an @ is a snapshot's name: a volume has none in its own", name)
+		return invalid("%s: a volume name cannot contain @, which introduces a snapshot name", name)
 	}
 	return nil
 }
@@ -56,7 +56,7 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 	look := func() (f *fsm.File, err error) {
 		err = l.View(func(v *fsm.View) (err error) { f, err = v.Lookup(in.Path); return err })
 		if err == nil && in.Identity != 0 && in.Identity != f.Identity() {
-			err = fmt.Errorf("%s is another volume by now: %w", f.Path, fsm.ErrNotFound)
+			err = fmt.Errorf("%s was replaced by another volume: %w", f.Path, fsm.ErrNotFound)
 		}
 		return f, err
 	}
@@ -98,7 +98,7 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 	h := f.Node.Holder
 	if h != nil {
 		if left := l.leases.beginGrant(f.ID, h, yields(h) || givesWay(h)); left > 0 {
-			return nil, fmt.Errorf("%s: %w: held by %s on %s: have it closed there; if that client is gone, try again in %v", f.Path, fsm.ErrInUse,
+			return nil, fmt.Errorf("%s: %w by %s on %s; close it there, or try again in %v if that client has died", f.Path, fsm.ErrInUse,
 				clientName(h.Id), h.Host, left.Truncate(time.Second)+time.Second)
 		}
 	}

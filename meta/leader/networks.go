@@ -114,7 +114,7 @@ func keepsTargets(v *fsm.View, text string) error {
 	}
 	for _, p := range u.all {
 		if p.network == "" {
-			return fmt.Errorf("%s, at which target %s is served, %w", p.address, p.object, errCutOff)
+			return fmt.Errorf("%s, a portal of target %s, %w", p.address, p.object, errCutOff)
 		}
 	}
 	return nil
@@ -129,11 +129,11 @@ func (l *Leader) outsideNetworks(v *fsm.View, add func(health.Condition)) {
 		case p.network != "":
 			continue
 		case p.back:
-			c.What = "reached outside the back network, so data may take the wrong way"
+			c.What = "{has|have} an address outside the back network, so data may use the wrong network"
 			c.Advice = "restart the daemon on a host with an address in net.back"
 		default:
-			c.What = "has a portal outside the front networks, which is not served"
-			c.Advice = "give it another address (iscsi set -a), or add its network to net.front"
+			c.What = "{has|have} a portal outside the front networks, which is not served"
+			c.Advice = "assign another address (iscsi set -a), or add the portal's network to net.front"
 		}
 		add(c)
 	}

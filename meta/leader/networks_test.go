@@ -63,7 +63,7 @@ func TestFrontNetworksCutNoTargetOff(t *testing.T) {
 		target.Enabled = true
 		c.Do(&fsmpb.Command{Command: &fsmpb.Command_SetTarget{SetTarget: &fsmpb.SetTarget{Revision: target.Revision, Target: target}}})
 		err := set("10.2.0.0/24")
-		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "10.1.0.1, at which target iqn.2014-04.com.pstorage:t is served") {
+		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "10.1.0.1, a portal of target iqn.2014-04.com.pstorage:t") {
 			t.Error(err)
 		}
 		if err := set("10.2.0.0/24,10.1.0.0/24"); err != nil {

@@ -184,7 +184,7 @@ func (o *openFiles) open(ctx context.Context, f *fsm.File, c *metapb.Client, s *
 func (o *openFiles) beginRemoval(ctx context.Context, f *fsm.File, caller *metapb.Client) (end func(), err error) {
 	err = o.await(ctx, recallTimeout, func() error {
 		if u, found := o.other(f.ID, caller, f.Node.Small != 0); found {
-			return fmt.Errorf("%s: %w: it is open in a mount on host %s: close it there", f.Path, fsm.ErrInUse, u.host)
+			return fmt.Errorf("%s: %w: it is open in a mount on host %s; close it there", f.Path, fsm.ErrInUse, u.host)
 		}
 		o.removing[f.ID]++
 		return nil
@@ -240,7 +240,7 @@ func (l *Leader) RenewOpens(_ context.Context, in *metapb.RenewOpensRequest) (*m
 		return nil, Status(err)
 	}
 	if len(in.States) > maxHeld {
-		return nil, Status(invalid("%d files in one renewal, at most %d", len(in.States), maxHeld))
+		return nil, Status(invalid("cannot renew %d files at once; the maximum is %d", len(in.States), maxHeld))
 	}
 	l.opens.renew(in.Client, in.States)
 	return &metapb.RenewOpensReply{}, nil

@@ -119,7 +119,7 @@ func TestTheSurveyOfALargeClusterFindsItsProblems(t *testing.T) {
 		for _, condition := range got.Conditions {
 			counts[condition.Code] += int(condition.Count)
 		}
-		if got.Degraded != 2 || counts["chunks-degraded"] != 1 || counts["placement"] != volumes {
+		if got.Degraded != 2 || counts["chunks-degraded"] != 1 || counts["placement"] != 1 {
 			t.Errorf("%d degraded chunks, conditions %v", got.Degraded, counts)
 		}
 	})

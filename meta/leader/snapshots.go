@@ -169,7 +169,7 @@ func listAll(v *fsm.View, out *metapb.ListSnapshotsReply) error {
 			return err
 		}
 		if out.Snapshots = append(out.Snapshots, snapshotsOut(v, f)...); len(out.Snapshots) > maxList {
-			return fmt.Errorf("more than %d snapshots: name a volume: %w", maxList, fsm.ErrInvalid)
+			return fmt.Errorf("there are more than %d snapshots; specify a volume: %w", maxList, fsm.ErrInvalid)
 		}
 	}
 	return nil

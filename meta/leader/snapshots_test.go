@@ -238,7 +238,7 @@ func TestARequestThatAHolderDoesNotHoldForIsGivenUp(t *testing.T) {
 		began := time.Now()
 		req := ask(c, wish(1, "/f", "/g"))
 		req.wants(t, codes.Aborted)
-		if took := time.Since(began); took != snapshots.HoldTime || !strings.HasSuffix(req.err.Error(), "has open: /g") {
+		if took := time.Since(began); took != snapshots.HoldTime || !strings.HasSuffix(req.err.Error(), "within 5s on /g") {
 			t.Errorf("after %v: %v", took, req.err)
 		}
 		a.wantAnswer(t, false, 1)

@@ -18,7 +18,7 @@ import (
 // Without it the cluster would seem almost full after each change of leader.
 func (l *Leader) Space(_ context.Context, in *metapb.SpaceRequest) (*metapb.SpaceReply, error) {
 	if len(in.Files) > maxChunks {
-		return nil, Status(invalid("%d files asked for, at most %d", len(in.Files), maxChunks))
+		return nil, Status(invalid("%d files requested; the maximum is %d", len(in.Files), maxChunks))
 	}
 	out := &metapb.SpaceReply{}
 	err := l.View(func(v *fsm.View) error {
@@ -58,11 +58,12 @@ func (l *Leader) allReported(v *fsm.View, set config.Settings) bool {
 type rooms struct {
 	strict     bool
 	now, empty []placement.Candidate // the servers as they are, and as if they held nothing
+	all        []placement.Candidate // including those that are down
 	known      map[fsm.Policy][2]uint64
 }
 
 func newRooms(fleet balance.Fleet, strict bool) *rooms {
-	r := &rooms{strict: strict, now: fleet.Candidates(), known: map[fsm.Policy][2]uint64{}}
+	r := &rooms{strict: strict, now: fleet.Candidates(), all: allUp(fleet), known: map[fsm.Policy][2]uint64{}}
 	shareDisks(fleet, r.now)
 	r.empty = slices.Clone(r.now)
 	for i := range r.empty {
@@ -115,15 +116,15 @@ func (l *Leader) layout(v *fsm.View, copies *metapb.Replication) (all *metapb.Fi
 		return nil, nil
 	}
 	p := root.Policy
-	n, domain := placement.Replicas(r.now, p, r.strict)
+	_, domain := placement.Replicas(r.now, p, r.strict)
 	for _, d := range topology.Domains {
-		by = append(by, &metapb.Room{Domain: d, Available: placement.Room(r.now, d, n), Capacity: placement.Room(r.empty, d, n)})
+		by = append(by, &metapb.Room{Domain: d, Available: r.fits(r.now, d, p), Capacity: r.fits(r.empty, d, p)})
 	}
 	for tier := range uint32(fsm.Tiers) {
 		elsewhere := func(c placement.Candidate) bool { return c.Tier != tier }
 		now, empty := slices.DeleteFunc(slices.Clone(r.now), elsewhere), slices.DeleteFunc(slices.Clone(r.empty), elsewhere)
 		if len(now) > 0 {
-			by = append(by, &metapb.Room{Tier: &tier, Domain: domain, Available: placement.Room(now, domain, n), Capacity: placement.Room(empty, domain, n)})
+			by = append(by, &metapb.Room{Tier: &tier, Domain: domain, Available: r.fits(now, domain, p), Capacity: r.fits(empty, domain, p)})
 		}
 	}
 	copies.Most = uint32(placement.Places(r.now, domain))
@@ -142,9 +143,18 @@ func copies(v *fsm.View) *metapb.Replication {
 func (r *rooms) of(f *fsm.File) *metapb.FileSpace {
 	room, ok := r.known[f.Policy]
 	if !ok {
-		n, domain := placement.Replicas(r.now, f.Policy, r.strict)
-		room = [2]uint64{placement.Room(r.now, domain, n), placement.Room(r.empty, domain, n)}
+		_, domain := placement.Replicas(r.now, f.Policy, r.strict)
+		room = [2]uint64{r.fits(r.now, domain, f.Policy), r.fits(r.empty, domain, f.Policy)}
 		r.known[f.Policy] = room
 	}
 	return &metapb.FileSpace{File: f.ID, Used: min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size), Available: room[0], Capacity: room[1]}
+}
+
+// fits returns how much data fits on some servers. While servers are down, new chunks may get fewer
+// replicas, but the missing ones are added later. They count already, or an outage would appear to
+// free space.
+func (r *rooms) fits(servers []placement.Candidate, domain string, p fsm.Policy) uint64 {
+	now, _ := placement.Replicas(r.now, p, r.strict)
+	later, _ := placement.Replicas(r.all, p, r.strict)
+	return placement.Room(servers, domain, now) * uint64(now) / uint64(later)
 }

@@ -58,8 +58,8 @@ func TestSpaceIsNotToldWhileAServerMayComeBack(t *testing.T) {
 			t.Errorf("one is away for a minute: %v", got)
 		}
 		time.Sleep(5 * time.Minute)
-		if got := spaceOf(t, c, f); len(got) != 1 || got[0].Available != all[0].Available {
-			t.Errorf("one is offline, and chunks get two replicas: %v, before %v", got, all)
+		if got := spaceOf(t, c, f); len(got) != 1 || got[0].Available != all[0].Available*2/3 {
+			t.Errorf("one of three is offline: %v, before %v", got, all)
 		}
 		c.Lead()
 		if got := spaceOf(t, c, f); len(got) != 0 {

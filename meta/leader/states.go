@@ -43,7 +43,7 @@ func (l *Leader) SwitchSnapshot(ctx context.Context, in *metapb.SwitchSnapshotRe
 	if err != nil {
 		return nil, switchStatus(err, f)
 	}
-	l.log.Info("a volume was switched to a snapshot", "path", now.Path, "file", now.ID, "before", f.ID, "snapshot", now.Parent.Id)
+	l.log.Info("volume rolled back to a snapshot", "path", now.Path, "file", now.ID, "before", f.ID, "snapshot", now.Parent.Id)
 	l.merge.Kick()
 	return info(now), nil
 }

@@ -49,7 +49,7 @@ type surveys struct {
 
 // noSurvey stands in until the first survey of a large cluster has ended.
 var noSurvey = &survey{conditions: health.List{{Code: "leader-changed", Severity: health.Unknown,
-	What: "the leading metadata server is checking the volumes; their health is known in a few seconds"}}}
+	What: "the metadata leader is checking the volumes. Their health will be known in a few seconds"}}}
 
 // surveyed returns the last survey if the cluster is large, else nil. It starts the next one when
 // that is due. Surveys begin at half the size, so that a growing cluster has one when it needs it.

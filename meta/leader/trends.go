@@ -2,7 +2,10 @@ package leader
 
 import (
 	"fmt"
+	"regexp"
+	"strconv"
 
+	"pstorage/meta/english"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -20,8 +23,9 @@ const (
 	fillWarning = 80
 )
 
-// filledFormat is what the events of the levels say. A new leader reads the last level from it.
-const filledFormat = "the cluster is filled up to %d %%"
+// percentage finds the level in a cluster-filled event of any version. A new leader continues
+// from it.
+var percentage = regexp.MustCompile(`\d+`)
 
 // trends reports how the cluster fills, and when it begins and ends to rebuild replicas. Only
 // watchHealth uses it.
@@ -38,8 +42,8 @@ func (t *trends) recall(v *fsm.View) error {
 	v.LastEvents(func(e *fsmpb.Event) bool {
 		switch {
 		case e.Code == "cluster-filled" && !knowsFill:
-			_, err := fmt.Sscanf(e.Message, filledFormat, &t.filled)
-			knowsFill, t.filled = err == nil, t.filled/fillStep*fillStep
+			level, err := strconv.Atoi(percentage.FindString(e.Message))
+			knowsFill, t.filled = err == nil, level/fillStep*fillStep
 		case (e.Code == "replication-started" || e.Code == "replication-completed") && !knowsReplication:
 			knowsReplication, t.replicating = true, e.Code == "replication-started"
 		}
@@ -63,7 +67,7 @@ func (t *trends) fill(servers []*metapb.Server, report func(events.Event)) {
 	if percent < t.filled+fillStep && percent >= t.filled-fillSlack {
 		return
 	}
-	e := events.Event{Code: "cluster-filled", What: fmt.Sprintf(filledFormat, percent)}
+	e := events.Event{Code: "cluster-filled", What: fmt.Sprintf("the cluster is %d%% full", percent)}
 	if percent >= fillWarning && percent > t.filled {
 		e.Severity = events.Warning
 	}
@@ -77,7 +81,7 @@ func (t *trends) fill(servers []*metapb.Server, report func(events.Event)) {
 func (t *trends) replication(p recovery.Progress, lacking uint64, report func(events.Event)) {
 	if !t.replicating && (p.Rebuilding > 0 || lacking < t.lacking && p.MadeReplicas > t.madeBefore) {
 		t.replicating = true
-		report(events.Event{Code: "replication-started", What: fmt.Sprintf("replication started, %d chunks are queued", max(lacking, t.lacking))})
+		report(events.Event{Code: "replication-started", What: "replication started for " + english.Count(max(lacking, t.lacking), "chunk")})
 	}
 	if t.replicating && p.Rebuilding == 0 && lacking == 0 {
 		t.replicating = false

@@ -38,7 +38,7 @@ func (l *Leader) EndVerification() error {
 		return err
 	}
 	close(l.verified)
-	l.log.Info("chunk servers have said what the recovered metadata lacked: volumes can be opened")
+	l.log.Info("recovered metadata reconciled with the chunk servers; volumes can be opened")
 	return nil
 }
 
@@ -53,10 +53,10 @@ func (l *Leader) checkVerified() error {
 	case err != nil:
 		return err
 	case len(silent) == 0:
-		return fmt.Errorf("the chunk servers are being asked what the recovered metadata lack: %w", ErrNotYet)
+		return fmt.Errorf("the recovered metadata is being reconciled with the chunk servers: %w", ErrNotYet)
 	}
-	return fmt.Errorf("the metadata were recovered, and chunk servers that are down know what they lack: "+
-		"start them, or drop those that are lost for good with rm-cs -f: %s: %w", strings.Trim(fmt.Sprint(silent), "[]"), ErrNotYet)
+	return fmt.Errorf("the recovered metadata cannot be reconciled while chunk servers are down; start them, or remove "+
+		"permanently lost servers with rm-cs -f: %s: %w", strings.Trim(fmt.Sprint(silent), "[]"), ErrNotYet)
 }
 
 // silent lists the chunk servers that an administrator has to start or to drop. Servers that are

@@ -8,12 +8,11 @@ import (
 	"strings"
 
 	"pstorage/meta/config"
+	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
-	"pstorage/meta/placement"
 	"pstorage/meta/sessions"
-	"pstorage/meta/topology"
 )
 
 // maxConditions is the most conditions of volumes that are reported. Each Status sorts them.
@@ -37,7 +36,7 @@ func (l *Leader) judgeVolumes(v *fsm.View, degradation map[uint64]degradation, a
 		l.quota(v, id, n.Quota, add)
 		return true
 	})
-	j := &volumeJudge{v: v, places: l.newPlaces(v)}
+	j := &volumeJudge{v: v, places: l.newPlaces(v), shortages: map[string]bool{}}
 	var found health.List
 	j.add = func(c health.Condition) { found = append(found, c) }
 	suspects := slices.Concat(slices.Collect(maps.Keys(degradation)), slices.Collect(v.IDs(fsm.Degraded)), slices.Collect(v.IDs(fsm.Held)))
@@ -48,12 +47,12 @@ func (l *Leader) judgeVolumes(v *fsm.View, degradation map[uint64]degradation, a
 		}
 	}
 	if j.lacksPlaces() {
-		limit := len(found) + maxConditions
+		limit := j.reported + maxConditions
 		v.Each(fsm.Volumes, func(id uint64, n *fsmpb.Node) bool {
 			if _, judged := slices.BinarySearch(suspects, id); !judged {
 				l.judgeVolume(j, id, n, degradation[id])
 			}
-			return len(found) < limit
+			return j.reported < limit
 		})
 	}
 	for _, c := range gravest(found) {
@@ -72,7 +71,7 @@ func gravest(all health.List) health.List {
 func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a degradation) {
 	j.name, j.policy = strings.TrimPrefix(j.v.Path(cmp.Or(n.ReplacedBy, id)), "/"), j.v.Policy(id, n)
 	counts := j.v.CountsOf(id)
-	if !j.copies(a.on(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
+	if !j.replicas(a.on(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
 		j.newChunks(counts, n.Size)
 	}
 	l.users(j, id, n)
@@ -82,8 +81,7 @@ func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a degrada
 func (j *volumeJudge) lacksPlaces() (lacks bool) {
 	check := func(id uint64, n *fsmpb.Node) bool {
 		policy := j.v.Policy(id, n)
-		short, _ := j.places.short(policy, int(max(policy.Norm, policy.Min)))
-		lacks = short != ""
+		lacks = j.places.shortage(policy, max(policy.Norm, policy.Min)) != nil
 		return !lacks
 	}
 	if check(fsm.Root, j.v.Node(fsm.Root)) {
@@ -92,81 +90,102 @@ func (j *volumeJudge) lacksPlaces() (lacks bool) {
 	return lacks
 }
 
-// users reports what the holder of a volume says of its waiting requests, or that the holder is
-// silent.
+// users reports the waiting requests of a volume's lease holder, or that the holder is unreachable.
 func (l *Leader) users(j *volumeJudge, id uint64, n *fsmpb.Node) {
-	c := health.Condition{Severity: health.Blocked, Kind: health.Volume, Object: j.name}
 	if since, waits := l.waiting.since(id); waits {
-		c.Code, c.Since, c.What = "no-room", since, "writes wait for room: too few chunk servers have some"
-		c.Advice = "add chunk servers, or remove volumes or snapshots"
-		j.add(c)
+		j.report(health.Condition{Code: "no-room", Severity: health.Blocked, Since: since,
+			What: "{has|have} writes that are waiting for free space", Advice: "add chunk servers, or delete volumes or snapshots"})
 	}
 	if since, awaited, waits := l.waiting.stalled(id); waits {
-		c.Code, c.Since, c.What = "requests-wait", since, "requests wait"
+		c := health.Condition{Code: "requests-wait", Severity: health.Blocked, Since: since,
+			What: "{has|have} stalled requests", Advice: "check the log of the front end on " + n.Holder.GetHost()}
 		if len(awaited) > 0 {
-			c.What += " for chunk servers " + numbers(awaited)
+			c.What, c.Cause = c.What+" that are waiting for "+serverNames(awaited), awaiting(awaited[0])
 		}
-		c.Advice = "the log of the front end on " + n.Holder.GetHost() + " says more"
-		j.add(c)
+		j.report(c)
 	}
 	if n.Holder != nil && !n.Clean && !yields(n.Holder) && l.leases.over(id) {
-		c.Code, c.Severity, c.Since = "front-end-gone", health.Degraded, l.leases.lastContact(id)
-		c.What = "the front end on " + n.Holder.Host + " had it open, and is not heard of: its users wait, if there are any"
-		c.Advice = "start it there, or open the volume elsewhere; after mds.wd.takeover_tout nobody is waited for"
-		j.add(c)
+		j.report(health.Condition{Code: "front-end-gone", Severity: health.Degraded, Since: l.leases.lastContact(id),
+			What: "{was|were} open in the front end on " + n.Holder.Host + ", which is unreachable. Any connected clients are waiting",
+			Advice: "start the front end, or open the volume{|s} on another host. The cluster stops waiting after " +
+				english.Duration(config.Parse(j.v.Config()).TakeOverAfter)})
 	}
 }
 
 // volumeJudge judges one volume after the other.
 type volumeJudge struct {
-	v      *fsm.View
-	places places
-	add    func(health.Condition)
+	v         *fsm.View
+	places    places
+	add       func(health.Condition)
+	reported  int
+	shortages map[string]bool // already reported for the whole cluster
 
 	name   string
 	policy fsm.Policy
 }
 
-func (j *volumeJudge) tell(code string, severity health.Severity, what, advice string) bool {
-	j.add(health.Condition{Code: code, Severity: severity, Kind: health.Volume, Object: j.name, What: what, Advice: advice,
-		Planned: advice == "" && severity == health.Degraded}) // the cluster is making the copies, and the cause was an event
+// report adds a condition of the current volume.
+func (j *volumeJudge) report(c health.Condition) {
+	c.Kind, c.Object = health.Volume, j.name
+	j.reported++
+	j.add(c)
+}
+
+const seeRecovery = "see docs/troubleshooting/recovery.md"
+
+// replicas reports the state of the volume's worst chunks, if any lack replicas.
+func (j *volumeJudge) replicas(n fsm.Counts, a degradation) bool {
+	down := slices.DeleteFunc(slices.Clone(a.awaited), func(id uint32) bool { return j.v.Server(id) == nil || j.v.Server(id).Dropped })
+	var c health.Condition
+	switch {
+	case a.lost > 0:
+		c = offlineChunks(a, down)
+	case n.Unwritable > 0:
+		c = j.lacking(down, health.Condition{Code: "chunks-blocked", Severity: health.Blocked,
+			What: fmt.Sprintf("{has|have} chunks with fewer than %d replicas, which blocks writes to them", j.policy.Min)})
+	case n.Degraded > 0:
+		c = j.lacking(down, health.Condition{Code: "chunks-degraded", Severity: health.Degraded,
+			What: fmt.Sprintf("{has|have} chunks with fewer than %d replicas", j.policy.Norm)})
+	default:
+		return false
+	}
+	if len(down) > 0 {
+		c.Cause = awaiting(down[0])
+	}
+	j.report(c)
 	return true
 }
 
-// copies reports the state of the volume's worst chunks, if any lack replicas.
-func (j *volumeJudge) copies(n fsm.Counts, a degradation) bool {
-	missing, down := j.missing(a.awaited)
-	short, remedy := j.places.short(j.policy, int(j.policy.Norm))
+// offlineChunks describes chunks that no chunk server can serve.
+func offlineChunks(a degradation, down []uint32) health.Condition {
+	c := health.Condition{Code: "chunks-offline", Severity: health.Failure, What: "{has|have} chunks that cannot be read or written. "}
 	switch {
-	case a.lost > 0 && !down:
-		return j.tell("chunks-offline", health.Failure, "parts cannot be read: no chunk server that is up has a good copy",
-			"see the runbook (docs/troubleshooting/recovery.md)")
+	case len(down) == 0:
+		c.What, c.Advice = c.What+"No running chunk server has a valid replica", seeRecovery
 	case a.unverified > 0:
-		return j.tell("chunks-offline", health.Failure, "chunks cannot be read or written: their replicas on running chunk servers were being written at a crash, "+
-			"and must first be compared with those on chunk servers that are down"+missing,
-			"start these chunk servers; if they are lost for good, drop them with rm-cs -f, which may lose writes that were not flushed")
-	case a.lost > 0:
-		return j.tell("chunks-offline", health.Failure,
-			"parts cannot be read or written: all their good copies are on chunk servers that are away"+missing,
-			"start these chunk servers; if they are lost for good, see the runbook (docs/troubleshooting/recovery.md)")
-	case n.Unwritable > 0 && down:
-		return j.tell("chunks-blocked", health.Blocked,
-			fmt.Sprintf("writes to parts wait: fewer than %d copies are up; others are on chunk servers that are away%s",
-				j.policy.Min, missing), "start these chunk servers")
-	case n.Unwritable > 0 && short != "":
-		return j.tell("chunks-blocked", health.Blocked, "writes to parts wait for copies: "+short, remedy)
-	case n.Unwritable > 0:
-		return j.tell("chunks-blocked", health.Blocked,
-			fmt.Sprintf("writes to parts wait: there are fewer than %d copies, and they are being made", j.policy.Min), "")
-	case n.Degraded > 0 && down:
-		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted: others are on chunk servers that are away"+missing,
-			"start these chunk servers, or wait: copies are made elsewhere when they have been away for mds.wd.offline_tout")
-	case n.Degraded > 0 && short != "":
-		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted: "+short, remedy)
-	case n.Degraded > 0:
-		return j.tell("chunks-degraded", health.Degraded, "parts have fewer copies than wanted, and they are being made", "")
+		c.What += "The available replicas were being written during a crash, and must first be compared with those on " + serverNames(down)
+		c.Advice = "start " + serverNames(down) + ". Removing a permanently lost server with rm-cs -f may lose unflushed writes"
+	default:
+		c.What += "The only valid replicas are on " + serverNames(down)
+		c.Advice = "start " + serverNames(down) + ". If a server is permanently lost, " + seeRecovery
 	}
-	return false
+	return c
+}
+
+// lacking adds to a condition why replicas are missing, and what to do about it.
+func (j *volumeJudge) lacking(down []uint32, c health.Condition) health.Condition {
+	short := j.places.shortage(j.policy, j.policy.Norm)
+	switch c.Stuck = short != nil; {
+	case len(down) > 0:
+		c.What += ". The missing replicas are on " + serverNames(down)
+		c.Advice = "start " + serverNames(down)
+	case c.Stuck:
+		c.What, c.Advice = c.What+" because "+short.String(), short.advice()
+	default:
+		c.What += ". The missing replicas are being rebuilt"
+		c.Planned = c.Severity == health.Degraded // the cause was an event already
+	}
+	return c
 }
 
 // hasUnverified reports whether a server that is up has a replica which was open when it crashed.
@@ -178,89 +197,32 @@ func (l *Leader) hasUnverified(k fsm.ChunkKey, c *fsm.Chunk) bool {
 	})
 }
 
-// newChunks reports a volume that cannot get new chunks.
+// newChunks reports a volume whose new chunks cannot get all their replicas. If the volume's own
+// attributes are not to blame, the shortage is reported once for the cluster: its data is intact,
+// and hundreds of such volumes would hide the degraded ones.
 func (j *volumeJudge) newChunks(n fsm.Counts, size uint64) {
-	if n.Chunks*j.policy.ChunkSize >= size {
+	short := j.places.shortage(j.policy, max(j.policy.Norm, j.policy.Min))
+	if short == nil || n.Chunks*j.policy.ChunkSize >= size {
 		return
 	}
-	if short, remedy := j.places.short(j.policy, int(j.policy.Min)); short != "" {
-		j.tell("placement", health.Blocked, "writes to new parts wait: "+short, remedy)
-	} else if short, remedy := j.places.short(j.policy, int(j.policy.Norm)); short != "" {
-		j.tell("placement", health.Degraded, "new parts get fewer copies than wanted: "+short, remedy)
-	}
-}
-
-// missing names chunk servers that a volume waits for; down tells whether any of them may come
-// back.
-func (j *volumeJudge) missing(servers []uint32) (text string, down bool) {
-	var names []string
-	for _, id := range servers {
-		if s := j.v.Server(id); s != nil && !s.Dropped {
-			names = append(names, number(id))
+	c := health.Condition{Code: "placement", Severity: health.Degraded, Advice: short.advice(), Cause: short.cause,
+		What: fmt.Sprintf("%s, so new data gets %d of %d replicas", short, short.have, j.policy.Norm)}
+	switch {
+	case short.have < int(j.policy.Min):
+		c.Severity = health.Blocked
+		c.What = fmt.Sprintf("{is|are} blocked from allocating new chunks: %s, and the minimum is %s", short, english.Count(j.policy.Min, "replica"))
+		j.report(c)
+	case !short.general:
+		j.report(c)
+	default:
+		if j.reported++; !j.shortages[c.What] {
+			j.shortages[c.What] = true
+			j.add(c)
 		}
 	}
-	if len(names) == 0 {
-		return "", false
-	}
-	return " (" + strings.Join(names, ", ") + ")", true
 }
 
-// places counts the failure domains that have chunk servers which are up.
-type places struct {
-	strict bool
-	up     []placement.Candidate
-	known  map[fsm.Policy]spread // volumes are many, and their attributes few
-}
-
-// spread is the failure domain in which replicas are kept apart, and how many there are of it.
-type spread struct {
-	domain string
-	count  int
-}
-
-func (l *Leader) newPlaces(v *fsm.View) places {
-	set := config.Parse(v.Config())
-	fleet := l.sessions.Fleet(v, set)
-	for id, s := range fleet {
-		s.Active, s.Held = s.Active || l.sessions.MayComeBack(id), false
-	}
-	return places{set.StrictFailureDomain, fleet.Candidates(), map[fsm.Policy]spread{}}
-}
-
-// hasPlaces tells whether there are enough failure domains for a volume's default number of
-// replicas.
-func (l *Leader) hasPlaces(v *fsm.View) bool {
-	root, err := v.File(fsm.Root)
-	if err != nil {
-		return false
-	}
-	short, _ := l.newPlaces(v).short(root.Policy, int(root.Policy.Min))
-	return short == ""
-}
-
-// short describes a lack of failure domains, if there is one, and what the administrator can do.
-func (p places) short(policy fsm.Policy, copies int) (what, advice string) {
-	if _, known := p.known[policy]; !known {
-		_, domain := placement.Replicas(p.up, policy, p.strict)
-		p.known[policy] = spread{domain, placement.Places(p.up, domain)}
-	}
-	domain, n := p.known[policy].domain, p.known[policy].count
-	if n >= copies {
-		return "", ""
-	}
-	if domain == topology.Disk {
-		return fmt.Sprintf("they need %d copies, each on another chunk server, and %d can take data",
-			copies, n), "start or add chunk servers, or have fewer copies (set-attr replicas=NORM:MIN)"
-	}
-	what = fmt.Sprintf("they need %d copies, each on another %s, and chunk servers that can take data are on %d", copies, domain, n)
-	advice = fmt.Sprintf("start or add chunk servers on another %s, or let copies be nearer to each other (set-attr failure-domain=%s)", domain, nearer(domain))
-	if domain != topology.Host {
-		advice += "; where a machine stands is read from /etc/pstorage/location"
-	}
-	return what, advice
-}
-
-// nearer returns the next smaller failure domain.
-func nearer(domain string) string {
-	return topology.Domains[max(slices.Index(topology.Domains, domain)-1, 0)]
+// serverNames names chunk servers in a sentence.
+func serverNames(ids []uint32) string {
+	return english.Agree(len(ids), "chunk server{|s} ") + numbers(ids)
 }

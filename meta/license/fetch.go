@@ -28,10 +28,10 @@ func Fetch(ctx context.Context, server, name string) (*License, error) {
 	}
 	base, err := url.Parse(server)
 	if err != nil || base.Host == "" || base.Scheme != "https" && base.Scheme != "http" {
-		return nil, fmt.Errorf("server %q is %w: give HOST[:PORT], or a URL", server, ErrAddress)
+		return nil, fmt.Errorf("server %q is %w: specify HOST[:PORT] or a URL", server, ErrAddress)
 	}
 	if !keyNumber.MatchString(name) {
-		return nil, fmt.Errorf("product key %.70q is %w: it has 1 to 64 letters, digits and . _ -", name, ErrAddress)
+		return nil, fmt.Errorf("product key %.70q is %w: it must have 1 to 64 letters, digits or . _ -", name, ErrAddress)
 	}
 	at := base.JoinPath("licenses", name)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, at.String(), nil)
@@ -49,7 +49,7 @@ func Fetch(ctx context.Context, server, name string) (*License, error) {
 	case http.StatusNotFound:
 		return nil, fmt.Errorf("%s: %w", at.Redacted(), ErrUnknown)
 	}
-	return nil, fmt.Errorf("%s: the server answers with status %d", at.Redacted(), response.StatusCode)
+	return nil, fmt.Errorf("%s: the server returned status %d", at.Redacted(), response.StatusCode)
 }
 
 // Read is Parse for a file. It also accepts the encodings of editors on Windows.

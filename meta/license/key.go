@@ -43,5 +43,5 @@ func ReadKey(path string) (ed25519.PrivateKey, error) {
 			return key, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no Ed25519 key in PEM", path)
+	return nil, fmt.Errorf("%s does not contain an Ed25519 key in PEM format", path)
 }

@@ -48,7 +48,7 @@ var (
 	// ErrMalformed: the text is no license, or it was changed after it was signed.
 	ErrMalformed = errors.New("not a license")
 	// ErrRefused: the license does not allow something, or cannot be loaded into this cluster.
-	ErrRefused = errors.New("refused by the license")
+	ErrRefused = errors.New("not permitted by the license")
 
 	encoding  = base64.RawURLEncoding.Strict()
 	keyNumber = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -109,7 +109,7 @@ func Sign(t Terms, key ed25519.PrivateKey) (*License, error) {
 // Parse reads a license and checks its signature. Errors are ErrMalformed.
 func Parse(text string) (*License, error) {
 	if len(text) > MaxText {
-		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrMalformed, MaxText)
+		return nil, fmt.Errorf("%w: it is longer than %d bytes", ErrMalformed, MaxText)
 	}
 	l, err := Decode(strings.Join(strings.Fields(text), ""))
 	if err != nil {
@@ -118,7 +118,7 @@ func Parse(text string) (*License, error) {
 	dot := strings.LastIndexByte(l.Text, '.')
 	signature, err := encoding.DecodeString(l.Text[dot+1:])
 	if err != nil || !ed25519.Verify(l.Provider, []byte(l.Text[:dot]), signature) {
-		return nil, fmt.Errorf("%w: its signature does not fit; was all of it copied?", ErrMalformed)
+		return nil, fmt.Errorf("%w: its signature is invalid; check that it was copied completely", ErrMalformed)
 	}
 	return l, nil
 }
@@ -127,12 +127,12 @@ func Parse(text string) (*License, error) {
 func Decode(text string) (*License, error) {
 	rest, ok := strings.CutPrefix(text, prefix)
 	if !ok {
-		return nil, fmt.Errorf("%w: it does not begin with %q", ErrMalformed, prefix)
+		return nil, fmt.Errorf("%w: it does not start with %q", ErrMalformed, prefix)
 	}
 	encoded, _, signed := strings.Cut(rest, ".")
 	terms, err := encoding.DecodeString(encoded)
 	if err != nil || !signed {
-		return nil, fmt.Errorf("%w: it is damaged; was all of it copied?", ErrMalformed)
+		return nil, fmt.Errorf("%w: it is damaged; check that it was copied completely", ErrMalformed)
 	}
 	l := &License{Text: text}
 	if err := json.Unmarshal(terms, &l.Terms); err != nil {
@@ -152,15 +152,15 @@ func (t *Terms) check() error {
 	case len(t.Provider) != ed25519.PublicKeySize:
 		return errors.New("it names no provider")
 	case !keyNumber.MatchString(t.KeyNumber):
-		return errors.New("a key number has 1 to 64 letters, digits and . _ -")
+		return errors.New("the key number must have 1 to 64 letters, digits or . _ -")
 	case t.HWID != "" && !hwid.MatchString(t.HWID):
-		return errors.New("a HWID has eight groups of four hexadecimal digits, as stat --license-hwid prints it")
+		return errors.New("the HWID must be eight groups of four hexadecimal digits, as printed by stat --license-hwid")
 	case !server.MatchString(t.Server):
-		return errors.New("a server has at most 255 characters, and no spaces")
+		return errors.New("the server must have at most 255 characters and no spaces")
 	case t.Capacity > maxCapacity || t.GraceCapacity > 100:
-		return fmt.Errorf("the capacity is at most %d GB, and the grace capacity at most 100 percent", maxCapacity)
+		return fmt.Errorf("the capacity must be at most %d GB, and the grace capacity at most 100 percent", maxCapacity)
 	case t.GracePeriod > maxGrace:
-		return errors.New("the grace period is at most ten years")
+		return errors.New("the grace period must be at most ten years")
 	case !t.Expiration.IsZero() && !t.Expiration.After(t.Start):
 		return errors.New("it expires before it starts")
 	}
@@ -179,9 +179,9 @@ func (l *License) MayReplace(present *License) error {
 	switch {
 	case present == nil:
 	case !bytes.Equal(l.Provider, present.Provider):
-		return fmt.Errorf("%w that the cluster has, which is by provider %s; this one is by %s", ErrRefused, present.Fingerprint(), l.Fingerprint())
+		return fmt.Errorf("%w currently loaded, which was issued by provider %s; the new one is from %s", ErrRefused, present.Fingerprint(), l.Fingerprint())
 	case l.Issued.Before(present.Issued):
-		return fmt.Errorf("%w that the cluster has, which was issued later", ErrRefused)
+		return fmt.Errorf("%w currently loaded, which was issued later", ErrRefused)
 	}
 	return nil
 }

@@ -28,15 +28,15 @@ type Use struct {
 func (l *License) Status(u Use) (s Status, why string) {
 	switch end := l.Expiration.Add(time.Duration(l.GracePeriod) * time.Second); {
 	case l.HWID != "" && l.HWID != u.HWID:
-		return Invalid, fmt.Sprintf("is for the cluster with HWID %s, and this one has %s", l.HWID, u.HWID)
+		return Invalid, fmt.Sprintf("is for the cluster with HWID %s, but this cluster has %s", l.HWID, u.HWID)
 	case u.Now.Before(l.Start):
-		return Invalid, "starts on " + date(l.Start)
+		return Invalid, "is not valid until " + date(l.Start)
 	case !l.Expiration.IsZero() && u.Now.After(end):
-		return Expired, "has expired on " + date(l.Expiration)
+		return Expired, "expired on " + date(l.Expiration)
 	case !l.Expiration.IsZero() && u.Now.After(l.Expiration):
-		return Graced, fmt.Sprintf("has expired on %s, and its grace period ends on %s", date(l.Expiration), date(end))
+		return Graced, fmt.Sprintf("expired on %s, and its grace period ends on %s", date(l.Expiration), date(end))
 	case l.Capacity > 0 && u.Data > l.Capacity*GB:
-		return Graced, fmt.Sprintf("is for %d GB, and the data take more", l.Capacity)
+		return Graced, fmt.Sprintf("covers %d GB, which the stored data exceeds", l.Capacity)
 	}
 	return Active, ""
 }
@@ -52,7 +52,7 @@ func (l *License) AllowChunks(u Use, bytes uint64) error {
 		return fmt.Errorf("%w: %s %s", ErrRefused, l.KeyNumber, why)
 	}
 	if capacity := l.Capacity * GB; capacity > 0 && u.Data+bytes > capacity+capacity/100*uint64(l.GraceCapacity) {
-		return fmt.Errorf("%w: %s is for %d GB and %d%% more, which are used up", ErrRefused, l.KeyNumber, l.Capacity, l.GraceCapacity)
+		return fmt.Errorf("%w: %s covers %d GB plus %d%%, all of which is used", ErrRefused, l.KeyNumber, l.Capacity, l.GraceCapacity)
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (l *License) AllowChunks(u Use, bytes uint64) error {
 // AllowReplicas returns ErrRefused unless a volume may be given so many replicas.
 func (l *License) AllowReplicas(n uint32) error {
 	if l != nil && l.Replicas > 0 && n > l.Replicas {
-		return fmt.Errorf("%w: %s is for at most %d replicas", ErrRefused, l.KeyNumber, l.Replicas)
+		return fmt.Errorf("%w: %s allows at most %d replicas", ErrRefused, l.KeyNumber, l.Replicas)
 	}
 	return nil
 }

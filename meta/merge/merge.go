@@ -166,7 +166,7 @@ func (e *Engine) scan() {
 		return nil
 	})
 	if err != nil {
-		e.log.Error("deleted snapshots cannot be looked for", "error", err)
+		e.log.Error("cannot scan for deleted snapshots", "error", err)
 	}
 }
 
@@ -322,7 +322,7 @@ func (e *Engine) tell(ctx context.Context, j *job, o *order, s *sessions.Session
 	m := &metapb.Merge{File: j.file, Layer: j.layer, Into: j.into, Discard: j.emptying, BytesPerSecond: e.leader.Settings().RecoveryRate}
 	_, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Merge{Merge: m}}, stall)
 	if err != nil && ctx.Err() == nil {
-		e.log.Info("a layer was not merged", "server", s.ID, "file", j.file, "layer", j.layer, "into", j.into, "error", err)
+		e.log.Info("layer merge failed", "server", s.ID, "file", j.file, "layer", j.layer, "into", j.into, "error", err)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -338,9 +338,9 @@ func (e *Engine) end(ctx context.Context, j *job) {
 		gone := err != nil && e.ended(j)
 		switch {
 		case err == nil:
-			e.log.Info("a layer that nobody needs any more is gone", "file", j.file, "layer", j.layer, "into", j.into, "discarded", j.emptying)
+			e.log.Info("unused layer removed", "file", j.file, "layer", j.layer, "into", j.into, "discarded", j.emptying)
 		case !gone && ctx.Err() == nil:
-			e.log.Warn("a layer that was merged is not on record as such", "file", j.file, "layer", j.layer, "error", err)
+			e.log.Warn("cannot record a completed layer merge", "file", j.file, "layer", j.layer, "error", err)
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()

@@ -6199,6 +6199,8 @@ type Condition struct {
 	What          string                 `protobuf:"bytes,6,opt,name=what,proto3" json:"what,omitempty"`                             // the problem, and what the objects wait for
 	Advice        string                 `protobuf:"bytes,7,opt,name=advice,proto3" json:"advice,omitempty"`                         // for the administrator; empty: the cluster repairs it by itself
 	SinceUnix     int64                  `protobuf:"varint,8,opt,name=since_unix,json=sinceUnix,proto3" json:"since_unix,omitempty"` // of the first of them
+	Summary       string                 `protobuf:"bytes,9,opt,name=summary,proto3" json:"summary,omitempty"`                       // the objects and the problem as complete sentences; empty from older servers
+	Cause         uint32                 `protobuf:"varint,10,opt,name=cause,proto3" json:"cause,omitempty"`                         // position of the root cause in the same list, counted from 1; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6285,6 +6287,20 @@ func (x *Condition) GetAdvice() string {
 func (x *Condition) GetSinceUnix() int64 {
 	if x != nil {
 		return x.SinceUnix
+	}
+	return 0
+}
+
+func (x *Condition) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *Condition) GetCause() uint32 {
+	if x != nil {
+		return x.Cause
 	}
 	return 0
 }
@@ -12055,7 +12071,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aNetwork\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bprefixes\x18\x02 \x03(\tR\bprefixes\x12\x1c\n" +
-	"\taddresses\x18\x03 \x03(\tR\taddresses\"\xdc\x02\n" +
+	"\taddresses\x18\x03 \x03(\tR\taddresses\"\x8c\x03\n" +
 	"\tCondition\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12@\n" +
 	"\bseverity\x18\x02 \x01(\x0e2$.pstorage.meta.v1.Condition.SeverityR\bseverity\x12\x12\n" +
@@ -12065,7 +12081,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04what\x18\x06 \x01(\tR\x04what\x12\x16\n" +
 	"\x06advice\x18\a \x01(\tR\x06advice\x12\x1d\n" +
 	"\n" +
-	"since_unix\x18\b \x01(\x03R\tsinceUnix\"j\n" +
+	"since_unix\x18\b \x01(\x03R\tsinceUnix\x12\x18\n" +
+	"\asummary\x18\t \x01(\tR\asummary\x12\x14\n" +
+	"\x05cause\x18\n" +
+	" \x01(\rR\x05cause\"j\n" +
 	"\bSeverity\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\v\n" +
 	"\aHEALTHY\x10\x01\x12\v\n" +

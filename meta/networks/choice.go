@@ -20,7 +20,7 @@ type Host []Address
 
 func (h Host) String() string {
 	if len(h) == 0 {
-		return "none but loopback"
+		return "only loopback addresses"
 	}
 	texts := make([]string, len(h))
 	for i, a := range h {
@@ -91,11 +91,11 @@ func (h Host) Link(ip netip.Addr) (Address, error) {
 	}
 	switch len(found) {
 	case 0:
-		return Address{}, refuse(ErrNone, "%v belongs to no network of this host; it has %v", ip, h.Reachable())
+		return Address{}, refuse(ErrNone, "%v is not in any network of this host, which has %v", ip, h.Reachable())
 	case 1:
 		return found[0], nil
 	}
-	return Address{}, refuse(ErrSeveral, "%v may belong on several interfaces of this host: %v", ip, found)
+	return Address{}, refuse(ErrSeveral, "%v matches several interfaces of this host: %v", ip, found)
 }
 
 // Check refuses an address outside a network that is set. Loopback is allowed: it reaches no

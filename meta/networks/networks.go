@@ -26,7 +26,7 @@ import (
 // Errors of this package.
 var (
 	ErrSyntax  = errors.New("not a network")
-	ErrOutside = errors.New("not in the cluster's network for this")
+	ErrOutside = errors.New("outside the cluster's configured network")
 	ErrNone    = errors.New("no address in the network")
 	ErrSeveral = errors.New("several addresses in the network")
 )
@@ -79,7 +79,7 @@ func ParseFront(text string) (front []Network, err error) {
 		if !named {
 			name, cidr = "", one
 		} else if !nameOf.MatchString(name) || name == All || name == "back" {
-			return nil, refuse(ErrSyntax, "%q cannot be the name of a network: a letter, then letters, digits and dashes", name)
+			return nil, refuse(ErrSyntax, "invalid network name %q: use a letter followed by letters, digits and hyphens", name)
 		}
 		prefix, err := parsePrefix(cidr)
 		if err == nil {
@@ -118,7 +118,7 @@ func split(text string) []string {
 
 func few(all []netip.Prefix) error {
 	if len(all) > maxPrefixes {
-		return refuse(ErrSyntax, "%d prefixes: %d at most", len(all), maxPrefixes)
+		return refuse(ErrSyntax, "%d prefixes exceed the maximum of %d", len(all), maxPrefixes)
 	}
 	return nil
 }
@@ -137,15 +137,15 @@ func parsePrefix(text string) (netip.Prefix, error) {
 	prefix, err := netip.ParsePrefix(text)
 	switch {
 	case err != nil:
-		return prefix, refuse(ErrSyntax, "%q: must be like 10.30.100.0/24 or fd00:1::/64", text)
+		return prefix, refuse(ErrSyntax, "%q must be a CIDR prefix such as 10.30.100.0/24 or fd00:1::/64", text)
 	case prefix.Masked() != prefix:
-		return prefix, refuse(ErrSyntax, "%s is an address in a network; the network is %s", text, prefix.Masked())
+		return prefix, refuse(ErrSyntax, "%s is a host address; specify the network %s", text, prefix.Masked())
 	case prefix.Bits() == 0:
-		return prefix, refuse(ErrSyntax, "%s has every address in it", text)
+		return prefix, refuse(ErrSyntax, "%s matches every address", text)
 	case prefix.Addr().Is4In6():
 		return prefix, refuse(ErrSyntax, "%s: write it as an IPv4 network", text)
 	case prefix.Addr().IsLinkLocalUnicast() || prefix.Addr().IsMulticast():
-		return prefix, refuse(ErrSyntax, "%s: hosts have no address there by which all others reach them", text)
+		return prefix, refuse(ErrSyntax, "%s is not a routable unicast network", text)
 	}
 	return prefix, nil
 }

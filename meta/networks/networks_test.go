@@ -61,7 +61,7 @@ func TestTheHostsOwnAddressIsChosen(t *testing.T) {
 	}{
 		"one":                        {two, "10.30.100.0/24", "10.30.100.5", ""},
 		"none":                       {two, "10.30.200.0/24", "", "it has 10.30.100.5 on eth0, 192.168.1.5 on eth1"},
-		"nothing but loopback":       {host("127.0.0.1/8@lo"), "10.30.200.0/24", "", "none but loopback"},
+		"nothing but loopback":       {host("127.0.0.1/8@lo"), "10.30.200.0/24", "", "only loopback addresses"},
 		"several":                    {host("10.1.0.5/24@eth0", "10.2.0.5/24@eth1"), "10.0.0.0/8", "", "10.1.0.5 on eth0, 10.2.0.5 on eth1"},
 		"several on one interface":   {host("10.1.0.5/24@eth0", "10.1.0.6/24@eth0"), "10.1.0.0/24", "", "10.1.0.5 on eth0, 10.1.0.6 on eth0"},
 		"an old network and a new":   {host("10.1.0.5/24@eth0", "10.2.0.5/24@eth0"), "10.1.0.0/24,10.2.0.0/24", "", "10.1.0.5 on eth0, 10.2.0.5 on eth0"},

@@ -20,7 +20,7 @@ const (
 )
 
 // ErrCorrupt: neither slot of a record can be read.
-var ErrCorrupt = errors.New("the record of how far the metadata had come is damaged")
+var ErrCorrupt = errors.New("the metadata position record is corrupt")
 
 // Record keeps the highest position that a process has seen. It may be used from any goroutine.
 type Record struct {
@@ -36,7 +36,7 @@ type Record struct {
 func Open(path string) (*Record, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("record of the metadata's position: %w", err)
+		return nil, fmt.Errorf("metadata position record: %w", err)
 	}
 	r := &Record{file: f}
 	data, err := io.ReadAll(io.LimitReader(f, slotGap+slotSize))
@@ -124,7 +124,7 @@ func (r *Record) Replace(p Position) error {
 func (r *Record) write(p Position) error {
 	turn := r.turn + 1
 	if _, err := r.file.WriteAt(encodeSlot(turn, p), int64(turn%2)*slotGap); err != nil {
-		return fmt.Errorf("record of the metadata's position: %w", err)
+		return fmt.Errorf("metadata position record: %w", err)
 	}
 	r.turn, r.now = turn, p
 	return nil
@@ -138,7 +138,7 @@ func (r *Record) Sync() error {
 		return nil
 	}
 	if err := r.file.Sync(); err != nil {
-		return fmt.Errorf("record of the metadata's position: %w", err)
+		return fmt.Errorf("metadata position record: %w", err)
 	}
 	r.synced = r.now
 	return nil

@@ -58,7 +58,7 @@ var (
 var (
 	ErrKeyNotFound = errors.New("not found") // hashicorp/raft compares the text
 	ErrCorrupt     = errors.New("raft log is corrupt")
-	ErrFormat      = errors.New("raft log has a format this version does not know")
+	ErrFormat      = errors.New("raft log format is not supported by this version")
 	ErrInUse       = errors.New("raft log is in use by another process")
 )
 

@@ -17,10 +17,10 @@ type Backend interface {
 }
 
 // ErrHangs: an operation on the disk takes too long.
-var ErrHangs = errors.New("the disk hangs")
+var ErrHangs = errors.New("the disk is not responding")
 
 // ErrCommitted: a leader wants committed entries to be discarded.
-var ErrCommitted = errors.New("the metadata server that leads lacks changes that this one has, and that were committed")
+var ErrCommitted = errors.New("the leader lacks committed changes that this metadata server has")
 
 // alarmParts is the number of parts that an alarm's time is divided into.
 const alarmParts = 8
@@ -62,7 +62,7 @@ func (w *Watched) discardable(min, max uint64) error {
 		return err
 	}
 	if known := (*committed)(); min <= known {
-		return fmt.Errorf("entry %d, of %d that were committed: %w", min, known, ErrCommitted)
+		return fmt.Errorf("entry %d of %d committed entries: %w", min, known, ErrCommitted)
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (a *alarm) stop() {
 
 func (w *Watched) time(what string, f func() error) error {
 	a := newAlarm(w.limit, func() {
-		w.failed(fmt.Errorf("%s of the raft log has not ended after %v: %w", what, w.limit, ErrHangs))
+		w.failed(fmt.Errorf("%s of the raft log did not complete within %v: %w", what, w.limit, ErrHangs))
 	})
 	defer a.stop()
 	err := f()

@@ -20,7 +20,7 @@ func (e *Engine) commit(ctx context.Context, some []pulled, good map[*attempt]in
 	for _, p := range some {
 		if p.err != nil {
 			if !p.a.interrupted.Load() && ctx.Err() == nil {
-				e.log.Info("a rebuild has failed", "server", p.target, "file", p.a.key.File, "chunk", p.a.key.Index, "error", p.err)
+				e.log.Info("rebuild failed", "server", p.target, "file", p.a.key.File, "chunk", p.a.key.Index, "error", p.err)
 			}
 			var source sourceError
 			p.a.spared = p.a.spared || errors.As(p.err, &source) || errors.Is(p.err, sessions.ErrGone)
@@ -87,7 +87,7 @@ func (e *Engine) promote(done map[*attempt][]uint32) {
 // any at which it was one.
 func (e *Engine) promoted(s *sessions.Session, list []*metapb.ChunkAt, p sessions.Pending, urgent bool) {
 	var failed failures
-	defer func() { failed.log(e.log, "rebuilt replicas do not serve", s.ID) }()
+	defer func() { failed.log(e.log, "cannot activate rebuilt replicas", s.ID) }()
 	for len(list) > 0 {
 		var again []*metapb.ChunkAt
 		var good []fsm.ChunkKey

@@ -25,7 +25,7 @@ func (e *Engine) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.log.Warn("chunk servers know later versions of chunks than the metadata servers, which lack changes", "changes", succeeded(outcomes))
+	e.log.Warn("chunk servers have newer chunk versions than the metadata, which lacks changes", "changes", succeeded(outcomes))
 	e.sessions.Publish(outcomes)
 	e.Changed(outcomes, false)
 	return nil

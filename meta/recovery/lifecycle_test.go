@@ -240,7 +240,7 @@ func TestAServerThatDiesWhileItIsReleasedIsDroppedAfterTheGrace(t *testing.T) {
 func TestARemovalThatLeavesTooFewServersIsRefused(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		_, err := c.remove(metapb.RemoveServersRequest_RELEASE, 0)
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "/f wants 3 replicas, each on another host, and there would be 2") {
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "/f needs 3 replicas, one per host, but only 2") {
 			t.Fatalf("%v", err)
 		}
 		c.mustRemove(t, metapb.RemoveServersRequest_FORCE, 0) // it is up: released all the same
@@ -258,7 +258,7 @@ func TestAServerThatWasNeverStartedIsNoPlaceForWhatIsToMove(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second) // after an election all servers get some time to come
 		_, err := c.remove(metapb.RemoveServersRequest_RELEASE, 0)
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "there would be 2") {
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "only 2 could be placed") {
 			t.Errorf("%v", err)
 		}
 		c.add(1)

@@ -117,7 +117,7 @@ func (e *Engine) replace(ctx context.Context, batch []*attempt) (good map[*attem
 	}
 	outcomes, err := e.leader.Alter(ctx, all.order)
 	if err != nil {
-		e.log.Warn("recovery", "step", "replace what is lost", "error", err)
+		e.log.Warn("recovery", "step", "replace lost chunks", "error", err)
 		return good, err
 	}
 	for _, o := range outcomes {
@@ -128,7 +128,7 @@ func (e *Engine) replace(ctx context.Context, batch []*attempt) (good map[*attem
 		}
 		a.joined, a.version = true, o.Chunk.Version
 		good[a] = len(a.targets)
-		e.log.Error("no copy of a chunk is left: it is recreated as lost, and reading what is not written again fails", "volume", a.path, "file", a.key.File,
+		e.log.Error("all replicas of a chunk are lost; reads fail until the data is overwritten", "volume", a.path, "file", a.key.File,
 			"chunk", a.key.Index, "dropped", o.Before.Insync, "servers", o.Chunk.Insync)
 	}
 	e.sessions.Publish(outcomes)

@@ -13,16 +13,16 @@ func counter(name, help string) prometheus.Counter {
 
 func newMetrics() metrics {
 	return metrics{
-		unverifiedDropped: counter("suspects_dropped_total", "Unverified replicas dropped for the sake of sound ones."),
-		cleared:           counter("absolved_total", "Unverified replicas made the source."),
-		lost:              counter("losses_total", "Chunks that have lost what was not flushed, with the power of all their replicas."),
+		unverifiedDropped: counter("suspects_dropped_total", "Unverified replicas dropped in favor of verified ones."),
+		cleared:           counter("absolved_total", "Unverified replicas promoted to be the source."),
+		lost:              counter("losses_total", "Chunks that lost unflushed writes because all replicas lost power."),
 		rebuilt:           counter("rebuilt_total", "Replicas rebuilt."),
-		failed:            counter("failed_total", "Rebuilds of chunks that failed."),
-		moved:             counter("moved_bytes_total", "Bytes that rebuilds have moved."),
-		removed:           counter("removed_total", "Replicas removed that belonged to nothing."),
-		spared:            counter("spared_total", "Replicas given up since others are enough."),
-		takenOver:         counter("taken_over_total", "Files taken over that a client had left unclean."),
-		takeOversFailed:   counter("takeovers_failed_total", "Attempts to take over a file that failed, or gave way to a client."),
+		failed:            counter("failed_total", "Failed chunk rebuilds."),
+		moved:             counter("moved_bytes_total", "Bytes transferred by rebuilds."),
+		removed:           counter("removed_total", "Orphaned replicas removed."),
+		spared:            counter("spared_total", "Surplus replicas removed."),
+		takenOver:         counter("taken_over_total", "Files taken over after an unclean client shutdown."),
+		takeOversFailed:   counter("takeovers_failed_total", "File takeovers that failed or yielded to a client."),
 		activeDesc:        prometheus.NewDesc("pstorage_mds_recovery_active", "Chunks being rebuilt now.", nil, nil),
 	}
 }

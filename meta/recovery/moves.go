@@ -93,7 +93,7 @@ func (e *Engine) move(ctx context.Context) error {
 		if err := e.leader.DropServer(ctx, server); err != nil {
 			return err
 		}
-		e.log.Info("nothing is left on a released chunk server: it is dropped", "server", server)
+		e.log.Info("released chunk server is empty; removing it", "server", server)
 	}
 	return m.spare(ctx)
 }
@@ -157,7 +157,7 @@ func (m *mover) openRound() {
 	}
 	uneven := m.ledger.Uneven(part)
 	if uneven && !m.evening {
-		m.log.Info("evening out what chunk servers hold")
+		m.log.Info("rebalancing started")
 	}
 	if m.evening = uneven; uneven {
 		m.round, m.planned = balance.NewLedger(m.fleet), 0

@@ -122,10 +122,10 @@ func (e *Engine) findUnmissed(v *fsm.View, offline []uint32) {
 func (e *Engine) noteDisaster(stopped bool) {
 	switch {
 	case stopped && !e.stopped:
-		e.log.Error("more chunk servers or hosts are offline than mds.wd.max_offline_cs and mds.wd.max_offline_cs_hosts allow: " +
-			"what they had is not copied until enough are back, or the parameter is raised")
+		e.log.Error("automatic recovery suspended: more chunk servers or hosts are offline than mds.wd.max_offline_cs and " +
+			"mds.wd.max_offline_cs_hosts allow")
 	case !stopped && e.stopped:
-		e.log.Info("automatic recovery goes on: no more chunk servers are offline and missed than is allowed")
+		e.log.Info("automatic recovery resumed")
 	}
 	e.mu.Lock()
 	e.stopped = stopped

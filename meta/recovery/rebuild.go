@@ -139,7 +139,7 @@ func (e *Engine) prepare(ctx context.Context, batch []*attempt) (all []*sessions
 				a.spared = a.spared || errors.Is(errs[i], sessions.ErrGone)
 			}
 		}
-		failed.log(e.log, "rebuilds cannot be prepared", server)
+		failed.log(e.log, "cannot prepare rebuilds", server)
 	}
 	return all
 }
@@ -384,7 +384,7 @@ func (e *Engine) cancelPull(a *attempt, t *sessions.Session) {
 	defer cancel()
 	_, err := t.Do(ctx, &metapb.Command{Command: &metapb.Command_Cancel{Cancel: &metapb.CancelPull{Chunk: a.at()}}}, time.Second)
 	if err != nil {
-		e.log.Info("a pull was not cancelled", "server", t.ID, "file", a.key.File, "chunk", a.key.Index, "error", err)
+		e.log.Info("cannot cancel a replica transfer", "server", t.ID, "file", a.key.File, "chunk", a.key.Index, "error", err)
 	}
 }
 
@@ -402,4 +402,4 @@ func (e *Engine) source(a *attempt) (best *sessions.Session) {
 	return best
 }
 
-var errNoSource = errors.New("no replica can be the source")
+var errNoSource = errors.New("no replica is usable as the source")

@@ -224,7 +224,7 @@ type step struct {
 func (e *Engine) pass(ctx context.Context) {
 	steps := []step{{"follow replicas", e.follow}, {"resolve unverified replicas", e.resolve},
 		{"count offline servers", e.countOffline}, {"drop offline servers", e.dropOffline}, {"plan rebuilds", e.plan},
-		{"replace what is lost", e.replaceLost}, {"plan moves", e.move}}
+		{"replace lost chunks", e.replaceLost}, {"plan moves", e.move}}
 	if e.leader.Verifying() {
 		steps = []step{{"verify the metadata", e.verifyMetadata}}
 	}

@@ -139,7 +139,7 @@ func (s *sweeper) sweepLeftovers(ctx context.Context, session *sessions.Session)
 		session.DropLeftover(k)
 	}
 	if len(gone) > 0 {
-		s.log.Info("replicas that belong to nothing were removed", "server", session.ID, "chunks", len(gone))
+		s.log.Info("orphaned replicas removed", "server", session.ID, "chunks", len(gone))
 	}
 }
 

@@ -75,7 +75,7 @@ func (s *succession) begin(ctx context.Context) {
 	for _, f := range s.due() {
 		s.files[f.ID].busy = true
 		s.busy++
-		s.log.Info("taking over a file that its client has left", "file", f.ID, "path", f.Path, "epoch", f.Node.Epoch)
+		s.log.Info("taking over an abandoned file", "file", f.ID, "path", f.Path, "epoch", f.Node.Epoch)
 		s.work.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, takeOverLimit)
 			defer cancel()
@@ -105,7 +105,7 @@ func (s *succession) due() (list []*fsm.File) {
 		return nil
 	})
 	if err != nil {
-		s.log.Warn("recovery", "step", "look for files left by clients", "error", err)
+		s.log.Warn("recovery", "step", "scan for abandoned files", "error", err)
 		return nil
 	}
 	return list
@@ -194,11 +194,11 @@ func (s *succession) end(end ending) {
 	a.busy = false
 	if end.err != nil {
 		s.metrics.takeOversFailed.Inc()
-		s.log.Info("a file was not taken over", "file", end.file, "error", end.err)
+		s.log.Info("file takeover failed", "file", end.file, "error", end.err)
 		a.retry(lastRetry)
 		return
 	}
 	s.metrics.takenOver.Inc()
-	s.log.Info("a file is taken over: what its client has left is made equal", "file", end.file)
+	s.log.Info("file taken over; its replicas are reconciled", "file", end.file)
 	s.Kick()
 }

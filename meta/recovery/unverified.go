@@ -154,7 +154,7 @@ func (e *Engine) clear(ctx context.Context, all []newSource) {
 	if len(sources) == 0 {
 		return
 	}
-	e.log.Info("all replicas are unverified: choosing sources", "chunks", len(sources))
+	e.log.Info("all replicas are unverified; choosing sources", "chunks", len(sources))
 	results := make(chan *newSource, len(sources))
 	for i := range sources {
 		e.work.Go(func() { results <- e.clearOne(ctx, &sources[i]) })
@@ -191,7 +191,7 @@ func (e *Engine) noteLosses(ctx context.Context, all []newSource) (sources []new
 		}
 		outcomes, err := e.leader.Alter(ctx, marks.order)
 		if err != nil {
-			e.log.Warn("recovery", "step", "note losses", "error", err)
+			e.log.Warn("recovery", "step", "record losses", "error", err)
 		}
 		e.metrics.lost.Add(float64(succeeded(outcomes)))
 		for _, o := range outcomes {
@@ -252,7 +252,7 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 	var refused *sessions.CommandError
 	switch {
 	case r.GetSourceFailed():
-		e.log.Warn("an unverified replica waits for what others may have", "server", a.source,
+		e.log.Warn("unverified replica is waiting for other replicas", "server", a.source,
 			"others", a.helpers, "file", a.key.File, "chunk", a.key.Index, "error", err)
 		e.mu.Lock()
 		e.waits[a.key] = a.version
@@ -260,7 +260,7 @@ func (e *Engine) clearOne(ctx context.Context, a *newSource) *newSource {
 		retry.Wait(ctx.Done(), tick)
 		return nil
 	case errors.As(err, &refused):
-		e.log.Warn("an unverified replica cannot be the source", "server", a.source, "file", a.key.File, "chunk", a.key.Index, "error", err)
+		e.log.Warn("unverified replica is not usable as the source", "server", a.source, "file", a.key.File, "chunk", a.key.Index, "error", err)
 		level := sessions.Missing
 		if !a.last {
 			level = sessions.Unreadable // it is asked again if no other replica can be the source

@@ -32,7 +32,7 @@ func (e *Engine) verifyMetadata(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.log.Warn("chunk servers know chunks, or later versions of chunks, that the recovered metadata lack",
+	e.log.Warn("chunk servers have chunks or chunk versions that the recovered metadata lacks",
 		"files", len(marks.order), "changes", succeeded(outcomes))
 	e.nameFound(marks.order)
 	e.sessions.Publish(outcomes)
@@ -135,7 +135,7 @@ func (e *Engine) nameFound(order []*fsmpb.FileChanges) {
 				continue
 			}
 			if f, err := v.File(c.File); err == nil {
-				e.log.Warn("chunk servers have a volume that the recovered metadata lack: its name and its snapshots are lost", "volume", f.Path)
+				e.log.Warn("found a volume that the recovered metadata lacks; its name and snapshots are lost", "volume", f.Path)
 			}
 		}
 		return nil

@@ -40,7 +40,7 @@ func TestRecoveredMetadataWaitForAllChunkServers(t *testing.T) {
 		}
 		refused := func() bool {
 			_, err := c.Client('b', 1).TryOpen("/f")
-			return err != nil && strings.Contains(err.Error(), fmt.Sprintf("rm-cs -f: %d: not yet", c.s[1].ID))
+			return err != nil && strings.Contains(err.Error(), fmt.Sprintf("rm-cs -f: %d: try again shortly", c.s[1].ID))
 		}
 		c.Within(10*time.Second, "only one server is missed", refused)
 		c.Never(time.Hour, "the volume can be opened", func() bool { return !refused() })

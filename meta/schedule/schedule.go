@@ -54,7 +54,7 @@ const (
 )
 
 // errChanged: the file has changed since the engine looked at it.
-var errChanged = errors.New("the file was opened meanwhile")
+var errChanged = errors.New("the file was opened concurrently")
 
 // Leader is what the engine uses of the leading metadata server.
 type Leader interface {
@@ -111,7 +111,7 @@ func (e *Engine) Run(ctx context.Context) {
 func (e *Engine) pass(ctx context.Context) {
 	jobs, err := e.jobs()
 	if err != nil {
-		e.log.Error("schedules of snapshots cannot be looked at", "error", err)
+		e.log.Error("cannot read snapshot schedules", "error", err)
 		return
 	}
 	late := time.NewTimer(tick)
@@ -206,9 +206,9 @@ func (e *Engine) run(ctx context.Context, j *job) {
 	defer e.mu.Unlock()
 	delete(e.busy, j.file.ID)
 	if err != nil && ctx.Err() == nil {
-		e.log.Warn("the schedule of a file was not kept; it is tried again", "path", j.file.Path, "error", err)
+		e.log.Warn("scheduled snapshot failed; retrying", "path", j.file.Path, "error", err)
 		e.leader.Report(events.Event{Code: "snapshot-failed", Objects: []string{strings.TrimPrefix(j.file.Path, "/")},
-			What: "its schedule was not kept, and is tried again: " + err.Error()})
+			What: "a scheduled snapshot failed and will be retried: " + err.Error()})
 	}
 	if err != nil {
 		e.again[j.file.ID] = time.Now().Add(retryInterval)
@@ -224,7 +224,7 @@ func (e *Engine) snapshot(ctx context.Context, j *job) error {
 		err = e.named(ctx, j, id[:], "")
 	}
 	if err == nil {
-		e.log.Info("a scheduled snapshot was taken", "path", j.file.Path, "name", name, "id", id.String())
+		e.log.Info("scheduled snapshot taken", "path", j.file.Path, "name", name, "id", id.String())
 	}
 	return err
 }

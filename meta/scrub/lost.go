@@ -94,7 +94,7 @@ func (e *Engine) makeSole(ctx context.Context, m *repairJob) {
 	if err != nil || len(outcomes) != 1 || outcomes[0].Err != nil {
 		return
 	}
-	e.log.Warn("all replicas have bad blocks that no other has: one becomes the source", "file", m.key.File, "chunk", m.key.Index, "dropped", m.beside)
+	e.log.Warn("every replica has corrupt blocks; using one as the source", "file", m.key.File, "chunk", m.key.Index, "dropped", m.beside)
 	e.sessions.Publish(outcomes)
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -116,7 +116,7 @@ func (e *Engine) giveUp(ctx context.Context, m *repairJob) bool {
 		}
 		return nil
 	})
-	e.log.Error("blocks are given up: no good copy of them is left", "volume", path, "file", m.key.File, "chunk", m.key.Index, "blocks", m.left)
+	e.log.Error("blocks lost: no valid replica is left", "volume", path, "file", m.key.File, "chunk", m.key.Index, "blocks", m.left)
 	if more == 0 {
 		return true
 	}
@@ -140,8 +140,7 @@ func (e *Engine) hasFailed(m *repairJob, left uint64) {
 		left = m.left
 	}
 	if len(m.away) > 0 && m.last {
-		e.log.Error("bad blocks of the only good replica may have good copies on servers that are away: "+
-			"they are waited for until they are back, or dropped with rm-cs -f",
+		e.log.Error("cannot repair corrupt blocks until the other chunk servers return or are removed with rm-cs -f",
 			"file", m.key.File, "chunk", m.key.Index, "blocks", left, "servers", m.away)
 	}
 	e.mu.Lock()

@@ -10,10 +10,10 @@ func counter(name, help string) prometheus.Counter {
 
 func newMetrics() metrics {
 	return metrics{
-		found:            counter("found_total", "Chunks of which a replica was found bad."),
-		replicasRepaired: counter("mended_total", "Bad replicas mended block by block."),
-		repaired:         counter("repaired_total", "Chunks with bad replicas that were made whole."),
-		lost:             counter("lost_blocks_total", "Blocks given up: no good copy of them was left."),
+		found:            counter("found_total", "Chunks in which a corrupt replica was found."),
+		replicasRepaired: counter("mended_total", "Corrupt replicas repaired block by block."),
+		repaired:         counter("repaired_total", "Chunks with corrupt replicas that were fully repaired."),
+		lost:             counter("lost_blocks_total", "Blocks lost because no valid replica was left."),
 	}
 }
 

@@ -113,7 +113,7 @@ func (e *Engine) repairOne(ctx context.Context, s *sessions.Session, m *repairJo
 	var refused *sessions.CommandError
 	switch {
 	case errors.As(err, &refused):
-		e.log.Warn("a bad replica is not mended", "server", s.ID, "file", m.key.File, "chunk", m.key.Index, "error", err)
+		e.log.Warn("cannot repair a corrupt replica", "server", s.ID, "file", m.key.File, "chunk", m.key.Index, "error", err)
 		e.hasFailed(m, r.GetLeft())
 		return
 	case err != nil:

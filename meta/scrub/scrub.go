@@ -166,7 +166,7 @@ func (e *Engine) verify(ctx context.Context, s *sessions.Session, set config.Set
 	e.work.Go(func() {
 		_, err := s.Do(ctx, &metapb.Command{Command: &metapb.Command_Verify{Verify: m}}, stall)
 		if err != nil && ctx.Err() == nil {
-			e.log.Info("replicas were not verified", "server", s.ID, "error", err)
+			e.log.Info("scrub failed", "server", s.ID, "error", err)
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()

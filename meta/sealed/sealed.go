@@ -21,7 +21,7 @@ const version = 1
 
 // Err: the secret was sealed with another key, under another name, or was changed since. The
 // message does not tell which.
-var Err = errors.New("what is sealed cannot be opened")
+var Err = errors.New("cannot decrypt the stored secret")
 
 func sealer(key []byte) (cipher.AEAD, error) {
 	c, err := aes.NewCipher(key)

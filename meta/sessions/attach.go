@@ -58,13 +58,13 @@ func (r *Registry) Serve(stream Stream, host Host) error {
 	}
 	go s.runQueue()
 	go s.read(stream, host.BadReplicas)
-	r.log.Info("chunk server is attached", "server", s.ID, "address", s.Address, "host", s.Host, "unverified", s.UnsoundCount())
+	r.log.Info("chunk server attached", "server", s.ID, "address", s.Address, "host", s.Host, "unverified", s.UnsoundCount())
 	r.changed()
 	select {
 	case <-s.done:
 	case <-stream.Context().Done():
 	}
-	r.log.Info("chunk server is gone", "server", s.ID, "reason", s.reason())
+	r.log.Info("chunk server disconnected", "server", s.ID, "reason", s.reason())
 	return s.reason()
 }
 
@@ -168,11 +168,11 @@ func (r *Registry) register(stream Stream, host Host) (*metapb.Register, error) 
 	}
 	reg := m.GetRegister()
 	if reg == nil {
-		return nil, fmt.Errorf("%T in place of Register: %w", m.Message, ErrProtocol)
+		return nil, fmt.Errorf("received %T instead of Register: %w", m.Message, ErrProtocol)
 	}
 	err = host.View(func(v *fsm.View) error {
 		if _, id := v.Cluster(); !bytes.Equal(id, reg.ClusterId) {
-			return fmt.Errorf("it belongs to cluster %x, this is %x", reg.ClusterId, id)
+			return fmt.Errorf("it belongs to cluster %x, not %x", reg.ClusterId, id)
 		}
 		switch known := v.Server(reg.Id); {
 		case known == nil:
@@ -214,7 +214,7 @@ func inventory(stream Stream, s *Session) (all []held, err error) {
 				s.beatWith(m.GetHeartbeat())
 				continue
 			}
-			return nil, fmt.Errorf("%T in place of an inventory: %w", m.Message, ErrProtocol)
+			return nil, fmt.Errorf("received %T instead of an inventory: %w", m.Message, ErrProtocol)
 		}
 		if len(all)+len(page.Replicas) > maxInventory {
 			return nil, fmt.Errorf("more than %d replicas: %w", maxInventory, ErrProtocol)

@@ -7,17 +7,17 @@ import (
 
 // Errors that callers distinguish.
 var (
-	ErrClosed   = errors.New("this metadata server leads no more")
-	ErrReplaced = errors.New("the chunk server has attached again")
+	ErrClosed   = errors.New("this metadata server is no longer the leader")
+	ErrReplaced = errors.New("the chunk server has reconnected")
 	ErrNewer    = errors.New("a newer process of this chunk server is attached")
 	ErrGone     = errors.New("the chunk server is not attached")
-	ErrTimeout  = errors.New("the chunk server does not answer")
-	ErrProtocol = errors.New("the chunk server sent what makes no sense")
-	ErrRefused  = errors.New("the chunk server is refused")
-	ErrMember   = errors.New("a member's replica is not to be prepared again")
-	ErrBusy     = errors.New("too many commands wait for the chunk server")
+	ErrTimeout  = errors.New("the chunk server is not responding")
+	ErrProtocol = errors.New("the chunk server violated the protocol")
+	ErrRefused  = errors.New("the chunk server was refused")
+	ErrMember   = errors.New("cannot prepare a replica that is already a member")
+	ErrBusy     = errors.New("too many commands are queued for the chunk server")
 
-	errSilentMachine = errors.New("its whole machine is silent")
+	errSilentMachine = errors.New("its host is unreachable")
 )
 
 // CommandError is a chunk server's error for one chunk of a command.

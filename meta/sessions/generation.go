@@ -86,7 +86,7 @@ type duplicateError struct{ text string }
 func (e *duplicateError) Error() string { return e.text }
 
 // errMayRun: the process may belong to a copy. It is let in if the other one stays silent.
-var errMayRun = errors.New("it was up a moment ago elsewhere: this process is let in if it stays silent")
+var errMayRun = errors.New("it was recently running elsewhere; this process will be admitted if the other one stays down")
 
 // mayTakePlace returns the reason why a process does not get its server's place, or nil. Called
 // with mu held.
@@ -176,10 +176,11 @@ func (r *Registry) refuseCopy(s *Session, last *fsmpb.Generation) error {
 		d.told = other.tell(d, false)
 	}
 	if d.Live {
-		return &duplicateError{fmt.Sprintf("chunk server %d runs on %s in %s. Stop this process, and remove its folder", s.ID, last.Host, last.Folder)}
+		return &duplicateError{fmt.Sprintf("chunk server %d is already running on %s in %s. Stop this process and delete its "+
+			"directory", s.ID, last.Host, last.Folder)}
 	}
-	return &duplicateError{fmt.Sprintf("it is as of %s, and chunk server %d was on %s in %s until %s. "+
-		"Start it there. If that folder is lost for good, stop this process and run cs-recover -r %s",
+	return &duplicateError{fmt.Sprintf("it dates from %s, but chunk server %d ran on %s in %s until %s. Start it there. If "+
+		"that directory is permanently lost, stop this process and run cs-recover -r %s",
 		moment(d.AsOf), s.ID, last.Host, last.Folder, moment(time.UnixMicro(last.Changed)), filepath.Clean(d.Folder))}
 }
 

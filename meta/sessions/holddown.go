@@ -85,7 +85,7 @@ func (r *Registry) Unanswered(server uint32, client string) {
 	}
 	h.Times++
 	h.Until, h.Client, h.process = now.Add(h.length()), client, s.Incarnation
-	r.log.Warn("clients get no answer from a chunk server: it gets no data for a while", "server", server, "client", client, "times", h.Times, "for", h.length())
+	r.log.Warn("chunk server is not responding to clients; suspending placement on it", "server", server, "client", client, "times", h.Times, "for", h.length())
 }
 
 // complain records a complaint and removes old ones. Called with mu held.

@@ -153,7 +153,7 @@ func (s *Session) prepare(k kind, chunks []*metapb.PrepareChunk, urgent bool) *P
 	}
 	call := &queuedCall{kind: k, urgent: urgent, prepares: chunks}
 	if err := s.noMember(chunks); err != nil {
-		s.log.Error("an assertion has failed", "error", err)
+		s.log.Error("assertion failed", "error", err)
 		call.done = make(chan struct{})
 		call.fail(err)
 		return &Preparation{Pending: Pending{call}, session: s, fresh: fresh}

@@ -114,7 +114,7 @@ func (e *Engine) Orders(ctx context.Context, client *metapb.Client, send func(*m
 		select {
 		case <-s.wake:
 		case <-s.ended:
-			return fmt.Errorf("a newer stream of the client has come in the place of this one: %w", fsm.ErrInvalid)
+			return fmt.Errorf("a newer stream of the client has replaced this one: %w", fsm.ErrInvalid)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-e.alive.Done():
@@ -133,7 +133,7 @@ func (e *Engine) enter(client string) (*stream, error) {
 		e.count--
 	}
 	if e.count >= maxStreams {
-		return nil, fmt.Errorf("%d streams of orders: %w", e.count, ErrBusy)
+		return nil, fmt.Errorf("%d order streams: %w", e.count, ErrBusy)
 	}
 	s := &stream{wake: make(chan struct{}, 1), ended: make(chan struct{})}
 	e.streams[client] = append(own, s)

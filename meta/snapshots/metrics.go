@@ -10,7 +10,7 @@ func newMetrics() metrics {
 	}
 	return metrics{
 		taken:  counter("taken_total", "Snapshots taken."),
-		failed: counter("failed_total", "Requests for snapshots, of one file or several, that were given up or refused after holders had been asked."),
+		failed: counter("failed_total", "Snapshot requests that were aborted or refused after clients had been asked to pause writes."),
 	}
 }
 

@@ -71,14 +71,14 @@ var (
 	// ErrGivenUp: a holder has not held its writes back in time.
 	ErrGivenUp = errors.New("no snapshot was taken")
 	// ErrChanged: a file has changed since the request began.
-	ErrChanged = errors.New("files have changed hands meanwhile")
+	ErrChanged = errors.New("the volumes were reopened concurrently")
 	// ErrFlushing: the snapshots are taken, but not yet flushed. Take with the same ids waits for
 	// that.
-	ErrFlushing = errors.New("the snapshot is taken, and is shown when it is on stable storage: volumes are still being flushed")
+	ErrFlushing = errors.New("the snapshot was taken and will be listed when the volumes have been flushed to stable storage")
 	// ErrLost: a snapshot was given up, since its data may have been lost before they were flushed.
-	ErrLost = errors.New("no snapshot was taken: before it was on stable storage, a volume changed hands, or lost power; take another")
+	ErrLost = errors.New("no snapshot was taken: a volume was reopened or lost power before the snapshot reached stable storage; try again")
 	// ErrEnded: this server does not lead any more.
-	ErrEnded = errors.New("this metadata server does not lead any more")
+	ErrEnded = errors.New("this metadata server is no longer the leader")
 )
 
 // NoHolderError: no client has these files open, so none can confirm that no write is in flight.
@@ -150,7 +150,7 @@ func (e *Engine) Take(ctx context.Context, in *metapb.SnapshotRequest) (*fsm.Tak
 // TakeScheduled is Take for schedules.
 func (e *Engine) TakeScheduled(ctx context.Context, in *metapb.SnapshotRequest, kinds uint32) (*fsm.Taken, error) {
 	if len(in.Paths) == 0 || len(in.Paths) > MaxFiles || len(in.Ids) != len(in.Paths) {
-		return nil, fmt.Errorf("%d files and %d ids, 1 to %d: %w", len(in.Paths), len(in.Ids), MaxFiles, fsm.ErrInvalid)
+		return nil, fmt.Errorf("%d files and %d IDs; expected 1 to %d of each: %w", len(in.Paths), len(in.Ids), MaxFiles, fsm.ErrInvalid)
 	}
 	c, taken, late, err := e.plan(in, kinds)
 	if err != nil {
@@ -299,11 +299,11 @@ func (e *Engine) run(r *request) {
 func (e *Engine) note(r *request) {
 	if r.err != nil {
 		e.metrics.failed.Inc()
-		e.log.Warn("no snapshot was taken", "files", r.paths, "error", r.err)
+		e.log.Warn("snapshot failed", "files", r.paths, "error", r.err)
 		return
 	}
 	e.metrics.taken.Add(float64(len(r.paths)))
-	e.log.Info("snapshots were taken", "files", r.paths)
+	e.log.Info("snapshots taken", "files", r.paths)
 }
 
 // changed tells whether a refused request may be repeated at once, for example because a file has
@@ -327,5 +327,5 @@ func (e *Engine) late(r *request) error {
 			paths = append(paths, r.paths[i])
 		}
 	}
-	return fmt.Errorf("%w: within %v, writes were not held back by whoever has open: %s", ErrGivenUp, HoldTime, strings.Join(paths, ", "))
+	return fmt.Errorf("%w: clients did not pause writes within %v on %s", ErrGivenUp, HoldTime, strings.Join(paths, ", "))
 }

@@ -49,7 +49,7 @@ func (s *Service) setAccount(ctx context.Context, in *targetpb.AccountRequest, c
 // sealFor checks a secret, and encrypts it.
 func (s *Service) sealFor(in *targetpb.AccountRequest) ([]byte, error) {
 	if n := len(in.Secret); n < minSecret || n > maxSecret {
-		return nil, invalid("account %.60q: a secret of %d bytes: %d to %d", in.User, n, minSecret, maxSecret)
+		return nil, invalid("account %.60q: the secret has %d bytes but must have %d to %d", in.User, n, minSecret, maxSecret)
 	}
 	key, err := s.leader.Key()
 	if err != nil {
@@ -90,7 +90,7 @@ func differs(v *fsm.View, key []byte, account string, secret []byte, target stri
 		return nil
 	}
 	if have, err := sealed.Open(key, a.User, a.Sealed); err == nil && subtle.ConstantTimeCompare(have, secret) == 1 {
-		return invalid("target %s: account %s, its own or the initiators', has the same secret", target, account)
+		return invalid("target %s: the CHAP and mutual CHAP secrets must differ, but account %s has the same secret", target, account)
 	}
 	return nil
 }
@@ -111,9 +111,9 @@ func (s *Service) checkSecrets(account, mutual string) error {
 		}
 		secret, err := sealed.Open(key, a.User, a.Sealed)
 		if err != nil {
-			return fmt.Errorf("account %s: %w: set its secret again", account, err)
+			return fmt.Errorf("account %s: %w; set its secret again", account, err)
 		}
-		return differs(v, key, mutual, secret, "with these")
+		return differs(v, key, mutual, secret, "with these accounts")
 	})
 }
 

@@ -115,7 +115,7 @@ func (s *Service) RegisterTarget(ctx context.Context, in *targetpb.RegisterTarge
 func (s *Service) StartTarget(ctx context.Context, in *targetpb.StartTargetRequest) (*targetpb.Target, error) {
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		if now.Host == "" {
-			return nil, refused("target %s is registered on no node", now.Name)
+			return nil, refused("target %s is not registered on a node", now.Name)
 		}
 		if err := s.own(ctx, now, in); err != nil {
 			return nil, err
@@ -195,7 +195,7 @@ func (s *Service) DeleteTarget(ctx context.Context, in *targetpb.DeleteTargetReq
 func (s *Service) deletable(ctx context.Context, now *current, in *targetpb.DeleteTargetRequest) error {
 	switch {
 	case now.Enabled:
-		return refused("target %s is started: it has to be stopped before", now.Name)
+		return refused("target %s is running; stop it first", now.Name)
 	case in.Force:
 		return nil
 	}

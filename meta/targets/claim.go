@@ -55,7 +55,7 @@ func (c Claim) checkRecord(v *fsm.View, peer trust.Identity, h *fsmpb.Host) erro
 		return nil
 	case len(h.Node) > 0 && peer.Machine != h.Name:
 		return status.Errorf(codes.PermissionDenied,
-			"%v may not act as host %q, whose machine was revoked: to replace that, join under its name (auth-node --new)", peer, h.Name)
+			"%v may not act as host %q, which was revoked; to replace that host, join under its name (auth-node --new)", peer, h.Name)
 	}
 	return CheckName(v, peer, h.Name)
 }

@@ -33,7 +33,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	name := s.nameOf(v, t.Host)
 	out.Status, out.Failure = state(t, served, how, held)
 	if out.Failure == "" && out.Status == targetpb.Target_FAILED {
-		out.Failure = fmt.Sprintf("node %s is not heard from", name)
+		out.Failure = fmt.Sprintf("node %s is unreachable", name)
 	}
 	if t.Host != "" {
 		out.HostName = name
@@ -74,7 +74,7 @@ func state(t *fsmpb.Target, served *targetpb.Served, how hearing, held bool) (no
 // harm.
 func (s *Service) stopped(now *current) error {
 	if now.Enabled {
-		return refused("target %s is started: it has to be stopped before", now.Name)
+		return refused("target %s is running; stop it first", now.Name)
 	}
 	held := false
 	for _, f := range now.volumes {
@@ -92,9 +92,10 @@ func (s *Service) connected(now *current) (bool, error) {
 	served, how := s.report(now.Host, now.Name)
 	switch how {
 	case unknown:
-		return false, notYet("target %s: node %s has not said yet who is connected", now.Name, now.node)
+		return false, notYet("target %s: node %s has not reported its initiators yet", now.Name, now.node)
 	case silent:
-		return false, refused("target %s: node %s is not heard from, so nobody knows who is connected: it can be forced", now.Name, now.node)
+		return false, refused("target %s: node %s is unreachable, so its connected initiators are unknown; force the "+
+			"operation to proceed", now.Name, now.node)
 	}
 	return len(served.GetSessions()) > 0, nil
 }

@@ -18,13 +18,14 @@ func (s *Service) Failures(v *fsm.View, add func(health.Condition)) {
 		c := health.Condition{Severity: health.Blocked, Kind: health.Target, Object: t.Name}
 		switch now, failure := state(t, served, how, false); {
 		case now == targetpb.Target_FAILED && how == silent:
-			c.Code, c.What = "target-down", "its initiators wait: host "+name+", which is to serve it, is not heard of"
-			c.Advice, c.Since = "start targetd there; or have another host serve it (iscsi move, or unregister --force and register)", s.lastSeen(t.Host)
+			c.Code, c.What = "target-down", "{is|are} unavailable because host "+name+" is unreachable"
+			c.Advice, c.Since = "start targetd on the host, or move the target to another host (iscsi move, or unregister "+
+				"--force and register)", s.lastSeen(t.Host)
 		case now == targetpb.Target_FAILED:
-			c.Code, c.What, c.Advice = "target-down", "its initiators wait: host "+name+" cannot serve it: "+failure,
-				"mend that, or have another host serve it (iscsi move)"
+			c.Code, c.What, c.Advice = "target-down", "{is|are} unavailable because of an error on host "+name+": "+failure,
+				"fix the cause, or move the target to another host (iscsi move)"
 		case failure != "":
-			c.Code, c.Severity, c.What = "target-portal-down", health.Degraded, "some of its portals are down on host "+name+": "+failure
+			c.Code, c.Severity, c.What = "target-portal-down", health.Degraded, "{has|have} portals that are down on host "+name+": "+failure
 		default:
 			continue
 		}

@@ -71,8 +71,8 @@ func (s *Service) registers(ctx context.Context, by caller) (host string, err er
 		case id == "": // an earlier version calls
 			host = named.Id
 		default:
-			return refused("another host, at %s, is called %s: give one of them another name; "+
-				"or, if this one has taken its place, start pstorage-targetd here first", named.Address, name)
+			return refused("another host at %s is already named %s; rename one of them, or start pstorage-targetd here first "+
+				"if this host replaces the other", named.Address, name)
 		}
 		return nil
 	})
@@ -92,7 +92,7 @@ func (s *Service) notCopied(from string, by caller) error {
 	if !copied {
 		return nil
 	}
-	return refused("this host has the identity of %s at %s: if it is a copy of that, give it one of its own (pstorage host-id --new)",
+	return refused("this host has the same ID as %s at %s; if it is a clone, give it a new ID (pstorage host-id --new)",
 		original.name, original.host.Address)
 }
 
@@ -131,14 +131,14 @@ func refusal(host, live *targetpb.Host) *targetpb.RefusedHost {
 	r := &targetpb.RefusedHost{Host: host, Live: live, SameId: host.Id == live.Id}
 	switch {
 	case !r.SameId:
-		r.What = fmt.Sprintf("serves no iSCSI targets: host %s has the same name", placed(live))
-		r.Advice = "give one of them another name, and restart pstorage-targetd there"
+		r.What = fmt.Sprintf("cannot serve iSCSI targets because host %s has the same name", placed(live))
+		r.Advice = "rename one of the hosts, and restart pstorage-targetd on it"
 	case host.Name == live.Name && host.Address == live.Address && host.Address != "":
-		r.What = "serves no iSCSI targets with its second target daemon: another one runs there, in another folder"
-		r.Advice = "end one of them; or, if these are two machines, run on one: pstorage host-id --new, and restart pstorage-targetd"
+		r.What = "cannot serve iSCSI targets from a second target daemon; one is already running in another directory"
+		r.Advice = "stop one of the daemons; if they are on different hosts, run pstorage host-id --new on one host and restart pstorage-targetd"
 	default:
-		r.What = fmt.Sprintf("serves no iSCSI targets: host %s has the same identity", placed(live))
-		r.Advice = "if one is a copy of the other, run there: pstorage host-id --new, and restart pstorage-targetd"
+		r.What = fmt.Sprintf("cannot serve iSCSI targets because host %s has the same ID", placed(live))
+		r.Advice = "if one host is a clone of the other, run pstorage host-id --new on the clone and restart pstorage-targetd"
 	}
 	return r
 }
@@ -217,7 +217,7 @@ func (s *Service) take(host string, from *targetpb.Host, claims []claim, in *tar
 		case in.Beside != "" && in.Beside == c.Place:
 			return s.refuse(from, &node{host: there}, in)
 		case c.targets && s.hearingOf(c.Id) == unknown:
-			return nil, notYet("host %s: the one at %s may live", c.Name, c.Address)
+			return nil, notYet("host %s: the host at %s may still be running", c.Name, c.Address)
 		}
 	}
 	delete(s.rivals, from.Place)
@@ -240,7 +240,7 @@ func (s *Service) liveRival(from *targetpb.Host) *node {
 // s.mu is held.
 func (s *Service) refuse(from *targetpb.Host, other *node, in *targetpb.SyncRequest) (*targetpb.RefusedHost, error) {
 	if from.Place == "" { // an earlier version, which does not understand the rest
-		return nil, refused("another host called %s serves targets, at %s", other.host.Name, other.host.Address)
+		return nil, refused("another host named %s serves targets at %s", other.host.Name, other.host.Address)
 	}
 	r := s.rivals[from.Place]
 	if r == nil {
@@ -254,7 +254,7 @@ func (s *Service) refuse(from *targetpb.Host, other *node, in *targetpb.SyncRequ
 	r.refused = refusal(from, other.host)
 	switch before := r.proven; {
 	case !before && !other.lastSeen.After(r.first) && in.Beside != other.host.Place:
-		return nil, notYet("host %s: the one at %s has just been heard from", from.Name, other.host.Address)
+		return nil, notYet("host %s: the host at %s is still active", from.Name, other.host.Address)
 	case !before:
 		r.proven = true
 		s.log.Warn("host "+placed(from)+" "+r.refused.What, "advice", r.refused.Advice)

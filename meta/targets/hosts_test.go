@@ -127,10 +127,10 @@ func TestTheSecondOfTwoHostsServesNothing(t *testing.T) {
 				}
 				var duplicates []string
 				r.Duplicates(nil, func(c health.Condition) { duplicates = append(duplicates, c.What) })
-				if len(duplicates) != 1 || !strings.Contains(duplicates[0], "serves no iSCSI targets") {
+				if len(duplicates) != 1 || !strings.Contains(duplicates[0], "cannot serve iSCSI targets") {
 					t.Errorf("the cluster's health: %q", duplicates)
 				}
-				if !strings.Contains(r.log.String(), "serves no iSCSI targets: host n has the same") {
+				if !strings.Contains(r.log.String(), "cannot serve iSCSI targets because host n has the same") {
 					t.Errorf("the log says %s", r.log.String())
 				}
 				if second.id == first.id {

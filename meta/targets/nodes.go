@@ -105,7 +105,7 @@ func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncReques
 	}
 	have := s.nodes[host]
 	if have != nil && have.host.Place == from.Place && have.incarnation > in.Incarnation {
-		return refused("node %s: a later process of it serves its targets", cmp.Or(have.name, host))
+		return refused("node %s: a newer process serves its targets", cmp.Or(have.name, host))
 	}
 	if have == nil && len(s.nodes) >= maxNodes {
 		s.forgetOne()
@@ -138,9 +138,9 @@ func checkSync(in *targetpb.SyncRequest) error {
 	case len(in.Client) != 0 && len(in.Client) != fsm.ClientIDSize:
 		return invalid("node %s: client %x", in.Host, in.Client)
 	case len(in.Served) > maxServed || sessions > maxSessions:
-		return invalid("node %s serves %d targets with %d sessions, at most %d and %d", in.Host, len(in.Served), sessions, maxServed, maxSessions)
+		return invalid("node %s serves %d targets with %d sessions; the limits are %d and %d", in.Host, len(in.Served), sessions, maxServed, maxSessions)
 	case !named:
-		return invalid("node %s serves something without a proper name", in.Host)
+		return invalid("node %s reports a target with an invalid name", in.Host)
 	}
 	return nil
 }

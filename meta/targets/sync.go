@@ -85,7 +85,7 @@ func (s *Service) assignment(host string, has uint64) (*targetpb.SyncReply, erro
 		for _, a := range accounts {
 			secret, err := sealed.Open(key, a.User, a.Sealed)
 			if err != nil {
-				s.log.Error("a target cannot be served with its account: set the secret of that again", "user", a.User, "error", err)
+				s.log.Error("cannot decrypt the secret of a target's account; set the secret again", "user", a.User, "error", err)
 				continue
 			}
 			out.Credentials = append(out.Credentials, &targetpb.Credential{User: a.User, Secret: secret})

@@ -37,7 +37,7 @@ const maxPart = 32
 const Unknown = "0.0.0"
 
 // ErrLocation: a text is no location.
-var ErrLocation = errors.New("not a location")
+var ErrLocation = errors.New("invalid location")
 
 // CheckLocation fails if the text is not ROOM.ROW.RACK.
 func CheckLocation(text string) error {
@@ -47,7 +47,7 @@ func CheckLocation(text string) error {
 		good = good && p != "" && len(p) <= maxPart && strings.Trim(p, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_") == ""
 	}
 	if !good {
-		return fmt.Errorf("%.100q: %w: it is ROOM.ROW.RACK, each of letters, digits, - and _ (example: 0.0.1)", text, ErrLocation)
+		return fmt.Errorf("%.100q: %w: use ROOM.ROW.RACK, each made of letters, digits, - and _ (example: 0.0.1)", text, ErrLocation)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func NewAuthority(cluster uuid.UUID, name string, now time.Time) (*Authority, er
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make authority: %w", err)
+		return nil, fmt.Errorf("create certificate authority: %w", err)
 	}
 	return assembleAuthority(der, key)
 }
@@ -67,7 +67,7 @@ func assembleAuthority(der []byte, key *ecdsa.PrivateKey) (*Authority, error) {
 		return nil, err
 	}
 	if !key.PublicKey.Equal(certificate.PublicKey) {
-		return nil, fmt.Errorf("%w: key and certificate do not fit", ErrAuthority)
+		return nil, fmt.Errorf("%w: the key does not match the certificate", ErrAuthority)
 	}
 	return &Authority{certificate, key, cluster}, nil
 }
@@ -79,7 +79,7 @@ func parseAuthorityCertificate(der []byte) (*x509.Certificate, uuid.UUID, error)
 		return nil, uuid.Nil, fmt.Errorf("%w: %v", ErrAuthority, err)
 	}
 	if !c.IsCA || len(c.URIs) != 1 || c.URIs[0].Scheme != scheme {
-		return nil, uuid.Nil, fmt.Errorf("%w: the certificate of %q is none of an authority", ErrAuthority, c.Subject)
+		return nil, uuid.Nil, fmt.Errorf("%w: the certificate of %q is not a CA certificate", ErrAuthority, c.Subject)
 	}
 	cluster, err := parseID(c.URIs[0].Host)
 	if err != nil {
@@ -102,10 +102,10 @@ func (a *Authority) Sign(request []byte, id Identity, now time.Time) ([]byte, er
 		return nil, err
 	}
 	if id.Cluster != a.cluster || id.Node == uuid.Nil || id.Roles == 0 {
-		return nil, fmt.Errorf("%v, roles %q: %w: no node of the authority's cluster", id, id.Roles, ErrRequest)
+		return nil, fmt.Errorf("%v, roles %q: %w: not a node of the authority's cluster", id, id.Roles, ErrRequest)
 	}
 	if len(id.Machine) > maxMachine || len(id.ClusterName) > maxMachine {
-		return nil, fmt.Errorf("%v: %w: names have at most %d bytes", id, ErrRequest, maxMachine)
+		return nil, fmt.Errorf("%v: %w: names must have at most %d bytes", id, ErrRequest, maxMachine)
 	}
 	begin, end := now.Add(-backdated), now.Add(NodeTime)
 	if end.After(a.certificate.NotAfter) {
@@ -115,7 +115,7 @@ func (a *Authority) Sign(request []byte, id Identity, now time.Time) ([]byte, er
 		begin = a.certificate.NotBefore
 	}
 	if !now.Before(end) || now.Before(begin) {
-		return nil, fmt.Errorf("%w: it is valid from %s to %s, and it is %s", ErrAuthority, day(a.certificate.NotBefore), day(a.certificate.NotAfter), day(now))
+		return nil, fmt.Errorf("%w: it is valid from %s to %s, but today is %s", ErrAuthority, day(a.certificate.NotBefore), day(a.certificate.NotAfter), day(now))
 	}
 	return x509.CreateCertificate(rand.Reader, &x509.Certificate{
 		Subject: id.subject(), URIs: []*url.URL{id.uri()}, NotBefore: begin, NotAfter: end,
@@ -135,7 +135,7 @@ func requestedKey(request []byte) (*ecdsa.PublicKey, error) {
 	}
 	key, ok := r.PublicKey.(*ecdsa.PublicKey)
 	if !ok || key.Curve != elliptic.P256() {
-		return nil, fmt.Errorf("%w: its key is not of ECDSA on P-256", ErrRequest)
+		return nil, fmt.Errorf("%w: its key is not an ECDSA P-256 key", ErrRequest)
 	}
 	return key, nil
 }

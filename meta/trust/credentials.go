@@ -68,13 +68,13 @@ func assemble(key *ecdsa.PrivateKey, certificate []byte, authorities [][]byte) (
 		return nil, fmt.Errorf("%w: %v", ErrCredentials, err)
 	}
 	if !key.PublicKey.Equal(c.Certificate.PublicKey) {
-		return nil, fmt.Errorf("%w: key and certificate do not fit", ErrCredentials)
+		return nil, fmt.Errorf("%w: the key does not match the certificate", ErrCredentials)
 	}
 	if c.Identity, err = IdentityOf(c.Certificate); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCredentials, err)
 	}
 	if len(authorities) == 0 || len(authorities) > maxAuthorities {
-		return nil, fmt.Errorf("%w: %d authorities; there are 1 to %d", ErrCredentials, len(authorities), maxAuthorities)
+		return nil, fmt.Errorf("%w: found %d authorities, expected 1 to %d", ErrCredentials, len(authorities), maxAuthorities)
 	}
 	for _, der := range authorities {
 		authority, cluster, err := parseAuthorityCertificate(der)
@@ -82,7 +82,7 @@ func assemble(key *ecdsa.PrivateKey, certificate []byte, authorities [][]byte) (
 			return nil, fmt.Errorf("%w: %w", ErrCredentials, err)
 		}
 		if cluster != c.Identity.Cluster {
-			return nil, fmt.Errorf("%w: an authority is of another cluster", ErrCredentials)
+			return nil, fmt.Errorf("%w: an authority belongs to another cluster", ErrCredentials)
 		}
 		c.Authorities = append(c.Authorities, authority)
 		c.roots.AddCert(authority)
@@ -99,7 +99,7 @@ func (c *Credentials) signed(certificate *x509.Certificate) (*x509.Certificate, 
 	chains, err := certificate.Verify(x509.VerifyOptions{Roots: c.roots, CurrentTime: certificate.NotAfter,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	if err != nil {
-		return nil, fmt.Errorf("%w: no authority that is known here has signed its certificate (%v)", ErrForeign, err)
+		return nil, fmt.Errorf("%w: its certificate is not signed by a known authority (%v)", ErrForeign, err)
 	}
 	return chains[0][1], nil
 }
@@ -138,7 +138,7 @@ func ParseCredentials(text []byte) (*Credentials, error) {
 	}
 	first, rest := pem.Decode(text)
 	if first == nil || first.Type != keyBlock {
-		return nil, fmt.Errorf("%w: they do not begin with a key", ErrCredentials)
+		return nil, fmt.Errorf("%w: the file does not start with a key", ErrCredentials)
 	}
 	key, err := parseKey(first.Bytes)
 	if err != nil {
@@ -162,7 +162,7 @@ func parseKey(der []byte) (*ecdsa.PrivateKey, error) {
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	key, ok := parsed.(*ecdsa.PrivateKey)
 	if err != nil || !ok || key.Curve != elliptic.P256() {
-		return nil, errors.New("the key is not one of ECDSA on P-256")
+		return nil, errors.New("the key is not an ECDSA P-256 key")
 	}
 	return key, nil
 }

@@ -58,7 +58,7 @@ func (f *File) Credentials() (*Credentials, error) {
 		return nil, err
 	}
 	if !sameVersion(now, f.version) { // else it has been said
-		f.log.Warn("the machine's credentials cannot be read any more; the old ones are used", "error", err)
+		f.log.Warn("cannot reload the host credentials; using the previous ones", "error", err)
 		f.version = now
 	}
 	return f.loaded, nil
@@ -78,7 +78,7 @@ func (f *File) read() (*Credentials, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("%w for cluster %s: run pstorage -c %s auth-node", ErrNoCredentials, f.cluster, f.cluster)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("%w: only who can read %s may", ErrNoRight, f.path)
+		return nil, fmt.Errorf("%w: read access to %s is required", ErrNoRight, f.path)
 	case err != nil:
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (f *File) Renew(due func(*Credentials) bool, ask func(*Request) (*Credentia
 		return fmt.Errorf("renew the certificate of %v, valid until %s: %w", old.Identity, day(old.Certificate.NotAfter), err)
 	}
 	if successor.Identity.Cluster != old.Identity.Cluster || successor.Identity.Node != old.Identity.Node {
-		return fmt.Errorf("%w: the new ones are of %v in cluster %v", ErrCredentials, successor.Identity, successor.Identity.Cluster)
+		return fmt.Errorf("%w: the new credentials belong to %v in cluster %v", ErrCredentials, successor.Identity, successor.Identity.Cluster)
 	}
 	return f.Write(successor)
 }

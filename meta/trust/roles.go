@@ -42,7 +42,7 @@ func ParseRoles(list string) (roles Roles, err error) {
 	for name := range strings.SplitSeq(list, ",") {
 		role := roleOf(strings.TrimSpace(name))
 		if role == 0 {
-			return 0, fmt.Errorf("there is no role %q: the roles are %v", name, Everything)
+			return 0, fmt.Errorf("unknown role %q; the roles are %v", name, Everything)
 		}
 		roles |= role
 	}

@@ -113,12 +113,12 @@ func (n *Node) Verify(chain []*x509.Certificate, roles Roles) (Identity, error) 
 	}
 	switch now := n.now(); {
 	case now.After(chain[0].NotAfter):
-		return Identity{}, fmt.Errorf("%v: %w on %s; here it is %s", id, ErrExpired, day(chain[0].NotAfter), day(now))
+		return Identity{}, fmt.Errorf("%v: %w on %s; today is %s", id, ErrExpired, day(chain[0].NotAfter), day(now))
 	case now.Before(chain[0].NotBefore):
-		return Identity{}, fmt.Errorf("%v: %w: it begins on %s; here it is %s", id, ErrClock, day(chain[0].NotBefore), day(now))
+		return Identity{}, fmt.Errorf("%v: %w: it is valid from %s, and today is %s", id, ErrClock, day(chain[0].NotBefore), day(now))
 	}
 	if !id.Roles.Any(roles) {
-		return Identity{}, fmt.Errorf("%v has the roles %v, and one of %v is needed: %w", id, id.Roles, roles, ErrRole)
+		return Identity{}, fmt.Errorf("%v has the roles %v but needs one of %v: %w", id, id.Roles, roles, ErrRole)
 	}
 	return id, nil
 }
@@ -150,7 +150,7 @@ func (n *Node) VerifyExpired(chain []*x509.Certificate) (Identity, error) {
 		return Identity{}, err
 	}
 	if id.Cluster != own.Identity.Cluster {
-		return Identity{}, fmt.Errorf("%v is of cluster %q (%v): %w", id, id.ClusterName, id.Cluster, ErrForeign)
+		return Identity{}, fmt.Errorf("%v belongs to cluster %q (%v): %w", id, id.ClusterName, id.Cluster, ErrForeign)
 	}
 	if _, err := own.signed(chain[0]); err != nil {
 		return Identity{}, fmt.Errorf("%v: %w", id, err)

@@ -33,7 +33,7 @@ func NewHeadline(s *views.Status, c Clock) Headline {
 	if i := slices.IndexFunc(s.Conditions, isAbsence); i >= 0 && !full(s) {
 		cause = s.Conditions[i]
 	}
-	h.Reason, h.Advice = Capital(cause.Text())+".", cause.Advice
+	h.Reason, h.Advice = cause.Text(), cause.Advice
 	if isAbsence(cause) {
 		h.Reason = absence(s, cause, c)
 	}

@@ -41,9 +41,9 @@ func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
 		"bad: Some data cannot be read now. Chunk server 1027 on host b3 has been away since 14:02.": {
 			Health: "failure", Chunks: views.Chunks{Degraded: 1, Offline: 1}, Conditions: []views.Condition{{Condition: "chunks-offline"}, down}},
 		"warn: A metadata server needs disk space. Disk is full.": {
-			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", What: "disk is full"}}},
+			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", Summary: "Disk is full."}}},
 		"bad: The cluster is full. Room is scarce.": {Health: "blocked",
-			Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", What: "room is scarce"}, down}},
+			Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", Summary: "Room is scarce."}, down}},
 		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy",
 			Lost: 2, Chunks: views.Chunks{Total: 1}},
 	} {

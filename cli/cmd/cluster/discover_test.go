@@ -16,7 +16,7 @@ import (
 func TestDiscoverTellsWhatItFindsAndHow(t *testing.T) {
 	s := clitest.NewSession(t)
 	if r := s.Run("", "discover"); r.Code != cmdutil.ExitNotFound || r.Out != "" ||
-		!strings.Contains(r.Err, "DNS TXT records: FAIL\n") || !strings.Contains(r.Err, "no name server is set") {
+		!strings.Contains(r.Err, "DNS TXT records: FAIL\n") || !strings.Contains(r.Err, "no DNS server is configured") {
 		t.Errorf("nothing: exit %d, %q, %s", r.Code, r.Out, r.Err)
 	}
 	paths := discovery.Paths(s.Root, "pcs1")

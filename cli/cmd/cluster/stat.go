@@ -4,10 +4,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
 )
@@ -15,64 +17,115 @@ import (
 const (
 	// maxRows is how many rows of a table a terminal gets. Pipes and files get all.
 	maxRows = 20
+	// minWidth is the width of the output, unless the terminal is wider.
+	minWidth = 100
 	// statEvents is how many of the last events stat shows.
 	statEvents = 5
 )
 
 type statOptions struct {
-	hwid bool
+	hwid, check, wide bool
 }
 
 // StatCommand returns `pstorage stat`.
 func StatCommand(env *cmdutil.Env) *cobra.Command {
 	var o statOptions
 	cmd := &cobra.Command{
-		Use: "stat [VOLUME...]", Short: "Show the state of the cluster, or what volumes take",
-		Long: `Show the cluster's health with what it is lacking, since when, and what to do; space, chunks and servers.
+		Use: "stat [VOLUME...]", Short: "Show cluster health, or the space that volumes use",
+		Long: `Show the health of the cluster, its space, and its servers and clients. Each problem is listed
+once, with its effects and a suggested action. The health is one of:
 
-  healthy     nobody waits, and there are as many copies as wanted
-  degraded    fewer copies than wanted, or a server is missing
-  blocked     writes wait: too few copies, no room, or no places for copies
-  failure     data cannot be read, or the cluster has stopped mending itself
-  unknown     another metadata server has led for a few seconds only
+  healthy     all servers are up, and all data is fully replicated
+  degraded    a server is down, or some data has fewer replicas than configured
+  blocked     writes are waiting for replicas or for free space
+  failure     some data cannot be read, or automatic recovery is suspended
+  unknown     a new metadata leader was elected a few seconds ago
 
-Chunks are healthy, degraded (fewer copies than wanted), blocked (too few to take writes) or offline (none can be read).
+With --check, stat prints one line and exits with a monitoring plugin's code: 0 (OK), 1 (WARNING:
+degraded, or any warning), 2 (CRITICAL: blocked or failure) or 3 (UNKNOWN: also on any error).
 
-Of volumes it shows, by 4 KiB block, how much data they hold (zeros left out):
+With volume names, stat shows how much data each volume holds, excluding blocks of zeros:
 
-  DATA        what is read from the volume
-  UNIQUE      of this, what was written since its newest snapshot
-  SHARED      the rest: it is in snapshots too, its own or that which it was cloned from
-  SNAPSHOTS   what was written before the newest snapshot, and is kept
-  SPACE       UNIQUE and SNAPSHOTS, times the copies of the data`,
-		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --json\n  pstorage -c pcs1 stat db logs",
+  DATA        data that can be read from the volume
+  UNIQUE      the part of DATA that was written since the latest snapshot
+  SHARED      the rest of DATA, which is shared with snapshots or with the parent of a clone
+  SNAPSHOTS   data that was written before the latest snapshot and is still retained
+  SPACE       UNIQUE plus SNAPSHOTS, multiplied by the number of replicas`,
+		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --check\n  pstorage -c pcs1 stat db logs",
 		ValidArgsFunction: env.CompleteVolumes,
 		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().BoolVar(&o.hwid, "license-hwid", false, "show only the id by which licenses name the cluster")
+	cmd.Flags().BoolVar(&o.hwid, "license-hwid", false, "show only the cluster's hardware ID for licenses")
+	cmd.Flags().BoolVar(&o.check, "check", false, "print one line, and report the health in the exit code")
+	cmd.Flags().BoolVarP(&o.wide, "wide", "w", false, "show all columns, and do not wrap lines")
 	return cmd
 }
 
 func (o *statOptions) run(cmd *cobra.Command, env *cmdutil.Env, names []string) error {
+	if o.check {
+		return o.checkHealth(cmd.Context(), env, names)
+	}
 	if o.hwid {
 		return showHWID(cmd.Context(), env)
 	}
 	if len(names) > 0 {
 		return statVolumes(env, cmd, names)
 	}
-	return showStatus(cmd.Context(), env)
+	return o.showStatus(cmd.Context(), env)
 }
 
-func showStatus(ctx context.Context, env *cmdutil.Env) error {
+func (o *statOptions) showStatus(ctx context.Context, env *cmdutil.Env) error {
 	status, err := env.Admin().Status(ctx, statEvents)
 	if err != nil {
 		return err
 	}
-	rows := 0
+	var screen print.Screen
 	if env.OutIsTerminal() {
-		rows = maxRows
+		screen.Rows = maxRows
 	}
-	return env.Show(status, func(w io.Writer) error { return print.StatusText(w, status, rows) })
+	if !o.wide {
+		screen.Width = max(minWidth, env.OutWidth())
+	}
+	return env.Show(status, func(w io.Writer) error { return print.StatusText(w, status, screen) })
+}
+
+// Exit codes of --check, as Nagios-compatible monitoring systems expect them.
+const (
+	checkOK = iota
+	checkWarning
+	checkCritical
+	checkUnknown
+)
+
+var verdicts = [...]string{checkOK: "OK", checkWarning: "WARNING", checkCritical: "CRITICAL", checkUnknown: "UNKNOWN"}
+
+func checkCode(s views.Status) int {
+	switch state := s.State(); {
+	case state == "unknown":
+		return checkUnknown
+	case state == "blocked" || state == "failure":
+		return checkCritical
+	case state == "degraded" || len(s.Conditions) > 0:
+		return checkWarning
+	}
+	return checkOK
+}
+
+// checkHealth reports the health in the exit code.
+func (o *statOptions) checkHealth(ctx context.Context, env *cmdutil.Env, names []string) error {
+	if o.hwid || len(names) > 0 {
+		return cmdutil.Coded(checkUnknown, errors.New("--check applies to the whole cluster and cannot be combined with volume names or --license-hwid"))
+	}
+	status, err := env.Admin().Status(ctx, 0)
+	if err != nil {
+		env.Say("%s: the cluster status is unavailable.", verdicts[checkUnknown])
+		return cmdutil.Coded(checkUnknown, err)
+	}
+	code := checkCode(status)
+	if err := env.Print(status, "%s", print.CheckLine(verdicts[code], status)); err != nil || code == checkOK {
+		return cmdutil.Coded(checkUnknown, err)
+	}
+	return cmdutil.Coded(code, cmdutil.ErrPrinted)
 }
 
 func showHWID(ctx context.Context, env *cmdutil.Env) error {

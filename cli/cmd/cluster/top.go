@@ -24,10 +24,11 @@ const (
 // TopCommand returns `pstorage top`.
 func TopCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "top", Short: "Watch the state of the cluster",
-		Long: `Show the cluster as stat does, and what changes, until q is pressed: problems with their causes and what to do, servers, clients, disks, space and events. The key ? explains the others.
+		Use: "top", Short: "Monitor the cluster interactively",
+		Long: `Show a continuously updated view of the cluster: its problems, space, I/O, servers, clients,
+disks and events. Press ? for a list of keys, or q to quit.
 
-When no metadata server answers, the last picture stays, with its age.`,
+If no metadata server responds, top keeps showing the last status and its age.`,
 		Example: "  pstorage -c pcs1 top", Args: cmdutil.Exactly(),
 		RunE: env.RunE(runTop),
 	}
@@ -35,7 +36,7 @@ When no metadata server answers, the last picture stays, with its age.`,
 
 func runTop(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	if env.JSON || !env.Interactive || !env.OutIsTerminal() {
-		return cmdutil.Usagef("top needs a terminal; stat shows the same once, and has --json")
+		return cmdutil.Usagef("top requires a terminal; use stat or stat --json instead")
 	}
 	if _, err := env.Admin().Conn(); err != nil {
 		return err

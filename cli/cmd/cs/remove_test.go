@@ -43,7 +43,7 @@ func TestServersAreReleasedWaitedForAndCancelled(t *testing.T) {
 		"rm-cs x":                       {"not the id of a chunk server", cmdutil.ExitUsage, nil},
 		"rm-cs --cancel -f 1025":        {"--cancel goes with neither", cmdutil.ExitUsage, nil},
 		"make-cs -r d -t 4":             {"tier=4: must be 0 to 3", cmdutil.ExitUsage, nil},
-		"make-cs -r d --location 1.2":   {"it is ROOM.ROW.RACK", cmdutil.ExitUsage, nil},
+		"make-cs -r d --location 1.2":   {"use ROOM.ROW.RACK", cmdutil.ExitUsage, nil},
 		"create v -s 1G --tier 9":       {"tier=9", cmdutil.ExitUsage, nil},
 		"set-attr / failure-domain=hut": {"must be one of disk, host, rack, row, room", cmdutil.ExitUsage, nil},
 	} {
@@ -128,8 +128,8 @@ func TestParametersAreSetAndShown(t *testing.T) {
 
 func TestARemovalThatIsRefusedSaysWhy(t *testing.T) {
 	s := serverSession(t)
-	s.Meta.Err = status.Error(codes.FailedPrecondition, "what would be left of the cluster cannot hold everything: /v wants 3 replicas")
-	if r := s.Run("", "rm-cs", "1025"); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "/v wants 3 replicas") {
+	s.Meta.Err = status.Error(codes.FailedPrecondition, "the remaining chunk servers cannot hold all data: /v needs 3 replicas")
+	if r := s.Run("", "rm-cs", "1025"); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "/v needs 3 replicas") {
 		t.Errorf("exit %d, %s", r.Code, r.Err)
 	}
 }

@@ -93,13 +93,13 @@ func fillDisk(_ context.Context, s *Site) (string, func() error, error) {
 }
 
 func reachQuota(ctx context.Context, s *Site) (string, func() error, error) {
-	return "folder team: the quota is reached", func() error { return s.commands(ctx, "quota team 2G") }, s.commands(ctx, "quota team 1G")
+	return "Directory team has reached the quota", func() error { return s.commands(ctx, "quota team 2G") }, s.commands(ctx, "quota team 1G")
 }
 
 func slowPort(_ context.Context, s *Site) (string, func() error, error) {
 	h := s.host("h4")
 	repair, err := s.underLoad("all", 1<<20, func() error { return h.Slow("50mbit") }, h.Fast)
-	return "host h4: its network is slow", repair, err
+	return "Host h4 has a slow network", repair, err
 }
 
 // settledTime is how long a metadata server has to run before its lag counts.
@@ -118,7 +118,7 @@ func starveFollower(ctx context.Context, s *Site) (string, func() error, error) 
 	m := states.MDS[i]
 	time.Sleep(settledTime - time.Duration(m.Load.Uptime)*time.Second)
 	_, port, _ := net.SplitHostPort(m.Address)
-	return fmt.Sprintf("metadata server %d: runs, and gets no commits", m.ID), s.net.Heal, s.host(name).Shut(port)
+	return fmt.Sprintf("Metadata server %d is running but not receiving commits", m.ID), s.net.Heal, s.host(name).Shut(port)
 }
 
 // stallWrites stops the process of a chunk server that a volume cannot do without.
@@ -137,13 +137,13 @@ func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	return "host " + name + ": is down, or cut off", s.net.Heal, s.host(name).Cut(hosts.In)
+	return "host " + name + " is down or unreachable", s.net.Heal, s.host(name).Cut(hosts.In)
 }
 
 // cutData drops what the front end sends to one chunk server. The metadata servers hear both.
 func cutData(_ context.Context, s *Site) (string, func() error, error) {
 	repair, err := s.underLoad("all", 4<<10, func() error { return s.host("front").Mute(s.host("h4")) }, s.net.Heal)
-	return "chunk server 1028: heard of, but front got no answer", repair, err
+	return "sends heartbeats but did not respond to front", repair, err
 }
 
 // kill ends a host without a word: no packet tells the others.

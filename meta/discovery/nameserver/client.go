@@ -43,8 +43,8 @@ const (
 
 // Errors that tell what is missing.
 var (
-	ErrAbsent  = errors.New("there is none")
-	ErrNowhere = errors.New("no name server is set")
+	ErrAbsent  = errors.New("not found")
+	ErrNowhere = errors.New("no DNS server is configured")
 	errAnswer  = errors.New("answers")
 )
 
@@ -101,7 +101,7 @@ func (c *Client) where() string {
 		names[i] = strings.TrimSuffix(domain, ".")
 	}
 	if names[0] == "" {
-		return "(there is no search domain)"
+		return "(no search domain is configured)"
 	}
 	return "in " + strings.Join(names, ", ")
 }
@@ -127,7 +127,7 @@ func (c *Client) lookup(ctx context.Context, domain, name string, kind uint16) (
 // ask asks one server after the other, until one has an answer.
 func (c *Client) ask(ctx context.Context, name string, kind uint16) (reply *dns.Msg, err error) {
 	if _, valid := dns.IsDomainName(name); !valid {
-		return nil, fmt.Errorf("%.100q cannot be in DNS: %w", name, ErrAbsent)
+		return nil, fmt.Errorf("%.100q is not a valid DNS name: %w", name, ErrAbsent)
 	}
 	question := new(dns.Msg).SetQuestion(name, kind)
 	for range c.servers {

@@ -129,7 +129,7 @@ func TestClustersAreFoundByTXTRecordsAndTransfers(t *testing.T) {
 		t.Errorf("transfer: %v, %v", got, err)
 	}
 	z.transfer = false
-	if got, err := c.Transfer(t.Context()); err == nil || !strings.Contains(err.Error(), "refuses to transfer pcs.test. (REFUSED)") {
+	if got, err := c.Transfer(t.Context()); err == nil || !strings.Contains(err.Error(), "refused the zone transfer of pcs.test. (REFUSED)") {
 		t.Errorf("a transfer that is refused: %v, %v", got, err)
 	}
 }

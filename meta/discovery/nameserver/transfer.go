@@ -83,7 +83,7 @@ func transfer(ctx context.Context, server, zone, domain string) (names []string,
 			return nil, fmt.Errorf("transfer of %s from %s: %w", zone, server, err)
 		}
 		if part.Rcode != dns.RcodeSuccess || part.Id != question.Id || len(part.Answer) == 0 {
-			return nil, fmt.Errorf("%s refuses to transfer %s (%s)", server, zone, dns.RcodeToString[part.Rcode])
+			return nil, fmt.Errorf("%s refused the zone transfer of %s (%s)", server, zone, dns.RcodeToString[part.Rcode])
 		}
 		ends += len(of[*dns.SOA](part.Answer))
 		if names = append(names, clustersIn(part.Answer, domain)...); len(names) > maxFound {

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrNoNetwork: there is no network for multicasts.
-var ErrNoNetwork = errors.New("no network with multicast")
+var ErrNoNetwork = errors.New("no network supports multicast")
 
 const (
 	// port is the port of multicast DNS.

@@ -156,7 +156,8 @@ func cutOff(nodes []Node) string {
 	if last := slices.Min(silent); last >= patience || slices.Max(silent)-last > togetherTime {
 		return ""
 	}
-	return fmt.Sprintf("%d of %d nodes fell silent together: they may serve on, and be cut off from the metadata server", len(silent), len(nodes))
+	return fmt.Sprintf("%d of %d nodes became unreachable at once; they may still be serving but cut off from the metadata "+
+		"leader", len(silent), len(nodes))
 }
 
 type decider struct {
@@ -192,7 +193,7 @@ func (d *decider) resource(r *Resource) {
 	}
 	if kind == Isolated && len(fit) > 0 {
 		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
-		excuse = "no other node is better off"
+		excuse = "no other node is in a better state"
 	}
 	if kind == Unstable {
 		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {
@@ -201,11 +202,11 @@ func (d *decider) resource(r *Resource) {
 	}
 	switch forced := kind == Lost || kind == Unfit || kind == Isolated && len(fit) > 0; {
 	case forced && r.Moves >= d.MostMoves:
-		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it had to move %d times lately, and now %s", r.Moves, why)})
+		d.take(r, Decision{Kind: Break, To: r.Node, Why: fmt.Sprintf("it was moved %d times recently, and now %s", r.Moves, why)})
 	case len(fit) > 0:
 		d.take(r, Decision{Kind: kind, To: d.choose(fit, r).ID, Why: why})
 	case kind == Unfit:
-		d.take(r, Decision{Kind: Break, To: r.Node, Why: "it works on no node that may have it; here " + why})
+		d.take(r, Decision{Kind: Break, To: r.Node, Why: "it fails on every eligible node; most recently, " + why})
 	default:
 		d.result.Waiting[r.Name] = why + "; " + excuse
 	}
@@ -228,14 +229,14 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 	case r.Broken || r.Stopped:
 		return 0, "", false
 	case r.Node == "":
-		return Place, "it has no node yet", true
+		return Place, "it is not assigned to a node yet", true
 	case n == nil:
-		return Lost, "its node takes no part any more", true
+		return Lost, "its node has left the HA cluster", true
 	case n.Life == Dead && d.result.Waits != "":
 		d.result.Waiting[r.Name] = d.result.Waits
 		return 0, "", false
 	case n.Life == Dead:
-		return Lost, fmt.Sprintf("node %s is silent", n.Name), true
+		return Lost, fmt.Sprintf("node %s is unreachable", n.Name), true
 	case n.Life == Perhaps:
 		return 0, "", false
 	case n.Changing && n.cutOffFrom(r).IsValid():
@@ -243,7 +244,7 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 	case !n.Drained && n.cutOffFrom(r).IsValid():
 		return Isolated, fmt.Sprintf("node %s is cut off from the network of %s", n.Name, n.cutOffFrom(r)), true
 	case r.Failure != "":
-		return Unfit, fmt.Sprintf("it does not work on node %s: %s", n.Name, r.Failure), true
+		return Unfit, fmt.Sprintf("it failed on node %s: %s", n.Name, r.Failure), true
 	case n.Drained:
 		return Drain, fmt.Sprintf("node %s is drained", n.Name), true
 	case r.Restarts >= maxRestarts:
@@ -255,7 +256,7 @@ func (d *decider) need(r *Resource) (kind Kind, why string, needs bool) {
 // candidates returns the nodes that a resource can go to; the others that would be fit, had it not
 // failed there; and why there are no more.
 func (d *decider) candidates(r *Resource) (fit, failed []Node, excuse string) {
-	excuse = "no other node takes part"
+	excuse = "there is no other HA node"
 	for _, n := range d.Nodes {
 		if n.ID == r.Node {
 			continue
@@ -278,7 +279,7 @@ func (d *decider) unable(n *Node, r *Resource) string {
 	for _, ip := range r.Addresses {
 		for _, owner := range d.Nodes {
 			if owner.ID != n.ID && slices.Contains(owner.Own, ip) {
-				return fmt.Sprintf("cannot have it: address %s is host %s's own", ip, owner.Name)
+				return fmt.Sprintf("cannot run it because address %s is a fixed address of host %s", ip, owner.Name)
 			}
 		}
 		if !within(n.Networks, ip) {
@@ -287,7 +288,7 @@ func (d *decider) unable(n *Node, r *Resource) string {
 	}
 	switch {
 	case n.Life != Alive:
-		return "is silent"
+		return "is unreachable"
 	case n.cutOffFrom(r).IsValid() && d.isReachable(r):
 		return fmt.Sprintf("is cut off from the network of %s", n.cutOffFrom(r))
 	case n.Drained:
@@ -295,7 +296,7 @@ func (d *decider) unable(n *Node, r *Resource) string {
 	case len(n.Roles) > 0 && !slices.ContainsFunc(n.Roles, func(has string) bool { return strings.EqualFold(has, r.Role) }):
 		return "does not have the role " + r.Role
 	case len(r.Nodes) > 0 && !slices.Contains(r.Nodes, n.ID) && !slices.Contains(r.Nodes, n.Name):
-		return "may not have it"
+		return "is not allowed to run it"
 	case r.HasSecrets && n.Unapproved:
 		return "is not approved for CHAP secrets"
 	}
@@ -310,7 +311,7 @@ func Choose(s State, r Resource, to string) (node, excuse string) {
 	if to != "" {
 		fit = slices.DeleteFunc(fit, func(n Node) bool { return n.ID != to })
 		if n := d.node(to); n != nil && len(fit) == 0 {
-			return "", fmt.Sprintf("node %s %s", n.Name, cmp.Or(d.unable(n, &r), "has it already"))
+			return "", fmt.Sprintf("node %s %s", n.Name, cmp.Or(d.unable(n, &r), "already runs it"))
 		}
 	}
 	if len(fit) == 0 {

@@ -161,7 +161,7 @@ func TestAHostKeepsItsOwnAddress(t *testing.T) {
 	a := dead("a")
 	a.Own = []netip.Addr{ip('t')}
 	r := Decide(State{Nodes: []Node{a, alive("b")}, Resources: []Resource{target("t", "a")}, MostMoves: 3})
-	if len(r.Decisions) > 0 || !strings.Contains(r.Waiting["t"], "host a's own") {
+	if len(r.Decisions) > 0 || !strings.Contains(r.Waiting["t"], "a fixed address of host a") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -21,7 +21,7 @@ const (
 // Ask lets attempt talk with the metadata servers, one after the other, until one can decide. Which
 // one leads, they say themselves.
 func Ask(ctx context.Context, servers []string, attempt func(context.Context, net.Conn) (*trust.Credentials, error)) (*trust.Credentials, error) {
-	failures := []error{fmt.Errorf("none of %d metadata servers could decide", len(servers))}
+	failures := []error{fmt.Errorf("none of the %d metadata servers could process the request", len(servers))}
 	for asked := 0; asked < maxAsked && len(servers) > 0 && ctx.Err() == nil; asked++ {
 		address := servers[0]
 		servers = servers[1:]

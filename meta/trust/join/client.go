@@ -91,7 +91,7 @@ func (c *Client) share(m *Salt) (Message, error) {
 		return nil, ErrProtocol
 	}
 	if m.Rounds < minRounds || m.Rounds > maxRounds {
-		return nil, fmt.Errorf("the server wants the password hashed %d times: %w", m.Rounds, ErrProtocol)
+		return nil, fmt.Errorf("the server requires %d password hashing rounds: %w", m.Rounds, ErrProtocol)
 	}
 	hash, err := pbkdf2.Key(sha256.New, c.password, m.Salt, int(m.Rounds), hashSize)
 	if err != nil {
@@ -129,7 +129,7 @@ func (c *Client) take(m *Issued) error {
 		return err
 	}
 	if now := time.Now(); now.Before(credentials.Certificate.NotBefore) || now.After(credentials.Certificate.NotAfter) {
-		return fmt.Errorf("%w: the cluster's says %v, and this machine's %v", trust.ErrClock,
+		return fmt.Errorf("%w: the cluster's date is %v, and this host's is %v", trust.ErrClock,
 			credentials.Certificate.NotBefore.Add(24*time.Hour).UTC().Format(time.DateOnly), now.UTC().Format(time.DateOnly))
 	}
 	c.credentials = credentials

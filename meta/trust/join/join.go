@@ -67,15 +67,15 @@ import (
 
 // Errors that a caller may treat differently.
 var (
-	ErrPassword   = errors.New("wrong password, or somebody sits in between")
-	ErrNoPassword = errors.New("the cluster was made without a password: join with a token")
-	ErrToken      = errors.New("the token is unknown, was used or has expired")
-	ErrServer     = errors.New("the token is not for this server's cluster")
-	ErrCluster    = errors.New("the server is of another cluster")
+	ErrPassword   = errors.New("wrong password, or the connection was intercepted")
+	ErrNoPassword = errors.New("the cluster has no password; join with a token")
+	ErrToken      = errors.New("the token is unknown, already used or expired")
+	ErrServer     = errors.New("the token is for another cluster")
+	ErrCluster    = errors.New("the server belongs to another cluster")
 	ErrWait       = errors.New("too many wrong passwords")
-	ErrElsewhere  = errors.New("another metadata server leads")
-	ErrProtocol   = errors.New("not understood")
-	ErrNotNow     = errors.New("the cluster cannot admit machines now")
+	ErrElsewhere  = errors.New("another metadata server is the leader")
+	ErrProtocol   = errors.New("protocol error")
+	ErrNotNow     = errors.New("the cluster cannot admit hosts at the moment")
 )
 
 // Cluster is what decides who becomes a node: the metadata server that leads.

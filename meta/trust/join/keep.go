@@ -41,7 +41,7 @@ func keep(ctx context.Context, current func() (*trust.Credentials, error), renew
 			failure, tried = renew(attempt), time.Now()
 			cancel()
 			if failure != nil && ctx.Err() == nil && time.Since(warned) >= warnInterval {
-				log.Warn("the machine's certificate could not be renewed", "error", failure, "next attempt in", retryDelay(c, failure))
+				log.Warn("cannot renew the host certificate", "error", failure, "retry_in", retryDelay(c, failure))
 				warned = tried
 			}
 		}

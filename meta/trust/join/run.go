@@ -123,7 +123,7 @@ func (s *Service) Serve(ctx context.Context, c *transport.Conn) {
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
 	if err := s.converse(ctx, c); err != nil {
-		s.Log.Warn("a machine has not joined", "from", c.RemoteAddr(), "reason", err)
+		s.Log.Warn("host failed to join", "from", c.RemoteAddr(), "reason", err)
 		if s.Refused != nil {
 			s.Refused(c.RemoteAddr(), err)
 		}

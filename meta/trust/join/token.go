@@ -15,7 +15,7 @@ import (
 const tokenPrefix = "pst1"
 
 // ErrTokenText: a text is no token. It is not shown, as it may be most of one.
-var ErrTokenText = errors.New("this is no token: it begins with " + tokenPrefix + ". and has four parts")
+var ErrTokenText = errors.New("invalid token: a token starts with " + tokenPrefix + ". and has four parts")
 
 // Token lets one machine join, once.
 type Token struct {

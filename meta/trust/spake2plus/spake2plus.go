@@ -53,9 +53,9 @@ const (
 // Errors that a caller may treat differently.
 var (
 	// ErrShare: what came is no point that an honest side sends.
-	ErrShare = errors.New("SPAKE2+: bad share")
+	ErrShare = errors.New("SPAKE2+: invalid share")
 	// ErrConfirmation: the other side has another password, other names or another context.
-	ErrConfirmation = errors.New("SPAKE2+: the other side does not know the password")
+	ErrConfirmation = errors.New("SPAKE2+: the peer does not know the password")
 )
 
 // The points M and N of RFC 9383, section 4, for P-256. Nobody knows their logarithms.

@@ -12,7 +12,7 @@ import (
 )
 
 // errForeignConn: a gRPC server serves another listener than one of Endpoint.Listen.
-var errForeignConn = errors.New("the connection was not accepted by a listener that knows its peer")
+var errForeignConn = errors.New("the connection was not accepted by an authenticating listener")
 
 // authInfo is what gRPC keeps of the handshake.
 type authInfo struct {

@@ -85,7 +85,7 @@ func TestAClientIsToldWhyItCannotCall(t *testing.T) {
 		"no credentials":         {endpoint(foreignNode(), Closed).GRPC(trust.Metadata), trust.ErrNoCredentials.Error()},
 		"the wrong server":       {endpoint(ours.Join("client", trust.Client), Closed).GRPC(trust.Chunks), trust.ErrRole.Error()},
 		"another cluster":        {endpoint(trusttest.New(t, "pcs2").Join("client", trust.Client), Closed).GRPC(trust.Metadata), trust.ErrForeign.Error()},
-		"a release without them": {insecure.NewCredentials(), "this cluster is closed"},
+		"a release without them": {insecure.NewCredentials(), "this cluster requires authentication"},
 	} {
 		if err := call(t, address, test.by); err == nil || !strings.Contains(err.Error(), test.says) {
 			t.Errorf("%s: %v", what, err)

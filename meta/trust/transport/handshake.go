@@ -59,7 +59,7 @@ func greet(raw net.Conn, config *tls.Config) (*tls.Conn, *records, error) {
 	}
 	var verdict [1]byte
 	if _, err := io.ReadFull(secure, verdict[:]); err != nil {
-		return nil, nil, fmt.Errorf("no word after the handshake: %w", err)
+		return nil, nil, fmt.Errorf("no response after the handshake: %w", err)
 	}
 	if verdict[0] != welcome {
 		return nil, nil, refusal(verdict[0])
@@ -84,7 +84,7 @@ func (r refusal) reason() error {
 
 // errElse is what a client makes of a reason that has no byte of its own, or that is of a later
 // release.
-var errElse = errors.New("the other side's log says why")
+var errElse = errors.New("see the peer's log for the reason")
 
 // explain adds what helps.
 func (e *Endpoint) explain(r refusal) error {
@@ -99,18 +99,18 @@ func (e *Endpoint) explain(r refusal) error {
 		return e.explainDates(r)
 	}
 	if errors.Is(r, trust.ErrRole) {
-		return fmt.Errorf("this machine was %w: it has the roles %v", r, own.Identity.Roles)
+		return fmt.Errorf("this host was %w: it has the roles %v", r, own.Identity.Roles)
 	}
-	return fmt.Errorf("this machine was %w; to join the cluster again, run pstorage -c %s auth-node", r, own.Identity.ClusterName)
+	return fmt.Errorf("this host was %w; to join the cluster again, run pstorage -c %s auth-node", r, own.Identity.ClusterName)
 }
 
 // explainDates explains a refusal of the certificate's dates. If the local clock disagrees, the
 // server's may be the wrong one: the error is then not ErrRefused, so other servers are tried.
 func (e *Endpoint) explainDates(r refusal) error {
 	if e.Node.HasValidCertificate() {
-		return fmt.Errorf("the server's clock differs from this machine's (%w): check the date on both (timedatectl)", r.reason())
+		return fmt.Errorf("the server's clock differs from this host's (%w); check the date on both (timedatectl)", r.reason())
 	}
-	return fmt.Errorf("this machine was %w; it is renewed automatically once the cluster has a quorum and the clocks agree (timedatectl)", r)
+	return fmt.Errorf("this host was %w; it is renewed automatically once the cluster has a quorum and the clocks agree (timedatectl)", r)
 }
 
 // answer is the server's side of a handshake. take may refuse a connection that would be good;

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrFull: a server has as many connections as it can take.
-var ErrFull = errors.New("the server has as many connections as it can take")
+var ErrFull = errors.New("the server has reached its connection limit")
 
 // least is how many connections a server takes, whatever the process may open.
 const least = 64
@@ -23,7 +23,7 @@ func Fitting(limit, each, others int, log *slog.Logger) int {
 	}
 	fit := fitting(limit, each, others, files.Cur)
 	if fit < limit {
-		log.Info("fewer connections than usual are taken, as the process may not open more files", "connections", fit, "usual", limit,
+		log.Info("connection limit lowered to fit the open file limit", "connections", fit, "usual", limit,
 			"files", files.Cur, "needed", limit*each+others)
 	}
 	return fit

@@ -108,7 +108,7 @@ func (l *Listener) meet(ctx context.Context, g *guest, raw net.Conn) {
 	defer end()
 	c, err := l.identify(ctx, g, raw)
 	if err != nil {
-		l.refusals.Say("a connection was refused", raw.RemoteAddr(), err)
+		l.refusals.Say("connection refused", raw.RemoteAddr(), err)
 		if c != nil && canBeTold(err) && l.access.Has(trust.Control) {
 			g.waits(true)
 			turnAway(ctx, c, err)

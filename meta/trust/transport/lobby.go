@@ -21,7 +21,7 @@ const (
 	moment = 10 * time.Millisecond
 )
 
-var errCrowded = errors.New("too many handshakes at a time, and this client has kept the server waiting for the longest time")
+var errCrowded = errors.New("too many concurrent handshakes; the slowest client was disconnected")
 
 // lobby is where connections are until it is known who they are.
 type lobby struct {

@@ -69,9 +69,9 @@ var (
 	// one of package trust's.
 	ErrRefused = errors.New("refused")
 	// ErrPlain: the cluster is closed, and somebody has not proved who it is.
-	ErrPlain = errors.New("the cluster is closed, and the connection is plain")
+	ErrPlain = errors.New("the cluster requires authentication, but the connection is unauthenticated")
 	// ErrCRC: the cluster's data are encrypted by now.
-	ErrCRC = errors.New("data have to be encrypted")
+	ErrCRC = errors.New("the cluster requires data encryption")
 )
 
 // Endpoint is what all connections of a process have in common. It must not be copied.

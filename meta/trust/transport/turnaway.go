@@ -18,7 +18,7 @@ const (
 	maxTurnedAwayStreams = 4
 )
 
-var errTurnedAway = status.Error(codes.Unauthenticated, "this cluster is closed: only machines that have joined it with pstorage auth-node are served")
+var errTurnedAway = status.Error(codes.Unauthenticated, "this cluster requires authentication; run pstorage auth-node on this host to join it")
 
 // turnAway answers the calls of a plain gRPC client with the reason why they are not served, until
 // the client goes or the context ends. So those of a release that knows nothing of credentials have

@@ -1,0 +1,186 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/meta/config"
+	"pstorage/meta/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/health"
+)
+
+// Codes of conditions: those that report a missing daemon, and those that follow from a missing
+// chunk server without affecting clients.
+var (
+	absences     = []string{"chunk-server-down", "chunk-server-offline", "metadata-server-down", "ha-node-silent"}
+	consequences = []string{"chunks-degraded", "placement"}
+)
+
+// unreachable starts the description of a missing server, unless it was stopped on purpose.
+const unreachable = "{is|are} unreachable"
+
+// explain relates the conditions to each other, so that each cause is reported once. It marks the
+// results of planned stops, adds the hosts whose daemons are all missing, and links consequences to
+// their root causes.
+func (l *Leader) explain(v *fsm.View, all health.List) health.List {
+	var absent []*health.Condition
+	for i := range all {
+		if slices.Contains(absences, all[i].Code) {
+			absent = append(absent, &all[i])
+		}
+	}
+	l.markPlanned(all, absent)
+	hosts := l.deadHosts(v, absent)
+	linkCauses(all, absent)
+	addOutlook(all, absent, config.Parse(v.Config()).OfflineAfter)
+	return append(all, hosts...)
+}
+
+// markPlanned marks the servers that an administrator has stopped. If no chunk server has crashed,
+// the reduced redundancy is planned too.
+func (l *Leader) markPlanned(all health.List, absent []*health.Condition) {
+	stopped, crashed := 0, 0
+	for _, c := range absent {
+		if c.Kind != health.Host && c.Code != "chunk-server-offline" && l.excuses.has(c.Kind, c.Object) {
+			c.Planned, c.What = true, strings.Replace(c.What, unreachable, "{is|are} stopped", 1)
+		}
+		if c.Kind == health.ChunkServer && c.Planned {
+			stopped++
+		} else if c.Kind == health.ChunkServer {
+			crashed++
+		}
+	}
+	for i := range all {
+		if c := &all[i]; stopped > 0 && crashed == 0 && c.Severity == health.Degraded && slices.Contains(consequences, c.Code) {
+			c.Planned = true
+		}
+	}
+}
+
+// awaiting returns the provisional cause of a condition that waits for a chunk server.
+func awaiting(server uint32) health.Identity {
+	return health.Identity{Kind: health.ChunkServer, Object: number(server)}
+}
+
+// linkCauses replaces each provisional cause with the condition of that chunk server, or with the
+// condition of its host.
+func linkCauses(all health.List, absent []*health.Condition) {
+	roots := map[health.Identity]health.Identity{}
+	for _, c := range absent {
+		roots[health.Identity{Kind: c.Kind, Object: c.Object}] = cmp.Or(c.Cause, c.Identity())
+	}
+	for i := range all {
+		if c := &all[i]; c.Cause.Code == "" {
+			c.Cause = roots[c.Cause]
+		}
+	}
+}
+
+// addOutlook states what will happen to the replicas of missing chunk servers. Only this function
+// predicts a rebuild, so that no two messages disagree.
+func addOutlook(all health.List, absent []*health.Condition, rebuildAfter time.Duration) {
+	var affected, stuck, suspended bool
+	for _, c := range all {
+		switch c.Code {
+		case "chunks-degraded", "chunks-blocked":
+			affected, stuck = affected || c.Cause.Code != "", stuck || c.Stuck
+		case "chunks-offline", "recovery-stopped":
+			suspended = true
+		}
+	}
+	for _, c := range absent {
+		switch {
+		case c.Kind != health.ChunkServer || !affected || suspended:
+		case stuck:
+			c.What += ". Too few chunk servers are available to rebuild the missing replicas"
+		case c.Code == "chunk-server-offline":
+			c.What += ". The missing replicas are being rebuilt"
+		default:
+			// Whole minutes keep servers that failed together in one message.
+			left := max(time.Until(c.Since.Add(rebuildAfter)), time.Second)
+			c.What += fmt.Sprintf(". A rebuild of the missing replicas starts within %d min", (left+time.Minute-1)/time.Minute)
+		}
+	}
+}
+
+// deadHosts returns a condition for each host that has several daemons, all of which are missing.
+// It marks the conditions of these daemons as consequences.
+func (l *Leader) deadHosts(v *fsm.View, absent []*health.Condition) (out health.List) {
+	if len(absent) < 2 {
+		return nil
+	}
+	runsOn, byMachine := machines(v), map[string][]*health.Condition{}
+	for _, c := range absent {
+		name := runsOn[subject{c.Kind, c.Object}]
+		if c.Kind == health.Host {
+			name = c.Object
+		}
+		byMachine[name] = append(byMachine[name], c)
+		delete(runsOn, subject{c.Kind, c.Object})
+	}
+	for _, name := range runsOn { // these servers are not missing
+		delete(byMachine, name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(byMachine)) {
+		if missing := byMachine[name]; name != "" && len(missing) > 1 && !l.daemons.Answers(name) {
+			out = append(out, deadHost(name, missing))
+		}
+	}
+	return out
+}
+
+func deadHost(name string, missing []*health.Condition) health.Condition {
+	h := health.Condition{Code: "host-down", Severity: health.Degraded, Kind: health.Host, Object: name, Planned: true}
+	objects := map[string][]string{}
+	for _, c := range missing {
+		c.Cause, c.Follows = h.Identity(), c.Code != "chunk-server-offline" // the start of a rebuild is an event of its own
+		h.Planned = h.Planned && c.Planned
+		if h.Since.IsZero() || !c.Since.IsZero() && c.Since.Before(h.Since) {
+			h.Since = c.Since
+		}
+		objects[c.Kind] = append(objects[c.Kind], c.Object)
+	}
+	var parts []string
+	for _, kind := range []string{health.ChunkServer, health.MetadataServer} {
+		if len(objects[kind]) > 0 {
+			parts = append(parts, english.Names(kind, objects[kind], len(objects[kind])))
+		}
+	}
+	if len(objects[health.Host]) > 0 {
+		parts = append(parts, "targetd")
+	}
+	h.What = fmt.Sprintf("{is|are} down or unreachable (%s)", strings.Join(parts, "; "))
+	h.Advice = "check the host's power and network"
+	if h.Planned {
+		h.What, h.Advice = fmt.Sprintf("all daemons were stopped (%s)", strings.Join(parts, "; ")), "start the daemons again"
+	}
+	return h
+}
+
+// machines returns the names of the machines on which the servers have run last. That of a metadata
+// server is known only if a chunk server has the same address.
+func machines(v *fsm.View) map[subject]string {
+	out, byAddress := map[subject]string{}, map[string]string{}
+	for _, s := range v.Servers() {
+		if name := s.Generation.GetHost(); name != "" && !s.Dropped {
+			out[subject{health.ChunkServer, number(s.Id)}], byAddress[hostOf(s.Address)] = name, name
+		}
+	}
+	for _, m := range v.MetadataServers() {
+		if name := byAddress[hostOf(m.Address)]; name != "" {
+			out[subject{health.MetadataServer, m.Id}] = name
+		}
+	}
+	return out
+}
+
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address) // what is no address has no host
+	return host
+}

@@ -1,0 +1,112 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"pstorage/meta/balance"
+	"pstorage/meta/config"
+	"pstorage/meta/english"
+	"pstorage/meta/fsm"
+	"pstorage/meta/health"
+	"pstorage/meta/placement"
+	"pstorage/meta/topology"
+)
+
+// places counts the failure domains that can take replicas.
+type places struct {
+	strict   bool
+	up, all  []placement.Candidate // now, and if every server were up
+	down     health.Identity       // provisional cause: the first server that is down
+	defaults fsm.Policy
+	known    map[fsm.Policy]spread // volumes are many, and their attributes few
+}
+
+// spread is the failure domain that separates replicas, and how many there are of it.
+type spread struct {
+	domain  string
+	up, all int
+}
+
+func (l *Leader) newPlaces(v *fsm.View) places {
+	set := config.Parse(v.Config())
+	fleet := l.sessions.Fleet(v, set)
+	p := places{strict: set.StrictFailureDomain, all: allUp(fleet), defaults: v.Policy(fsm.Root, v.Node(fsm.Root)), known: map[fsm.Policy]spread{}}
+	for _, id := range slices.Sorted(maps.Keys(fleet)) {
+		s := fleet[id]
+		s.Active, s.Held = s.Active || l.sessions.MayComeBack(id), false
+		if !s.Active && !s.Leaving {
+			p.down = cmp.Or(p.down, awaiting(id))
+		}
+	}
+	p.up = fleet.Candidates()
+	return p
+}
+
+// allUp returns the servers that could take replicas if none were down.
+func allUp(fleet balance.Fleet) (all []placement.Candidate) {
+	for _, s := range fleet {
+		if !s.Leaving {
+			all = append(all, placement.Candidate{Place: s.Place})
+		}
+	}
+	return all
+}
+
+// hasPlaces reports whether there are enough failure domains for the default minimum of replicas.
+func (l *Leader) hasPlaces(v *fsm.View) bool {
+	p := l.newPlaces(v)
+	return p.shortage(p.defaults, p.defaults.Min) == nil
+}
+
+// shortage is a lack of failure domains.
+type shortage struct {
+	domain  string
+	have    int
+	cause   health.Identity // set if it ends when the servers that are down return
+	general bool            // it is not due to attributes that differ from the defaults
+}
+
+// shortage returns nil if so many replicas can be placed under a policy.
+func (p places) shortage(policy fsm.Policy, replicas uint32) *shortage {
+	have, known := p.known[policy]
+	if !known {
+		_, domain := placement.Replicas(p.up, policy, p.strict)
+		have = spread{domain, placement.Places(p.up, domain), placement.Places(p.all, domain)}
+		p.known[policy] = have
+	}
+	if have.up >= int(replicas) {
+		return nil
+	}
+	s := &shortage{domain: have.domain, have: have.up, general: policy.Norm == p.defaults.Norm && policy.Domain == p.defaults.Domain}
+	if have.all >= int(replicas) {
+		s.cause, s.general = p.down, true
+	}
+	return s
+}
+
+// String returns a clause such as "only 2 racks are available".
+func (s *shortage) String() string {
+	unit := s.domain
+	if unit == topology.Disk {
+		unit = "chunk server"
+	}
+	if s.have == 0 {
+		return "no chunk server is available"
+	}
+	return "only " + english.Count(s.have, unit) + english.Agree(s.have, " {is|are} available")
+}
+
+func (s *shortage) advice() string {
+	if s.domain == topology.Disk {
+		return "start or add chunk servers, or reduce the number of replicas (set-attr replicas=NORM:MIN)"
+	}
+	smaller := topology.Domains[max(slices.Index(topology.Domains, s.domain)-1, 0)]
+	advice := fmt.Sprintf("start or add chunk servers so that they span more %ss, or use a smaller failure domain (set-attr failure-domain=%s)", s.domain, smaller)
+	if s.domain != topology.Host {
+		advice += ". Each host reads its location from /etc/pstorage/location"
+	}
+	return advice
+}
