@@ -1,9 +1,13 @@
 package lint
 
 import (
+	"fmt"
+	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -75,5 +79,95 @@ func TestEachRuleNamesItsCodeAndTests(t *testing.T) {
 		if !namedPath.MatchString(text) {
 			t.Errorf("%s: no code is named", name)
 		}
+	}
+}
+
+var (
+	codeBlock    = regexp.MustCompile("(?ms)^ *```.*?^ *```")
+	codeSpan     = regexp.MustCompile("`[^`]*`")
+	markdownLink = regexp.MustCompile(`\]\(([^)\s]+)[^)]*\)`)
+	heading      = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+	notInAnchor  = regexp.MustCompile(`\]\([^)]*\)|[^\pL\pN _-]`)
+	// mentionedPage matches the path of a manual page, unless it is part of a URL.
+	mentionedPage = regexp.MustCompile(`(?:^|[^\w/.-])(?:\.\./)*(docs/[\w/-]+\.md)\b`)
+)
+
+// trackedFiles returns the files under version control that match the patterns, or all of them.
+func trackedFiles(t *testing.T, patterns ...string) []string {
+	list := exec.Command("git", append([]string{"ls-files"}, patterns...)...)
+	list.Dir = moduleDir
+	names, err := list.Output()
+	if err != nil || len(names) == 0 {
+		t.Fatalf("cannot list the tracked files: %v", err)
+	}
+	return strings.Split(strings.TrimSpace(string(names)), "\n")
+}
+
+// relativeLinks returns the targets of a page's inline links and images, except for URLs.
+func relativeLinks(page string) (targets []string) {
+	prose := codeSpan.ReplaceAllString(codeBlock.ReplaceAllString(page, ""), "")
+	for _, found := range markdownLink.FindAllStringSubmatch(prose, -1) {
+		if !strings.Contains(found[1], ":") {
+			targets = append(targets, found[1])
+		}
+	}
+	return targets
+}
+
+// anchors returns the anchors that GitHub generates for a page's headings.
+func anchors(page string) map[string]bool {
+	all := map[string]bool{}
+	for _, found := range heading.FindAllStringSubmatch(codeBlock.ReplaceAllString(page, ""), -1) {
+		base := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(found[1]), ""), " ", "-")
+		anchor := base
+		for n := 1; all[anchor]; n++ {
+			anchor = fmt.Sprintf("%s-%d", base, n)
+		}
+		all[anchor] = true
+	}
+	return all
+}
+
+func TestRelativeLinksResolve(t *testing.T) {
+	for _, name := range trackedFiles(t, "*.md") {
+		page := filepath.Join(moduleDir, name)
+		for _, link := range relativeLinks(readPage(t, page)) {
+			file, anchor, _ := strings.Cut(link, "#")
+			target := page
+			if file != "" {
+				target = filepath.Join(filepath.Dir(page), file)
+			}
+			if _, err := os.Stat(target); err != nil {
+				t.Errorf("%s: link %s: the file does not exist", name, link)
+			} else if anchor != "" && filepath.Ext(target) == ".md" && !anchors(readPage(t, target))[anchor] {
+				t.Errorf("%s: link %s: the heading does not exist", name, link)
+			}
+		}
+	}
+}
+
+func TestMentionedPagesExist(t *testing.T) {
+	for _, name := range trackedFiles(t) {
+		text := readPage(t, filepath.Join(moduleDir, name))
+		if !strings.Contains(text, "docs/") {
+			continue
+		}
+		for _, found := range mentionedPage.FindAllStringSubmatch(text, -1) {
+			if _, err := os.Stat(filepath.Join(moduleDir, found[1])); err != nil {
+				t.Errorf("%s: %s does not exist", name, found[1])
+			}
+		}
+	}
+}
+
+func TestLinksAndAnchorsAreParsed(t *testing.T) {
+	page := "# The `up` command: a [tour](a.md)\n## Notes\n## Notes\n```\n# comment [x](fenced.md)\n```\n" +
+		"[two\nlines](b.md#c) ![image](d.png \"title\") `[x](span.md)` [site](https://example.com)\n"
+	if got, want := relativeLinks(page), []string{"a.md", "b.md#c", "d.png"}; !slices.Equal(got, want) {
+		t.Errorf("links are %q, want %q", got, want)
+	}
+	want := []string{"notes", "notes-1", "the-up-command-a-tour"}
+	if got := slices.Sorted(maps.Keys(anchors(page))); !slices.Equal(got, want) {
+		t.Errorf("anchors are %q, want %q", got, want)
 	}
 }

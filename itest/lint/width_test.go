@@ -3,7 +3,6 @@ package lint
 import (
 	"go/scanner"
 	"go/token"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -28,13 +27,7 @@ var (
 )
 
 func TestLinesAreWrapped(t *testing.T) {
-	list := exec.Command("git", "ls-files", "*.go", "*.md")
-	list.Dir = moduleDir
-	names, err := list.Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range strings.Fields(string(names)) {
+	for _, name := range trackedFiles(t, "*.go", "*.md") {
 		if generated.MatchString(name) {
 			continue
 		}
