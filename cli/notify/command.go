@@ -21,7 +21,7 @@ const searchPath = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin
 // input and in its environment. What the program writes to standard error goes to the daemon's.
 func newCommand(words []string) (sender, error) {
 	if len(words) == 0 || !filepath.IsAbs(words[0]) {
-		return nil, errors.New("command takes the whole path of a program, and its arguments")
+		return nil, errors.New("command requires the absolute path of an executable, optionally followed by arguments")
 	}
 	return func(ctx context.Context, n notice) error {
 		info, err := os.Stat(words[0])
@@ -51,7 +51,7 @@ func run(ctx context.Context, words []string, n notice) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s has not ended within %v", words[0], sendTimeout)
+		return fmt.Errorf("%s timed out after %v", words[0], sendTimeout)
 	default:
 		return fmt.Errorf("%s: %w", words[0], err)
 	}

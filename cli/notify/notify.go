@@ -1,18 +1,19 @@
-// Package notify sends the cluster's events to syslog, to a command, or to a webhook, as a file on
-// the machine of a metadata server says (events.conf):
+// Package notify sends the cluster's events to syslog, a command, a webhook or an email server, as
+// configured in events.conf on the host of a metadata server:
 //
 //	# RECEIVER  SEVERITY  WHERE
 //	syslog      info      [udp://HOST:PORT | tcp://HOST:PORT | unix://PATH]
 //	command     warning   /PATH/OF/PROGRAM [ARGUMENT...]
 //	webhook     error     https://HOST/PATH
+//	email       error     smtp://HOST from=ADDRESS to=ADDRESS [user=NAME password-file=PATH]
 //
 // # DESIGN
 //
-// Invariant: only who administers a machine decides what runs on it, and where it sends to. So
-// receivers are no parameters of the cluster, which an administrator of any other machine could
-// set. The file and the program count only if nobody but root and the daemon's user can change
-// them. No shell reads an event's text, and no error has a webhook's address, which is often its
-// password.
+// Invariant: only a host's administrator decides what runs on it and where it sends data. Receivers
+// are therefore not cluster parameters, which the administrator of any other host could set. The
+// file and the command are used only if root and the daemon's user alone can change them. No shell
+// reads an event's text. Errors never contain a webhook's URL or an SMTP password, and SMTP
+// credentials are sent only over verified TLS.
 //
 // The package has no goroutines and no state. meta/events decides what is sent when.
 package notify
@@ -56,7 +57,7 @@ type notice struct {
 type sender func(context.Context, notice) error
 
 // kinds makes the senders, from the words that follow the severity.
-var kinds = map[string]func(words []string) (sender, error){"syslog": newSyslog, "command": newCommand, "webhook": newWebhook}
+var kinds = map[string]func(words []string) (sender, error){"syslog": newSyslog, "command": newCommand, "webhook": newWebhook, "email": newEmail}
 
 // FromFile returns a function that reads the receivers of a cluster's events from a file. Without
 // the file there are none. Those on good lines are returned also if other lines are wrong.
@@ -91,7 +92,7 @@ func readTrusted(path string) (string, error) {
 		return "", err
 	}
 	if info.Size() > maxFile {
-		return "", fmt.Errorf("%s has more than %d bytes", path, maxFile)
+		return "", fmt.Errorf("%s is larger than %d bytes", path, maxFile)
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxFile))
 	return smallfile.Decode(text), err
@@ -102,11 +103,11 @@ func trusted(path string, info fs.FileInfo) error {
 	owner := int(info.Sys().(*syscall.Stat_t).Uid)
 	switch {
 	case !info.Mode().IsRegular():
-		return fmt.Errorf("%s is no regular file", path)
+		return fmt.Errorf("%s is not a regular file", path)
 	case owner != 0 && owner != os.Geteuid():
-		return fmt.Errorf("%s belongs to user %d: give it to root (chown)", path, owner)
+		return fmt.Errorf("%s is owned by user %d; change its owner to root (chown)", path, owner)
 	case info.Mode().Perm()&0o022 != 0:
-		return fmt.Errorf("%s may be changed by others than its owner (chmod go-w)", path)
+		return fmt.Errorf("%s is writable by other users; restrict it with chmod go-w", path)
 	}
 	return nil
 }
@@ -120,7 +121,7 @@ func parse(text, cluster string) (all []events.Receiver, wrong error) {
 		}
 		r, err := parseLine(words, cluster)
 		if err == nil && slices.ContainsFunc(all, func(other events.Receiver) bool { return other.Name == r.Name }) {
-			err = fmt.Errorf("there is a %s already; a command can pass events on to several others", r.Name)
+			err = fmt.Errorf("only one %s receiver is allowed; use a command to forward events to several destinations", r.Name)
 		}
 		if err == nil {
 			all = append(all, r)
@@ -135,13 +136,13 @@ func parse(text, cluster string) (all []events.Receiver, wrong error) {
 func parseLine(words []string, cluster string) (r events.Receiver, err error) {
 	kind := kinds[words[0]]
 	if kind == nil {
-		return r, errors.New("the first word must be syslog, command or webhook")
+		return r, errors.New("the receiver type must be syslog, command, webhook, or email")
 	}
 	if len(words) > 1 {
 		r.Least, err = events.ParseSeverity(words[1])
 	}
 	if len(words) == 1 || err != nil {
-		return r, errors.New("the second word must be info, warning or error")
+		return r, errors.New("the severity must be info, warning, or error")
 	}
 	send, err := kind(words[2:])
 	r.Name, r.Send = words[0], func(ctx context.Context, e *metapb.Event) error {

@@ -77,7 +77,7 @@ func TestACommandGetsAnEventAsText(t *testing.T) {
 }
 
 func TestACommandThatFailsOrHangsIsAnError(t *testing.T) {
-	for script, want := range map[string]string{"exit 3": "exit status 3", "sleep 60": "has not ended"} {
+	for script, want := range map[string]string{"exit 3": "exit status 3", "sleep 60": "timed out"} {
 		limit := map[string]time.Duration{"exit 3": time.Minute, "sleep 60": 100 * time.Millisecond}[script]
 		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		defer cancel()

@@ -31,7 +31,7 @@ func newSyslog(words []string) (sender, error) {
 		name, _ := os.Hostname()
 		host = name + " "
 	default:
-		return nil, errors.New("syslog takes udp://HOST:PORT, tcp://HOST:PORT, unix://PATH, or nothing for this machine's")
+		return nil, errors.New("the syslog destination must be udp://HOST:PORT, tcp://HOST:PORT, or unix://PATH; omit it to use the local syslog")
 	}
 	return func(ctx context.Context, n notice) error {
 		c, err := (&net.Dialer{}).DialContext(ctx, network, address)

@@ -15,7 +15,7 @@ var poster = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) er
 
 // newWebhook returns a sender that posts each event as JSON.
 func newWebhook(words []string) (sender, error) {
-	wrong := errors.New("webhook takes one address that begins with https:// or http://")
+	wrong := errors.New("webhook requires one URL that begins with https:// or http://")
 	if len(words) != 1 {
 		return nil, wrong
 	}
@@ -47,7 +47,7 @@ func post(ctx context.Context, address string, n notice) error {
 	}
 	defer response.Body.Close()
 	if response.StatusCode/100 != 2 {
-		return fmt.Errorf("it answers with status %d", response.StatusCode)
+		return fmt.Errorf("the webhook returned HTTP status %d", response.StatusCode)
 	}
 	return nil
 }
