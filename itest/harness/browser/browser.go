@@ -50,7 +50,7 @@ type Browser struct {
 	err     error
 }
 
-// Start starts a browser with its files in a folder, which is also its home: it trusts the
+// Start starts a browser with its files in a directory, which is also its home: it trusts the
 // authorities in .pki/nssdb there. With lenient it accepts every certificate.
 func Start(ctx context.Context, dir string, lenient bool) (*Browser, error) {
 	chromium, err := exec.LookPath("chromium")
@@ -205,9 +205,9 @@ func (b *Browser) onElement(what, script, argument, command string, in object) {
 	})
 }
 
-// Click clicks the first link or button with this text, in the content if there is one.
+// Click clicks the first link, button or checkbox with this name, in the content if there is one.
 func (b *Browser) Click(text string) {
-	b.onElement("click", `const named = within => [...document.querySelectorAll(within + ' :is(a[href], button, summary)')].find(e => e.checkVisibility() && (e.ariaLabel ?? e.innerText).trim() == arguments[0])
+	b.onElement("click", `const named = within => [...document.querySelectorAll(within + ' :is(a[href], button, summary, [type=checkbox])')].find(e => e.checkVisibility() && (e.ariaLabel ?? e.innerText).trim() == arguments[0])
 		const found = named('main') ?? named('body') ?? null
 		found?.scrollIntoView({block: 'center'})
 		return found`, text, "/click", object{})
