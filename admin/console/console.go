@@ -129,7 +129,7 @@ func Start(config Config) (_ *Console, err error) {
 	for _, l := range c.listeners {
 		c.running.Go(func() {
 			if err := c.http.ServeTLS(netutil.LimitListener(l, maxConnections), "", ""); !errors.Is(err, http.ErrServerClosed) {
-				config.Logger.Warn("the console is not served any more", "address", l.Addr(), "error", err)
+				config.Logger.Warn("console listener stopped", "address", l.Addr(), "error", err)
 			}
 		})
 	}

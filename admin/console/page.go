@@ -20,6 +20,7 @@ import (
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/signin"
 	"pstorage/admin/console/view"
+	"pstorage/meta/english"
 )
 
 //go:embed templates assets
@@ -30,6 +31,7 @@ type page struct {
 	writer  http.ResponseWriter
 	request *http.Request
 	log     *slog.Logger
+	hosts   map[string]bool // names of the picture's hosts, once Links has needed them
 
 	Title, Section string
 	Live           bool // the script keeps it up to date
@@ -95,8 +97,8 @@ func (p *page) render(code int, name, title string, data any) {
 	p.Title, p.Data = title, data
 	var out bytes.Buffer
 	if err := templates()[name].ExecuteTemplate(&out, "layout", p); err != nil {
-		p.log.Error("a page of the console cannot be made", "page", name, "error", err)
-		http.Error(p.writer, "This page cannot be made. The metadata server's log says why.", http.StatusInternalServerError)
+		p.log.Error("cannot render console page", "page", name, "error", err)
+		http.Error(p.writer, "The page could not be rendered. See the metadata server's log for details.", http.StatusInternalServerError)
 		return
 	}
 	p.writer.Header().Set("Content-Type", "text/html; charset=utf-8")
@@ -113,22 +115,23 @@ func (p *page) redirect(to string) { http.Redirect(p.writer, p.request, to, http
 // unknown answers, and returns true, if the cluster has never told how it is.
 func (p *page) unknown(section string) bool {
 	if p.Picture.Status == nil {
-		p.show(section, "unknown", "No answer yet", nil)
+		p.show(section, "unknown", "Waiting for the cluster", nil)
 	}
 	return p.Picture.Status == nil
 }
 
 // functions are those that templates may call.
 var functions = template.FuncMap{
-	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "rate": view.Rate, "span": view.Span,
-	"capital": view.Capital, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
-	"number":  func(n any) string { return view.Number(whole(n)) },
-	"count":   func(n any, noun string) string { return view.Count(whole(n), noun) },
-	"amount":  func(n int64) string { return view.Bytes(uint64(n)) },
-	"percent": func(part, all uint64) string { return fmt.Sprintf("%.1f%%", view.Percent(part, all)) },
-	"join":    func(texts []string) string { return strings.Join(texts, ", ") },
-	"list":    func(items ...any) []any { return items },
-	"asset":   func(name string) string { return "/assets/" + assetVersion() + "/" + name },
+	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "iops": view.IOPS, "span": view.Span,
+	"capital": english.Capital, "sentence": english.Sentence, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
+	"editTarget": action.EditTargetPage,
+	"number":     func(n any) string { return view.Number(whole(n)) },
+	"count":      func(n any, noun string) string { return view.Count(whole(n), noun) },
+	"amount":     func(n int64) string { return view.Bytes(uint64(n)) },
+	"percent":    func(part, all uint64) string { return fmt.Sprintf("%.1f%%", view.Percent(part, all)) },
+	"join":       func(texts []string) string { return strings.Join(texts, ", ") },
+	"list":       func(items ...any) []any { return items },
+	"asset":      func(name string) string { return "/assets/" + assetVersion() + "/" + name },
 }
 
 func whole(n any) uint64 {

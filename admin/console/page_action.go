@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
 // quickJobTimeout is how long a request waits for its job. Longer work gets a page with its
@@ -25,13 +26,15 @@ type formData struct {
 	Volume       string // whose page has led here
 	Line, Back   string
 	Problem      string
+	Help         string   // about the parameter that the form sets
 	Hosts        []string // that can take a resource
 }
 
 // entry is a field with its value.
 type entry struct {
 	action.Field
-	Value string
+	Value  string
+	Values []string // of a selection
 }
 
 // site returns how commands reach the cluster now.
@@ -47,7 +50,7 @@ func (p *page) site() action.Site {
 func (p *page) action() *action.Action {
 	a := action.Find(p.request.PathValue("id"))
 	if a == nil {
-		p.missing("There is no such action.")
+		p.missing("This action does not exist.")
 	}
 	return a
 }
@@ -58,7 +61,7 @@ func (c *Console) form(p *page) {
 		return
 	}
 	for _, f := range a.Fields {
-		if !p.Query.Has(f.Name) {
+		if !p.Query.Has(f.Name) && f.Kind != action.Selection {
 			p.Query.Set(f.Name, f.Default)
 		}
 	}
@@ -68,7 +71,7 @@ func (c *Console) form(p *page) {
 func showForm(p *page, code int, a *action.Action, values url.Values, problem string) {
 	data := formData{Action: a, Volume: values.Get("volume"), Line: a.Line(p.site(), values), Problem: problem, Back: "/"}
 	for _, f := range a.Fields {
-		switch e := (entry{f, values.Get(f.Name)}); {
+		switch e := (entry{f, values.Get(f.Name), first(values[f.Name], action.MaxSelection+1)}); {
 		case f.Kind == action.Secret:
 			data.Fields = append(data.Fields, entry{Field: f})
 		case f.More && e.Value == "":
@@ -78,6 +81,7 @@ func showForm(p *page, code int, a *action.Action, values url.Values, problem st
 		}
 	}
 	data.Hosts = views.Map(first(p.Picture.HA.Nodes, maxWays*maxWays), func(n views.HANode) string { return n.Name })
+	data.Help = view.Describe(values.Get("parameter"))
 	p.Section = sectionOf(a.Next)
 	switch {
 	case data.Volume != "":
@@ -110,7 +114,7 @@ func (c *Console) do(p *page) {
 	err := p.request.ParseForm()
 	values := p.request.PostForm
 	if err = cmp.Or(err, a.Check(values)); err != nil {
-		showForm(p, http.StatusUnprocessableEntity, a, values, view.Capital(err.Error())+".")
+		showForm(p, http.StatusUnprocessableEntity, a, values, english.Sentence(err.Error()))
 		return
 	}
 	order := action.Order{Action: a, Values: values, Site: p.site(), User: p.User.Name}
@@ -128,10 +132,10 @@ func (c *Console) do(p *page) {
 func (c *Console) start(p *page, order action.Order) *action.Job {
 	job, err := c.jobs.Start(order)
 	if err != nil {
-		showForm(p, http.StatusTooManyRequests, order.Action, order.Values, view.Capital(err.Error())+".")
+		showForm(p, http.StatusTooManyRequests, order.Action, order.Values, english.Sentence(err.Error()))
 		return nil
 	}
-	p.log.Info("the console runs a command", "user", order.User, "command", job.State().Line)
+	p.log.Info("console task started", "user", order.User, "command", job.State().Line)
 	return job
 }
 
@@ -205,7 +209,7 @@ func (c *Console) tasks(p *page) {
 func (c *Console) job(p *page) *action.Job {
 	job := c.jobs.Find(p.User.Name, p.request.PathValue("id"))
 	if job == nil {
-		p.missing("There is no such task. Tasks are forgotten when the metadata server is restarted.")
+		p.missing("This task does not exist. The task list is cleared when the metadata server restarts.")
 	}
 	return job
 }

@@ -9,6 +9,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 	"pstorage/target/iscsi"
 )
 
@@ -27,10 +28,9 @@ type fraction struct{ Up, All int }
 
 type overviewData struct {
 	Headline                      view.Headline
-	Conditions                    []views.Condition
 	ChunkServers, MetadataServers fraction
 	Space                         views.Space // for data, with each byte counted once
-	SpaceTone                     string
+	SpaceTone, SpaceCaveat        string
 	Forecast                      string
 	Load                          *views.IO // nil: there is none
 	InUse                         int
@@ -43,16 +43,15 @@ func (c *Console) overview(p *page) {
 		return
 	}
 	s, history := p.Picture.Status, p.Picture.History
-	data := overviewData{Headline: view.NewHeadline(s, p.Clock), Conditions: first(s.Conditions, maxConditions), Forecast: view.Forecast(history, p.Clock),
+	data := overviewData{Headline: view.NewHeadline(s), Forecast: view.Forecast(history, p.Clock),
 		Charts: view.Charts(history, p.Clock), Events: first(newestFirst(s.Events), overviewEvents)}
 	data.ChunkServers.Up, data.ChunkServers.All = s.Avail(), s.Present()
 	data.MetadataServers.Up, data.MetadataServers.All = s.MDSUp(), len(s.MDS)
 	if a := s.Allocatable; a != nil {
 		data.Space = views.Space{Total: a.Total, Free: a.Free}
 	}
-	if i := slices.IndexFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
-		data.SpaceTone = view.Tone(s.Conditions[i].Severity)
-	}
+	data.Headline.Others = first(data.Headline.Others, maxConditions)
+	data.SpaceTone, data.SpaceCaveat = view.SpaceWarning(s)
 	if s.IO != nil && s.IO.Reads+s.IO.Writes > 0 {
 		data.Load = s.IO
 	}
@@ -86,7 +85,7 @@ func paged[T any](p *page, all []T, size int, parameter string) (l listing[T]) {
 // answer; empty: there is one.
 func (p *page) ask(call func(context.Context) error) (problem string) {
 	if p.Picture.Trouble != "" {
-		return "The metadata servers do not answer."
+		return "The metadata servers are not responding."
 	}
 	ctx, cancel := context.WithTimeout(p.request.Context(), pageTimeout)
 	defer cancel()
@@ -94,9 +93,9 @@ func (p *page) ask(call func(context.Context) error) (problem string) {
 	case err == nil:
 		return ""
 	case ctx.Err() != nil:
-		return "The metadata servers have not answered in time."
+		return "The request to the metadata servers timed out."
 	default:
-		return view.Capital(err.Error()) + "."
+		return english.Sentence(err.Error())
 	}
 }
 
@@ -149,7 +148,7 @@ func (c *Console) host(p *page) {
 	name = cmp.Or(view.HostNames(p.Picture.Status.CS)[name], name)
 	i := slices.IndexFunc(hosts, func(h *view.Host) bool { return h.Name == name })
 	if i < 0 {
-		p.missing("There is no host " + name + ".")
+		p.missing("Host " + name + " does not exist.")
 		return
 	}
 	h := hosts[i]
@@ -187,6 +186,7 @@ type targetsData struct {
 	Exports   listing[views.NBDExport]
 	Resources listing[views.HAResource] // that are no targets
 	FrontEnds listing[view.FrontEnd]
+	Accounts  listing[views.Account]
 }
 
 func (c *Console) targets(p *page) {
@@ -197,6 +197,7 @@ func (c *Console) targets(p *page) {
 		paged(p, view.Select(now.Exports, search, func(e views.NBDExport) []string { return []string{e.Name, e.Volume, e.Address} }), pageRows, "exports"),
 		paged(p, slices.DeleteFunc(resources, func(r views.HAResource) bool { return strings.HasPrefix(r.Name, "iscsi:") }), pageRows, "resources"),
 		paged(p, view.Select(now.FrontEnds, search, func(f view.FrontEnd) []string { return append([]string{f.Host}, f.URLs...) }), pageRows, "hosts"),
+		paged(p, view.Select(now.Accounts, search, func(a views.Account) []string { return append([]string{a.User}, a.Targets...) }), pageRows, "accounts"),
 	})
 }
 
@@ -214,7 +215,7 @@ func (c *Console) target(p *page) {
 	name := p.Query.Get("name")
 	i := slices.IndexFunc(p.Picture.Targets, func(t views.Target) bool { return t.IQN == name || t.IQN == iscsi.DefaultPrefix+strings.ToLower(name) })
 	if i < 0 {
-		p.missing("There is no target " + name + ".")
+		p.missing("Target " + name + " does not exist.")
 		return
 	}
 	t := p.Picture.targetRows(p.Picture.Targets[i : i+1])[0]
@@ -223,6 +224,12 @@ func (c *Console) target(p *page) {
 		data.NextLUN = max(data.NextLUN, lun.Number+1)
 	}
 	p.show("targets", "target", t.IQN, data)
+}
+
+func (c *Console) settings(p *page) {
+	if !p.unknown("settings") {
+		p.show("settings", "settings", "Settings", view.Settings(p.Picture.Status.Config))
+	}
 }
 
 func (c *Console) accounts(p *page) {

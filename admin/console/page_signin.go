@@ -11,7 +11,6 @@ import (
 	"strconv"
 
 	"pstorage/admin/console/signin"
-	"pstorage/admin/console/view"
 	"pstorage/meta/trust"
 )
 
@@ -70,7 +69,7 @@ func (c *Console) signInPage(p *page) {
 		return
 	}
 	if p.cookie(c.sessionCookie()) != "" {
-		data.Notice = "Your session has ended. Sign in again to go on where you were."
+		data.Notice = "Your session has ended. Sign in again to continue."
 	}
 	c.showSignIn(p, http.StatusOK, data)
 }
@@ -81,13 +80,13 @@ func (c *Console) signIn(p *page) {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // that of a TCP connection
 	token, err := c.gate.SignIn(r.Context(), data.Name, r.PostFormValue("password"), from.Addr())
 	if limited, ok := errors.AsType[*signin.WaitError](err); ok {
-		data.Problem = "Too many attempts have failed. Try again in " + view.Span(limited.Wait) + "."
+		data.Problem = tooManyAttempts(limited)
 		c.showSignIn(p, http.StatusTooManyRequests, data)
 		return
 	}
 	if err != nil {
-		p.log.Warn("a sign-in to the console was refused", "from", from.Addr()) // without the name, which may be a password
-		data.Problem = "The name or the password is wrong."
+		p.log.Warn("console sign-in failed", "from", from.Addr()) // without the name, which may be a password
+		data.Problem = "Incorrect username or password."
 		c.showSignIn(p, http.StatusUnauthorized, data)
 		return
 	}
@@ -114,7 +113,7 @@ func (c *Console) useLink(p *page) {
 		p.redirect("/")
 	default:
 		c.showSignIn(p, http.StatusUnauthorized, signInData{Next: "/",
-			Problem: "This link was used already, was revoked, or is older than an hour. The command below makes a new one."})
+			Problem: "This link has expired, was revoked, or has already been used. Run the command below to create a new one."})
 	}
 }
 

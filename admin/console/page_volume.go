@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"pstorage/admin"
 	"pstorage/admin/console/view"
@@ -14,7 +15,7 @@ import (
 )
 
 const (
-	// countedChunks is how many chunks of a volume tell where its copies are.
+	// countedChunks is how many chunks of a volume tell where its replicas are.
 	countedChunks = 8192
 	maxWays       = 32
 )
@@ -34,9 +35,9 @@ type volumesData struct {
 func (c *Console) volumes(p *page) {
 	order := cmp.Or(p.Query.Get("sort"), "name")
 	data := volumesData{paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), []column{
-		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Written", Class: "wide"},
+		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Used", Class: "wide"},
 		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "user", Title: "Used by", Class: "wide"},
-		{ID: "speed", Title: "Speed", Class: "figure wide"}}}
+		{ID: "speed", Title: "Throughput", Class: "figure wide"}}}
 	for i := range data.Columns {
 		col := &data.Columns[i]
 		col.Link = p.With("sort", col.ID)
@@ -60,11 +61,13 @@ type volumeData struct {
 	LUN     uint32
 	Problem string // why the tab lacks something
 
-	Holdings listing[*view.Holding]
-	Counted  uint64 // chunks that Holdings is about
-	Events   []views.Event
-	Tree     listing[view.Node]
-	Connect  connectData
+	Holdings  listing[*view.Holding]
+	Counted   uint64 // chunks that Holdings is about
+	Available int    // replicas of the chunk that has the fewest
+	Charts    []view.Chart
+	Events    []views.Event
+	Tree      listing[view.Node]
+	Connect   connectData
 }
 
 func (c *Console) volume(p *page) {
@@ -74,7 +77,7 @@ func (c *Console) volume(p *page) {
 	name := strings.Trim(p.Query.Get("name"), "/")
 	data := &volumeData{Volume: c.findVolume(p, name), Tab: p.Query.Get("tab")}
 	if data.Volume == nil {
-		p.missing("There is no volume " + name + ".")
+		p.missing("Volume " + name + " does not exist.")
 		return
 	}
 	data.Target, data.LUN = p.Picture.TargetOf(name)
@@ -117,11 +120,13 @@ func (c *Console) addDetails(p *page, data *volumeData) {
 	data.Problem = p.ask(func(ctx context.Context) error {
 		return c.cluster.Call(ctx, func(ctx context.Context, conn *admin.Conn) error {
 			reply, err := conn.Meta.GetChunks(ctx, &metapb.GetChunksRequest{File: data.ID, Limit: countedChunks})
-			data.Holdings = paged(p, view.Holdings(reply.GetChunks(), p.Picture.Status.CS), pageRows/5, "page")
+			holdings, available := view.Holdings(reply.GetChunks(), p.Picture.Status.CS, data.WantedReplicas())
+			data.Holdings, data.Available = paged(p, holdings, pageRows/5, "page"), available
 			data.Counted = uint64(len(reply.GetChunks()))
 			return c.cluster.Explain(data.Name, err)
 		})
 	})
+	data.Charts = view.Charts(c.watcher.load.history(data.Name, time.Unix(data.Created, 0)), p.Clock)
 	data.Events = first(slices.DeleteFunc(newestFirst(p.Picture.Status.Events), func(e views.Event) bool {
 		return e.Kind != "volume" || !slices.Contains(e.Objects, data.Name)
 	}), overviewEvents)

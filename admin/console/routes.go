@@ -32,8 +32,9 @@ func (c *Console) handler() http.Handler {
 		"GET /volumes": c.forViewers(c.volumes), "GET /volume": c.forViewers(c.volume),
 		"GET /targets": c.forViewers(c.targets), "GET /target": c.forViewers(c.target),
 		"GET /hosts": c.forViewers(c.hostList), "GET /host": c.forViewers(c.host),
-		"GET /events": c.forViewers(c.events),
-		"GET /":       c.forViewers(func(p *page) { p.missing("There is no such page.") }),
+		"GET /events": c.forViewers(c.events), "GET /settings": c.forViewers(c.settings),
+		"GET /password": c.forAccounts(c.passwordPage), "POST /password": c.forAccounts(c.changePassword),
+		"GET /": c.forViewers(func(p *page) { p.missing("This page does not exist.") }),
 
 		"GET /accounts": c.forAdmins(c.accounts),
 		"GET /do/{id}":  c.forAdmins(c.form), "GET /do/{id}/line": c.forAdmins(c.line), "POST /do/{id}": c.forAdmins(c.do),
@@ -78,7 +79,7 @@ func (c *Console) forViewers(serve func(*page)) func(*page) {
 func (c *Console) forAdmins(serve func(*page)) func(*page) {
 	return c.forViewers(func(p *page) {
 		if !p.User.IsAdmin() {
-			p.refuse(http.StatusForbidden, "For admins only", "Your account may look at the cluster, but not change it.")
+			p.refuse(http.StatusForbidden, "Permission denied", "Your account has read-only access. This page requires the admin role.")
 			return
 		}
 		serve(p)

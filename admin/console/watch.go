@@ -44,6 +44,7 @@ type picture struct {
 	History *views.History
 	HA      views.HA
 	view.Serving
+	Accounts []views.Account // for CHAP
 	Volumes  []*view.Volume
 	Unlisted string // why Volumes is not up to date
 
@@ -58,6 +59,8 @@ type watcher struct {
 	now     atomic.Pointer[picture]
 	looked  chan struct{} // gets one when a page is asked for
 	news    atomic.Pointer[chan struct{}]
+
+	load volumeLoad
 
 	fetching sync.Mutex // held during a refresh
 	listed   lastList
@@ -149,6 +152,7 @@ func (w *watcher) fetchStatus(ctx context.Context, p *picture) error {
 		return err
 	}
 	p.Taken, p.Status, p.Trouble = time.Now(), &s, ""
+	w.load.record(p.Taken, s.InUse)
 	p.totals = totals{s.Files, s.Size, s.Chunks.Degraded, s.Clients, s.Health}
 	if history, err := w.cluster.History(ctx, admin.HistoryOptions{MaxSamples: historySamples}); err == nil {
 		p.History = history
@@ -170,7 +174,7 @@ func (w *watcher) diagnose(ctx context.Context) string {
 	case len(unreachable) > 0:
 		return <-unreachable
 	case err != nil:
-		return "none of the metadata servers leads"
+		return "no metadata server is the leader"
 	}
 	return ""
 }
@@ -182,6 +186,9 @@ func (w *watcher) fetchServing(ctx context.Context, p *picture) {
 	defer cancel()
 	if exports, err := w.cluster.NBDExports(ctx); err == nil {
 		p.Exports = exports
+	}
+	if accounts, err := w.cluster.CHAPAccounts(ctx, ""); err == nil {
+		p.Accounts = accounts
 	}
 	if ha, err := w.cluster.HAStatus(ctx, admin.HANodeRef{}); err == nil {
 		p.HA = ha

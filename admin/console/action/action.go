@@ -36,6 +36,8 @@ const (
 	Choice Kind = "choice"
 	Secret Kind = "password"
 	Given  Kind = "hidden" // by the page that has led to the form
+	// Selection is a list of volumes that a page has given. The command runs once for each.
+	Selection Kind = "selection"
 )
 
 // Field is an entry of a form.
@@ -43,12 +45,15 @@ type Field struct {
 	Name, Label, Hint string
 	Kind              Kind
 	// Flag says how the value is passed: "-s" after that flag, "daily=" as an argument that begins
-	// so, "" as an argument.
+	// so, "" as an argument. It may have {NAME} for the value of another field.
 	Flag             string
 	Example, Default string
 	Choices          []string
 	Optional         bool
 	More             bool // few need it: it is folded away
+	List             bool // each space-separated word is passed separately
+	Clears           bool // an empty value is passed too, since it clears a setting
+	Unlisted         bool // it is not an argument itself
 }
 
 // Action is something that an administrator can do.
@@ -91,7 +96,7 @@ func All() []*Action { return slices.Clone(catalog) }
 
 // value returns what was entered. Names that a page has given may have spaces around them.
 func (f Field) value(values url.Values) string {
-	if f.Kind == Given || f.Kind == Secret {
+	if f.Kind == Given || f.Kind == Secret || f.Kind == Selection {
 		return values.Get(f.Name)
 	}
 	return strings.TrimSpace(values.Get(f.Name))
@@ -101,11 +106,28 @@ func (f Field) value(values url.Values) string {
 // host, or for everything.
 func (a *Action) Check(values url.Values) error {
 	for _, f := range a.Fields {
+		if n := len(values[f.Name]); f.Kind == Selection && (n == 0 || n > MaxSelection) {
+			return fmt.Errorf("select between 1 and %d volumes", MaxSelection)
+		}
 		if !f.Optional && f.value(values) == "" {
-			return fmt.Errorf("%s is missing", cmp.Or(f.Label, f.Name))
+			return fmt.Errorf("%s is required", cmp.Or(f.Label, f.Name))
 		}
 	}
 	return nil
+}
+
+// arguments returns the values that the field adds to the command line.
+func (f Field) arguments(values url.Values) []string {
+	switch value := f.value(values); {
+	case f.Kind == Secret || f.Unlisted || value == "" && f.Optional && !f.Clears:
+		return nil
+	case value == "" && !f.Optional:
+		return []string{strings.ToUpper(f.Name)}
+	case value != "" && f.List:
+		return strings.Fields(value)
+	default:
+		return []string{value}
+	}
 }
 
 // Args returns the arguments of the command. A value that is missing appears as its field's name
@@ -114,20 +136,19 @@ func (a *Action) Args(values url.Values) []string {
 	var flags, plain []string
 	chosen := false
 	for _, f := range a.Fields {
-		value := f.value(values)
-		if f.Kind == Secret || value == "" && f.Optional {
-			continue
-		}
-		value, chosen = cmp.Or(value, strings.ToUpper(f.Name)), chosen || f.Optional
-		switch {
-		case f.Kind == Check:
-			flags = append(flags, f.Flag)
-		case strings.HasPrefix(f.Flag, "-") && strings.HasPrefix(value, "-"):
-			flags = append(flags, f.Flag+"="+value)
-		case strings.HasPrefix(f.Flag, "-"):
-			flags = append(flags, f.Flag, value)
-		default:
-			plain = append(plain, f.Flag+value)
+		flag := fill(f.Flag, values, strings.TrimSpace)
+		for _, value := range f.arguments(values) {
+			chosen = chosen || f.Optional
+			switch {
+			case f.Kind == Check:
+				flags = append(flags, flag)
+			case strings.HasPrefix(f.Flag, "-") && strings.HasPrefix(value, "-"):
+				flags = append(flags, flag+"="+value)
+			case strings.HasPrefix(f.Flag, "-"):
+				flags = append(flags, flag, value)
+			default:
+				plain = append(plain, flag+value)
+			}
 		}
 	}
 	if !chosen && a.Otherwise != "" {
@@ -143,6 +164,9 @@ func (a *Action) Args(values url.Values) []string {
 func (a *Action) Line(site Site, values url.Values) string {
 	if a.Script != nil {
 		return a.Script(site, values)
+	}
+	if a.isBulk() && len(values[selection.Name]) > 1 {
+		return a.bulkLines(site, values)
 	}
 	line := Shell(slices.Concat([]string{"pstorage"}, site.Flags, a.Args(values))...)
 	if a.Download != "" {

@@ -18,6 +18,10 @@ import (
 func TestFormsBecomeTheLinesThatPeopleType(t *testing.T) {
 	site := Site{Flags: []string{"-c", "pcs1"}, Cluster: "pcs1", MDS: "10.0.0.1", Closed: true}
 	for form, want := range map[string]string{
+		"set-parameter?parameter=ha.mode":                      "pstorage -c pcs1 set-config ha.mode=",
+		"create-chap?user=a&password=s&again=s":                "pstorage -c pcs1 iscsi account-create -u a",
+		"delete-volumes?volumes=a&volumes=-b":                  "pstorage -c pcs1 rm -- -b\npstorage -c pcs1 rm a",
+		"edit-target?target=t&addresses=a+b,2&account=u&was=x": "pstorage -c pcs1 iscsi set -t t -a a -a b,2 -u u -m '' -i '' --comment ''",
 		"create?":                              "pstorage -c pcs1 create NAME -s SIZE",
 		"create?name=+db+&size=1T&tier=2":      "pstorage -c pcs1 create db -s 1T --tier 2",
 		"create?name=--help&size=-1":           "pstorage -c pcs1 create -s=-1 -- --help",
@@ -51,17 +55,12 @@ func TestAShellGetsEachWordAsItIs(t *testing.T) {
 	}
 }
 
-// question is a plan.
-type question string
-
-func (q question) Question() string { return string(q) }
-
 // askTwice succeeds if both of its questions are answered with yes.
 var askTwice = &Action{run: func(ctx context.Context, t *task) error {
-	if err := t.confirm(ctx, question("first?"), nil); err != nil {
+	if err := t.confirm(ctx, prompt("first?"), nil); err != nil {
 		return err
 	}
-	return t.result(t.confirm(ctx, question("second?"), nil), "done")
+	return t.result(t.confirm(ctx, prompt("second?"), nil), "done")
 }}
 
 func newJobs(t *testing.T, config func(user string) admin.Config) *Jobs {

@@ -7,7 +7,7 @@ import (
 	"pstorage/admin/attr"
 )
 
-var catalog = slices.Concat(volumeActions, snapshotActions, servingActions, serverActions, accountActions)
+var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, servingActions, iscsiActions, serverActions, accountActions, settingActions)
 
 // Pages that show the results.
 const (
@@ -23,7 +23,7 @@ var (
 	snapshot  = Field{Name: "snapshot", Kind: Given}
 	target    = Field{Name: "target", Kind: Given, Flag: "-t"}
 	server    = Field{Name: "server", Kind: Given}
-	sizeField = Field{Name: "size", Label: "Size", Flag: "-s", Default: "10G", Hint: "For example 512M, 10G or 1.5T. Only what is written takes space."}
+	sizeField = Field{Name: "size", Label: "Size", Flag: "-s", Default: "10G", Hint: "For example 512M, 10G or 1.5T. Space is allocated as data is written."}
 
 	placement = placementFields(true)
 )
@@ -53,7 +53,7 @@ func placementFields(forNew bool) (fields []Field) {
 			f.Flag, f.More = "--"+a.Name, true
 		}
 		if forNew && f.Kind == Text {
-			f.Hint += " Empty: inherited from its directory."
+			f.Hint += " Leave empty to inherit from the directory."
 		}
 		if !a.Fixed {
 			fields = append(fields, f)

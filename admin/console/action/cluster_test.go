@@ -31,6 +31,8 @@ type step struct {
 	refuse bool   // the answer is no
 	code   admin.Code
 	says   string // a part of its output
+
+	meanwhile func() // runs while the question waits
 }
 
 var volumeSteps = []step{
@@ -40,12 +42,12 @@ var volumeSteps = []step{
 	{form: "create?name=wide&size=1G&replicas=9", says: "warning: writes wait"},
 	{form: "mkdir?name=old&tier=1", says: "created old/"},
 	{form: "create?name=+old/a+&size=1G&failure-domain=disk", says: "created old/a, 1GB"},
-	{form: "rename?volume=old/a&name=old/b", says: "old/a is called old/b now"},
+	{form: "rename?volume=old/a&name=old/b", says: "renamed old/a to old/b"},
 	{form: "place?volume=old/b", code: admin.Invalid, says: "nothing to change"},
 	{form: "place?volume=old/b&replicas=2:1&chunk-size=1M", says: "old/b has replicas=2:1 failure-domain=disk chunk-size=64MB tier=1"},
-	{form: "resize?volume=old/b&size=2G", says: "old/b is 2GB now"},
-	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", refuse: true, code: admin.Refused, says: "nothing was done"},
-	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", says: "removed old/b"},
+	{form: "resize?volume=old/b&size=2G", says: "resized old/b to 2G"},
+	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", says: "deleted old/b"},
 	{form: "remove?volume=old/b", code: admin.NotFound, says: "no such volume"},
 }
 
@@ -57,9 +59,9 @@ var snapshotSteps = []step{
 	{form: "schedule?volume=db&daily=-1", code: admin.Invalid, says: "from 0 to 65535"},
 	{form: "schedule?volume=db", says: "snapshots of db: none"},
 	{form: "resize?volume=db&size=2G"},
-	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GB to 1GB", says: "db is as it was at db@one"},
+	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GB to 1GB", says: "rolled back db to db@one"},
 	{form: "clone?snapshot=db@one&name=copy&replicas=1", says: "created copy, a clone of db@one"},
-	{form: "flatten?volume=copy", says: "copy needs no other volume"},
+	{form: "flatten?volume=copy", says: "flattened copy"},
 	{form: "snapshot?volume=copy&name=two"},
 	{form: "delete-snapshot?snapshot=copy@two", asks: "Delete copy@two?", says: "deleted copy@two"},
 	{form: "protect?snapshot=db@one", says: "protected db@one"},
@@ -68,7 +70,7 @@ var snapshotSteps = []step{
 
 var servingSteps = []step{
 	{form: "nbd-export?volume=db&as=disk&address=192.0.2.9", says: "warning: everybody who reaches 192.0.2.9"},
-	{form: "nbd-unexport?export=disk", says: "No other export is of db"},
+	{form: "nbd-unexport?export=disk", says: "Volume db has no other exports"},
 	{form: "nbd-export?volume=db&to=10.0.0.1,+unix&on=h1&readonly=on", says: "exported db as db"},
 	{form: "create-target?name=t", code: admin.Invalid, says: "a target needs an address"},
 	{form: "create-target?name=t&address=127.0.0.1&second=127.0.0.2", says: "IQN: iqn.2014-04.com.pstorage:t"},
@@ -82,25 +84,61 @@ var servingSteps = []step{
 	{form: "drain?host={node}", says: "is drained"},
 	{form: "undrain?host={node}", says: "accepts resources again"},
 	{form: "move?resource=r&node=h2", says: "r is on host h2"},
-	{form: "retry?resource=r", says: "r is tried again"},
+	{form: "retry?resource=r", says: "retrying r"},
+}
+
+var iscsiSteps = []step{
+	{form: "create-chap?user=esx&password=tiny&again=tiny", code: admin.Invalid, says: "12"},
+	{form: "create-chap?user=esx&password=long+enough+1&again=another", code: admin.Invalid, says: "do not match"},
+	{form: "create-chap?user=esx&password=long+enough+1&again=long+enough+1", says: "saved CHAP account esx"},
+	{form: "create-chap?user=esx&password=long+enough+1&again=long+enough+1", code: admin.Exists},
+	{form: "set-chap?user=esx&password=long+enough+2&again=long+enough+2", says: "saved CHAP account esx"},
+	{form: "set-chap?user=other&password=long+enough+2&again=long+enough+2", code: admin.NotFound},
+	{form: "create-target?name=u&address=127.0.0.3"},
+	{form: "edit-target?target=u&addresses=127.0.0.3+127.0.0.4,2&account=esx&initiators=iqn.a+iqn.b", says: "updated target"},
+	{form: "delete-chap?user=esx", code: admin.Refused},
+	{form: "edit-target?target=u&addresses=127.0.0.3", says: "updated target"},
+	{form: "delete-chap?user=esx", says: "deleted CHAP account esx"},
+	{form: "add-lun?target=u&lun=1&size=1G"},
+	{form: "add-lun?target=u&lun=2&size=1G"},
+	{form: "delete-lun?target=u&lun=1", asks: "LUN 1", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "delete-lun?target=u&lun=1", asks: "LUN 1", says: "removed LUN 1"},
+	{form: "delete-lun?target=u&lun=1", code: admin.NotFound},
+	{form: "delete-target?target=u", asks: "LUN 2", says: "deleted target"},
+	{form: "delete-target?target=u", code: admin.NotFound},
+}
+
+var bulkSteps = []step{
+	{form: "create?name=b1&size=1G&replicas=1"},
+	{form: "create?name=b2&size=1G&replicas=1"},
+	{form: "snapshot-volumes?volumes=b2&volumes=b1&volumes=b2&name=s", says: "b1: created b1@s\nb2: created b2@s"},
+	{form: "delete-volumes?volumes=b1&volumes=b2", asks: "Delete 2 volumes", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "delete-volumes?volumes=absent&volumes=b1&volumes=b2", asks: "Delete 2 volumes", code: admin.Failed,
+		says: "b1: deleted\nb2: deleted\nthe operation failed for 1 of 3 volumes"},
+}
+
+var settingSteps = []step{
+	{form: "set-parameter?parameter=ha.max_moves&value=0", code: admin.Invalid, says: "1000"},
+	{form: "set-parameter?parameter=ha.max_moves&value=7", says: "ha.max_moves=7"},
+	{form: "set-parameter?parameter=ha.max_moves", says: "ha.max_moves=3"},
 }
 
 // serverSteps need empty chunk servers, of which 1028 is down.
 var serverSteps = []step{
-	{form: "keep?server=1025", says: "chunk server 1025 stays"},
+	{form: "keep?server=1025", says: "canceled the release of chunk server 1025"},
 	{form: "release?server=7", code: admin.NotFound},
-	{form: "release?server=1026", asks: "dropped at once", refuse: true, code: admin.Refused, says: "nothing was done"},
+	{form: "release?server=1026", asks: "dropped at once", refuse: true, code: admin.Refused, says: "no changes were made"},
 	{form: "release?server=1026", asks: "dropped at once", says: "chunk server 1026 is dropped"},
 	{form: "drop?server=1027", says: "chunk server 1027 is releasing"},
-	{form: "drop?server=1028", asks: "Drop for good?", refuse: true, code: admin.Refused, says: "nothing was done"},
+	{form: "drop?server=1028", asks: "Drop for good?", refuse: true, code: admin.Refused, says: "no changes were made"},
 	{form: "drop?server=1028", asks: "Drop for good?", says: "chunk server 1028 is dropped"},
 	{form: "remove-mds?server=1", asks: "Remove metadata server 1", code: admin.Refused},
 }
 
 var accountSteps = []step{
-	{form: "create-account?name=anna&role=viewer&password=long+enough&again=another", code: admin.Invalid, says: "differ"},
+	{form: "create-account?name=anna&role=viewer&password=long+enough&again=another", code: admin.Invalid, says: "do not match"},
 	{form: "create-account?name=anna&role=viewer&password=long+enough&again=long+enough", says: "anna can sign in as viewer"},
-	{form: "set-password?account=anna&password=long+enough&again=another", code: admin.Invalid, says: "differ"},
+	{form: "set-password?account=anna&password=long+enough&again=another", code: admin.Invalid, says: "do not match"},
 	{form: "set-password?account=anna&password=another+one&again=another+one", says: "anna can sign in as viewer"},
 	{form: "set-role?account=anna&role=admin", says: "anna can sign in as admin"},
 	{form: "delete-account?account=anna", says: "deleted account anna"},
@@ -210,12 +248,18 @@ func (s *session) do(step step) State {
 	state := job.Await(time.Minute)
 	asked := state.Question
 	if asked != "" {
+		if step.meanwhile != nil {
+			step.meanwhile()
+		}
 		job.Answer(state.Asked, !step.refuse)
 		state = job.Await(time.Minute)
 	}
 	if state.Running() || state.Code != step.code || !strings.Contains(state.Output, step.says) ||
 		!strings.Contains(asked, step.asks) || (asked == "") != (step.asks == "") {
 		s.Errorf("%+v\nasks %q, and ends with %+v", step, asked, state)
+	}
+	if secret := values.Get("password"); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
+		s.Errorf("the password is in %+v", state)
 	}
 	s.done[id] = true
 	return state
@@ -237,7 +281,7 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	s := newSession(t)
 	s.removeServers()
 	s.createData()
-	for _, step := range slices.Concat(volumeSteps, snapshotSteps, servingSteps, accountSteps) {
+	for _, step := range slices.Concat(volumeSteps, snapshotSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps, accountSteps) {
 		s.do(step)
 	}
 	s.checkReportsAndExport()

@@ -30,7 +30,7 @@ const (
 )
 
 // ErrBusy means that too many jobs run.
-var ErrBusy = errors.New("too many tasks are running: wait until one has ended")
+var ErrBusy = errors.New("too many tasks are running; wait for one to finish")
 
 // Backend is what jobs need of their console.
 type Backend struct {
@@ -146,8 +146,8 @@ func (l *Jobs) Start(o Order) (*Job, error) {
 func (l *Jobs) run(ctx context.Context, j *Job, o Order) (err error) {
 	defer func() {
 		if r := recover(); r != nil { // an action must not take the metadata server with it
-			l.backend.Logger.Error("an action of the console has panicked", "action", o.Action.ID, "panic", r, "stack", string(debug.Stack()))
-			err = errors.New("the task has failed; the metadata server's log says why")
+			l.backend.Logger.Error("console action panicked", "action", o.Action.ID, "panic", r, "stack", string(debug.Stack()))
+			err = errors.New("the task failed; see the metadata server's log for details")
 		}
 	}()
 	config := l.backend.Admin(o.User)
@@ -155,7 +155,7 @@ func (l *Jobs) run(ctx context.Context, j *Job, o Order) (err error) {
 	config.Logger = slog.New(slog.NewTextHandler(messages{j}, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	t := &task{Order: o, job: j, admin: admin.New(config)}
 	defer t.admin.Close()
-	if err = o.Action.run(ctx, t); err == nil {
+	if err = o.Action.run(ctx, t); err == nil || o.Action.isBulk() { // a bulk action can succeed in part
 		l.backend.Changed(ctx)
 	}
 	return err

@@ -9,32 +9,33 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/attr"
+	"pstorage/meta/english"
 )
 
-var directory = Field{Name: "folder", Label: "Folder for its data", Hint: "On a disk of its own, with XFS or ext4."}
+var directory = Field{Name: "folder", Label: "Data directory", Hint: "Use a dedicated disk formatted with XFS or ext4."}
 
 var serverActions = []*Action{
 	{ID: "add-cs", Title: "Add a chunk server", Next: "/hosts", Script: addChunkServer,
-		About: "A server is made on the machine that has its disk. Run these commands there, as root: " +
-			"it appears under Hosts within seconds, and the cluster begins to fill it.",
+		About: "Run these commands as root on the host that has the disk. " +
+			"The server appears on the Hosts page within seconds, and the cluster starts placing data on it.",
 		Fields: []Field{withDefault(directory, "/pstorage/disk1/cs"), tierField(),
-			{Name: "location", Label: "Location", Example: "0.0.1", Hint: "ROOM.ROW.RACK, as numbers.", Optional: true}}},
+			{Name: "location", Label: "Location", Example: "0.0.1", Hint: "Three numbers in the form ROOM.ROW.RACK.", Optional: true}}},
 	{ID: "add-mds", Title: "Add a metadata server", Next: "/hosts", Script: addMetadataServer,
-		About: "Three metadata servers go on without any one of them, five without any two. Run these commands on the new machine, as root.",
+		About: "Three metadata servers tolerate one failure, and five tolerate two. Run these commands as root on the new host.",
 		Fields: []Field{withDefault(directory, "/pstorage/disk1/mds"), {Name: "address", Label: "Address",
-			Hint: "The new machine's. Empty: the one that it has in the back network.", Optional: true}}},
+			Hint: "Leave empty to use the new host's address in the back network.", Optional: true}}},
 	{ID: "release", run: releaseServer, Title: "Release chunk server {server}", Button: "Release",
 		Words: words("rm-cs --wait"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
-		About: "Its data are copied to the other servers first, so no copy is ever missing. Then it leaves the cluster for good."},
-	{ID: "keep", run: cancelRelease, Title: "Keep chunk server {server}", Button: "Keep it",
+		About: "The server's replicas are first moved to other servers, so redundancy is maintained. The server is then removed permanently."},
+	{ID: "keep", run: cancelRelease, Title: "Cancel the release of chunk server {server}", Button: "Cancel release",
 		Words: words("rm-cs --cancel"), Next: "/hosts", Fields: []Field{server},
-		About: "Ends its release. What has been moved stays where it is."},
+		About: "The server stays in the cluster. Replicas that have already been moved are not moved back."},
 	{ID: "drop", run: releaseServer, Title: "Drop chunk server {server}", Button: "Drop",
 		Words: words("rm-cs -f"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
-		About: "For a server whose disk is lost for good. You are told what would be lost with it before anything is done."},
+		About: "Drop a server only if its disk is permanently lost. Any data loss is reported before you confirm."},
 	{ID: "remove-mds", run: removeMetadataServer, Title: "Remove metadata server {server}", Button: "Remove",
 		Words: words("rm-mds"), Next: "/hosts", Fields: []Field{server}, Destroys: true,
-		About: "It leaves the cluster for good. Refused if too few of the others are up."},
+		About: "The server is removed permanently. The remaining servers must be able to form a quorum."},
 }
 
 // onNewMachine returns the line of a command for a machine that may not know the cluster yet, after
@@ -54,12 +55,12 @@ func onNewMachine(site Site, command string, flags ...string) string {
 }
 
 func addChunkServer(site Site, v url.Values) string {
-	return onNewMachine(site, "make-cs", "-r", cmp.Or(v.Get("folder"), "FOLDER"), "-t", v.Get("tier"),
+	return onNewMachine(site, "make-cs", "-r", cmp.Or(v.Get("folder"), "DIRECTORY"), "-t", v.Get("tier"),
 		"--location", v.Get("location")) + "\nsystemctl enable --now pstorage-csd"
 }
 
 func addMetadataServer(site Site, v url.Values) string {
-	return onNewMachine(site, "make-mds", "-r", cmp.Or(v.Get("folder"), "FOLDER"), "-a", v.Get("address")) + "\nsystemctl enable --now pstorage-mdsd"
+	return onNewMachine(site, "make-mds", "-r", cmp.Or(v.Get("folder"), "DIRECTORY"), "-a", v.Get("address")) + "\nsystemctl enable --now pstorage-mdsd"
 }
 
 // tierField returns the field for the tier of a chunk server.
@@ -93,9 +94,9 @@ func releaseServer(ctx context.Context, t *task) error {
 		return err
 	case !force:
 		err = t.admin.AwaitRelease(ctx, ids, func(p admin.ReleaseProgress) { t.progress("%s", p) })
-		return t.result(err, "chunk server %d is dropped; its folder can be removed", ids[0])
+		return t.result(err, "chunk server %d is dropped; its directory can be deleted", ids[0])
 	case len(servers) > 0 && servers[0].Active():
-		t.say("chunk server %d is releasing: %d chunks to be moved", ids[0], servers[0].Chunks)
+		t.say("chunk server %d is releasing: %s to move", ids[0], english.Count(servers[0].Chunks, "chunk"))
 	default:
 		t.say("chunk server %d is dropped", ids[0])
 	}
@@ -107,7 +108,7 @@ func cancelRelease(ctx context.Context, t *task) error {
 	if err == nil {
 		_, err = t.admin.CancelRelease(ctx, ids)
 	}
-	return t.result(err, "chunk server %d stays", ids[0])
+	return t.result(err, "canceled the release of chunk server %d", ids[0])
 }
 
 func removeMetadataServer(ctx context.Context, t *task) error {
@@ -119,5 +120,5 @@ func removeMetadataServer(ctx context.Context, t *task) error {
 	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
-	return t.result(t.admin.RemoveMetadataServer(ctx, id, false), "metadata server %d is no longer part of the cluster; its folder can be removed", id)
+	return t.result(t.admin.RemoveMetadataServer(ctx, id, false), "metadata server %d is no longer part of the cluster; its directory can be deleted", id)
 }

@@ -14,49 +14,49 @@ import (
 var servingActions = []*Action{
 	{ID: "nbd-export", run: exportNBD, Title: "Export {volume} over NBD", Button: "Export",
 		Words: words("nbd export"), Next: connectPage,
-		About: "Says under which name the volume is served, and to whom.",
-		Fields: []Field{volume, {Name: "as", Label: "Name of the export", Flag: "--as", Hint: "Empty: that of the volume.", Optional: true},
-			{Name: "to", Label: "Clients", Flag: "--to", Example: "10.0.0.0/24", Hint: "Addresses or ranges, apart by commas. Empty: everybody.", Optional: true},
+		About: "An export defines the name under which the volume is served and which clients can access it.",
+		Fields: []Field{volume, {Name: "as", Label: "Export name", Flag: "--as", Hint: "Defaults to the volume name.", Optional: true},
+			{Name: "to", Label: "Allowed clients", Flag: "--to", Example: "10.0.0.0/24", Hint: "Comma-separated addresses or subnets. Leave empty to allow all clients.", Optional: true},
 			{Name: "readonly", Label: "Read-only", Flag: "--read-only", Kind: Check, Optional: true},
-			{Name: "on", Label: "Hosts that serve it", Flag: "--on", Hint: "Apart by commas. Empty: all.", Optional: true, More: true},
-			{Name: "address", Label: "Address of its own", Flag: "--address", Hint: "It moves with the export when a host fails.", Optional: true, More: true}}},
-	{ID: "nbd-unexport", run: unexportNBD, Title: "Take back the export {export}", Button: "Take back",
+			{Name: "on", Label: "Hosts", Flag: "--on", Hint: "Comma-separated hosts that serve the export. Defaults to all hosts.", Optional: true, More: true},
+			{Name: "address", Label: "Floating IP address", Flag: "--address", Hint: "The address fails over with the export.", Optional: true, More: true}}},
+	{ID: "nbd-unexport", run: unexportNBD, Title: "Remove export {export}", Button: "Remove",
 		Words: words("nbd unexport"), Next: "/targets", Fields: []Field{{Name: "export", Kind: Given}},
-		About: "The volume stays, and so do the connections that are there."},
+		About: "The volume and existing connections are not affected."},
 	{ID: "create-target", run: createTarget, Title: "Create an iSCSI target", Button: "Create",
 		Words: words("iscsi create"), Next: "/target?name={name}",
-		About: "The target is registered on the host of this console, whose targetd serves it. For another host, run the command there.",
+		About: "The target is registered on this console's host and served by its targetd. To use another host, run the command there.",
 		Fields: []Field{{Name: "name", Label: "Name", Flag: "-n", Example: "vmware"},
-			{Name: "address", Label: "Address", Flag: "-a", Example: "192.0.2.11", Hint: "IP or IP:PORT. Empty: the host's own in each front network.", Optional: true},
-			{Name: "second", Label: "Address of a second path", Flag: "-a", Optional: true, More: true},
-			{Name: "account", Label: "CHAP account", Flag: "-u", Hint: "Initiators have to prove it. Empty: none.", Optional: true, More: true},
-			{Name: "initiator", Label: "Initiator that may log in", Flag: "-i", Hint: "Its IQN. Empty: all.", Optional: true, More: true}}},
+			{Name: "address", Label: "Address", Flag: "-a", Example: "192.0.2.11", Hint: "IP or IP:PORT. Defaults to the host's address in each front network.", Optional: true},
+			{Name: "second", Label: "Second address (multipath)", Flag: "-a", Optional: true, More: true},
+			{Name: "account", Label: "CHAP account", Flag: "-u", Hint: "Create the account on the Targets page first. Leave empty to disable CHAP.", Optional: true, More: true},
+			{Name: "initiator", Label: "Allowed initiator", Flag: "-i", Hint: "The initiator's IQN. Leave empty to allow all initiators.", Optional: true, More: true}}},
 	{ID: "add-lun", run: addLUN, Title: "Add a LUN to {target}", Button: "Add LUN",
 		Words: words("iscsi lun-add"), Next: targetPage,
-		About:  "The LUN gets a new volume of its own. The target may be running.",
-		Fields: append([]Field{target, {Name: "lun", Label: "Number", Flag: "-l", Kind: Number, Default: "1"}, sizeField}, placement...)},
-	{ID: "grow-lun", run: growLUN, Title: "Enlarge LUN {lun} of {target}", Button: "Enlarge",
-		Words: words("iscsi lun-grow"), Next: targetPage, About: "Initiators are told, and rescan.",
+		About:  "A new volume is created for the LUN. You can add a LUN while the target is running.",
+		Fields: append([]Field{target, {Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Default: "1"}, sizeField}, placement...)},
+	{ID: "grow-lun", run: growLUN, Title: "Resize LUN {lun} of {target}", Button: "Resize",
+		Words: words("iscsi lun-grow"), Next: targetPage, About: "A LUN can only grow. Connected initiators are notified of the new size.",
 		Fields: []Field{target, {Name: "lun", Kind: Given, Flag: "-l"}, {Name: "size", Label: "New size", Flag: "-s", Example: "200G"}}},
 	{ID: "start-target", run: startTarget, Title: "Start {target}", Button: "Start",
 		Words: words("iscsi start"), Next: targetPage, Fields: []Field{target},
-		About: "A target is started from the host that it is registered on. If that is not the host of this console, run the command there."},
+		About: "A target must be started from the host on which it is registered. If that is not this console's host, run the command there."},
 	{ID: "stop-target", run: stopTarget, Title: "Stop {target}", Button: "Stop",
 		Words: words("iscsi stop"), Next: targetPage, Fields: []Field{target}, Destroys: true,
-		About: "Refused while initiators are logged in. A target is stopped, and started again, from the host that it is registered on."},
+		About: "All initiators must log out first. A target must be stopped from the host on which it is registered."},
 	{ID: "move", run: moveResource, Title: "Move {resource}", Button: "Move",
 		Words: words("shaman move-to"), Next: "/targets",
-		About:  "It is prepared on the other host while it is still served. Clients notice a pause of less than a second.",
-		Fields: []Field{{Name: "resource", Kind: Given}, {Name: "node", Label: "To host", Hint: "Empty: the best other one.", Optional: true}}},
-	{ID: "retry", run: retryResource, Title: "Try {resource} again", Button: "Try again",
+		About:  "The resource stays online while the destination host is prepared. Clients typically pause for less than a second.",
+		Fields: []Field{{Name: "resource", Kind: Given}, {Name: "node", Label: "Destination host", Hint: "Leave empty to choose automatically.", Optional: true}}},
+	{ID: "retry", run: retryResource, Title: "Retry {resource}", Button: "Retry",
 		Words: words("shaman cleanup-broken"), Next: "/targets", Fields: []Field{{Name: "resource", Kind: Given}},
-		About: "A broken resource is not tried again by itself. Mend the cause first."},
+		About: "A broken resource is not restarted automatically. Fix the cause before you retry."},
 	{ID: "drain", run: drainHost, Title: "Drain {host}", Button: "Drain",
 		Words: words("shaman drain"), Next: "/host?name={host}", Fields: []Field{{Name: "host", Kind: Given}},
-		About: "Moves all targets and exports to other hosts, for maintenance. Its chunk servers keep their data."},
+		About: "All targets and exports are moved to other hosts. The host's chunk servers keep their data."},
 	{ID: "undrain", run: undrainHost, Title: "Undrain {host}", Button: "Undrain",
 		Words: words("shaman undrain"), Next: "/host?name={host}", Fields: []Field{{Name: "host", Kind: Given}},
-		About: "The host may serve targets and exports again."},
+		About: "The host can serve targets and exports again."},
 }
 
 func exportNBD(ctx context.Context, t *task) error {
@@ -67,10 +67,10 @@ func exportNBD(ctx context.Context, t *task) error {
 
 func unexportNBD(ctx context.Context, t *task) error {
 	exposed, err := t.admin.UnexportNBD(ctx, t.text("export"))
-	if err = t.result(err, "%s is not exported any more.", t.text("export")); exposed == "" {
+	if err = t.result(err, "Removed export %s.", t.text("export")); exposed == "" {
 		return err
 	}
-	return t.result(err, "No other export is of %s: everybody who can reach a server gets it by that name now, "+
+	return t.result(err, "Volume %s has no other exports, so any client that can reach a front end can now access it by name, "+
 		"unless targetd was started with --nbd-only-exports.", exposed)
 }
 
@@ -133,13 +133,13 @@ func moveResource(ctx context.Context, t *task) error {
 func retryResource(ctx context.Context, t *task) error {
 	names, err := t.admin.RetryResources(ctx, t.text("resource"))
 	for _, name := range names {
-		t.say("%s is tried again", name)
+		t.say("retrying %s", name)
 	}
 	return err
 }
 
 func drainHost(ctx context.Context, t *task) error {
-	progress := func(n views.HANode) { t.progress("Resources left on the host: %d", n.Resources) }
+	progress := func(n views.HANode) { t.progress("Resources remaining on the host: %d", n.Resources) }
 	node, err := t.admin.Drain(ctx, admin.HANodeRef{Name: t.text("host")}, admin.DrainOptions{Wait: admin.DefaultDrainWait, Progress: progress})
 	return t.result(err, "host %s is drained", node.Name)
 }

@@ -12,42 +12,42 @@ func keep(name, label, example string) Field {
 }
 
 var snapshotActions = []*Action{
-	{ID: "snapshot", run: takeSnapshot, Title: "Take a snapshot of {volume}", Button: "Take snapshot",
+	{ID: "snapshot", run: takeSnapshot, Title: "Create a snapshot of {volume}", Button: "Create",
 		Words: words("snapshot create"), Next: snapshotsPage,
-		About: "It keeps what the volume holds now. The volume may be in use: writes wait for some milliseconds.",
+		About: "A snapshot preserves the volume's current data. If the volume is in use, writes pause briefly.",
 		Fields: []Field{volume, {Name: "name", Label: "Name", Flag: "--name", Example: "before-upgrade", Optional: true},
 			{Name: "description", Label: "Description", Flag: "--description", Optional: true},
-			{Name: "protected", Label: "Protect it from being deleted", Flag: "--protected", Kind: Check, Optional: true}}},
+			{Name: "protected", Label: "Protect from deletion", Flag: "--protected", Kind: Check, Optional: true}}},
 	{ID: "schedule", run: scheduleSnapshots, Title: "Schedule snapshots of {volume}", Button: "Save schedule",
 		Words: words("snapshot schedule"), Next: snapshotsPage, Otherwise: "none",
-		About: "The cluster takes them by itself, and keeps the newest ones. Leave everything empty to end that.",
+		About: "Snapshots are created automatically, and the oldest are deleted. Clear all fields to disable the schedule.",
 		Fields: []Field{volume, keep("hourly", "Hourly snapshots to keep", "24"),
 			keep("daily", "Daily snapshots to keep", "7"), keep("weekly", "Weekly snapshots to keep", "4")}},
-	{ID: "switch", run: rollBack, Title: "Restore {snapshot}", Button: "Restore",
+	{ID: "switch", run: rollBack, Title: "Roll back to {snapshot}", Button: "Roll back",
 		Words: words("snapshot switch"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
-		About: "Switches the volume to the snapshot, at once: it holds again what it held then. " +
-			"All snapshots stay. Nobody may be using the volume, so shut its guest down first."},
+		About: "The volume immediately reverts to the contents of the snapshot. " +
+			"All snapshots are kept. The volume must not be in use, so shut down its guest first."},
 	{ID: "clone", run: cloneSnapshot, Title: "Clone {snapshot}", Button: "Clone",
 		Words: words("clone"), Next: "/volume?name={name}",
-		About:  "A clone is a new volume that begins as the snapshot. It is there at once, and takes no space until it is written to.",
-		Fields: append([]Field{snapshot, {Name: "name", Label: "Name of the new volume"}}, placement...)},
+		About:  "A clone is a writable volume based on the snapshot. It is created instantly and uses space only for new writes.",
+		Fields: append([]Field{snapshot, {Name: "name", Label: "Clone name"}}, placement...)},
 	{ID: "export", run: exportSnapshot, Title: "Export {snapshot}", Button: "Download",
 		Words: words("export"), Next: snapshotsPage, Download: "{snapshot}.export",
-		About: "Your browser saves a backup without holes and with checksums. The command import makes a volume of it, in any cluster.",
-		Fields: []Field{snapshot, {Name: "since", Label: "Only what has changed since", Flag: "--since",
-			Hint: "The name of an older snapshot. Empty: everything.", Optional: true}}},
-	{ID: "growth", run: measureSnapshots, Title: "Measure the snapshots of {volume}", Button: "Measure",
+		About: "The download is a sparse, checksummed backup. Use the import command to restore it to any cluster.",
+		Fields: []Field{snapshot, {Name: "since", Label: "Base snapshot", Flag: "--since",
+			Hint: "Name an older snapshot for an incremental export. Leave empty for a full export.", Optional: true}}},
+	{ID: "growth", run: measureSnapshots, Title: "Calculate snapshot usage of {volume}", Button: "Calculate",
 		Words: words("snapshot usage"), Next: snapshotsPage, Fields: []Field{volume}, Report: true,
-		About: "Counts block by block how much was written from each snapshot to the next, and what that takes."},
+		About: "A block-level scan reports the data written between snapshots and the space that each snapshot uses."},
 	{ID: "protect", run: protectSnapshot, Title: "Protect {snapshot}", Button: "Protect",
 		Words: words("snapshot protect"), Next: snapshotsPage, Fields: []Field{snapshot},
-		About: "A protected snapshot cannot be deleted, nor can its volume."},
+		About: "Neither a protected snapshot nor its volume can be deleted."},
 	{ID: "unprotect", run: protectSnapshot, Title: "Unprotect {snapshot}", Button: "Unprotect",
 		Words: words("snapshot unprotect"), Next: snapshotsPage, Fields: []Field{snapshot},
-		About: "The snapshot can be deleted again, also by its schedule."},
+		About: "The snapshot can then be deleted, either manually or by its schedule."},
 	{ID: "delete-snapshot", run: deleteSnapshot, Title: "Delete {snapshot}", Button: "Delete",
 		Words: words("snapshot delete"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
-		About: "The volume and its other snapshots stay as they are. The space comes back in the background."},
+		About: "The volume and its other snapshots are not affected. Space is reclaimed in the background."},
 }
 
 func takeSnapshot(ctx context.Context, t *task) error {
@@ -82,7 +82,7 @@ func rollBack(ctx context.Context, t *task) error {
 		return err
 	}
 	_, err = t.admin.Rollback(ctx, plan)
-	return t.result(err, "%s is as it was at %s", plan.Snapshot.Volume, plan.Snapshot.At())
+	return t.result(err, "rolled back %s to %s", plan.Snapshot.Volume, plan.Snapshot.At())
 }
 
 func cloneSnapshot(ctx context.Context, t *task) error {

@@ -33,7 +33,7 @@ func (t *task) text(name string) string {
 func (t *task) number(name string, bits int) (uint64, error) {
 	n, err := strconv.ParseUint(cmp.Or(t.text(name), "0"), 10, bits)
 	if err != nil {
-		return 0, admin.Errorf(admin.Invalid, "%s %q: must be a number from 0 to %d", name, t.text(name), ^uint64(0)>>(64-bits))
+		return 0, admin.Errorf(admin.Invalid, "%s %q must be a number from 0 to %d", name, t.text(name), ^uint64(0)>>(64-bits))
 	}
 	return n, nil
 }
@@ -58,6 +58,11 @@ func (t *task) attributes() attr.Values {
 	return values
 }
 
+// prompt is a question that an action composes from plans.
+type prompt string
+
+func (p prompt) Question() string { return string(p) }
+
 // confirm asks a plan's question, if it has one. It fails unless the answer is yes, or with err,
 // the error of the planning.
 func (t *task) confirm(ctx context.Context, plan interface{ Question() string }, err error) error {
@@ -65,7 +70,7 @@ func (t *task) confirm(ctx context.Context, plan interface{ Question() string },
 		return err
 	}
 	if question := plan.Question(); question != "" && !t.job.ask(ctx, question) {
-		return admin.Errorf(admin.Refused, "not confirmed; nothing was done")
+		return admin.Errorf(admin.Refused, "not confirmed; no changes were made")
 	}
 	return nil
 }

@@ -6,38 +6,39 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/size"
+	"pstorage/meta/english"
 )
 
 var volumeActions = []*Action{
 	{ID: "create", run: createVolume, Title: "Create a volume", Button: "Create",
 		Words: words("create"), Next: "/volume?name={name}&tab=connect",
-		About:  "A volume is a virtual disk. You can enlarge it later, while it is in use.",
+		About:  "A volume is a virtual disk. You can grow it later, even while it is in use.",
 		Fields: append([]Field{{Name: "name", Label: "Name", Example: "db"}, sizeField}, placement...)},
-	{ID: "mkdir", run: createDirectory, Title: "Make a folder", Button: "Make folder",
+	{ID: "mkdir", run: createDirectory, Title: "Create a directory", Button: "Create",
 		Words: words("mkdir"), Next: "/volumes",
-		About:  "Volumes that are called FOLDER/NAME inherit the folder's settings.",
+		About:  "Volumes named DIRECTORY/NAME inherit the directory's attributes.",
 		Fields: append([]Field{{Name: "name", Label: "Name", Example: "logs"}}, placement...)},
-	{ID: "resize", run: resizeVolume, Title: "Enlarge {volume}", Button: "Enlarge",
+	{ID: "resize", run: resizeVolume, Title: "Resize {volume}", Button: "Resize",
 		Words: words("resize"), Next: volumePage,
-		About:  "The volume may be in use. It cannot be made smaller again.",
+		About:  "A volume can grow while it is in use. It cannot shrink.",
 		Fields: []Field{volume, {Name: "size", Label: "New size", Flag: "-s", Example: "20G", Hint: "For example 512M, 10G or 1.5T."}}},
 	{ID: "rename", run: renameVolume, Title: "Rename {volume}", Button: "Rename",
 		Words: words("rename"), Next: "/volume?name={name}",
-		About:  "Its snapshots, clones and NBD exports follow. Nobody may be using it.",
-		Fields: []Field{volume, {Name: "name", Label: "New name", Hint: "FOLDER/NAME moves it into a folder."}}},
-	{ID: "place", run: setAttributes, Title: "Move the data of {volume}", Button: "Apply",
+		About:  "Snapshots, clones, and NBD exports follow the new name. The volume must not be in use.",
+		Fields: []Field{volume, {Name: "name", Label: "New name", Hint: "Use DIRECTORY/NAME to move the volume to a directory."}}},
+	{ID: "place", run: setAttributes, Title: "Change replicas or tier of {volume}", Button: "Apply",
 		Words: words("set-attr -p"), Next: volumePage,
-		About:  "The cluster moves and copies the data in the background, while the volume is in use. What you leave empty stays as it is.",
+		About:  "Data is migrated in the background while the volume stays online. Empty fields are left unchanged.",
 		Fields: append([]Field{volume}, placementFields(false)...)},
 	{ID: "flatten", run: flattenVolume, Title: "Flatten {volume}", Button: "Flatten",
 		Words: words("flatten"), Next: volumePage, Fields: []Field{volume},
-		About: "Copies into the volume what it still reads from a snapshot, so that it does not need that any more."},
-	{ID: "usage", run: measureVolume, Title: "Measure {volume}", Button: "Measure",
+		About: "Flattening copies all shared data into the volume, so that it no longer depends on its parent snapshot."},
+	{ID: "usage", run: measureVolume, Title: "Calculate space usage of {volume}", Button: "Calculate",
 		Words: words("stat"), Next: volumePage, Fields: []Field{volume}, Report: true,
-		About: "Counts the data block by block: what is the volume's own, what it shares with snapshots, and what all copies take."},
-	{ID: "remove", run: removeVolume, Title: "Remove {volume}", Button: "Remove",
+		About: "A block-level scan reports unique data, data shared with snapshots, and the space used by all replicas."},
+	{ID: "remove", run: removeVolume, Title: "Delete {volume}", Button: "Delete",
 		Words: words("rm"), Next: "/volumes", Fields: []Field{volume}, Destroys: true,
-		About: "The volume goes with all its data and snapshots. This cannot be undone."},
+		About: "The volume is deleted with all its data and snapshots. This cannot be undone."},
 }
 
 func createVolume(ctx context.Context, t *task) error {
@@ -60,18 +61,18 @@ func resizeVolume(ctx context.Context, t *task) error {
 		return err
 	}
 	v, err := t.admin.ResizeVolume(ctx, t.text("volume"), bytes)
-	return t.result(err, "%s is %s now", v.Name, size.Format(v.Size))
+	return t.result(err, "resized %s to %s", v.Name, size.Format(v.Size))
 }
 
 func renameVolume(ctx context.Context, t *task) error {
 	from, to := t.text("volume"), t.text("name")
-	return t.result(t.admin.RenameVolume(ctx, from, to), "%s is called %s now", from, to)
+	return t.result(t.admin.RenameVolume(ctx, from, to), "renamed %s to %s", from, to)
 }
 
 func setAttributes(ctx context.Context, t *task) error {
 	values := t.attributes()
 	if len(values) == 0 {
-		return admin.Errorf(admin.Invalid, "nothing to change: fill in at least one field")
+		return admin.Errorf(admin.Invalid, "nothing to change; fill in at least one field")
 	}
 	v, err := t.admin.SetAttributes(ctx, t.text("volume"), admin.AttributeOptions{Values: values})
 	return t.result(err, "%s has %s", v.Name, strings.Join(v.Pairs(), " "))
@@ -79,9 +80,9 @@ func setAttributes(ctx context.Context, t *task) error {
 
 func flattenVolume(ctx context.Context, t *task) error {
 	v, err := t.admin.Flatten(ctx, t.text("volume"), admin.FlattenOptions{Progress: func(p admin.FlattenProgress) {
-		t.progress("%s: %d chunks, at most %d more", p.Volume, p.Chunks, p.Remaining)
+		t.progress("%s: %s copied, at most %d remaining", p.Volume, english.Count(p.Chunks, "chunk"), p.Remaining)
 	}})
-	return t.result(err, "%s needs no other volume", v.Name)
+	return t.result(err, "flattened %s", v.Name)
 }
 
 func measureVolume(ctx context.Context, t *task) error {
@@ -95,5 +96,5 @@ func removeVolume(ctx context.Context, t *task) error {
 	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
-	return t.result(t.admin.RemoveVolume(ctx, plan), "removed %s", plan.Volume.Name)
+	return t.result(t.admin.RemoveVolume(ctx, plan), "deleted %s", plan.Volume.Name)
 }

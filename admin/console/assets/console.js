@@ -2,8 +2,8 @@
 // types, copies commands, and remembers the theme.
 'use strict';
 
-const every = 2000; // milliseconds between updates
-const patience = 8000; // for an answer
+const interval = 2000; // milliseconds between updates
+const timeout = 8000; // for a response
 const $ = (selector, within = document) => within.querySelector(selector);
 
 function remember(name, value) {
@@ -48,6 +48,17 @@ function mergeChildren(node, newer) {
   while (node.childNodes.length > wanted.length) node.lastChild.remove();
 }
 
+const boxes = () => [...document.querySelectorAll('[form=bulk]')];
+
+// showSelection updates the controls that depend on which volumes are selected.
+function showSelection() {
+  const all = $('[data-select-all]'), count = boxes().filter(box => box.checked).length;
+  if (!all) return;
+  all.checked = count === boxes().length;
+  all.indeterminate = count > 0 && !all.checked;
+  for (const button of document.querySelectorAll('#bulk button')) button.disabled = count === 0;
+}
+
 let updates = 0; // only the answer to the last request counts
 
 // update asks for the page again. Unless the user has caused that, it does not keep the session
@@ -55,13 +66,16 @@ let updates = 0; // only the answer to the last request counts
 async function update(byUser) {
   const number = ++updates;
   try {
-    const answer = await fetch(location.href, {headers: byUser ? {} : {'Pstorage-Live': '1'}, signal: AbortSignal.timeout(patience)});
+    const answer = await fetch(location.href, {headers: byUser ? {} : {'Pstorage-Live': '1'}, signal: AbortSignal.timeout(timeout)});
     const text = await answer.text();
     if (number !== updates) return;
     if (answer.status === 401 || answer.redirected) return location.reload();
     const page = new DOMParser().parseFromString(text, 'text/html');
     if ($('[data-continue]', page) && !$('[data-continue]')) return location.replace($('[data-continue]', page).getAttribute('href'));
+    const selected = new Set(boxes().filter(box => box.checked).map(box => box.value));
     merge($('#shell'), $('#shell', page));
+    for (const box of boxes()) box.checked = selected.has(box.value); // rows may have moved
+    showSelection();
     document.title = page.title;
     $('#offline').hidden = true;
   } catch {
@@ -71,7 +85,7 @@ async function update(byUser) {
 
 async function live() {
   if (!document.hidden) await update(false);
-  setTimeout(live, every);
+  setTimeout(live, interval);
 }
 
 function valuesOf(form) {
@@ -100,9 +114,9 @@ async function copy(button) {
     label.textContent = $('#said').textContent = 'Copied';
   } catch {
     getSelection().selectAllChildren(code);
-    label.textContent = $('#said').textContent = document.execCommand('copy') ? 'Copied' : 'Press Ctrl-C';
+    label.textContent = $('#said').textContent = document.execCommand('copy') ? 'Copied' : 'Press Ctrl+C';
   }
-  setTimeout(() => { label.textContent = 'Copy'; $('#said').textContent = ''; }, every);
+  setTimeout(() => { label.textContent = 'Copy'; $('#said').textContent = ''; }, interval);
 }
 
 function switchTheme() {
@@ -126,6 +140,12 @@ document.addEventListener('input', ({target: {form}}) => {
   if (form?.matches('[data-search]')) typing = setTimeout(search, 120, form);
   if (form?.matches('[data-line]')) typing = setTimeout(showLine, 60, form);
 });
+
+document.addEventListener('change', ({target}) => {
+  if (target.matches('[data-select-all]')) for (const box of boxes()) box.checked = target.checked;
+  showSelection();
+});
+addEventListener('pageshow', showSelection);
 
 document.addEventListener('click', ({target}) => {
   closeMenus(target);
@@ -153,4 +173,4 @@ addEventListener('pageshow', () => { for (const form of document.forms) form.ari
 remember('zone', `${-new Date().getTimezoneOffset()}|${Intl.DateTimeFormat().resolvedOptions().timeZone}`);
 $('[data-submit]')?.submit();
 $('[data-line] .field :is(input, select)')?.focus();
-if ('live' in document.body.dataset) setTimeout(live, every / 2);
+if ('live' in document.body.dataset) setTimeout(live, interval / 2);

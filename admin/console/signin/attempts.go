@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Limits of failed attempts to sign in. An account bears more than an address, so that one stranger
+// Limits of failed attempts to sign in. An account bears more than an address, so that one client
 // cannot lock its owner out.
 const (
 	attemptWindow     = 5 * time.Minute

@@ -30,7 +30,7 @@ const (
 // Hash returns what is stored of a password. It takes about 0.1 s.
 func Hash(password string) ([]byte, error) {
 	if utf8.RuneCountInString(password) < MinPassword || len(password) > MaxPassword {
-		return nil, fmt.Errorf("a password has at least %d characters, and at most %d bytes", MinPassword, MaxPassword)
+		return nil, fmt.Errorf("the password must be at least %d characters and at most %d bytes long", MinPassword, MaxPassword)
 	}
 	return hashWith(password, rounds)
 }

@@ -59,13 +59,13 @@ const (
 const LinkUser = "a sign-in link"
 
 // ErrWrong means that there is no such account, or that it has another password.
-var ErrWrong = errors.New("the name or the password is wrong")
+var ErrWrong = errors.New("incorrect username or password")
 
 // WaitError means that too many attempts have failed.
 type WaitError struct{ Wait time.Duration }
 
 func (e *WaitError) Error() string {
-	return fmt.Sprintf("too many attempts have failed: wait for %v", e.Wait.Round(time.Second))
+	return fmt.Sprintf("too many failed attempts; try again in %v", e.Wait.Round(time.Second))
 }
 
 // User is who has a session.
@@ -113,28 +113,45 @@ func New(accounts Accounts) *Gate {
 
 // SignIn begins a session, and returns its token. It fails with ErrWrong or a *WaitError.
 func (g *Gate) SignIn(ctx context.Context, name, password string, from netip.Addr) (token string, err error) {
+	hash, err := g.verify(ctx, name, password, from)
+	if err != nil {
+		return "", err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return issue(g.sessions, session{name: name, hash: hash}), nil
+}
+
+// Verify checks a password without beginning a session. It shares SignIn's errors and rate limits.
+func (g *Gate) Verify(ctx context.Context, name, password string, from netip.Addr) error {
+	_, err := g.verify(ctx, name, password, from)
+	return err
+}
+
+// verify returns the hash that the password matches.
+func (g *Gate) verify(ctx context.Context, name, password string, from netip.Addr) ([]byte, error) {
 	if len(name) > maxName || len(password) > MaxPassword {
-		return "", ErrWrong
+		return nil, ErrWrong
 	}
 	address := addressKey(from)
 	if err := g.attempt(name, address); err != nil {
-		return "", err
+		return nil, err
 	}
 	select {
 	case g.hashing <- struct{}{}:
 		defer func() { <-g.hashing }()
 	case <-ctx.Done():
-		return "", ctx.Err()
+		return nil, ctx.Err()
 	}
 	_, hash := g.accounts(name)
 	if !matches(hash, password) {
-		return "", ErrWrong
+		return nil, ErrWrong
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.byAddress.forgive(address)
 	g.byAccount.forgive(name)
-	return issue(g.sessions, session{name: name, hash: hash}), nil
+	return hash, nil
 }
 
 func (g *Gate) attempt(name, address string) error {

@@ -12,7 +12,7 @@ import (
 // The size of a chart in its own coordinates. The browser stretches it.
 const chartWidth, chartHeight = 1000, 100
 
-// Chart shows figures of the last day.
+// Chart shows I/O statistics over time.
 type Chart struct {
 	Title       string
 	Top, Middle string // labels of the scale
@@ -37,7 +37,7 @@ type measure struct {
 	of   func(views.IO) float64
 }
 
-// Charts returns those of throughput, requests and latency; none if there are too few samples.
+// Charts returns those of throughput, IOPS and latency; none if there are too few samples.
 func Charts(h *views.History, c Clock) []Chart {
 	if h == nil || len(h.Samples) < 2 {
 		return nil
@@ -45,7 +45,7 @@ func Charts(h *views.History, c Clock) []Chart {
 	return []Chart{
 		newChart(h, c, "Throughput", 1024, func(n float64) string { return Speed(uint64(n)) },
 			measure{"read", func(io views.IO) float64 { return float64(io.ReadBytes) }}, measure{"write", func(io views.IO) float64 { return float64(io.WriteBytes) }}),
-		newChart(h, c, "Requests", 1000, Rate,
+		newChart(h, c, "IOPS", 1000, Rate,
 			measure{"read", func(io views.IO) float64 { return io.Reads }}, measure{"write", func(io views.IO) float64 { return io.Writes }}),
 		newChart(h, c, "Latency", 1000, func(ms float64) string { return Latency(ms / 1000) },
 			measure{"average", func(io views.IO) float64 { return io.Latency * 1000 }}),
@@ -67,7 +67,10 @@ func newChart(h *views.History, c Clock, title string, base float64, format func
 			text += ", " + m.name + " " + format(m.of(s.IO))
 		}
 		left, right := max(x(s.Start.Add(-step/2)), 0), min(x(s.Start.Add(step/2)), chartWidth)
-		chart.Steps = append(chart.Steps, Step{left, right - left, text + ", " + s.Health, Tone(s.Health)})
+		if s.Health != "" {
+			text += ", " + s.Health
+		}
+		chart.Steps = append(chart.Steps, Step{left, right - left, text, Tone(s.Health)})
 	}
 	top := roundUp(peak, base)
 	chart.Top, chart.Middle, chart.Peak = format(top), format(top/2), format(peak)

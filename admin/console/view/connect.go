@@ -56,10 +56,10 @@ func qemu(w Way) []Instruction {
 	if w.Account != "" {
 		more = " -object secret,id=chap,data=" + password + " -iscsi " + action.Shell("user="+qemuOption(w.Account)+",password-secret=chap")
 	}
-	steps := []Instruction{{"Start a guest with the volume as its disk. To install a system on it, add -cdrom and your installer's image.",
+	steps := []Instruction{{"Start a guest with the volume as its disk. To install an operating system, add -cdrom and the installer image.",
 		"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -drive " + action.Shell("file="+qemuOption(address)+",format=raw,if=virtio,discard=unmap") + more}}
 	if w.Account == "" {
-		steps = append(steps, Instruction{"Or fill it from an image first. This overwrites what the volume holds.",
+		steps = append(steps, Instruction{"To copy a disk image to the volume first, run this command. It overwrites the volume's data.",
 			"qemu-img convert -n -O raw disk.qcow2 " + action.Shell(address)})
 	}
 	return steps
@@ -70,14 +70,14 @@ func qemuTLS(w Way) Instruction {
 	if w.NBD.Host != "" {
 		server = "server.type=inet,server.host=" + qemuOption(w.NBD.Hostname()) + ",server.port=" + w.NBD.Port()
 	}
-	return Instruction{"Start a guest with the volume as its disk. The client's certificates are in /etc/pki/qemu.",
+	return Instruction{"Start a guest with the volume as its disk. The client certificates must be in /etc/pki/qemu.",
 		"qemu-system-x86_64 -accel kvm -accel tcg -m 2G -object tls-creds-x509,id=tls,endpoint=client,dir=/etc/pki/qemu -drive " +
 			action.Shell("driver=nbd,"+server+",export="+qemuOption(w.Name)+",tls-creds=tls,if=virtio,discard=unmap")}
 }
 
 func linuxNBD(w Way) []Instruction {
 	if strings.HasPrefix(w.NBD.Scheme, "nbds") {
-		return []Instruction{{"This front end serves NBD over TLS only. As root, with the client's certificates in this folder:",
+		return []Instruction{{"This front end requires TLS. Run these commands as root in the directory that contains the client certificates:",
 			"modprobe nbd\nnbd-client " + action.Shell(w.NBD.Hostname(), w.NBD.Port(), "/dev/nbd0", "-N", w.Name) +
 				" -persist -cacertfile ca-cert.pem -certfile client-cert.pem -keyfile client-key.pem"}}
 	}
@@ -90,9 +90,9 @@ func linuxNBD(w Way) []Instruction {
 		name = []string{"--", w.Name}
 	}
 	return []Instruction{
-		{"As root, make it a disk of the host. It prints the disk's name, and connects again by itself.",
+		{"As root, map the volume to a block device. The command prints the device name, and the device reconnects automatically.",
 			"pstorage nbd map --server " + action.Shell(append([]string{server}, name...)...)},
-		{"Or, on a host without pstorage:", "modprobe nbd\nnbd-client " + action.Shell(append(plain, "/dev/nbd0", "-N", w.Name)...) + " -persist -timeout 30"},
+		{"On a host without pstorage, use nbd-client instead:", "modprobe nbd\nnbd-client " + action.Shell(append(plain, "/dev/nbd0", "-N", w.Name)...) + " -persist -timeout 30"},
 	}
 }
 
@@ -118,10 +118,10 @@ func linuxISCSI(w Way) []Instruction {
 	}
 	s.add(node + " -o update -n node.startup -v automatic")
 	s.add(node + " --login")
-	steps := []Instruction{{"As root, with open-iscsi installed, log in now and at every boot:", s.String()},
-		{"The disk is:", "udevadm settle; ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())}}
+	steps := []Instruction{{"Install open-iscsi. Then run these commands as root to log in now and at every boot:", s.String()},
+		{"Find the block device:", "udevadm settle; ls -l /dev/disk/by-path/*" + action.Shell(w.Name+"-lun-"+w.lun())}}
 	if len(w.Addresses) > 1 {
-		steps = append(steps, Instruction{"There are several paths: use the one disk that multipathd makes of them.", "multipath -ll"})
+		steps = append(steps, Instruction{"The target has multiple paths. Use the device that multipathd creates:", "multipath -ll"})
 	}
 	return steps
 }
@@ -136,13 +136,13 @@ func proxmox(w Way) (steps []Instruction) {
 				s.add("echo " + action.Shell(phase+".auth."+setting[0]+" = "+setting[1]) + " >>/etc/iscsi/iscsid.conf")
 			}
 		}
-		steps = append(steps, Instruction{"On every node, give the initiator its account:", s.String()})
+		steps = append(steps, Instruction{"On every node, configure the initiator's CHAP credentials:", s.String()})
 	}
 	id := strings.TrimRight("pstorage-"+noStorageID.ReplaceAllString(w.Name[strings.LastIndexByte(w.Name, ':')+1:], "-"), "-")
 	return append(steps,
 		Instruction{"On one node, add the target to the datacenter:",
 			action.Shell("pvesm", "add", "iscsi", id, "--portal", w.Addresses[0], "--target", w.Name, "--content", "none")},
-		Instruction{"Put a shared LVM on the LUN, for the guests' disks. This overwrites what the volume holds.",
+		Instruction{"Create shared LVM storage on the LUN for guest disks. This overwrites the volume's data.",
 			"pvesm add lvm " + id + "-lvm --vgname " + id + " --shared 1 --base \"$(pvesm list " + id + " | grep -o '^" + id + `:0\.0\.` + w.lun() + `\.[^ ]*')"`})
 }
 
@@ -163,7 +163,7 @@ func esxi(w Way) []Instruction {
 	}
 	s.add("esxcli iscsi adapter discovery rediscover -A $hba")
 	s.add("esxcli storage core adapter rescan --adapter $hba")
-	return []Instruction{{"In the host's shell. Afterwards, make a datastore on the new PSTORAGE disk.", s.String()}}
+	return []Instruction{{"Run these commands in the ESXi shell, and then create a datastore on the new PSTORAGE disk.", s.String()}}
 }
 
 // powerShellQuotes are all that end a string in PowerShell. Doubled, they stand for themselves.
@@ -180,7 +180,7 @@ func windows(w Way) (steps []Instruction) {
 	}
 	if len(w.Addresses) > 1 {
 		paths = " -IsMultipathEnabled $true"
-		steps = append(steps, Instruction{"There are several paths. Once for each host, enable multipath I/O, with a restart after the first line:",
+		steps = append(steps, Instruction{"The target has multiple paths. Enable multipath I/O once on each host, and restart after the first command:",
 			"Install-WindowsFeature Multipath-IO\nEnable-MSDSMAutomaticClaim -BusType iSCSI"})
 	}
 	for _, portal := range w.Addresses {
@@ -188,5 +188,5 @@ func windows(w Way) (steps []Instruction) {
 		at := " -TargetPortalAddress " + powerShell(host) + " -TargetPortalPortNumber " + powerShell(port)
 		lines = append(lines, "New-IscsiTargetPortal"+at+chap, "Connect-IscsiTarget -NodeAddress "+powerShell(w.Name)+at+" -IsPersistent $true"+paths+chap)
 	}
-	return append(steps, Instruction{"In an administrator's PowerShell. Afterwards, bring the disk online in Disk Management.", strings.Join(lines, "\n")})
+	return append(steps, Instruction{"Run these commands in PowerShell as an administrator, and then bring the disk online in Disk Management.", strings.Join(lines, "\n")})
 }

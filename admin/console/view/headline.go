@@ -3,49 +3,44 @@ package view
 import (
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/config"
 )
 
-// Headline says how the cluster is.
+// Headline summarizes the cluster's health.
 type Headline struct {
 	Tone    string
-	Verdict string // what it means for the data and their users
-	Reason  string
-	Advice  string // empty: nothing has to be done
+	Verdict string         // the effect on data and clients
+	Reason  string         // empty if there is a Problem
+	Problem *views.Problem // the most severe one, as the leader describes it
+	Others  []views.Problem
 }
 
-// NewHeadline puts the cluster's health and its first cause into words.
-func NewHeadline(s *views.Status, c Clock) Headline {
+// NewHeadline returns the summary of a status.
+func NewHeadline(s *views.Status) Headline {
 	h := Headline{Tone: Tone(s.State()), Verdict: verdict(s)}
 	if h.Tone == "good" && (len(s.Conditions) > 0 || s.Lost > 0) {
 		h.Tone = "warn"
 	}
-	if len(s.Conditions) == 0 {
+	if problems := s.Problems(); len(problems) > 0 {
+		h.Problem, h.Others = &problems[0], problems[1:]
+	} else if s.Health == "healthy" {
 		h.Reason = allWell(s)
-		return h
-	}
-	cause := s.Conditions[0]
-	if i := slices.IndexFunc(s.Conditions, isAbsence); i >= 0 && !full(s) {
-		cause = s.Conditions[i]
-	}
-	h.Reason, h.Advice = cause.Text(), cause.Advice
-	if isAbsence(cause) {
-		h.Reason = absence(s, cause, c)
-	}
-	if isAbsence(cause) && cause.Count == 1 {
-		h.Advice = singular.Replace(h.Advice)
 	}
 	return h
 }
 
-// singular fits the advice for chunk servers that are away to a single one.
-var singular = strings.NewReplacer("start them", "start it", "their hosts'", "its host's",
-	"drop those that are lost for good", "drop it, if it is lost for good,")
+// SpaceWarning returns the tone of the available space, and a caveat if the figure assumes fewer
+// replicas than configured. Both are empty if the space is fine.
+func SpaceWarning(s *views.Status) (tone, caveat string) {
+	if r := s.Replication; r != nil && r.Max > 0 && r.Max < r.Norm {
+		tone, caveat = "warn", fmt.Sprintf("New data gets only %d of %d replicas.", r.Max, r.Norm)
+	}
+	if i := slices.IndexFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == "room-scarce" }); i >= 0 {
+		tone = Tone(s.Conditions[i].Severity)
+	}
+	return tone, caveat
+}
 
 func has(s *views.Status, code string) bool {
 	return slices.ContainsFunc(s.Conditions, func(c views.Condition) bool { return c.Condition == code })
@@ -58,25 +53,29 @@ func full(s *views.Status) bool {
 func verdict(s *views.Status) string {
 	switch {
 	case s.Health == "unknown":
-		return "The cluster is finding out how it is."
+		return "Cluster health is being determined."
 	case s.Health == "failure" && s.Chunks.Offline > 0:
-		return "Some data cannot be read now."
+		return "Some data is unavailable."
 	case s.Health == "failure":
-		return "The cluster needs your help."
+		return "The cluster requires intervention."
 	case s.Health == "blocked" && full(s):
 		return "The cluster is full."
 	case s.Health == "blocked" && (has(s, "chunks-blocked") || has(s, "requests-wait") || has(s, "placement")):
-		return "Writes have to wait."
+		return "Writes are blocked."
 	case s.Health == "blocked":
-		return "Some users have to wait."
+		return "Some clients are blocked."
 	case s.Health == "degraded" && has(s, "metadata-disk-full"):
-		return "A metadata server needs disk space."
+		return "A metadata server is low on disk space."
 	case s.Lost > 0:
-		return fmt.Sprintf("The cluster works, but %s of 4 KB had to be given up.", Count(s.Lost, "block"))
+		return fmt.Sprintf("The cluster is running, but %s of 4 KiB could not be recovered.", Count(s.Lost, "block"))
 	case s.Chunks.Degraded > 0:
-		return "Your data are safe, with fewer copies than wanted."
+		return "Data is available with reduced redundancy."
+	case s.Health == "degraded":
+		return "The cluster is degraded."
+	case len(s.Conditions) > 0:
+		return "The cluster is healthy, with warnings."
 	}
-	return "Everything is safe."
+	return "The cluster is healthy."
 }
 
 func allWell(s *views.Status) string {
@@ -84,67 +83,32 @@ func allWell(s *views.Status) string {
 	servers := fmt.Sprintf("All %s are up", Count(up, "chunk server"))
 	switch {
 	case up == 0:
-		return "There is no chunk server yet: add one under Hosts."
+		return "The cluster has no chunk servers. Add one on the Hosts page."
 	case up == 1:
 		servers = "The only chunk server is up"
 	}
-	text := servers + ", and no copy is missing."
+	text := servers + ", and all data is fully replicated."
 	if s.Chunks.Total == 0 {
-		text = servers + ", and nothing has been written yet."
+		text = servers + ", and no data has been written yet."
 	}
 	if up > 1 && len(HostNames(s.CS)) == 1 {
-		text += " They are all on one host, so the data last only as long as that does."
+		text += " All chunk servers are on one host, so the data would not survive the loss of that host."
 	}
 	return text
-}
-
-func isAbsence(c views.Condition) bool {
-	return len(c.Objects) > 0 && slices.Contains([]string{"host-down", "chunk-server-down", "chunk-server-offline"}, c.Condition)
-}
-
-// absence says who is away since when, and what becomes of their data.
-func absence(s *views.Status, cause views.Condition, c Clock) string {
-	who, whose := Count(cause.Count, cause.Kind)+" have", "their"
-	if cause.Count == 1 {
-		who, whose = Capital(cause.Kind)+" "+cause.Objects[0]+onHost(s, cause)+" has", "its"
-	}
-	text := fmt.Sprintf("%s been away since %s", who, c.Unix(cause.Since))
-	begins := time.Unix(cause.Since, 0).Add(config.Parse(s.Config).OfflineAfter).Sub(c.Now)
-	switch r := s.Recovery; {
-	case s.Chunks.Degraded == 0 || s.Chunks.Offline > 0 || r.Stopped:
-		return text + "."
-	case r.Rebuilding > 0 && r.ETA > 0:
-		return fmt.Sprintf("%s; %s data are being copied to others, which takes about %s more.", text, whose, Span(time.Duration(r.ETA)*time.Second))
-	case r.Rebuilding > 0:
-		return fmt.Sprintf("%s; %s data are being copied to others.", text, whose)
-	case has(s, "placement"):
-		return fmt.Sprintf("%s, and there is no other place for %s copies.", text, whose)
-	case begins > 0:
-		return fmt.Sprintf("%s; copying %s data to others begins in %s.", text, whose, Span(begins))
-	}
-	return text + "."
-}
-
-func onHost(s *views.Status, cause views.Condition) string {
-	for _, server := range s.CS {
-		if cause.Kind == "chunk server" && strconv.FormatUint(uint64(server.ID), 10) == cause.Objects[0] {
-			return " on host " + HostNames(s.CS)[server.Host]
-		}
-	}
-	return ""
 }
 
 // Forecast says when the cluster will be full.
 func Forecast(h *views.History, c Clock) string {
 	if h == nil || h.Forecast == nil {
-		return "A forecast of when it is full comes after an hour of steady work."
+		return "A capacity forecast requires an hour of steady activity."
 	}
 	switch f := h.Forecast; {
 	case f.PerDay < 0:
-		return fmt.Sprintf("Not filling up: %s a day become free.", Bytes(uint64(-f.PerDay)))
+		return fmt.Sprintf("Usage is decreasing by %s per day.", Bytes(uint64(-f.PerDay)))
 	case f.Full.IsZero():
-		return fmt.Sprintf("Not full within ten years, at %s a day.", Bytes(uint64(f.PerDay)))
+		return fmt.Sprintf("At %s per day, the free space will last more than ten years.", Bytes(uint64(f.PerDay)))
 	default:
-		return fmt.Sprintf("Full in %s, on %s, at %s a day.", Span(f.Full.Sub(c.Now)), f.Full.In(c.Now.Location()).Format("2 January 2006"), Bytes(uint64(f.PerDay)))
+		return fmt.Sprintf("At %s per day, the cluster will be full in %s (%s).",
+			Bytes(uint64(f.PerDay)), Span(f.Full.Sub(c.Now)), f.Full.In(c.Now.Location()).Format("January 2, 2006"))
 	}
 }

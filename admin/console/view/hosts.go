@@ -30,7 +30,7 @@ func (h *Host) State() string {
 	}
 	switch {
 	case down > 0 && down == len(h.Servers):
-		return "away"
+		return "down"
 	case down > 0:
 		return "degraded"
 	case h.Node != nil && h.Node.Status != "active":
@@ -110,7 +110,8 @@ func Hosts(s *views.Status, ha views.HA, targets []views.Target) []*Host {
 		}
 	}
 	return slices.SortedFunc(maps.Values(by), func(a, b *Host) int {
-		return cmp.Or(natural(cmp.Or(a.Location, last), cmp.Or(b.Location, last)), natural(a.Name, b.Name))
+		return cmp.Or(natural(cmp.Or(a.Location, last), cmp.Or(b.Location, last)), cmp.Compare(min(len(b.Servers), 1), min(len(a.Servers), 1)),
+			natural(a.Name, b.Name))
 	})
 }
 
@@ -131,9 +132,13 @@ type Rack struct {
 
 // Racks groups hosts that are sorted by location.
 func Racks(hosts []*Host) (racks []Rack) {
-	for i, h := range hosts {
-		if i == 0 || h.Location != hosts[i-1].Location {
-			racks = append(racks, Rack{Name: RackName(h.Location)})
+	for _, h := range hosts {
+		name := RackName(h.Location)
+		if len(h.Servers) == 0 {
+			name = "Without chunk servers"
+		}
+		if len(racks) == 0 || racks[len(racks)-1].Name != name {
+			racks = append(racks, Rack{Name: name})
 		}
 		racks[len(racks)-1].Hosts = append(racks[len(racks)-1].Hosts, h)
 	}
@@ -144,7 +149,7 @@ func Racks(hosts []*Host) (racks []Rack) {
 func RackName(location string) string {
 	parts := strings.Split(location, ".")
 	if len(parts) != 3 {
-		return cmp.Or(location, "Without chunk servers")
+		return cmp.Or(location, "No location set")
 	}
 	return "Room " + parts[0] + ", row " + parts[1] + ", rack " + parts[2]
 }

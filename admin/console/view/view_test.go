@@ -3,11 +3,14 @@ package view
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/meta/config"
+	"pstorage/meta/metapb"
 )
 
 var clock = Clock{time.Date(2026, 5, 4, 14, 5, 0, 0, time.FixedZone("", 2*3600))}
@@ -20,36 +23,40 @@ func expect(t *testing.T, got, want string) {
 }
 
 func TestUnitsAndTimesAreAsPeopleWriteThem(t *testing.T) {
-	expect(t, strings.Join([]string{Bytes(0), Bytes(3 << 39), Count(1, "copy"), Count(1234567, "copy"),
+	expect(t, strings.Join([]string{Bytes(0), Bytes(3 << 39), Count(1, "replica"), Count(1234567, "replica"),
 		Latency(0.00031), Latency(1.5), Span(time.Second), Span(12 * time.Minute),
 		Span(100 * time.Hour), clock.When(clock.Now.UTC()), clock.When(clock.Now.Add(-15 * time.Hour)), clock.When(clock.Now.AddDate(-1, 0, 0))}, "|"),
-		"0 B|1.5 TB|1 copy|1,234,567 copies|0.31 ms|1,500 ms|1 second|12 minutes|4 days|14:05|yesterday, 23:05|4 May 2025, 14:05")
+		"0 B|1.5 TiB|1 replica|1,234,567 replicas|0.31 ms|1,500 ms|1 second|12 minutes|4 days|14:05|yesterday, 23:05|May 4, 2025, 14:05")
 }
 
 func TestTheHeadlineSaysWhatItMeansAndWhy(t *testing.T) {
 	servers := []views.CS{{ID: 1025, Host: "b1", Status: "active"}, {ID: 1027, Host: "b3", Status: "active"}}
-	down := views.Condition{Condition: "chunk-server-down", Severity: "degraded", Kind: "chunk server",
-		Objects: []string{"1027"}, Count: 1, Since: clock.Now.Add(-3 * time.Minute).Unix()}
+	down := views.Condition{Condition: "chunk-server-down", Severity: "degraded", Summary: "It is down."}
+	const replicated = "All 2 chunk servers are up, and all data is fully replicated."
 	for want, s := range map[string]views.Status{
-		"good: Everything is safe. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy", Chunks: views.Chunks{Total: 1}},
-		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; " +
-			"copying its data to others begins in 2 minutes.": {
+		"good: The cluster is healthy. " + replicated: {Health: "healthy", Chunks: views.Chunks{Total: 1}},
+		"warn: Data is available with reduced redundancy. It is down.": {
 			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{down}},
-		"warn: Your data are safe, with fewer copies than wanted. Chunk server 1027 on host b3 has been away since 14:02; " +
-			"its data are being copied to others, which takes about 12 minutes more.": {
-			Health: "degraded", Chunks: views.Chunks{Degraded: 1}, Conditions: []views.Condition{down}, Recovery: views.Recovery{Rebuilding: 1, ETA: 720}},
-		"bad: Some data cannot be read now. Chunk server 1027 on host b3 has been away since 14:02.": {
-			Health: "failure", Chunks: views.Chunks{Degraded: 1, Offline: 1}, Conditions: []views.Condition{{Condition: "chunks-offline"}, down}},
-		"warn: A metadata server needs disk space. Disk is full.": {
-			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", Summary: "Disk is full."}}},
-		"bad: The cluster is full. Room is scarce.": {Health: "blocked",
-			Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", Summary: "Room is scarce."}, down}},
-		"warn: The cluster works, but 2 blocks of 4 KB had to be given up. All 2 chunk servers are up, and no copy is missing.": {Health: "healthy",
+		"warn: The cluster is degraded. It is down.": {Health: "degraded", Conditions: []views.Condition{down}},
+		"bad: Some data is unavailable. It is down.": {
+			Health: "failure", Chunks: views.Chunks{Degraded: 1, Offline: 1}, Conditions: []views.Condition{down}},
+		"warn: A metadata server is low on disk space. Its disk is full.": {
+			Health: "degraded", Conditions: []views.Condition{{Condition: "metadata-disk-full", Severity: "degraded", Summary: "Its disk is full."}}},
+		"bad: The cluster is full. No space is left. (1 more)": {Health: "blocked",
+			Conditions: []views.Condition{{Condition: "room-scarce", Severity: "blocked", Summary: "No space is left."}, down}},
+		"warn: The cluster is running, but 2 blocks of 4 KiB could not be recovered. " + replicated: {Health: "healthy",
 			Lost: 2, Chunks: views.Chunks{Total: 1}},
 	} {
 		s.CS = servers
-		h := NewHeadline(&s, clock)
-		expect(t, h.Tone+": "+h.Verdict+" "+h.Reason, want)
+		h := NewHeadline(&s)
+		got := h.Tone + ": " + h.Verdict + " " + h.Reason
+		if h.Problem != nil {
+			got += h.Problem.Text()
+		}
+		if len(h.Others) > 0 {
+			got += fmt.Sprintf(" (%d more)", len(h.Others))
+		}
+		expect(t, got, want)
 	}
 }
 
@@ -72,7 +79,7 @@ func TestAChartHasAGapWhereNoServerHasLed(t *testing.T) {
 		h.Samples = append(h.Samples, views.Sample{Start: clock.Now.Add(minute * time.Minute), IO: views.IO{ReadBytes: uint64(minute) << 20}})
 	}
 	chart := Charts(h, clock)[0]
-	expect(t, chart.Top+" "+chart.Series[0].Line, "4 MB/s M0 100.0 250 75.0 h0M750 25.0 1000 0.0 h0")
+	expect(t, chart.Top+" "+chart.Series[0].Line, "4 MiB/s M0 100.0 250 75.0 h0M750 25.0 1000 0.0 h0")
 }
 
 func TestVolumesAreFoundSortedAndPaged(t *testing.T) {
@@ -146,5 +153,43 @@ func TestNamesStayTextInTheCommandsThatAttachAVolume(t *testing.T) {
 		if !strings.Contains(steps[0].Commands, want) {
 			t.Errorf("no %s in\n%s", want, steps[0].Commands)
 		}
+	}
+}
+
+func TestAMissingServerStaysAmongTheReplicas(t *testing.T) {
+	servers := []views.CS{{ID: 1, Status: "active"}, {ID: 2, Status: "active"}, {ID: 3, Status: "inactive"}, {ID: 4, Status: "active"}}
+	for want, members := range map[string][]uint32{
+		"2 available: 3 down with 1, 1 with 1, 2 with 1": {1, 2, 3},
+		"2 available: 3 down with 0, 1 with 1, 2 with 1": {1, 2}, // the writer has dropped it
+		"3 available: 1 with 1, 2 with 1, 4 with 1":      {1, 2, 4},
+	} {
+		holdings, available := Holdings([]*metapb.Chunk{{Insync: members}}, servers, 3)
+		rows := views.Map(holdings, func(h *Holding) string {
+			return fmt.Sprintf("%d%s with %d", h.Server.ID, map[bool]string{true: " down"}[h.Down()], h.InSync)
+		})
+		expect(t, fmt.Sprintf("%d available: %s", available, strings.Join(rows, ", ")), want)
+	}
+}
+
+func TestHostsWithoutALocationAreGroupedByWhetherTheyStoreData(t *testing.T) {
+	s := &views.Status{CS: []views.CS{{Host: "b"}, {Host: "d"}, {Host: "e", Location: "0.0.1"}}}
+	got := ""
+	for _, rack := range Racks(Hosts(s, views.HA{Nodes: []views.HANode{{Name: "a"}, {Name: "c"}}}, nil)) {
+		got += fmt.Sprintln(rack.Name, views.Map(rack.Hosts, func(h *Host) string { return h.Name }))
+	}
+	expect(t, got, "Room 0, row 0, rack 1 [e]\nNo location set [b d]\nWithout chunk servers [a c]\n")
+}
+
+func TestSpaceIsNotFineWhileNewDataGetsFewerReplicas(t *testing.T) {
+	for possible, want := range map[uint32]string{0: "", 2: "warnNew data gets only 2 of 3 replicas.", 3: ""} {
+		tone, caveat := SpaceWarning(&views.Status{Replication: &views.Replication{Norm: 3, Max: possible}})
+		expect(t, tone+caveat, want)
+	}
+}
+
+func TestEveryParameterIsDescribed(t *testing.T) {
+	all := Settings(config.All(nil))
+	if len(all) != len(descriptions) || slices.ContainsFunc(all, func(s Setting) bool { return s.Description == "" || s.Value != s.Default }) {
+		t.Errorf("%+v", all)
 	}
 }

@@ -2,13 +2,12 @@ package view
 
 import (
 	"cmp"
-	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )
 
@@ -25,25 +24,29 @@ func (v Volume) Taken() uint64 { return min(v.Chunks*v.ChunkSize, v.Size) }
 // Traffic returns the bytes per second that are read and written.
 func (v Volume) Traffic() uint64 { return v.IO.ReadBytes + v.IO.WriteBytes }
 
-// Copies returns how many copies are wanted.
-func (v Volume) Copies() string { norm, _, _ := strings.Cut(v.Replicas, ":"); return norm }
+// WantedReplicas returns the configured number of replicas.
+func (v Volume) WantedReplicas() int {
+	norm, _, _ := strings.Cut(v.Replicas, ":")
+	n, _ := strconv.Atoi(norm) // the view formats it as a number
+	return n
+}
 
-// LeastCopies returns how many copies writes need.
-func (v Volume) LeastCopies() string { _, minimum, _ := strings.Cut(v.Replicas, ":"); return minimum }
+// MinReplicas returns the number of replicas that writes require.
+func (v Volume) MinReplicas() string { _, minimum, _ := strings.Cut(v.Replicas, ":"); return minimum }
 
 // Growth says how fast the volume has filled since it was made.
 func (v Volume) Growth(c Clock) string {
 	age := c.Now.Sub(time.Unix(v.Created, 0))
 	switch {
 	case v.Chunks == 0:
-		return "It has no data of its own yet."
+		return "No data has been written to this volume."
 	case age < 24*time.Hour:
-		return "It has grown to that within " + Span(age) + "."
+		return "This data was written in the last " + Span(age) + "."
 	}
 	perDay := float64(v.Taken()) / age.Hours() * 24
-	text := "It has grown by " + Bytes(uint64(perDay)) + " a day on average."
+	text := "Usage has grown by " + Bytes(uint64(perDay)) + " per day on average."
 	if days := float64(v.Size-v.Taken()) / perDay; days >= 1 && days < 3650 {
-		text += " At that pace it reaches its size in " + Span(time.Duration(days*24)*time.Hour) + "."
+		text += " At this rate, the volume will be fully allocated in " + Span(time.Duration(days*24)*time.Hour) + "."
 	}
 	return text
 }
@@ -72,7 +75,7 @@ func NewVolumes(files []views.Volume, s *views.Status) (all []*Volume) {
 			}
 		}
 	}
-	var outside []string // of folders
+	var outside []string // of directories
 	for _, v := range files {
 		if v.Directory || v.Link != "" {
 			continue
@@ -113,34 +116,4 @@ func SelectVolumes(all []*Volume, search Search, order string) []*Volume {
 		slices.Reverse(found)
 	}
 	return found
-}
-
-// Holding is how many chunks of a volume a chunk server has.
-type Holding struct {
-	Server          views.CS
-	Host            string
-	InSync, Syncing uint64
-}
-
-// Holdings counts the replicas of chunks by server, those with the most first.
-func Holdings(chunks []*metapb.Chunk, servers []views.CS) []*Holding {
-	by, names := map[uint32]*Holding{}, HostNames(servers)
-	for _, s := range servers {
-		by[s.ID] = &Holding{Server: s, Host: names[s.Host]}
-	}
-	for _, c := range chunks {
-		for i, id := range slices.Concat(c.GetInsync(), c.GetSyncing()) {
-			switch h := by[id]; {
-			case h == nil: // it is newer than the list of servers
-			case i < len(c.GetInsync()):
-				h.InSync++
-			default:
-				h.Syncing++
-			}
-		}
-	}
-	maps.DeleteFunc(by, func(_ uint32, h *Holding) bool { return h.InSync+h.Syncing == 0 })
-	return slices.SortedFunc(maps.Values(by), func(a, b *Holding) int {
-		return cmp.Or(cmp.Compare(b.InSync, a.InSync), cmp.Compare(a.Server.ID, b.Server.ID))
-	})
 }

@@ -39,7 +39,7 @@ type Way struct {
 
 // Label names the way among others.
 func (w Way) Label() string {
-	return strings.TrimSpace(cmp.Or(strings.Join(w.Addresses, ", "), "unix socket") + " " + w.Name)
+	return strings.TrimSpace(cmp.Or(strings.Join(w.Addresses, ", "), "Unix socket") + " " + w.Name)
 }
 
 // Local tells whether only programs on the serving host can use the way.

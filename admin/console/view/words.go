@@ -13,16 +13,20 @@ import (
 	"strings"
 	"time"
 	"unicode"
-	"unicode/utf8"
 
 	"pstorage/admin/size"
+	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
-// Bytes formats an amount: "1.6 TB".
+// Bytes formats an amount in binary units: "1.6 TiB".
 func Bytes(n uint64) string {
 	text := size.Format(n)
 	unit := strings.IndexFunc(text, unicode.IsLetter)
-	return text[:unit] + " " + text[unit:]
+	if n < 1024 {
+		return strings.TrimSpace(text[:unit]) + " B"
+	}
+	return strings.TrimSpace(text[:unit]) + " " + text[unit:unit+1] + "iB"
 }
 
 // Speed formats bytes per second.
@@ -37,15 +41,9 @@ func Number[N int | uint32 | uint64](n N) string {
 	return text
 }
 
-// Count formats a number with its noun: "1 copy", "3 copies".
+// Count is english.Count with commas between the thousands.
 func Count[N int | uint32 | uint64](n N, noun string) string {
-	switch stem, y := strings.CutSuffix(noun, "py"); {
-	case n == 1:
-	case y:
-		noun = stem + "pies"
-	default:
-		noun += "s"
-	}
+	_, noun, _ = strings.Cut(english.Count(n, noun), " ")
 	return Number(n) + " " + noun
 }
 
@@ -63,8 +61,11 @@ func Latency(seconds float64) string {
 	}
 }
 
-// Rate formats requests per second.
-func Rate(n float64) string { return Number(uint64(n+0.5)) + "/s" }
+// Rate formats operations per second.
+func Rate(n float64) string { return Number(uint64(n + 0.5)) }
+
+// IOPS formats the sum of reads and writes per second.
+func IOPS(io views.IO) string { return Rate(io.Reads + io.Writes) }
 
 // Span formats a time in its largest unit: "12 minutes".
 func Span(d time.Duration) string {
@@ -83,15 +84,6 @@ func Span(d time.Duration) string {
 		return in(30*day, "month")
 	}
 	return in(365*day, "year")
-}
-
-// Capital begins a text with a capital letter.
-func Capital(text string) string {
-	first, n := utf8.DecodeRuneInString(text)
-	if n == 0 {
-		return ""
-	}
-	return string(unicode.ToUpper(first)) + text[n:]
 }
 
 // Percent returns a share between 0 and 100.
@@ -118,7 +110,7 @@ func Tone(state string) string {
 // Clock formats times for a reader. Now is in the reader's zone.
 type Clock struct{ Now time.Time }
 
-// When formats a time with as much of its date as the reader needs: "14:02", "3 May, 14:02".
+// When formats a time with as much of its date as the reader needs: "14:02", "May 3, 14:02".
 func (c Clock) When(t time.Time) string {
 	t = t.In(c.Now.Location())
 	switch day := t.Format(time.DateOnly); {
@@ -127,9 +119,9 @@ func (c Clock) When(t time.Time) string {
 	case day == c.Now.AddDate(0, 0, -1).Format(time.DateOnly):
 		return t.Format("yesterday, 15:04")
 	case t.Year() == c.Now.Year():
-		return t.Format("2 Jan, 15:04")
+		return t.Format("Jan 2, 15:04")
 	}
-	return t.Format("2 Jan 2006, 15:04")
+	return t.Format("Jan 2, 2006, 15:04")
 }
 
 // Unix is When for seconds since 1970.

@@ -53,7 +53,7 @@ func (t Trial) Newcomer(ctx context.Context) (said string, err error) {
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
 	w.Open(link)
-	w.See("First steps")
+	w.See("Get started")
 	w.look("first-start")
 	if err := t.useVolume(ctx, w, up.NBD("demo")); err != nil {
 		return "", err
@@ -83,20 +83,20 @@ func (t Trial) useVolume(ctx context.Context, w *window, demo string) error {
 	if err := t.boots(ctx, uri, 1, "qemu-img convert -O qcow2 -f raw disk.raw disk.qcow2", fill, guest); err != nil {
 		return err
 	}
-	w.Click("Take a snapshot")
+	w.Click("Create snapshot")
 	w.Fill("Name", "first-boot")
-	w.Click("Take snapshot")
-	w.See("Restore")
+	w.Click("Create")
+	w.See("Roll back")
 	if err := t.boots(ctx, uri, 2, guest); err != nil {
 		return err
 	}
-	w.Click("Restore")
-	w.See("The same in a terminal")
-	w.Click("Restore")
+	w.Click("Roll back")
+	w.See("Equivalent command")
+	w.Click("Roll back")
 	w.See("What was written since its newest snapshot is lost.")
 	w.look("question")
-	w.Click("Yes, go on")
-	w.See("guest is as it was at guest@first-boot")
+	w.Click("Confirm")
+	w.See("rolled back guest to guest@first-boot")
 	return t.boots(ctx, uri, 1)
 }
 

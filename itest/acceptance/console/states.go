@@ -53,7 +53,7 @@ func (t tour) page(name, address, text string) {
 }
 
 func (t tour) signIn() {
-	t.w.Fill("Name", account)
+	t.w.Fill("Username", account)
 	t.w.Fill("Password", password)
 	t.w.Click("Sign in")
 	t.w.See("Overview")
@@ -70,7 +70,10 @@ func (t tour) agrees() {
 			shown := strings.ToLower(t.w.Text("main"))
 			same := strings.TrimSpace(t.w.Text(".health .state")) == state.State()
 			for _, c := range state.Conditions {
-				same = same && strings.Contains(shown, strings.ToLower(c.Text())) && strings.Contains(shown, strings.ToLower(c.Advice))
+				same = same && strings.Contains(shown, strings.ToLower(c.Text()))
+			}
+			for _, p := range state.Problems() {
+				same = same && strings.Contains(shown, strings.ToLower(p.Advice))
 			}
 			if same {
 				return nil
@@ -103,7 +106,7 @@ func (t tour) healthy() {
 	t.page("sign-in", "", "Sign in to")
 	t.signIn()
 	t.page("volumes", "volumes", "db-test")
-	t.page("volume", "volume?name=db", "Where its copies are")
+	t.page("volume", "volume?name=db", "Replica placement")
 	t.page("snapshots", "volume?name=db&tab=snapshots", "second-try")
 	t.page("targets", "targets", "2 initiators")
 	t.page("target", "target?name=vmware", "esx2")
@@ -116,13 +119,13 @@ func (t tour) healthy() {
 	t.w.Open(t.console)
 	t.do(func() error { return <-loaded })
 	t.w.See("Throughput")
-	t.becomes("healthy", "Everything is safe.")
+	t.becomes("healthy", "The cluster is healthy.")
 }
 
 func (t tour) serverAway() {
 	t.CS[4].Kill()
-	t.becomes("server-away", "on host b3 has been away since")
-	t.page("hosts", "hosts", "away")
+	t.becomes("server-away", "on host b3")
+	t.page("hosts", "hosts", "down")
 	t.page("host", "host?name=b3", "inactive")
 	t.w.Open(t.console)
 }
@@ -133,8 +136,8 @@ func (t tour) writesWaiting() {
 	}
 	written := t.write("web", 1)
 	t.w.See("writes")
-	t.becomes("writes-waiting", "away since")
-	t.page("events", "events", "not heard of")
+	t.becomes("writes-waiting", "Writes are blocked.")
+	t.page("events", "events", "unreachable")
 	t.w.Open(t.console)
 	for i := 2; i < len(places); i++ {
 		t.do(func() error { return t.StartCS(t.ctx, i) })

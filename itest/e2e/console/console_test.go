@@ -23,7 +23,8 @@ import (
 	"pstorage/meta/discovery"
 )
 
-var pages = []string{"/", "/volumes", "/volume?name=demo", "/volume?name=demo&tab=snapshots", "/volume?name=demo&tab=connect", "/targets", "/hosts", "/events"}
+var pages = []string{"/", "/volumes", "/volume?name=demo", "/volume?name=demo&tab=snapshots", "/volume?name=demo&tab=connect",
+	"/targets", "/hosts", "/events", "/settings"}
 
 func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	t.Parallel()
@@ -31,7 +32,7 @@ func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	anonymous, viewer, admin := s.anonymous(), s.signedIn("viewer"), s.anonymous()
 	admin.get(s.url) // as a program that shows a preview does
 	has(t, admin.post(s.url).Text(), "Signed in by link")
-	has(t, anonymous.post(s.url).Text(), "This link was used already")
+	has(t, anonymous.post(s.url).Text(), "has already been used")
 	for _, address := range pages {
 		if page := anonymous.get(address); page.URL.Path != "/signin" {
 			t.Errorf("an anonymous visitor gets %s", address)
@@ -66,8 +67,29 @@ func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	has(t, admin.get("/accounts").Text(), "viewer viewer")
 	s.command("console", "account-delete", "viewer")
 	has(t, viewer.get("/").Text(), "Your session has ended")
-	has(t, viewer.post("/signin", "name", "viewer", "password", password).Text(), "The name or the password is wrong")
+	has(t, viewer.post("/signin", "name", "viewer", "password", password).Text(), "Incorrect username or password")
 	has(t, admin.post("/signout").Text(), "Sign in to local")
+}
+
+func TestAViewerChangesTheirOwnPassword(t *testing.T) {
+	t.Parallel()
+	s, _ := startUp(t)
+	v, other := s.signedIn("viewer"), s.anonymous()
+	has(t, other.post("/signin", "name", "viewer", "password", password).Text(), "Overview")
+	const next = "another long password"
+	change := func(current, chosen, again string) string {
+		return v.post("/password", "current", current, "password", chosen, "again", again).Text()
+	}
+	has(t, change("wrong", next, next), "The current password is incorrect.")
+	has(t, change(password, next, "different"), "do not match")
+	has(t, change(password, "short", "short"), "at least 10 characters")
+	has(t, change(password, next, next), "Your password has been changed.", "Current password")
+	has(t, other.get("/").Text(), "Your session has ended")
+	has(t, other.post("/signin", "name", "viewer", "password", next).Text(), "Overview")
+	for range 10 {
+		change(password, next, next)
+	}
+	has(t, change(next, password, password), "Too many failed attempts.")
 }
 
 // transfer writes a block to a volume, or reads one.
@@ -95,7 +117,7 @@ func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
 	transfer(t, c.NBD("db"), true, old)
 	v.done("snapshot", "volume", "db", "name", "one")
 	transfer(t, c.NBD("db"), true, bytes.Repeat([]byte{2}, 4096))
-	has(t, v.do("no", "switch", "volume", "db", "snapshot", "db@one").Text(), "nothing was done")
+	has(t, v.do("no", "switch", "volume", "db", "snapshot", "db@one").Text(), "no changes were made")
 	if transfer(t, c.NBD("db"), false, got); got[0] != 2 {
 		t.Fatal("it was restored without a yes")
 	}
@@ -109,8 +131,8 @@ func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
 	v.done("schedule", "volume", "db", "weekly", "4")
 	v.done("place", "volume", "db", "replicas", "2:1")
 	has(t, s.command("get-attr", "db"), "size=2GB", "weekly=4", "replicas=2:1")
-	has(t, v.done("growth", "volume", "db").Text(), "Snapshot Size Data Written Space one 1 GB 4 KB 4 KB 8 KB")
-	has(t, v.done("usage", "volume", "old/copy").Text(), "Volume Size Data Unique Shared Snapshots Space old/copy 1 GB 4 KB")
+	has(t, v.done("growth", "volume", "db").Text(), "Snapshot Size Data Written Space one 1 GiB 4 KiB 4 KiB 8 KiB")
+	has(t, v.done("usage", "volume", "old/copy").Text(), "Volume Size Data Unique Shared Snapshots Space old/copy 1 GiB 4 KiB")
 	export := v.post("/do/export", "snapshot", "db@one")
 	has(t, export.Header.Get("Content-Disposition"), "db-one.export")
 	_, err := c.RunWith(s.ctx, export.Body, "import", "imported")
@@ -120,7 +142,7 @@ func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
 			t.Errorf("%s has %d", volume, got[0])
 		}
 	}
-	v.sees("/volume?name=imported", "64 MB written", "1025", "1 chunk")
+	v.sees("/volume?name=imported", "64 MiB used", "1025", "1 chunk")
 	v.done("remove", "volume", "imported")
 	s.prints("volume imported: was removed; asked from metadata server 1, at the console by admin", "get-event")
 	v.sees("/events", "volume imported: was removed; asked from metadata server 1, at the console by admin")
@@ -138,6 +160,7 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 	must(t, err)
 	portal := "127.0.0.1:" + strconv.Itoa(port)
 	v.done("create-target", "name", "t", "address", portal)
+	v.done("edit-target", "target", "t", "addresses", portal, "comment", markup)
 	v.done("add-lun", "target", "t", "lun", "1", "size", "1G")
 	v.done("start-target", "target", "t")
 	session, err := iscsi.Login(s.ctx, portal, iscsi.Options{Initiator: "iqn.2026-01.example:" + markup, Target: "iqn.2014-04.com.pstorage:t"})
@@ -152,7 +175,8 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 		has(t, text, "initiator iqn.2026-01.example:"+markup)
 		return nil
 	})
-	for _, page := range []browser.Page{v.done("usage", "volume", markup), v.do("no", "remove", "volume", markup)} {
+	for _, page := range []browser.Page{v.done("usage", "volume", markup), v.do("no", "remove", "volume", markup),
+		v.done("snapshot-volumes", "volumes", markup), v.post("/do/delete-volumes", "volumes", markup)} {
 		if has(t, page.Text(), markup); strings.Contains(page.Body, "<x-y=") {
 			t.Error(page.Body)
 		}
@@ -160,7 +184,8 @@ func TestWhatUsersHaveWrittenStaysText(t *testing.T) {
 	name := url.QueryEscape(markup)
 	for _, address := range []string{"/volumes?q=" + name, "/volume?name=" + name, "/volume?tab=snapshots&name=" + name,
 		"/volume?tab=connect&client=nbd&name=" + name,
-		"/volume?name=no" + name, "/do/resize?volume=" + name, "/events", "/tasks", "/target?name=t"} {
+		"/volume?name=no" + name, "/do/resize?volume=" + name, "/do/delete-volumes?volumes=" + name, "/do/set-chap?user=" + name,
+		"/do/set-parameter?parameter=" + name, "/targets", "/events", "/tasks", "/target?name=t"} {
 		if page := v.sees(address, markup); strings.Contains(page.Body, "<x-y=") {
 			t.Errorf("%s:\n%s", address, page.Body)
 		}
@@ -203,7 +228,7 @@ func TestHostsAreDrainedAndServersReleased(t *testing.T) {
 	v.done("move", "resource", "keeper", "node", "h1")
 	v.sees("/targets", "keeper active h1")
 	v.done("release", "server", "1027")
-	v.sees("/", "Everything is safe.", "2 of 2 up")
+	v.sees("/", "The cluster is healthy.", "2 of 2 up")
 }
 
 func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
@@ -228,16 +253,17 @@ func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
 		}
 		return nil
 	})
+	v.sees("/volume?name=demo", "2 of 3 replicas available", "down")
 	late := s.anonymous()
 	c.MDS[1].Kill()
 	c.MDS[2].Kill()
-	v.sees("/", "2 of 3 metadata servers do not answer", "What to do")
+	v.sees("/", "2 of 3 metadata servers do not answer", "Recommended action")
 	for _, address := range pages[1:] {
 		v.sees(address, "The metadata servers have no leader")
 	}
-	has(t, late.post(strings.TrimSpace(s.command("console", "link"))).Text(), "no majority")
+	has(t, late.post(strings.TrimSpace(s.command("console", "link"))).Text(), "lost quorum")
 	late.post("/signout")
-	has(t, late.post("/signin", "name", "admin", "password", password).Text(), "no majority")
+	has(t, late.post("/signin", "name", "admin", "password", password).Text(), "lost quorum")
 	must(t, c.StartMDS(s.ctx, 1))
 	v.sees("/", "Metadata server 3")
 }
@@ -266,9 +292,9 @@ func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {
 	must(t, err)
 	defer b.Close()
 	b.Open(s.url)
-	b.See("Everything is safe.")
+	b.See("The cluster is healthy.")
 	b.Click("Create a volume")
-	b.See("The same in a terminal")
+	b.See("Equivalent command")
 	b.Press("db" + browser.Tab + "5G")
 	b.SeeIn("#line", "create db -s 5G")
 	b.Press(browser.Enter)
@@ -280,17 +306,26 @@ func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {
 	b.SeeIn("#list", "dessert")
 	b.Press("es") // the update has left the focus, and what was typed
 	b.SeeIn("tbody tr", "dessert")
+	b.Click("Select dessert")
+	s.command("create", "des", "-s", "1G")
+	b.SeeIn("h1", "2") // the selection follows its volume to the second row
+	b.Click("Snapshot selected")
+	b.SeeIn("#line", "snapshot create dessert")
+	b.Click("Create")
+	b.SeeIn("#notices", "dessert: created dessert@")
 	b.Click("dessert")
 	b.Click("Connect")
 	b.Click("Copy")
 	has(t, b.Clipboard(), "qemu-system-x86_64", "/dessert,format=raw")
 	b.Screen(390, 844, true)
+	base := s.url[:strings.Index(s.url, "/link/")]
 	for _, address := range pages {
-		b.Open(s.url[:strings.Index(s.url, "/link/")] + address)
+		b.Open(base + address)
 		if width, _ := b.Size(); width > 390 || len(b.Unnamed()) > 0 {
 			t.Errorf("%s is %d pixels wide; without a name: %q", address, width, b.Unnamed())
 		}
 	}
+	t.Run("accessibility", func(t *testing.T) { auditPages(t, s, b, base) })
 	if complaints := b.Complaints(); len(complaints) > 0 {
 		t.Error(complaints)
 	}

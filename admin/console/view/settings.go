@@ -1,0 +1,43 @@
+package view
+
+import (
+	"maps"
+	"slices"
+
+	"pstorage/meta/config"
+)
+
+// Setting is a cluster parameter with its current value.
+type Setting struct{ Name, Description, Value, Default string }
+
+var descriptions = map[string]string{
+	"ha.max_moves":                    "Number of failovers within ha.moves_period after which a resource is marked as broken.",
+	"ha.mode":                         "Policy for choosing a failover host: round-robin, spare, or least-loaded.",
+	"ha.moves_period":                 "Period over which the failovers of a resource are counted.",
+	"mds.alloc.fill_margin":           "Percentage of each disk that is kept free. Values below 5 have no effect.",
+	"mds.alloc.strict_failure_domain": "Set to 0 to let replicas share a failure domain when there are too few domains.",
+	"mds.wd.max_offline_cs":           "Rebuilding stops if more than this number of chunk servers are offline. 0 means no limit.",
+	"mds.wd.max_offline_cs_hosts":     "Rebuilding stops if more than this number of hosts are offline. 0 means no limit.",
+	"mds.wd.offline_tout":             "How long a chunk server can be unreachable before its replicas are rebuilt elsewhere.",
+	"mds.wd.rebalance":                "Set to 0 to disable automatic rebalancing.",
+	"mds.wd.recovery_rate":            "Maximum rebuild throughput per chunk server, in bytes per second. 0 means no limit.",
+	"mds.wd.recovery_streams":         "Maximum number of concurrent rebuilds per chunk server.",
+	"mds.wd.remove_grace":             "How long an outdated replica is retained after its chunk is healthy again.",
+	"mds.wd.takeover_tout":            "How long a front end can be unreachable before the metadata servers take over its volumes.",
+	"mds.wd.verify_chunks":            "Number of replicas that each chunk server scrubs per minute. 0 disables scrubbing.",
+	"mds.wd.verify_rate":              "Maximum scrub throughput per chunk server, in bytes per second. 0 means no limit.",
+	config.Back:                       "Network for traffic between cluster hosts, in CIDR notation.",
+	config.Front:                      "Networks on which clients are served.",
+}
+
+// Describe returns the description of a parameter; empty if this version does not know it.
+func Describe(parameter string) string { return descriptions[parameter] }
+
+// Settings returns the parameters that the leader reports, sorted by name.
+func Settings(values map[string]string) (all []Setting) {
+	defaults := config.All(nil)
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		all = append(all, Setting{name, Describe(name), values[name], defaults[name]})
+	}
+	return all
+}
