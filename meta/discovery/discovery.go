@@ -74,8 +74,15 @@ func Resolve(ctx context.Context, explicit []string, paths Layout) ([]string, er
 	if !errors.Is(err, ErrUnknown) {
 		return out, err
 	}
-	return search(ctx, paths, err)
+	if out, err = search(ctx, paths, err); err != nil && paths.Cluster == LocalCluster {
+		return clientAddresses([]string{"127.0.0.1"})
+	}
+	return out, err
 }
+
+// LocalCluster is the name of the cluster that `pstorage up` runs. Resolve looks for it on loopback,
+// but only as a last resort, so that a configured cluster of that name takes precedence.
+const LocalCluster = "local"
 
 // Known returns the client addresses of the cluster's metadata servers that this machine has on
 // record: those in explicit (each element may be a list), or else those in the cluster's bs.list,
