@@ -2,13 +2,10 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/size"
 	"pstorage/cli/cmd/cluster"
 	"pstorage/cli/cmd/cs"
 	"pstorage/cli/cmd/drive"
@@ -28,12 +25,11 @@ import (
 	"pstorage/cli/daemon"
 	"pstorage/cli/host"
 	"pstorage/cli/packaging"
-	"pstorage/cli/print"
 )
 
 // Run executes a command line and returns the exit code.
 func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
-	env.Out, env.Err = print.Escaped(env.Out), print.Escaped(env.Err) // names and messages come from other users and hosts
+	env.GuardOutput()
 	env.Execute, env.Hint, env.Args = Run, host.UnreachableHint, args
 	root := Root(env)
 	root.SetArgs(args)
@@ -42,14 +38,8 @@ func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 	root.SetErr(env.Err)
 	command, err := root.ExecuteContextC(ctx)
 	env.Close()
-	if err == nil {
-		return cmdutil.ExitOK
-	}
-	if !errors.Is(err, cmdutil.ErrPrinted) {
-		fmt.Fprintf(env.Err, "%s: %s\n", command.CommandPath(), size.InText(err.Error()))
-	}
-	if cmdutil.ExitCode(err) == cmdutil.ExitUsage && !errors.Is(err, cmdutil.ErrPrinted) {
-		fmt.Fprintf(env.Err, "See '%s --help'.\n", command.CommandPath())
+	if err != nil {
+		env.ReportError(command.CommandPath(), err)
 	}
 	return cmdutil.ExitCode(err)
 }

@@ -74,7 +74,7 @@ func (env *Env) Admin() *admin.Client {
 			}
 		},
 		// Otherwise a command that waits for chunk servers, or loses writes, would be silent.
-		Logger: slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Logger: slog.New(env.LogHandler(env.Err, slog.LevelWarn)),
 	}
 	if env.Hint != nil {
 		config.Hint = func(s client.Silence) string { return env.Hint(env, s) }

@@ -136,11 +136,19 @@ func (env *Env) Logger() (*slog.Logger, error) { return env.LoggerTo(env.Err) }
 
 // LoggerTo returns a logger that writes to w, at the level of --log-level.
 func (env *Env) LoggerTo(w io.Writer) (*slog.Logger, error) {
-	var level slog.Level
-	if level.UnmarshalText([]byte(env.LogLevel)) != nil {
-		return nil, Usagef("--log-level %q: must be debug, info, warn or error", env.LogLevel)
+	level, err := env.Level()
+	if err != nil {
+		return nil, err
 	}
-	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level})), nil
+	return slog.New(env.LogHandler(w, level)), nil
+}
+
+// Level returns the value of --log-level.
+func (env *Env) Level() (level slog.Level, err error) {
+	if level.UnmarshalText([]byte(env.LogLevel)) != nil {
+		return level, Usagef("--log-level %q: must be debug, info, warn or error", env.LogLevel)
+	}
+	return level, nil
 }
 
 // NeedCluster fails if no cluster was named. It is for commands that store or look up something

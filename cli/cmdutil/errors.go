@@ -1,6 +1,7 @@
 package cmdutil
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -42,8 +43,9 @@ type codedError struct {
 func (e *codedError) Error() string { return e.err.Error() }
 func (e *codedError) Unwrap() error { return e.err }
 
-// ErrPrinted is an error whose message was printed already, in another form.
-var ErrPrinted = errors.New("see above")
+// ErrPrinted marks an error that the command's output has already explained. Its text appears only
+// with --json.
+var ErrPrinted = errors.New("see the command's output for details")
 
 // Coded gives an error an exit code. Nil stays nil.
 func Coded(code int, err error) error {
@@ -61,6 +63,24 @@ func Usagef(format string, args ...any) error {
 var exitCodes = map[admin.Code]int{
 	admin.Invalid: ExitUsage, admin.NotFound: ExitNotFound, admin.Unavailable: ExitUnreachable,
 	admin.Exists: ExitRefused, admin.Refused: ExitRefused, admin.Damaged: ExitDamaged,
+}
+
+var errorCodes = map[int]admin.Code{
+	ExitUsage: admin.Invalid, ExitNotFound: admin.NotFound, ExitUnreachable: admin.Unavailable,
+	ExitRefused: admin.Refused, ExitDamaged: admin.Damaged, ExitMarked: admin.Damaged,
+}
+
+// errorCode returns the code that --json reports for an error. It follows from the exit code, unless
+// the error has one that is more specific, or that is independent of the exit code.
+func errorCode(err error) admin.Code {
+	exit := ExitCode(err)
+	if e, ok := errors.AsType[*admin.Error](err); ok && (exitCodes[e.Code] == exit || e.Code == admin.Failed) {
+		return e.Code
+	}
+	if exit == ExitRefused && errors.Is(err, cs.ErrExists) {
+		return admin.Exists
+	}
+	return cmp.Or(errorCodes[exit], admin.Failed)
 }
 
 // ExitCode returns the exit code for an error.

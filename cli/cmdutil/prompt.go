@@ -32,7 +32,7 @@ const MaxAnswer = 4096
 
 // answer asks the user a question.
 func (env *Env) answer(question string) (yes bool, err error) {
-	fmt.Fprintf(env.Err, "%s [y/N] ", question)
+	fmt.Fprintf(env.Terminal(), "%s [y/N] ", question)
 	answer, err := bufio.NewReader(io.LimitReader(env.In, MaxAnswer)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false, err
@@ -94,9 +94,9 @@ func (env *Env) typedPassword(isNew bool) (Passwords, error) {
 
 // prompt asks for a password on the terminal. With verify, it has to be typed a second time.
 func (env *Env) prompt(text string, verify bool) (string, error) {
-	fmt.Fprint(env.Err, text)
+	fmt.Fprint(env.Terminal(), text)
 	password, err := env.ReadPassword()
-	fmt.Fprintln(env.Err)
+	fmt.Fprintln(env.Terminal())
 	if err != nil || !verify {
 		return string(password), err
 	}

@@ -3,6 +3,7 @@ package cmdutil
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -37,6 +38,7 @@ func (env *Env) UnknownCommand(cmd *cobra.Command, args []string) error {
 // WrongFlag explains a flag that cannot be parsed. After the name of an unknown command, it reports
 // the name instead, since the flag belongs to that command.
 func (env *Env) WrongFlag(cmd *cobra.Command, err error) error {
+	env.JSON = env.JSON || asksForJSON(env.Args) // parsing may have stopped before that flag
 	if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 {
 		return env.UnknownCommand(cmd, cmd.Flags().Args())
 	}
@@ -57,6 +59,20 @@ func (env *Env) WrongFlag(cmd *cobra.Command, err error) error {
 		return Usagef("%w; did you mean --%s?", err, strings.Join(near, ", --"))
 	}
 	return Coded(ExitUsage, err)
+}
+
+// asksForJSON reports whether a command line that cannot be parsed has --json.
+func asksForJSON(args []string) (asked bool) {
+	for _, arg := range args {
+		switch name, value, hasValue := strings.Cut(arg, "="); {
+		case arg == "--":
+			return asked
+		case name == "--json":
+			asked, _ = strconv.ParseBool(value)
+			asked = asked || !hasValue
+		}
+	}
+	return asked
 }
 
 // meant returns the sub-commands of cmd that mean the same as the name, or else those with similar

@@ -2,7 +2,9 @@ package daemon
 
 import (
 	"bufio"
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 )
 
@@ -64,10 +67,19 @@ func notStarted(env *cmdutil.Env, started *exec.Cmd, log string, begun int64) er
 		return err
 	}
 	defer f.Close()
-	if _, err := io.Copy(env.Err, io.NewSectionReader(f, begun, 1<<20)); err != nil {
+	said, err := io.ReadAll(io.NewSectionReader(f, begun, 1<<20))
+	if err != nil {
 		return err
 	}
-	return cmdutil.Coded(ended.ExitCode(), cmdutil.ErrPrinted)
+	reason := cmdutil.ErrPrinted
+	for line := range bytes.Lines(said) {
+		if d := (cmdutil.Diagnostic{}); json.Unmarshal(line, &d) == nil && d.ExitCode != 0 {
+			reason = admin.Errorf(d.Code, "%s", d.Message) // with --json, this process reports it
+		} else if _, err := env.Err.Write(line); err != nil {
+			return err
+		}
+	}
+	return cmdutil.Coded(ended.ExitCode(), reason)
 }
 
 // LeaveDir has a process that stays keep no file system in use.

@@ -126,7 +126,10 @@ func (h *hotplugCluster) runner(ctx context.Context) hotplug.Runner {
 	h.log.Info("systemd does not have pstorage's units here: chunk servers run as children of this daemon, and end with it")
 	return &hotplug.Children{Log: h.log, Command: func(ctx context.Context, dir string) *exec.Cmd {
 		command := h.command(ctx, append([]string{"csd", "-r", dir}, h.serverOptions()...)...)
-		command.Stderr = print.Unescaped(h.env.Err) // the file itself: a pipe would end with this process
+		if h.env.JSON {
+			command.Args = append(command.Args, "--json")
+		}
+		command.Stderr = print.Unescaped(h.env.Terminal()) // the file itself: a pipe would end with this process
 		return command
 	}}
 }

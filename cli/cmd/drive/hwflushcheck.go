@@ -175,7 +175,7 @@ func dialFlushCheck(ctx context.Context, env *cmdutil.Env, o flushCheckOptions) 
 	if o.codeFile != "" && !errors.Is(err, fs.ErrNotExist) || !env.Interactive {
 		return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%w; put the code that the server shows into %s", err, codePath(env, o)))
 	}
-	fmt.Fprint(env.Err, "The code that the server shows: ")
+	fmt.Fprint(env.Terminal(), "The code that the server shows: ")
 	typed, _ := bufio.NewReader(io.LimitReader(env.In, cmdutil.MaxAnswer)).ReadString('\n') // what is cut off is no code
 	if code, err = flushcheck.ParseCode(typed); err != nil {
 		return nil, cmdutil.Coded(cmdutil.ExitUsage, err)

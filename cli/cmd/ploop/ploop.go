@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 )
@@ -20,7 +21,10 @@ Options and exit codes are those of OpenVZ's ploop command: pstorage ploop --hel
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			clusters := &host.ClusterDisks{Env: env}
-			code := run(cmd.Context(), withoutOptions(cmd, args), clusters, env.Getenv, env.Out, env.Err)
+			if args = withoutOptions(cmd, args); env.JSON {
+				return runWithJSONErrors(cmd, env, clusters, args)
+			}
+			code := run(cmd.Context(), args, clusters, env.Getenv, env.Out, env.Err)
 			err := clusters.Close()
 			if code != 0 {
 				return cmdutil.Coded(code, cmdutil.ErrPrinted)
@@ -30,8 +34,18 @@ Options and exit codes are those of OpenVZ's ploop command: pstorage ploop --hel
 	}
 }
 
+// runWithJSONErrors leaves it to pstorage to report an error. ploop's exit codes have meanings of
+// their own, so the error's code is always "failed".
+func runWithJSONErrors(cmd *cobra.Command, env *cmdutil.Env, clusters *host.ClusterDisks, args []string) error {
+	err := execute(cmd.Context(), args, clusters, env.Getenv, env.Out, env.Err)
+	if closeErr := clusters.Close(); err == nil {
+		return closeErr
+	}
+	return cmdutil.Coded(exitCode(err), &admin.Error{Code: admin.Failed, Err: err})
+}
+
 // withoutOptions leaves out pstorage's own options, which cobra passes on if they come before the
-// command's name. They mean nothing here.
+// command's name. Only --json has an effect, on errors.
 func withoutOptions(cmd *cobra.Command, args []string) []string {
 	options := pflag.NewFlagSet("", pflag.ContinueOnError)
 	options.SetOutput(io.Discard)

@@ -105,6 +105,15 @@ type command struct {
 
 // run runs the command with its arguments, and returns the exit code.
 func run(ctx context.Context, args []string, clusters *host.ClusterDisks, env func(string) string, out, said io.Writer) int {
+	if err := execute(ctx, args, clusters, env, out, said); err != nil {
+		fmt.Fprintln(said, err)
+		return exitCode(err)
+	}
+	return 0
+}
+
+// execute is run without reporting the error.
+func execute(ctx context.Context, args []string, clusters *host.ClusterDisks, env func(string) string, out, said io.Writer) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	root := (&command{ctx, clusters, env, out, said}).root()
@@ -112,10 +121,9 @@ func run(ctx context.Context, args []string, clusters *host.ClusterDisks, env fu
 	root.SetOut(out)
 	root.SetErr(said)
 	if ran, err := root.ExecuteContextC(ctx); err != nil {
-		fmt.Fprintf(said, "%s: %v\n", ran.CommandPath(), err)
-		return exitCode(err)
+		return fmt.Errorf("%s: %w", ran.CommandPath(), err)
 	}
-	return 0
+	return nil
 }
 
 func (c *command) root() *cobra.Command {
