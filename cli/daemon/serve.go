@@ -59,12 +59,31 @@ type Process struct {
 	Metrics  string // address of the metrics page; empty: none
 	// Until returns the context in which the service runs; nil: until a signal ends it.
 	Until func(context.Context) (context.Context, context.CancelFunc)
+
+	logFile string // also receives the log; empty: none
+	quiet   bool   // standard error gets only warnings and errors, without repeats
+}
+
+// logger returns the logger of the process. recent receives a copy of the log for reports.
+func (d Process) logger(recent io.Writer) (*slog.Logger, error) {
+	level, err := d.Env.Level()
+	if err != nil {
+		return nil, err
+	}
+	if d.logFile != "" {
+		recent = io.MultiWriter(recent, &logFile{path: d.logFile, limit: maxLogSize})
+	}
+	terminal := d.Env.LogHandler(d.Env.Err, level)
+	if d.quiet {
+		terminal = newWithoutRepeats(d.Env.LogHandler(d.Env.Err, slog.LevelWarn))
+	}
+	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(recent, &slog.HandlerOptions{Level: level}), terminal)), nil
 }
 
 // Run starts the service, reports that, and closes the service when a signal arrives.
 func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*Service, error)) error {
 	recent := &report.Recent{}
-	logger, err := d.Env.LoggerTo(io.MultiWriter(recent, d.Env.Err))
+	logger, err := d.logger(recent)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@
 // # Format of the directory
 //
 //	lock        locked while a process serves the folder
+//	up.log      the log of `pstorage up`; up.log.1 is the previous part
 //	mds/        the metadata server
 //	cs1/ ...    the chunk servers
 //	client/     the identity of the front ends' client
@@ -28,12 +29,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/cs/smart"
+	"pstorage/meta/discovery"
 	"pstorage/target/iscsi"
 	"pstorage/target/nbd"
 )
 
 // ClusterName is the name of clusters made here.
-const ClusterName = "local"
+const ClusterName = discovery.LocalCluster
 
 // MaxServers limits the chunk servers in one process.
 const MaxServers = 64

@@ -26,7 +26,7 @@ func StartUp(ctx context.Context, binary, dir string, args ...string) (*Up, erro
 		return nil, err
 	}
 	u := &Up{Dir: dir, Binary: binary, mds: mds}
-	u.args = append([]string{binary, "up", "--data", dir, "--nbd", "127.0.0.1:0", "--iscsi", "127.0.0.1:0", "--mds", mds}, args...)
+	u.args = append([]string{binary, "up", "--data", dir, "--nbd", "127.0.0.1:0", "--iscsi", "127.0.0.1:0", "--mds", mds, "--log-level", "info"}, args...)
 	return u, u.Again(ctx)
 }
 
