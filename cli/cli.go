@@ -8,6 +8,7 @@
 //	cmdutil      what commands share: flags, the admin client, prompts, exit codes
 //	daemon       up, mdsd, csd and targetd, and what all long-running commands share
 //	host         this host's servers, units and mounts
+//	manual       help, manual pages and the command reference
 //	print        text and tables
 //
 // The program has several names: called as pstorage-X it is `pstorage X`.
@@ -68,6 +69,9 @@ func recordedVersion() string {
 func Arguments(argv []string) []string {
 	if len(argv) == 0 {
 		return nil
+	}
+	if len(argv) == 2 && argv[1] == "--version" { // the same under every name
+		return argv[1:]
 	}
 	if sub, ok := strings.CutPrefix(filepath.Base(argv[0]), cmdutil.ProgramName+"-"); ok && isSubcommand(sub) {
 		return prepend([]string{sub}, argv[1:])

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/cli/cmd/cluster"
 	"pstorage/cli/cmd/cs"
 	"pstorage/cli/cmd/drive"
@@ -24,6 +25,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cli/host"
+	"pstorage/cli/manual"
 	"pstorage/cli/packaging"
 )
 
@@ -46,71 +48,87 @@ func Run(ctx context.Context, env *cmdutil.Env, args []string) int {
 
 // Root returns the tree of all commands.
 func Root(env *cmdutil.Env) *cobra.Command {
+	var showVersion bool
 	root := &cobra.Command{
 		Use:   cmdutil.ProgramName,
-		Short: "Replicated block storage: volumes over NBD and iSCSI",
-		Long: `pstorage keeps thin volumes in a cluster of chunk servers, several copies of each piece,
-and serves them over NBD and iSCSI, and as files.
+		Short: "Manage replicated block storage served over NBD and iSCSI",
+		Long: `pstorage stores thin-provisioned volumes as replicated chunks in a cluster, and serves them over NBD,
+over iSCSI and as files.
 
-Try it:      pstorage up
-Then:        pstorage ls; pstorage stat
-
-` + cmdutil.ExitCodesHelp,
-		Example:       "  pstorage up --data ./data\n  pstorage -c pcs1 -b 127.0.0.1 stat",
+To try it, run "pstorage up", which starts a complete cluster in one process. For an introduction,
+run "pstorage help overview".`,
+		Example:       "  pstorage up --data ./data\n  pstorage create db -s 100G\n  pstorage -c pcs1 stat",
 		SilenceErrors: true, SilenceUsage: true,
 		Args: env.UnknownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if showVersion {
+				return cluster.VersionCommand(env).RunE(cmd, nil)
+			}
+			return cmd.Help()
+		},
 	}
+	root.Flags().BoolVar(&showVersion, "version", false, "show the version (only without a command)")
 	flags := root.PersistentFlags()
-	flags.StringVarP(&env.Cluster, "cluster", "c", "", "name of the `CLUSTER`")
+	flags.StringVarP(&env.Cluster, "cluster", "c", "", "`NAME` of the cluster (default: the cluster at "+cmdutil.LocalMDS+")")
 	flags.StringSliceVarP(&env.Servers, "mds", "b", nil,
-		"metadata servers, `HOST[:PORT]`; several apart by commas (default: what the cluster's name leads to: see discover)")
-	flags.BoolVar(&env.JSON, "json", false, "print JSON")
-	flags.DurationVar(&env.Timeout, "timeout", admin.DefaultTimeout, "how long to wait for the metadata servers")
+		"comma-separated `HOST[:PORT]` addresses of the metadata servers (default: discovered from the cluster name)")
+	flags.BoolVar(&env.JSON, "json", false, "print results and errors as JSON")
+	flags.DurationVar(&env.Timeout, "timeout", admin.DefaultTimeout, "maximum `TIME` to wait for the metadata servers")
 	_ = root.RegisterFlagCompletionFunc("cluster", env.CompleteClusters)
 	root.SetFlagErrorFunc(env.WrongFlag)
-	for _, command := range commands {
-		root.AddCommand(command(env))
+	manual.FormatHelp(root)
+	for _, group := range groups {
+		manual.AddGroup(root, group.title, views.Map(group.commands, func(build constructor) *cobra.Command { return build(env) })...)
 	}
+	root.AddCommand(cluster.VersionCommand(env), service.GeneratorCommand(env), nbd.BenchTargetCommand(env), transfer.CleanUpCommand(env))
 	root.AddCommand(service.InstallFilesCommand(env, func() *cobra.Command { return Root(&cmdutil.Env{}) }))
 	root.AddCommand(Topics()...)
 	return root
 }
 
-// commands has the constructors of the top-level commands.
-var commands = []func(*cmdutil.Env) *cobra.Command{
-	cluster.SetConfigCommand, cluster.GetConfigCommand, cluster.StatCommand, cluster.TopCommand,
-	cluster.GetEventCommand, cluster.HistoryCommand, cluster.DiscoverCommand, cluster.MakeReportCommand,
-	cluster.VersionCommand,
-	cs.MakeCommand, cs.ConfigureCommand, cs.RemoveCommand, cs.CheckCommand, cs.RecoverCommand, cs.DumpCommand,
-	daemon.UpCommand, daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand,
-	drive.FlushCheckCommand, drive.PrepareDriveCommand, drive.HotplugdCommand, drive.AdviseCommand,
-	ha.Command,
-	iscsi.Command,
-	license.LoadCommand, license.UpdateCommand, license.ViewCommand, license.RemoveCommand, license.SignCommand,
-	mds.MakeCommand, mds.ConfigureCommand, mds.RemoveCommand, mds.DumpCommand, mds.RecoverCommand,
-	mount.Command,
-	nbd.Command, nbd.BenchTargetCommand,
-	ploop.Command,
-	security.ConsoleCommand, security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
-	security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand,
-	security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand,
-	service.ListServicesCommand, service.HostIDCommand, service.UpgradeCheckCommand,
-	service.RestartServicesCommand, service.GeneratorCommand,
-	snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand,
-	transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand,
-	transfer.CleanUpCommand,
-	volume.CreateCommand, volume.MkdirCommand, volume.ListCommand, volume.RemoveCommand, volume.ResizeCommand,
-	volume.RenameCommand, volume.SetAttrCommand, volume.GetAttrCommand, volume.QuotaCommand,
+type constructor = func(*cmdutil.Env) *cobra.Command
+
+// groups has the top-level commands by task, in the order of the help: the common ones first.
+var groups = []struct {
+	title    string
+	commands []constructor
+}{
+	{"Getting started", []constructor{daemon.UpCommand, cluster.StatCommand, cluster.TopCommand, security.ConsoleCommand}},
+	{"Volumes", []constructor{
+		volume.CreateCommand, volume.ListCommand, volume.ResizeCommand, volume.RenameCommand, volume.RemoveCommand,
+		volume.MkdirCommand, volume.GetAttrCommand, volume.SetAttrCommand, volume.QuotaCommand,
+	}},
+	{"Snapshots, clones and backups", []constructor{
+		snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand,
+		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand,
+	}},
+	{"Client access", []constructor{nbd.Command, iscsi.Command, mount.Command, ploop.Command, ha.Command}},
+	{"Monitoring and configuration", []constructor{
+		cluster.GetEventCommand, cluster.HistoryCommand, cluster.GetConfigCommand, cluster.SetConfigCommand,
+		cluster.DiscoverCommand, cluster.MakeReportCommand,
+	}},
+	{"Servers and upgrades", []constructor{
+		mds.MakeCommand, cs.MakeCommand, service.ListServicesCommand, mds.ConfigureCommand, cs.ConfigureCommand,
+		mds.RemoveCommand, cs.RemoveCommand, service.HostIDCommand, service.UpgradeCheckCommand, service.RestartServicesCommand,
+	}},
+	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand}},
+	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand}},
+	{"Security", []constructor{
+		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
+		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand,
+		security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand,
+	}},
+	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.RecoverCommand, mds.DumpCommand, mds.RecoverCommand}},
+	{"Licenses", []constructor{license.ViewCommand, license.LoadCommand, license.UpdateCommand, license.RemoveCommand, license.SignCommand}},
 }
 
 // Topics returns the help that belongs to no command: pstorage help TOPIC, and section 7 of the
 // manual.
 func Topics() []*cobra.Command {
 	return []*cobra.Command{
-		{Use: "overview", Short: "The parts of a cluster, and its services", Long: packaging.Topic("overview")},
-		{Use: "discovery", Short: "How hosts find a cluster by its name", Long: packaging.Topic("discovery")},
-		{Use: "config-files", Short: "The files in /etc/pstorage", Long: packaging.Topic("config-files")},
-		{Use: "exit-codes", Short: "What the commands' exit codes mean", Long: cmdutil.ExitCodesHelp},
+		{Use: "overview", Short: "Components of a cluster and their systemd units", Long: packaging.Topic("overview")},
+		{Use: "discovery", Short: "How hosts find a cluster by name", Long: packaging.Topic("discovery")},
+		{Use: "config-files", Short: "Configuration and state files on each host", Long: packaging.Topic("config-files")},
+		{Use: "exit-codes", Short: "Exit codes shared by all commands", Long: cmdutil.ExitCodesHelp},
 	}
 }

@@ -1,4 +1,5 @@
-// Package manual generates manual pages from the commands' help with cobra/doc.
+// Package manual formats the commands' help: for --help, as manual pages, and as the command
+// reference in docs.
 //
 // In a description, empty lines separate paragraphs, and indented lines are shown as they are.
 package manual
@@ -107,13 +108,19 @@ func copyFlags(to, from *pflag.FlagSet) {
 	from.VisitAll(func(f *pflag.Flag) {
 		flag := *f
 		flag.Value = unquoted{f.Value}
-		value, help := pflag.UnquoteUsage(f)
-		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
-			help += " (default " + f.DefValue + ")"
-		}
+		value, help := describeFlag(f)
 		flag.DefValue, flag.Usage = escape(cmp.Or(value, f.DefValue)), escape(help)
 		to.AddFlag(&flag)
 	})
+}
+
+// describeFlag returns the name of a flag's value, and its description with the default.
+func describeFlag(f *pflag.Flag) (value, help string) {
+	value, help = pflag.UnquoteUsage(f)
+	if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
+		help += " (default " + strings.Trim(f.DefValue, "[]") + ")"
+	}
+	return value, help
 }
 
 // unquoted hides that a value is a string, which cobra/doc would quote with its escapes.

@@ -24,6 +24,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/blockstore/block"
 	"pstorage/cli/host"
+	"pstorage/cli/manual"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
@@ -126,6 +127,9 @@ func execute(ctx context.Context, args []string, clusters *host.ClusterDisks, en
 	return nil
 }
 
+// Tree returns ploop's own commands, for their help.
+func Tree() *cobra.Command { return (&command{}).root() }
+
 func (c *command) root() *cobra.Command {
 	root := &cobra.Command{
 		Use: "ploop", Short: "Disks in files, with snapshots",
@@ -141,6 +145,7 @@ func (c *command) root() *cobra.Command {
 	root.TraverseChildren = true // -v means something else after init
 	root.Flags().CountP("verbose", "v", "accepted, without effect")
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return coded(exitParameter, err) })
+	manual.FormatHelp(root)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(
 		c.initCommand(), c.infoCommand(), c.resizeCommand(), c.convertCommand(), c.checkCommand(), c.restoreCommand(),
