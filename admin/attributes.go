@@ -5,6 +5,7 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 	"pstorage/meta/topology"
 )
@@ -80,10 +81,10 @@ func (c *Client) warnOfWaits(ctx context.Context, file *metapb.FileInfo) {
 	}
 	switch places := topology.Spread(domain, up); {
 	case places < int(minimum):
-		c.notify(Warning, "writes wait: they need %d copies, each on another %s, and chunk servers are up on %d "+
-			"(add some, or change replicas or failure-domain with set-attr)", minimum, domain, places)
+		c.notify(Warning, "writes will block: they require %s, each on a different %s, but chunk servers are "+
+			"up on only %d; add chunk servers, or change the replicas or failure-domain attribute", english.Count(minimum, "replica"), domain, places)
 	case file.GetUnwritableChunks() > 0:
-		c.notify(Warning, "writes to %d chunks wait until these have %d copies: a lower MIN (set-attr replicas=NORM:MIN) lets them go on at once",
-			file.GetUnwritableChunks(), minimum)
+		c.notify(Warning, "writes to %s will block until %d replicas exist; lower the minimum replica count to resume writes immediately",
+			english.Count(file.GetUnwritableChunks(), "chunk"), minimum)
 	}
 }

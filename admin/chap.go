@@ -14,12 +14,12 @@ const (
 	MaxCHAPSecret = 255
 )
 
-var errNoCHAPUser = Errorf(Invalid, "which account? Name it with -u, for example: -u user1")
+var errNoCHAPUser = Errorf(Invalid, "an account name is required (for example, -u user1)")
 
 // CheckCHAPSecret refuses a secret that is too short, too long or blank.
 func CheckCHAPSecret(secret []byte) error {
 	if len(secret) < minCHAPSecret || len(secret) > MaxCHAPSecret {
-		return Errorf(Invalid, "a CHAP password has %d to %d bytes (Windows takes 16 at most)", minCHAPSecret, MaxCHAPSecret)
+		return Errorf(Invalid, "a CHAP password must be %d to %d bytes long (Windows accepts at most 16)", minCHAPSecret, MaxCHAPSecret)
 	}
 	return RefuseBlank(string(secret))
 }
@@ -28,7 +28,7 @@ func CheckCHAPSecret(secret []byte) error {
 func (c *Client) CHAPAccounts(ctx context.Context, user string) ([]views.Account, error) {
 	reply, err := callTargets(ctx, c, "list accounts", targetpb.TargetsClient.ListAccounts, &targetpb.ListAccountsRequest{User: user})
 	if err == nil && user != "" && len(reply.GetAccounts()) != 1 {
-		return nil, Errorf(NotFound, "there is no account %s (%q shows them)", user, "pstorage-iscsi account-list")
+		return nil, Errorf(NotFound, "account %s does not exist; run %q to list the accounts", user, "pstorage-iscsi account-list")
 	}
 	return views.NewAccounts(reply.GetAccounts()), err
 }
@@ -44,9 +44,9 @@ func (c *Client) CheckCHAPAccount(ctx context.Context, user string, create bool)
 	case err != nil && CodeOf(err) != NotFound:
 		return err
 	case !create && !exists:
-		return Errorf(NotFound, "account %s: no such account", user)
+		return Errorf(NotFound, "account %s does not exist", user)
 	case create && exists:
-		return Errorf(Exists, "account %s: it is there already (account-set changes its password)", user)
+		return Errorf(Exists, "account %s already exists", user)
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (
 			return views.NewVolume(f), c.Explain("flatten "+path[1:], err)
 		}
 		if !f.GetFlattening() {
-			return views.Volume{}, Errorf(Refused, "%s: flattening was cancelled", path[1:])
+			return views.Volume{}, Errorf(Refused, "flattening of %s was canceled", path[1:])
 		}
 		if now := flattenProgress(f); now != reported && o.Progress != nil {
 			reported = now
@@ -110,7 +110,7 @@ func (h *holder) startFlatten(ctx context.Context, path string) error {
 		return err
 	})
 	if errors.Is(err, errContended) {
-		return Errorf(Unavailable, "flatten %s: it is %w", path[1:], err)
+		return Errorf(Unavailable, "cannot flatten %s: %w", path[1:], err)
 	}
 	return h.c.Explain("flatten "+path[1:], err)
 }

@@ -63,7 +63,7 @@ type HistoryOptions struct {
 func (c *Client) History(ctx context.Context, o HistoryOptions) (view *views.History, err error) {
 	request := &metapb.GetHistoryRequest{MostSamples: o.MaxSamples, StepSeconds: uint32(o.Step / time.Second)}
 	if o.Step != 0 && history.CheckStep(o.Step) != nil {
-		return nil, Errorf(Invalid, "step %v: %w", o.Step, history.ErrStep)
+		return nil, Errorf(Invalid, "invalid step %v: %w", o.Step, history.ErrStep)
 	}
 	if !o.Since.IsZero() {
 		request.SinceUnix = o.Since.Unix()
@@ -91,12 +91,12 @@ func (f EventFilter) request() (*metapb.ListEventsRequest, error) {
 	if f.Severity != "" {
 		var err error
 		if request.Least, err = events.ParseSeverity(f.Severity); err != nil {
-			return nil, Errorf(Invalid, "--severity %w", err)
+			return nil, Errorf(Invalid, "invalid severity: %w", err)
 		}
 	}
 	for _, s := range f.Systems {
 		if !slices.Contains(events.Systems, strings.ToUpper(s)) {
-			return nil, Errorf(Invalid, "--system %q: must be one of %s", s, strings.Join(events.Systems, ", "))
+			return nil, Errorf(Invalid, "invalid system %q: must be one of %s", s, strings.Join(events.Systems, ", "))
 		}
 		request.Systems = append(request.Systems, strings.ToUpper(s))
 	}

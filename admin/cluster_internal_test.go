@@ -56,15 +56,15 @@ func TestFollowOutlastsElectionsAndRecovery(t *testing.T) {
 	})
 }
 
-// An administrator who reads LOST would not drop the dead disk, and would wait for replicas that
-// are never made.
+// An administrator who reads DATA LOSS would not drop the dead disk, and would wait for replicas
+// that are never made.
 func TestNothingIsCalledLostThatIsNot(t *testing.T) {
 	plan := &ReleasePlan{Force: true, Servers: []views.Removal{{ID: 1026, Chunks: 40, Degraded: 40, Status: "offline"}}}
-	if question := plan.Question(); strings.Contains(question, "LOST") || !strings.Contains(question, "and 0 none at all.") {
+	if question := plan.Question(); strings.Contains(question, "LOSS") || !strings.Contains(question, "and 0 without any replica.") {
 		t.Error(question)
 	}
 	plan.Servers[0].Lost = 1
-	if question := plan.Question(); !strings.Contains(question, "and 1 none at all: LOST.") {
+	if question := plan.Question(); !strings.Contains(question, "and 1 without any replica (DATA LOSS).") {
 		t.Error(question)
 	}
 }
@@ -94,7 +94,7 @@ func TestWhoWaitsForARemovalSeesWhichServersAreNotUp(t *testing.T) {
 		{Id: 1026, State: metapb.Server_ACTIVE},
 		{Id: 1027, State: metapb.Server_OFFLINE}, {Id: 1028, State: metapb.Server_DROPPED}, {Id: 1029, State: metapb.Server_INACTIVE, Releasing: true, Members: 2}}}
 	p, err := releaseProgress(reply, []uint32{1025, 1029})
-	if want := "2 chunk servers releasing, 42 chunks left; not up: 1027, 1029"; p.String() != want || err != nil {
+	if want := "releasing 2 chunk servers, 42 chunks left; down: 1027, 1029"; p.String() != want || err != nil {
 		t.Errorf("%q, %v, want %q", p, err, want)
 	}
 }

@@ -59,7 +59,7 @@ func TestADropIsRefusedIfAServerWentDownAfterItsPlan(t *testing.T) {
 func TestTheLastMetadataServerStays(t *testing.T) {
 	c, ctx := admintest.Start(t, 0), t.Context()
 	plan, err := c.Admin.PlanRemoveMetadataServer(ctx, 1)
-	if err != nil || plan.Of != 1 || !strings.HasPrefix(plan.Question(), "Remove metadata server 1 (") {
+	if err != nil || plan.Of != 1 || !strings.HasPrefix(plan.Question(), "Permanently remove metadata server 1 (") {
 		t.Fatalf("%+v, %v", plan, err)
 	}
 	checkCode(t, "the last one", c.Admin.RemoveMetadataServer(ctx, 1, true), admin.Refused)

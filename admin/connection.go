@@ -13,6 +13,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
+	"pstorage/meta/english"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
@@ -83,7 +84,7 @@ func (c *Client) Addresses() ([]string, error) {
 	defer cancel()
 	addresses, err := discovery.Resolve(ctx, servers, c.layout())
 	if errors.Is(err, discovery.ErrUnknown) {
-		err = fmt.Errorf("%w; name one with -b HOST, or in that list", err)
+		err = fmt.Errorf("%w; specify a metadata server with -b HOST, or add one to that list", err)
 	}
 	switch {
 	case errors.Is(err, discovery.ErrNotNow):
@@ -120,11 +121,12 @@ func unreachableText(s client.Silence) string {
 	silent := strings.Join(views.Map(s.Silent, discovery.ServerAddress), ", ")
 	switch {
 	case s.Known == 1:
-		return fmt.Sprintf("the metadata server at %s does not answer", silent)
+		return fmt.Sprintf("the metadata server at %s is unreachable", silent)
 	case len(s.Silent) == s.Known:
-		return fmt.Sprintf("none of the %d metadata servers answers (%s)", s.Known, silent)
+		return fmt.Sprintf("all %d metadata servers are unreachable (%s)", s.Known, silent)
 	}
-	return fmt.Sprintf("%d of %d metadata servers do not answer (%s): the cluster goes on when more than half of them do", len(s.Silent), s.Known, silent)
+	return fmt.Sprintf(english.Agree(len(s.Silent), "the cluster has no quorum: %d of %d metadata servers {is|are} unreachable (%s)"),
+		len(s.Silent), s.Known, silent)
 }
 
 // BlockClient returns a new client of the data path, which the caller closes.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/console/signin"
+	"pstorage/admin/views"
 	"pstorage/meta/metapb"
 	"pstorage/meta/smallfile"
 )
@@ -20,15 +21,16 @@ const ProbeTimeout = 3 * time.Second
 
 // ConsoleAccount is an account of the web console.
 type ConsoleAccount struct {
-	Name    string `json:"name"`
-	Role    string `json:"role"` // admin or viewer
-	Changed int64  `json:"changed_unix"`
+	Name      string    `json:"name"`
+	Role      string    `json:"role"` // admin or viewer
+	Changed   int64     `json:"changed_unix"`
+	ChangedAt time.Time `json:"changed,omitzero"`
 }
 
 // CheckConsoleRole fails unless a role is admin or viewer.
 func CheckConsoleRole(role string) error {
 	if role != signin.Admin && role != signin.Viewer {
-		return Errorf(Invalid, "--role %s: must be admin or viewer", role)
+		return Errorf(Invalid, "invalid role %q: must be admin or viewer", role)
 	}
 	return nil
 }
@@ -65,7 +67,7 @@ func (c *Client) setConsoleAccount(ctx context.Context, request *metapb.SetConso
 	}
 	err = c.withConsole(ctx, "account "+request.Name, func(ctx context.Context, console metapb.ConsoleClient) error {
 		a, err := console.SetConsoleAccount(ctx, request)
-		account = ConsoleAccount{a.GetName(), a.GetRole(), a.GetChangedUnix()}
+		account = ConsoleAccount{a.GetName(), a.GetRole(), a.GetChangedUnix(), views.Time(a.GetChangedUnix())}
 		return err
 	})
 	return account, err
@@ -76,7 +78,7 @@ func (c *Client) ConsoleAccounts(ctx context.Context) (all []ConsoleAccount, err
 	err = c.withConsole(ctx, "accounts", func(ctx context.Context, console metapb.ConsoleClient) error {
 		reply, err := console.ListConsoleAccounts(ctx, &metapb.ListConsoleAccountsRequest{})
 		for _, a := range reply.GetAccounts() {
-			all = append(all, ConsoleAccount{a.GetName(), a.GetRole(), a.GetChangedUnix()})
+			all = append(all, ConsoleAccount{a.GetName(), a.GetRole(), a.GetChangedUnix(), views.Time(a.GetChangedUnix())})
 		}
 		return err
 	})
@@ -96,9 +98,9 @@ func (c *Client) withConsole(ctx context.Context, what string, f func(context.Co
 		err := f(ctx, metapb.NewConsoleClient(conn.Client))
 		switch status.Code(err) {
 		case codes.NotFound:
-			return Errorf(NotFound, "%s: there is no such account (account-list shows them)", what)
+			return Errorf(NotFound, "%s does not exist", what)
 		case codes.Unimplemented:
-			return Errorf(Refused, "%s: the leading metadata server is of a version without a console: upgrade it", what)
+			return Errorf(Refused, "%s: the leader runs a version without the web console; upgrade the metadata servers", what)
 		}
 		return err
 	})
@@ -121,7 +123,7 @@ func (c *Client) ConsoleLink(ctx context.Context) (url string, err error) {
 				return err
 			}
 		}
-		return Errorf(Refused, "no metadata server serves a console: their logs say why, and --console gives them an address for it")
+		return Errorf(Refused, "no metadata server is serving the console; check their logs, or set a listen address with mdsd --console")
 	})
 	return url, err
 }
@@ -130,7 +132,7 @@ func (c *Client) ConsoleLink(ctx context.Context) (url string, err error) {
 func RefuseBlank(secret string) error {
 	visible := func(r rune) bool { return !unicode.In(r, unicode.White_Space, unicode.Cc, unicode.Cf) }
 	if !strings.ContainsFunc(smallfile.Decode([]byte(secret)), visible) {
-		return Errorf(Invalid, "the password is blank: choose one with visible characters")
+		return Errorf(Invalid, "the password must contain at least one visible character")
 	}
 	return nil
 }

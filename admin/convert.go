@@ -45,7 +45,7 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 	volume, fromVolume := strings.CutPrefix(from, VolumePrefix)
 	name, toVolume := strings.CutPrefix(to, VolumePrefix)
 	if fromVolume == toVolume && !IsPloopDescriptor(from) && !IsPloopDescriptor(to) {
-		return Errorf(Invalid, "one of the two must be a volume, as volume:NAME, or a ploop disk, as DiskDescriptor.xml, and the other a file")
+		return Errorf(Invalid, "one argument must be a volume (volume:NAME) or a ploop disk (DiskDescriptor.xml), and the other must be a file")
 	}
 	if toVolume {
 		if _, err := volumePath(name); err != nil {
@@ -128,12 +128,12 @@ func (t *conversion) directory(ctx context.Context, dir string) (ploop.Files, er
 // given format, a file to be read must not begin like another format.
 func imageFormat(given, file string, read bool) (image.Format, error) {
 	if file == "-" {
-		return image.Format{}, Errorf(Invalid, "an image is no pipe: name a file (export and import take pipes)")
+		return image.Format{}, Errorf(Invalid, "an image cannot be read from or written to a pipe; specify a file, or use export and import")
 	}
 	if given != "" {
 		format, err := image.Named(given)
 		if err != nil {
-			return format, Errorf(Invalid, "--format %w", err)
+			return format, &Error{Invalid, err}
 		}
 		return format, nil
 	}
@@ -142,7 +142,7 @@ func imageFormat(given, file string, read bool) (image.Format, error) {
 	case read:
 		return format, beginsOtherwise(file, format, err)
 	case err != nil:
-		return format, Errorf(Invalid, "%w: --format says which image is to be written", err)
+		return format, Errorf(Invalid, "%w; specify the output format with --format", err)
 	}
 	return format, nil
 }
@@ -157,18 +157,18 @@ func beginsOtherwise(file string, format image.Format, unnamed error) error {
 	defer f.Close()
 	size, err := f.Seek(0, io.SeekEnd) // also works for a device
 	if err != nil {
-		return Errorf(Invalid, "%s: an image is no pipe and no folder", file)
+		return Errorf(Invalid, "%s is not an image: pipes and directories cannot be converted", file)
 	}
 	kind, err := image.Identify(f, size)
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: %w", file, err)
 	case kind.Format != "" && (kind.Format != format.Name || unnamed != nil):
-		return Errorf(Invalid, "%s is %s: --format %s reads it as that, --format raw takes the file as it is", file, kind.Name, kind.Format)
+		return Errorf(Invalid, "%s is %s; use --format %s to read it in that format, or --format raw to copy it unchanged", file, kind.Name, kind.Format)
 	case kind.Format == "" && kind.Name != "":
-		return Errorf(Invalid, "%s is %s: make a disk image of it first (--format raw takes the file as it is)", file, kind.Name)
+		return Errorf(Invalid, "%s is %s; turn it into a supported disk image first, or use --format raw to copy it unchanged", file, kind.Name)
 	case unnamed != nil:
-		return Errorf(Invalid, "%w: make a disk image of it first (--format raw takes the file as it is)", unnamed)
+		return Errorf(Invalid, "%w; turn it into a supported disk image first, or use --format raw to copy it unchanged", unnamed)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func (t *conversion) writeImage(ctx context.Context, source block.Device, file, 
 // newImage has write make a file, which gets its name when it is complete.
 func (t *conversion) newImage(file string, write func(unfinished string) error) error {
 	if _, err := os.Lstat(file); err == nil {
-		return Errorf(Exists, "%s is there already", file)
+		return Errorf(Exists, "%s already exists", file)
 	}
 	f, err := claimPartial(file + partialSuffix)
 	if err != nil {
@@ -78,7 +78,7 @@ func (t *conversion) inspect(ctx context.Context, file string, format image.Form
 		t.warnOfPartitions(file, has)
 	}
 	for _, name := range names {
-		t.notify(Info, "%s stands on %s, which is read too", file, name)
+		t.notify(Info, "%s has the backing file %s, which is also read", file, name)
 	}
 	return has, nil
 }
@@ -136,7 +136,7 @@ func (t *conversion) warnOfPartitions(file string, has int64) {
 	}
 	defer f.Close()
 	if should, err := image.DiskSize(f); err == nil && should > has {
-		t.notify(Warning, "%s has %s, and its partitions are those of a disk of %s: was a copy or a download cut short?",
+		t.notify(Warning, "%s may be truncated: its size is %s, but its partition table describes a disk of %s",
 			file, size.Format(uint64(has)), size.Format(uint64(should)))
 	}
 }
@@ -148,5 +148,5 @@ func (i *importRun) removeAbandoned(ctx context.Context, f *metapb.FileInfo) (re
 		return false, nil
 	}
 	_, err = callMeta(ctx, i.Client, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: i.path, Identity: f.GetIdentity()})
-	return err == nil, i.Explain("replace what an earlier convert has left of "+i.path[1:], err)
+	return err == nil, i.Explain("remove the incomplete volume "+i.path[1:], err)
 }

@@ -23,7 +23,7 @@ func TestADiskThatIsSmallerThanItsPartitionsIsWarnedOf(t *testing.T) {
 		t.Errorf("of a whole one: %s", said.String())
 	}
 	c.warnOfPartitions(file, 1<<20)
-	if !strings.Contains(said.String(), "has 1MB, and its partitions are those of a disk of 2MB") {
+	if !strings.Contains(said.String(), "is 1MiB, but its partition table describes a disk of 2MiB") {
 		t.Errorf("%q", said.String())
 	}
 }

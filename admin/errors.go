@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"strings"
 
+	"pstorage/admin/size"
+	"pstorage/meta/fsm"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -57,23 +60,28 @@ func CodeOf(err error) Code {
 // unavailableReason explains why a call got no result in time. It prefers what is known about the
 // metadata servers to their own message, said.
 func (c *Client) unavailableReason(said string) string {
-	look := "(is mdsd running, and is -b right?)"
+	advice := "check that mdsd is running and that the -b address is correct"
 	if c.config.Cluster == "" && len(c.config.Servers) == 0 {
-		look = `(is mdsd running, or "pstorage up"? -c names another cluster)`
+		advice = `check that mdsd or "pstorage up" is running, or select another cluster with -c`
 	}
 	said, _, _ = strings.Cut(said, "; gave up:") // the time was up then
 	if silence := c.silence.Load(); silence != nil {
-		return *silence + " " + look
+		return *silence + "; " + advice
 	}
 	if said == "" || strings.Contains(said, "connection error") || strings.Contains(said, "transport") { // messages of the gRPC library, not of a server
-		return fmt.Sprintf("no metadata server answered within %v %s", c.config.Timeout, look)
+		return fmt.Sprintf("no metadata server responded within %v; %s", c.config.Timeout, advice)
 	}
-	return fmt.Sprintf("the cluster cannot do it now: %s %s", said, look)
+	return fmt.Sprintf("the cluster is temporarily unavailable: %s; %s", said, advice)
 }
 
-// stripSubject removes from a server's message its subject, and the remark that a value is invalid.
+// serverMessage returns the message of a server's error with sizes in units. It drops the trailing
+// sentinel of an invalid argument, which the error's code already conveys.
+func serverMessage(err error) string {
+	return size.InText(strings.TrimSuffix(status.Convert(err).Message(), ": "+fsm.ErrInvalid.Error()))
+}
+
+// stripSubject removes the subject from a server's message.
 func stripSubject(what, message string) string {
-	message = strings.TrimSuffix(message, ": invalid")
 	if rest, found := strings.CutPrefix(message, what+": "); found {
 		return rest
 	}
@@ -93,12 +101,12 @@ func (c *Client) Explain(what string, err error) error {
 	if _, explained := errors.AsType[*Error](err); err == nil || explained {
 		return err
 	}
-	message := stripSubject(what, status.Convert(err).Message())
+	message := stripSubject(what, serverMessage(err))
 	switch status.Code(err) {
 	case codes.NotFound:
-		return Errorf(NotFound, "%s: no such volume or folder (%q lists them)", what, "pstorage ls -R")
+		return Errorf(NotFound, "%s: no such volume or directory (run %q to list them)", what, "pstorage ls -R")
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s: it is there already", what)
+		return Errorf(Exists, "%s already exists", what)
 	case codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated:
 		return Errorf(Refused, "%s: %s", what, message)
 	case codes.InvalidArgument:

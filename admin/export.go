@@ -30,9 +30,9 @@ type BackupOptions struct {
 func (o BackupOptions) check(name, file string) error {
 	switch {
 	case o.From < 0 || o.From > 0 && file != "":
-		return Errorf(Invalid, "--from %d: it is for pipes; a file is gone on with by itself", o.From)
+		return Errorf(Invalid, "--from %d applies only to pipes; an export to a file resumes automatically", o.From)
 	case o.Keep != "" && strings.ContainsRune(name, '@'):
-		return Errorf(Invalid, "--keep is for the snapshot that is taken when none is named")
+		return Errorf(Invalid, "--keep cannot be used when exporting an existing snapshot")
 	}
 	return nil
 }
@@ -193,14 +193,14 @@ type Exported struct {
 // is complete, even if the temporary snapshot cannot be deleted then.
 func (c *Client) ExportToFile(ctx context.Context, name, file string, o BackupOptions) (result *Exported, err error) {
 	if file == "" {
-		return nil, Errorf(Invalid, "the name of the file is empty")
+		return nil, Errorf(Invalid, "the file name is empty")
 	}
 	t := &transfer{Client: c, options: o.TransferOptions}
 	if err := o.check(name, file); err != nil {
 		return nil, err
 	}
 	if _, err := os.Lstat(file); err == nil {
-		return nil, Errorf(Exists, "%s is there already", file)
+		return nil, Errorf(Exists, "%s already exists", file)
 	}
 	found, temporary := t.interruptedSnapshot(ctx, name, file, o.Keep), o.Keep == ""
 	resumed := found != nil
@@ -220,7 +220,7 @@ func (c *Client) ExportToFile(ctx context.Context, name, file string, o BackupOp
 	case !temporary:
 		return result, err
 	case err != nil && (resumed || resumable(ctx, found, file)): // another run may be writing it
-		return result, fmt.Errorf("%w (the snapshot %s is kept: the same command, given again, goes on with it)", err, views.NewSnapshot(found).At())
+		return result, fmt.Errorf("%w (snapshot %s was kept; run the same command again to resume)", err, views.NewSnapshot(found).At())
 	}
 	return result, abandonExport(found, func() error { return t.dropSnapshot(found.GetId()) }, file, err)
 }
@@ -233,11 +233,11 @@ func writeExport(ctx context.Context, s backup.Source, h stream.Header, name str
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	if err := lockfile.TryLock(f); err != nil {
-		return 0, Errorf(Refused, "%s: another export writes to it: %w", f.Name(), err)
+		return 0, Errorf(Refused, "%s is in use by another export: %w", f.Name(), err)
 	}
 	w, done, err := stream.Resume(f, h)
 	if errors.Is(err, stream.ErrOther) || errors.Is(err, stream.ErrFormat) {
-		return 0, Errorf(Refused, "%s: %w; remove it, or choose another name", f.Name(), err)
+		return 0, Errorf(Refused, "%s: %w; delete the file or choose another name", f.Name(), err)
 	}
 	if err == nil && !done {
 		err = backup.Export(ctx, s, w)
@@ -262,7 +262,8 @@ func (t *transfer) interruptedSnapshot(ctx context.Context, volume, file, keep s
 	if err != nil || s.GetPath() != NamespacePath(volume) || s.GetDescription() != takenByExport || s.GetName() != keep {
 		return nil
 	}
-	t.notify(Info, "going on with %s%s: what %s held at %s UTC", file, partialSuffix, volume, time.Unix(s.GetCreatedUnix(), 0).UTC().Format(time.DateTime))
+	t.notify(Info, "resuming %s%s from the snapshot of %s taken at %s UTC", file, partialSuffix,
+		volume, time.Unix(s.GetCreatedUnix(), 0).UTC().Format(time.DateTime))
 	return s
 }
 

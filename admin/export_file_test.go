@@ -44,7 +44,7 @@ func TestWhatAFailedExportHasWrittenGoesWithItsSnapshot(t *testing.T) {
 	}{
 		{"a full disk", mine, syscall.ENOSPC, nil, false},
 		{"the snapshot stays", mine, syscall.ENOSPC, errors.New("no leader"), true},
-		{"a whole export without its name", mine, Errorf(Exists, "there already"), nil, true},
+		{"a whole export without its name", mine, Errorf(Exists, "already exists"), nil, true},
 		{"another's file", other, syscall.ENOSPC, nil, true},
 	} {
 		output := filepath.Join(t.TempDir(), "demo")

@@ -33,11 +33,11 @@ func callHA[R, T any](ctx context.Context, c *Client, method rpc[hapb.HAClient, 
 func (c *Client) explainHA(err error) error {
 	switch status.Code(err) {
 	case codes.Aborted:
-		return Errorf(Refused, "%s", status.Convert(err).Message())
+		return Errorf(Refused, "%s", serverMessage(err))
 	case codes.InvalidArgument:
-		return Errorf(Invalid, "%s", status.Convert(err).Message())
+		return Errorf(Invalid, "%s", serverMessage(err))
 	case codes.Unimplemented:
-		return Errorf(Failed, "the metadata servers are of a version without high availability")
+		return Errorf(Failed, "the metadata servers run a version without high availability; upgrade them")
 	}
 	return c.explainNamed("high availability", err)
 }
@@ -71,7 +71,7 @@ func (c *Client) haNodeName(ctx context.Context, node HANodeRef) (string, error)
 			return n.ID, nil
 		}
 	}
-	return "", Errorf(NotFound, "no host with the address %s takes part (shaman stat)", node.Address)
+	return "", Errorf(NotFound, "no high availability member has the address %s; run \"shaman stat\" to list the members", node.Address)
 }
 
 // haNode returns the selected node, and the resources of all nodes.
@@ -89,7 +89,7 @@ func (c *Client) haNode(ctx context.Context, node HANodeRef, events bool) (*hapb
 			return n, reply.GetResources(), nil
 		}
 	}
-	return nil, nil, Errorf(NotFound, "host %s takes no part (shaman stat shows who does; shaman join, run there, has it take part)", name)
+	return nil, nil, Errorf(NotFound, "host %s has not joined high availability; run \"shaman join\" on it", name)
 }
 
 // HAStatus returns the nodes and their resources: all of them, unless only selects a node.
@@ -107,7 +107,7 @@ func (c *Client) HAStatus(ctx context.Context, only HANodeRef) (view views.HA, e
 	}
 	view.Nodes = slices.DeleteFunc(view.Nodes, func(n views.HANode) bool { return !only.matches(n) })
 	if len(view.Nodes) == 0 {
-		return view, Errorf(NotFound, "no such host takes part (shaman stat shows them)")
+		return view, Errorf(NotFound, "no high availability member matches; run \"shaman stat\" to list the members")
 	}
 	view.Resources = slices.DeleteFunc(view.Resources, func(r views.HAResource) bool { return r.Node != view.Nodes[0].Name })
 	return view, nil

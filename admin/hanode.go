@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 	"pstorage/meta/hapb"
 	"pstorage/meta/retry"
 )
@@ -34,8 +35,8 @@ func (c *Client) JoinHA(ctx context.Context, o JoinHAOptions) (view views.HANode
 	defer cancel()
 	if o.PinTargets {
 		if _, _, err := c.haNode(ctx, HANodeRef{}, false); err == nil {
-			return view, Errorf(Refused, "this host takes part already, and -r is for the first time: "+
-				"to keep one resource here, run shaman set RESOURCE --nodes %s", host.Shown)
+			return view, Errorf(Refused, "this host has already joined, and -r applies only to the first join; to pin a "+
+				"resource to this host, run \"shaman set RESOURCE --nodes %s\"", host.Shown)
 		}
 	}
 	view, err = c.joinHA(ctx, &hapb.JoinRequest{HostId: host.ID, Name: host.Shown, Roles: o.Roles, Priority: o.Priority, Boot: host.Boot})
@@ -113,7 +114,7 @@ func parseHARoles(lists []string) (roles []string, err error) {
 	for _, list := range lists {
 		for role := range strings.SplitSeq(list, ",") {
 			if role = strings.TrimSpace(role); role == "" || strings.ContainsAny(role, " \t") {
-				return nil, Errorf(Invalid, "%q is not ROLE,...: a role is one word, such as iscsi, nbd, or one of your own", list)
+				return nil, Errorf(Invalid, "invalid role list %q: use comma-separated single words, such as iscsi,nbd", list)
 			}
 			roles = append(roles, role)
 		}
@@ -157,11 +158,11 @@ func (c *Client) Drain(ctx context.Context, node HANodeRef, o DrainOptions) (vie
 		case view.Resources == 0 && down == nil:
 			return view, nil
 		case view.Resources == 0 && (late || down.GetStatus() == hapb.Resource_BROKEN):
-			return view, Errorf(Unavailable, "resource %s has left host %s, but is not served: %s; see shaman info %[1]s",
+			return view, Errorf(Unavailable, "resource %s left host %s but is not running: %s; see \"shaman info %[1]s\"",
 				down.GetName(), n.GetName(), cmp.Or(down.GetReason(), "it has not started"))
 		case late:
-			return view, Errorf(Unavailable, "host %s has %d resources left after %v: shaman stat shows why; the drain continues",
-				n.GetName(), view.Resources, o.Wait)
+			return view, Errorf(Unavailable, "host %s still has %s after %v; the drain continues, and \"shaman stat\" shows its progress",
+				n.GetName(), english.Count(view.Resources, "resource"), o.Wait)
 		}
 		if err := retry.Sleep(ctx, targetPollInterval); err != nil {
 			return view, c.explainNamed("high availability", err)
@@ -251,7 +252,7 @@ func (c *Client) Evacuate(ctx context.Context, node HANodeRef, o EvacuateOptions
 		}
 	}
 	if stayed > 0 {
-		return moves, Errorf(Refused, "%d of %d resources stay on host %s", stayed, len(moves), n.GetName())
+		return moves, Errorf(Refused, "%d of %d resources could not be moved off host %s", stayed, len(moves), n.GetName())
 	}
 	return moves, nil
 }

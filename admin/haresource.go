@@ -27,7 +27,7 @@ func ParseResourcePart(kind, text string) (*hapb.Part, error) {
 	case "mount":
 		fields := append(strings.SplitN(text, ":", 4), "", "")
 		if len(fields) < 4 || fields[0] == "" || !strings.HasPrefix(fields[1], "/") {
-			return nil, Errorf(Invalid, "%q is not VOLUME:FOLDER[:TYPE[:OPTIONS]]", text)
+			return nil, Errorf(Invalid, "invalid mount %q: use VOLUME:DIRECTORY[:TYPE[:OPTIONS]]", text)
 		}
 		mount := &hapb.Mount{Volume: strings.Trim(fields[0], "/"), At: fields[1], Type: fields[2], Options: fields[3]}
 		return &hapb.Part{Part: &hapb.Part_Mount{Mount: mount}}, nil
@@ -40,11 +40,11 @@ func ParseResourcePart(kind, text string) (*hapb.Part, error) {
 		return &hapb.Part{Part: &hapb.Part_Unit{Unit: text}}, nil
 	case "script":
 		if !strings.HasPrefix(text, "/") {
-			return nil, Errorf(Invalid, "a program needs its whole path, which is the same on all hosts")
+			return nil, Errorf(Invalid, "a script must be specified by an absolute path that is valid on every host")
 		}
 		return &hapb.Part{Part: &hapb.Part_Script{Script: text}}, nil
 	}
-	return nil, Errorf(Invalid, "unknown kind of part %q: use volume, mount, address, unit or script", kind)
+	return nil, Errorf(Invalid, "unknown part type %q: must be volume, mount, address, unit or script", kind)
 }
 
 // ResourceOptions describe a resource. A nil field keeps its current or default value.
@@ -77,7 +77,7 @@ func (c *Client) findResource(ctx context.Context, name string) (*hapb.Resource,
 		return nil, err
 	}
 	if len(reply.GetResources()) != 1 || name == "" {
-		return nil, Errorf(NotFound, "there is no resource %s (shaman stat shows them)", name)
+		return nil, Errorf(NotFound, "resource %s does not exist; run \"shaman stat\" to list the resources", name)
 	}
 	return reply.GetResources()[0], nil
 }
@@ -85,7 +85,7 @@ func (c *Client) findResource(ctx context.Context, name string) (*hapb.Resource,
 // AddResource creates a resource, which one node at a time serves.
 func (c *Client) AddResource(ctx context.Context, name string, o ResourceOptions) (views.HAResource, error) {
 	if len(o.Parts) == 0 {
-		return views.HAResource{}, Errorf(Invalid, "a resource needs parts: --volume, --mount, --address, --unit or --script")
+		return views.HAResource{}, Errorf(Invalid, "a resource requires at least one part: --volume, --mount, --address, --unit or --script")
 	}
 	return c.putResource(ctx, o.apply(&hapb.Resource{Name: name}), true)
 }

@@ -21,7 +21,7 @@ const (
 )
 
 // errContended means that other clients won each race for an idle volume.
-var errContended = errors.New("opened and closed by others all the time; try again")
+var errContended = errors.New("other clients keep opening and closing the volume; try again")
 
 // holder opens idle volumes for requests that need a client to have them open. That also makes sure
 // that no earlier client can still write to them, and leaves nothing for the next one to reconcile.

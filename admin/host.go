@@ -132,7 +132,7 @@ func (c Certificate) Renew(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	if err := join.RenewIfDue(ctx, c.file, c.endpoint, c.servers); err != nil {
-		c.log.Debug("the machine's certificate is not renewed", "error", err)
+		c.log.Debug("cannot renew the host certificate", "error", err)
 	}
 }
 

@@ -61,7 +61,7 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 	}
 	r, err := stream.NewReader(in)
 	if errors.Is(err, stream.ErrFormat) {
-		err = fmt.Errorf("%w (convert takes images of disks)", err)
+		err = fmt.Errorf("%w (use convert for disk images)", err)
 	}
 	if err != nil {
 		return nil, explainExport(i.path[1:], err)
@@ -81,7 +81,7 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 		taken, err = i.finish()
 	}
 	if err = errors.Join(err, i.blocks.Close()); err != nil {
-		return nil, fmt.Errorf("%w\nthe import into %s has not ended: give the same command again to go on, from byte %d on",
+		return nil, fmt.Errorf("%w\nthe import into %s is incomplete; run the same command again to resume at byte %d",
 			explainExport("import", err), i.path[1:], i.upto)
 	}
 	return &Imported{i.header.Name, views.NewSnapshot(taken), false}, nil
@@ -133,7 +133,7 @@ func (i *importRun) prepare(ctx context.Context) (there *metapb.Snapshot, err er
 	switch {
 	case gone || status.Code(err) == codes.NotFound:
 		if !i.header.Full() {
-			return nil, Errorf(NotFound, "%s: the export is what has changed since another; import that first", i.subject())
+			return nil, Errorf(NotFound, "%s: the export is incremental; import its base first", i.subject())
 		}
 		request := &metapb.CreateRequest{Path: i.path, Size: uint64(i.header.Size), Attributes: i.attributes, Incoming: i.incoming(0)}
 		f, err = callMeta(ctx, i.Client, metapb.MetaClient.Create, request)
@@ -141,7 +141,7 @@ func (i *importRun) prepare(ctx context.Context) (there *metapb.Snapshot, err er
 			return nil, i.explainCreate(i.path, err)
 		}
 	case err == nil && f.GetDirectory():
-		return nil, Errorf(Refused, "%s: it is a folder", i.subject())
+		return nil, Errorf(Refused, "%s: the destination is a directory", i.subject())
 	case err == nil && f.GetIncoming() == nil:
 		return i.begin(ctx)
 	}
@@ -155,7 +155,7 @@ func (i *importRun) prepare(ctx context.Context) (there *metapb.Snapshot, err er
 func (i *importRun) resume(ctx context.Context, f *metapb.FileInfo) (err error) {
 	was := f.GetIncoming()
 	if now := i.incoming(0); !bytes.Equal(was.GetSnapshot(), now.Snapshot) || !bytes.Equal(was.GetBase(), now.Base) || was.GetSize() != now.Size {
-		return Errorf(Refused, "%s: another import has not ended, of snapshot %s; go on with that, or remove the volume", i.subject(),
+		return Errorf(Refused, "%s: an import of snapshot %s is incomplete; resume that import or delete the volume", i.subject(),
 			views.UUIDText(was.GetSnapshot()))
 	}
 	if err := i.open(ctx, i.header.Snapshot[:]); err != nil {
@@ -188,9 +188,9 @@ func (i *importRun) begin(ctx context.Context) (there *metapb.Snapshot, err erro
 	base, left := beganWith(reply.GetSnapshots())
 	switch {
 	case i.header.Full():
-		return nil, Errorf(Exists, "%s: it is there already: choose another name", i.subject())
+		return nil, Errorf(Exists, "%s: the volume already exists; choose another name", i.subject())
 	case base == nil || contentsID(base) != i.header.Base:
-		return nil, Errorf(Refused, "%s: what it has now did not begin with what the export is since, %s", i.subject(), uuid.UUID(i.header.Base))
+		return nil, Errorf(Refused, "%s: the volume is not based on snapshot %s, the base of this incremental export", i.subject(), uuid.UUID(i.header.Base))
 	}
 	if err := i.open(ctx, nil); err != nil {
 		return nil, err
@@ -264,7 +264,7 @@ func (i *importRun) unchanged(ctx context.Context, base *metapb.Snapshot) (err e
 	case err != nil:
 		return err
 	case at >= 0:
-		return Errorf(Refused, "%s: it was written to, at byte %d among others, since %s: switch back to that snapshot first",
+		return Errorf(Refused, "%s: the volume was modified (at byte %d) after snapshot %s; roll back to that snapshot first",
 			i.subject(), at, cmp.Or(base.GetName(), views.UUIDText(base.GetId())))
 	}
 	return nil
@@ -281,7 +281,7 @@ func (i *importRun) take(request *metapb.SnapshotRequest) (*metapb.Snapshot, err
 	}
 	taken, err := i.requestSnapshots(context.Background(), request) // even if the import was cancelled
 	if err != nil {
-		return nil, i.explainSnapshot("take a snapshot of "+i.path[1:], err)
+		return nil, i.explainSnapshot("create a snapshot of "+i.path[1:], err)
 	}
 	return taken[0], nil
 }

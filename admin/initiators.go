@@ -35,26 +35,26 @@ func parseInitiators(texts []string) (names []string, err error) {
 		names = append(names, word)
 	}
 	if all && len(names) > 0 {
-		return nil, Errorf(Invalid, "-i: either all initiators, or those that are named")
+		return nil, Errorf(Invalid, "the wildcard * cannot be combined with initiator names")
 	}
 	return names, nil
 }
 
 func checkInitiator(name string) error {
-	const right = "it is named as it names itself, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list)"
+	const right = "use its iSCSI name, iqn.... (Linux: /etc/iscsi/initiatorname.iscsi; Windows: iscsicli; ESXi: esxcli iscsi adapter list)"
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
-		return Errorf(Invalid, "-i %s: an initiator is not known by its address: %s", name, right)
+		return Errorf(Invalid, "initiator %s: initiators cannot be selected by address; %s", name, right)
 	}
 	if _, err := netip.ParsePrefix(name); err == nil {
-		return Errorf(Invalid, "-i %s: initiators are not known by their network: %s", name, right)
+		return Errorf(Invalid, "initiator %s: initiators cannot be selected by network; %s", name, right)
 	}
 	if strings.ContainsAny(name, "*?") {
-		return Errorf(Invalid, "-i %s: initiators are named one by one, without wildcards; * alone lets in all", name)
+		return Errorf(Invalid, "initiator %s: patterns are not supported; list each initiator, or use * alone to allow all", name)
 	}
 	for _, kind := range initiatorKinds {
 		if len(name) > len(kind) && strings.EqualFold(name[:len(kind)], kind) {
 			return nil
 		}
 	}
-	return Errorf(Invalid, "-i %s: no initiator has such a name: %s", name, right)
+	return Errorf(Invalid, "initiator %s: the name is not valid; %s", name, right)
 }

@@ -26,9 +26,9 @@ func TestInitiatorsAreNamedAsPeopleCopyThem(t *testing.T) {
 		}
 	}
 	for text, why := range map[string]string{
-		"192.168.10.7": "not known by its address", "[2001:db8::1]": "not known by its address",
-		"192.168.10.0/24": "by their network", "iqn.1994-05.com.redhat:*": "without wildcards",
-		"web1": "no initiator has such a name", "iqn.": "no initiator has such a name", "* " + linux: "either all",
+		"192.168.10.7": "selected by address", "[2001:db8::1]": "selected by address",
+		"192.168.10.0/24": "selected by network", "iqn.1994-05.com.redhat:*": "patterns are not supported",
+		"web1": "the name is not valid", "iqn.": "the name is not valid", "* " + linux: "cannot be combined",
 	} {
 		if got, err := parseInitiators([]string{text}); CodeOf(err) != Invalid || !strings.Contains(err.Error(), why) {
 			t.Errorf("%q: %q, %v; want %q", text, got, err, why)

@@ -61,10 +61,10 @@ func (c *Client) UpdateLicense(ctx context.Context, server string) (l Licensing,
 		return l, false, err
 	}
 	if l.License == nil {
-		return l, false, Errorf(NotFound, "the cluster has no license to update: load-license installs one")
+		return l, false, Errorf(NotFound, "the cluster has no license to update; install one with load-license")
 	}
 	if server = cmp.Or(server, l.License.Server); server == "" {
-		return l, false, Errorf(Invalid, "license %s names no server: give --server", l.License.KeyNumber)
+		return l, false, Errorf(Invalid, "license %s does not specify a license server; use --server", l.License.KeyNumber)
 	}
 	next, err := FetchLicense(ctx, server, l.License.KeyNumber)
 	if err != nil || next.Text == l.text {
@@ -92,7 +92,7 @@ func (c *Client) license(ctx context.Context, set *metapb.SetLicenseRequest) (Li
 			reply, err = licenses.SetLicense(ctx, set)
 		}
 		if status.Code(err) == codes.Unimplemented {
-			err = Errorf(Failed, "the metadata servers are of a version that knows no licenses")
+			err = Errorf(Failed, "the metadata servers run a version without license support; upgrade them")
 		}
 		return err
 	})
@@ -105,7 +105,7 @@ func FetchLicense(ctx context.Context, server, key string) (*license.License, er
 	defer cancel()
 	l, err := license.Fetch(ctx, server, key)
 	if err != nil {
-		return nil, LicenseError(fmt.Errorf("asking the provider: %w", err))
+		return nil, LicenseError(fmt.Errorf("contact the license server: %w", err))
 	}
 	return l, nil
 }

@@ -21,7 +21,7 @@ func (c *Client) GrowLUN(ctx context.Context, target string, number uint32, byte
 		if err := checkVolumeSize(bytes); err != nil {
 			return nil, err
 		}
-		return callTargets(ctx, c, fmt.Sprintf("enlarge LUN %d of %s", number, iqn), targetpb.TargetsClient.GrowLun,
+		return callTargets(ctx, c, fmt.Sprintf("resize LUN %d of %s", number, iqn), targetpb.TargetsClient.GrowLun,
 			&targetpb.GrowLunRequest{Name: iqn, Number: number, Size: bytes})
 	})
 }
@@ -58,9 +58,9 @@ func (p *DeleteLUNPlan) Question() string {
 	if i < 0 {
 		return ""
 	}
-	question := fmt.Sprintf("Remove %s of %s and all its data?", lunsText(p.Target.LUNs[i]), p.Name)
+	question := fmt.Sprintf("Delete %s of %s and all its data?", lunsText(p.Target.LUNs[i]), p.Name)
 	if len(p.Target.Sessions) > 0 {
-		return "They lose the disk at once. " + question
+		return "Connected initiators will lose the disk immediately. " + question
 	}
 	return question
 }
@@ -72,7 +72,7 @@ func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target,
 		return views.Target{}, errNoPlan
 	}
 	return c.onTarget(p.Name, func(iqn string, _ Host) (*targetpb.Target, error) {
-		t, err := callTargets(ctx, c, fmt.Sprintf("remove LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
+		t, err := callTargets(ctx, c, fmt.Sprintf("delete LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
 			&targetpb.RemoveLunRequest{Name: iqn, Number: p.Number, Revision: p.Revision, Force: p.Force})
 		if err == nil || p.Force {
 			return t, err
@@ -80,7 +80,7 @@ func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target,
 		if t, _, _ = c.findTarget(ctx, "target", iqn, true); len(t.GetSessions()) == 0 {
 			return nil, err
 		}
-		text := err.Error() + ": log them out first, or give --force if they may lose the disk"
+		text := err.Error() + "; log the initiators out first, or force the deletion"
 		return nil, &Error{Refused, &ConnectedError{views.NewTarget(t, t.GetHost()), text}}
 	})
 }
@@ -108,9 +108,9 @@ type AddLUNOptions struct {
 func (o *AddLUNOptions) Check(sized bool) error {
 	switch {
 	case o.Disk != "" && (o.From != "" || sized):
-		return Errorf(Invalid, "a LUN --disk is as large as the disk: leave -s and --from out")
+		return Errorf(Invalid, "a LUN backed by a ploop disk has the size of that disk; do not specify a size or a snapshot")
 	case o.From != "" && sized:
-		return Errorf(Invalid, "a LUN --from a snapshot begins as large as that: leave -s out, and enlarge it with lun-grow")
+		return Errorf(Invalid, "a LUN cloned from a snapshot has the size of that snapshot; omit the size and resize the LUN afterward")
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (c *Client) setLUNSource(ctx context.Context, r *targetpb.AddLunRequest, o 
 func (c *Client) setLUNDisk(ctx context.Context, r *targetpb.AddLunRequest, disk string) (err error) {
 	name, snapshot, _ := strings.Cut(disk, "@")
 	if r.Disk = NamespacePath(name); !namespace.IsDisk(r.Disk) {
-		return Errorf(Invalid, "%s is no ploop disk: name its DiskDescriptor.xml, which is in a folder of its own", disk)
+		return Errorf(Invalid, "%s is not a ploop disk; specify the DiskDescriptor.xml in the disk's own directory", disk)
 	}
 	disks, err := c.OpenPloopDisks()
 	if err != nil {

@@ -24,7 +24,7 @@ func (c *Client) SelectLUNs(ctx context.Context, target string, number *uint32) 
 		return s, err
 	}
 	if s.LUNs = views.NewTarget(t, "").LUNs; len(s.LUNs) == 0 {
-		return s, Errorf(NotFound, "target %s has no LUN", s.IQN)
+		return s, Errorf(NotFound, "target %s has no LUNs", s.IQN)
 	}
 	if s.LUNs = slices.DeleteFunc(s.LUNs, func(l views.LUN) bool { return number != nil && l.Number != *number }); len(s.LUNs) == 0 {
 		return s, Errorf(NotFound, "target %s has no LUN %d", s.IQN, *number)
@@ -67,7 +67,7 @@ func (c *Client) ListLUNSnapshots(ctx context.Context, s LUNs) ([]views.Snapshot
 // LUNSnapshot describes the snapshot with a UUID, which must be of a LUN.
 func (c *Client) LUNSnapshot(ctx context.Context, uuid string) (s views.Snapshot, err error) {
 	if uuid == "" {
-		return s, Errorf(Invalid, "which snapshot? Name it with -u UUID")
+		return s, Errorf(Invalid, "a snapshot UUID is required (-u UUID)")
 	}
 	if _, err := snapshotID(uuid); err != nil {
 		return s, err
@@ -80,7 +80,7 @@ func (c *Client) LUNSnapshot(ctx context.Context, uuid string) (s views.Snapshot
 		s = LUNs{t.GetName(), views.NewTarget(t, "").LUNs}.label([]views.Snapshot{s})[0]
 	}
 	if err == nil && s.LUN == nil {
-		err = Errorf(NotFound, "snapshot %s is of volume %s, which is no LUN (%q shows it)", uuid, s.Volume, "pstorage snapshot info")
+		err = Errorf(NotFound, "snapshot %s belongs to volume %s, which is not a LUN; use %q", uuid, s.Volume, "pstorage snapshot info")
 	}
 	return s, err
 }

@@ -35,7 +35,7 @@ func (c *Client) ExportNBD(ctx context.Context, source string, o NBDExportOption
 	e.ReadOnly, e.Hosts, e.Clients = o.ReadOnly || e.Snapshot != "", trimEach(o.Hosts), trimEach(o.Clients)
 	made, err := callMeta(ctx, c, metapb.MetaClient.SetExport, &metapb.SetExportRequest{Export: e})
 	if made.GetAddress() != "" && len(made.GetClients()) == 0 {
-		c.notify(Warning, "everybody who reaches %s can use %s; --to CLIENT limits that", made.GetAddress(), made.GetName())
+		c.notify(Warning, "any client that can reach %s can access %s; restrict the export to specific clients", made.GetAddress(), made.GetName())
 	}
 	return views.NewNBDExport(made), c.explainNBD("export "+e.Name, err)
 }
@@ -75,9 +75,9 @@ func (c *Client) nbdSource(ctx context.Context, name string) (*metapb.Export, er
 func (c *Client) explainNBD(what string, err error) error {
 	switch status.Code(err) {
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s; unexport it first, or give another name with --as", status.Convert(err).Message())
+		return Errorf(Exists, "%s; remove that export first, or choose another export name", serverMessage(err))
 	case codes.NotFound:
-		return Errorf(NotFound, "%s", status.Convert(err).Message())
+		return Errorf(NotFound, "%s", serverMessage(err))
 	}
 	return c.Explain(what, err)
 }

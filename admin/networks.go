@@ -99,7 +99,7 @@ type FollowNetworks struct {
 func (f *FollowNetworks) Learn(back, front string) {
 	t := networks.Texts{Back: back, Front: front}
 	if err := f.Client.SaveNetworks(t); err != nil {
-		f.Log.Warn("the cluster's networks cannot be kept for the next start", "error", err)
+		f.Log.Warn("cannot save the cluster's networks for the next start", "error", err)
 	}
 	if settings, err := t.Parse(); err == nil {
 		f.Now.Store(&Networks{Settings: settings})
@@ -125,7 +125,7 @@ func (n Networks) OnBack(port string) (string, error) {
 	chosen, err := n.host.Choose(n.Back)
 	if err != nil {
 		if errors.Is(err, networks.ErrSeveral) {
-			err = fmt.Errorf("%w: say which one with -a", err)
+			err = fmt.Errorf("%w; select one with -a", err)
 		}
 		return "", &Error{Invalid, err}
 	}
@@ -160,7 +160,7 @@ func (n Networks) needBack() error {
 		return nil
 	}
 	if _, err := n.host.Choose(n.Back); errors.Is(err, networks.ErrNone) {
-		return Errorf(Invalid, "%w: a host that serves volumes reaches metadata and chunk servers there", err)
+		return Errorf(Invalid, "%w; a host that serves volumes needs one to reach the metadata and chunk servers", err)
 	}
 	return nil
 }
@@ -202,15 +202,15 @@ func (n Networks) named(entry string) (ips []string, port string, err error) {
 		name, port = word, at
 	}
 	if name == networks.All && len(n.Front) == 0 {
-		return nil, "", Errorf(Invalid, "the cluster has no front network: set-config %s=CIDR makes one", config.Front)
+		return nil, "", Errorf(Invalid, "the cluster has no front network; define one with \"set-config %s=CIDR\"", config.Front)
 	}
 	for _, network := range n.Named(name) {
 		chosen, err := n.host.Choose(network)
 		switch {
 		case errors.Is(err, networks.ErrSeveral):
-			return nil, "", Errorf(Invalid, "%w: give one of them in the place of %s", err, name)
+			return nil, "", Errorf(Invalid, "%w; specify one of them instead of %s", err, name)
 		case errors.Is(err, networks.ErrNone) && name == networks.All && len(n.Front) > 1:
-			return nil, "", Errorf(Invalid, "%w: name those that this host is to serve: %s", err, strings.Join(n.frontNames(), ", "))
+			return nil, "", Errorf(Invalid, "%w; specify the networks that this host should serve: %s", err, strings.Join(n.frontNames(), ", "))
 		case err != nil:
 			return nil, "", &Error{Invalid, err}
 		}

@@ -84,7 +84,7 @@ func TestServersAreOnTheBackNetwork(t *testing.T) {
 		t.Errorf("outside: %v", err)
 	}
 	both := hostIn(t, "10.1.0.0/24,192.168.10.0/24", "")
-	if _, err := both.OnBack("0"); CodeOf(err) != Invalid || !strings.Contains(err.Error(), "say which one with -a") {
+	if _, err := both.OnBack("0"); CodeOf(err) != Invalid || !strings.Contains(err.Error(), "select one with -a") {
 		t.Errorf("several: %v", err)
 	}
 	if err := hostIn(t, "10.9.0.0/24", "").needBack(); CodeOf(err) != Invalid {

@@ -35,14 +35,14 @@ func claimPartial(name string) (*os.File, error) {
 		}
 		if !claimFile(f) {
 			f.Close()
-			return nil, Errorf(Refused, "%s: another command writes to it", name)
+			return nil, Errorf(Refused, "%s is in use by another command", name)
 		}
 		if isStill(name, f) {
 			return f, nil
 		}
 		f.Close()
 	}
-	return nil, Errorf(Refused, "%s: others make and remove it all the time", name)
+	return nil, Errorf(Refused, "%s: other processes keep creating and deleting the file", name)
 }
 
 // claimFile locks the file for this process, and reports whether no other process has locked it.
@@ -64,7 +64,7 @@ func isStill(name string, f *os.File) bool {
 }
 
 // errClaimed: a process is writing the file.
-var errClaimed = errors.New("another process writes to the file")
+var errClaimed = errors.New("another process is writing to the file")
 
 // removeAbandoned removes an incomplete file, unless a process is writing it (errClaimed).
 func removeAbandoned(name string) error {
@@ -105,7 +105,7 @@ type writtenFile interface {
 func publishFile(from, to string) error {
 	if err := os.Link(from, to); err != nil {
 		if errors.Is(err, fs.ErrExist) {
-			return Errorf(Exists, "%s is there already; what was exported is in %s", to, from)
+			return Errorf(Exists, "%s already exists; the exported data is in %s", to, from)
 		}
 		if err := os.Rename(from, to); err != nil { // some file systems have no links
 			return err

@@ -33,7 +33,7 @@ func (c *Client) OpenPloopDisks() (*PloopDisks, error) {
 	}
 	meta, ok := conn.Meta.(files.Meta)
 	if !ok {
-		return nil, errors.New("these metadata servers know no files")
+		return nil, errors.New("the metadata servers run a version without file support; upgrade them")
 	}
 	identity := blockstore.Identity{ID: uuid.New(), Incarnation: 1}
 	store, err := c.BlockClientAs(identity)

@@ -18,7 +18,7 @@ func parsePortal(text string) (*targetpb.Portal, error) {
 	if grouped {
 		n, err := strconv.ParseUint(group, 10, 16)
 		if err != nil || n == 0 {
-			return nil, Errorf(Invalid, "-a %s: a group of portals is a number from 1 to 65535", text)
+			return nil, Errorf(Invalid, "invalid portal %s: the group must be a number from 1 to 65535", text)
 		}
 		p.Group = uint32(n)
 	}
@@ -29,11 +29,11 @@ func parsePortal(text string) (*targetpb.Portal, error) {
 			host = strings.TrimSuffix(in, "]")
 		}
 	} else if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return nil, Errorf(Invalid, "-a %s: a port is a number from 1 to 65535", text)
+		return nil, Errorf(Invalid, "invalid portal %s: the port must be a number from 1 to 65535", text)
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		return nil, Errorf(Invalid, "-a %s: must be an IP address, with :PORT if it is not 3260 (IPv6: [ADDRESS]:PORT)", text)
+		return nil, Errorf(Invalid, "invalid portal %s: use an IP address, with :PORT unless it is 3260 (for IPv6, [ADDRESS]:PORT)", text)
 	}
 	if p.Address = ip.String(); port != "" {
 		p.Address = net.JoinHostPort(p.Address, port)
@@ -50,7 +50,7 @@ func (c *Client) portals(ctx context.Context, given []string) ([]*targetpb.Porta
 	case len(given) > 0:
 		return here.portals(given)
 	case len(here.Front) == 0:
-		return nil, Errorf(Invalid, "a target needs an address: -a IP (or set the cluster's front network: set-config net.front=CIDR)")
+		return nil, Errorf(Invalid, "a target requires an address (-a IP) unless the cluster has a front network (net.front)")
 	}
 	return here.portals([]string{networks.All})
 }

@@ -38,7 +38,7 @@ func (p *RollbackPlan) Question() string {
 	if s.LUN != nil {
 		what = fmt.Sprintf("LUN %d of %s to snapshot %s", *s.LUN, s.Target, s.UUID)
 	}
-	return strings.TrimSpace("Switch " + what + "? What was written since its newest snapshot is lost. " + p.Warning())
+	return strings.TrimSpace("Roll back " + what + "? All changes since its most recent snapshot will be lost. " + p.Warning())
 }
 
 // PlanRollback plans the rollback of a snapshot's volume.
@@ -49,7 +49,7 @@ func (c *Client) PlanRollback(ctx context.Context, snapshot string) (*RollbackPl
 	}
 	file, err := c.lookup(ctx, "/"+s.Volume)
 	if err != nil {
-		return nil, c.Explain("switch "+s.Volume, err)
+		return nil, c.Explain("roll back "+s.Volume, err)
 	}
 	return &RollbackPlan{s, views.NewVolume(file)}, nil
 }
@@ -65,7 +65,7 @@ func (c *Client) Rollback(ctx context.Context, p *RollbackPlan) (views.Volume, e
 		return views.Volume{}, err
 	}
 	var file *metapb.FileInfo
-	h, what := holder{c: c}, "switch "+p.Snapshot.Volume
+	h, what := holder{c: c}, "roll back "+p.Snapshot.Volume
 	defer h.release()
 	err = h.do(ctx, func() (err error) {
 		if err = h.release(); err == nil {
@@ -75,9 +75,9 @@ func (c *Client) Rollback(ctx context.Context, p *RollbackPlan) (views.Volume, e
 	})
 	switch {
 	case errors.Is(err, errContended):
-		return views.Volume{}, Errorf(Unavailable, "%s: it is %w", what, err)
+		return views.Volume{}, Errorf(Unavailable, "%s: %w", what, err)
 	case status.Code(err) == codes.Aborted:
-		return views.Volume{}, Errorf(Refused, "%s: it was switched by somebody else meanwhile", what)
+		return views.Volume{}, Errorf(Refused, "%s: another user rolled the volume back in the meantime", what)
 	}
 	return views.NewVolume(file), c.explainSnapshot(what, err)
 }

@@ -49,7 +49,7 @@ func (c *Client) RevokeNode(ctx context.Context, which string, force bool) (*Rev
 		return nil, c.Explain("node "+which, err)
 	}
 	if reply.GetRemainingTokens() > 0 {
-		c.notify(Warning, "unused tokens stay valid, and this machine may have issued them: upgrade all metadata servers, then run list-tokens and revoke-token")
+		c.notify(Warning, "unused tokens issued by this host remain valid; upgrade all metadata servers, then run list-tokens and revoke-token")
 	}
 	return &Revocation{node, uint64(reply.GetRevokedTokens()), views.NewRemovals(&metapb.RemoveServersReply{Servers: reply.GetServers()})}, nil
 }
@@ -70,12 +70,13 @@ func machineNamed(all []views.Node, which string) (found views.Node, err error) 
 	case count == 1:
 		return found, nil
 	case count == 0 && revoked:
-		return found, Errorf(NotFound, "node %q was revoked before", which)
+		return found, Errorf(NotFound, "node %q is already revoked", which)
 	case count == 0:
-		return found, Errorf(NotFound, "no node %q: list-nodes shows them", which)
+		return found, Errorf(NotFound, "node %q does not exist; run list-nodes to list the nodes", which)
 	}
 	return found, Errorf(Invalid,
-		"%d nodes are called %s, as after auth-node was run twice there: give the id (list-nodes), and revoke all of them if the machine is lost", count, which)
+		"%d nodes are named %s, probably because the host joined more than once; specify an ID from list-nodes, and revoke "+
+			"all of them if the host is lost", count, which)
 }
 
 // CreateToken returns a token with which one machine can join the cluster, and the token's ID.
@@ -108,12 +109,13 @@ func (c *Client) RevokeToken(ctx context.Context, which string) (string, error) 
 	if err != nil {
 		if id, err = hex.DecodeString(which); err != nil || len(id) != len(token.ID) {
 			// It does not quote the argument, which may be most of a secret.
-			return "", Errorf(Invalid, "the argument is neither a token nor a token's ID: list-tokens shows the IDs")
+			return "", Errorf(Invalid, "the argument is not a token or a token ID; run list-tokens to list the IDs")
 		}
 	}
 	_, err = callMeta(ctx, c, metapb.MetaClient.RevokeToken, &metapb.RevokeTokenRequest{Id: id})
 	if status.Code(err) == codes.NotFound {
-		return join.TokenID(id), Errorf(NotFound, "token %s is unknown, used or already revoked: list-tokens shows the unused ones", join.TokenID(id))
+		return join.TokenID(id), Errorf(NotFound, "token %s is unknown, used or already revoked; run list-tokens to list the "+
+			"unused tokens", join.TokenID(id))
 	}
 	return join.TokenID(id), c.Explain("token "+join.TokenID(id), err)
 }
@@ -148,7 +150,7 @@ func (c *Client) setProtection(ctx context.Context, request *metapb.SetProtectio
 func (c *Client) Authority(ctx context.Context) ([]byte, error) {
 	reply, err := c.listNodes(ctx, "authority")
 	if err == nil && len(reply.GetAuthority()) == 0 {
-		err = Errorf(Unavailable, "the cluster has no certificate authority yet: it gets one when all metadata servers are upgraded")
+		err = Errorf(Unavailable, "the cluster has no certificate authority yet; one is created after all metadata servers are upgraded")
 	}
 	return reply.GetAuthority(), err
 }

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
 )
@@ -21,7 +22,7 @@ import (
 const releasePollInterval = time.Second
 
 // ErrPlanOutdated means that an operation would now destroy more than its plan showed.
-var ErrPlanOutdated = errors.New("more would be lost than was confirmed; nothing was done")
+var ErrPlanOutdated = errors.New("the removal would now lose more data than you confirmed; nothing was changed")
 
 // ReleasePlan says what the removal of chunk servers would do.
 type ReleasePlan struct {
@@ -52,19 +53,21 @@ func (p *ReleasePlan) Question() string {
 		case p.Force && !s.Active():
 			lost := ""
 			if s.Lost > 0 {
-				lost = ": LOST"
+				lost = " (DATA LOSS)"
 			}
-			lines = append(lines, fmt.Sprintf("Chunk server %d is %s. Of the %d chunks that count on it, %d would have too few copies, and %d none at all%s.\n",
-				s.ID, s.Status, s.Chunks, s.Degraded, s.Lost, lost))
+			lines = append(lines, fmt.Sprintf("Chunk server %d is %s and holds replicas of %s. Dropping it leaves %d degraded "+
+				"and %d without any replica%s.\n",
+				s.ID, s.Status, english.Count(s.Chunks, "chunk"), s.Degraded, s.Lost, lost))
 		case !p.Force && s.Chunks == 0 && s.Status != "dropped":
 			empty = append(empty, fmt.Sprint(s.ID))
 		}
 	}
 	switch {
 	case len(lines) > 0:
-		return strings.Join(lines, "") + "Drop for good?"
+		return strings.Join(lines, "") + "Drop permanently?"
 	case len(empty) > 0:
-		return fmt.Sprintf("Nothing is on chunk servers %s: they are dropped at once, and never come back. Go on?", strings.Join(empty, ", "))
+		return fmt.Sprintf(english.Agree(len(empty), "Chunk {server|servers} %s {holds|hold} no data and will be dropped immediately and permanently. Continue?"),
+			strings.Join(empty, ", "))
 	}
 	return ""
 }
@@ -106,7 +109,7 @@ func (c *Client) removeServers(ctx context.Context, ids []uint32, action metapb.
 	const what = "remove chunk servers"
 	reply, err := callMeta(ctx, c, metapb.MetaClient.RemoveServers, &metapb.RemoveServersRequest{Ids: ids, Action: action})
 	if status.Code(err) == codes.NotFound {
-		err = Errorf(NotFound, "%s: %s: stat shows them", what, status.Convert(err).Message())
+		err = Errorf(NotFound, "%s: %s; run stat to list the chunk servers", what, serverMessage(err))
 	}
 	return views.NewRemovals(reply), c.Explain(what, err)
 }
@@ -121,9 +124,9 @@ type ReleaseProgress struct {
 
 // String returns the progress as one line.
 func (p ReleaseProgress) String() string {
-	line := fmt.Sprintf("%d chunk servers releasing, %d chunks left%s", p.Servers, p.Chunks, p.pace)
+	line := fmt.Sprintf("releasing %s, %s left%s", english.Count(p.Servers, "chunk server"), english.Count(p.Chunks, "chunk"), p.pace)
 	if len(p.Down) > 0 {
-		line += "; not up: " + strings.Join(p.Down, ", ")
+		line += "; down: " + strings.Join(p.Down, ", ")
 	}
 	return line
 }
@@ -161,7 +164,7 @@ func releaseProgress(reply *metapb.StatusReply, ids []uint32) (ReleaseProgress, 
 		switch {
 		case !slices.Contains(ids, s.GetId()):
 		case !s.GetReleasing():
-			return p, Errorf(Refused, "chunk server %d: the release was cancelled: it stays", s.GetId())
+			return p, Errorf(Refused, "the release of chunk server %d was canceled; it remains in the cluster", s.GetId())
 		default:
 			p.Servers++
 			p.Chunks += s.GetMembers()
@@ -190,7 +193,7 @@ type RemoveMetadataServerPlan struct {
 
 // Question asks for confirmation.
 func (p *RemoveMetadataServerPlan) Question() string {
-	return fmt.Sprintf("Remove metadata server %d (%s, %s), one of %d, from the cluster for good?", p.Server.ID, p.Server.Address, p.Server.Status, p.Of)
+	return fmt.Sprintf("Permanently remove metadata server %d (%s, %s), one of %d, from the cluster?", p.Server.ID, p.Server.Address, p.Server.Status, p.Of)
 }
 
 // PlanRemoveMetadataServer returns what RemoveMetadataServer would remove.
@@ -202,7 +205,7 @@ func (c *Client) PlanRemoveMetadataServer(ctx context.Context, id uint64) (*Remo
 	all := views.NewMDS(reply)
 	i := slices.IndexFunc(all, func(m views.MDS) bool { return m.ID == id })
 	if i < 0 {
-		return nil, Errorf(NotFound, "there is no metadata server %d: list-services -M shows them", id)
+		return nil, Errorf(NotFound, "metadata server %d does not exist; run \"list-services -M\" to list the metadata servers", id)
 	}
 	return &RemoveMetadataServerPlan{all[i], len(all)}, nil
 }
@@ -212,7 +215,7 @@ func (c *Client) PlanRemoveMetadataServer(ctx context.Context, id uint64) (*Remo
 func (c *Client) RemoveMetadataServer(ctx context.Context, id uint64, force bool) error {
 	_, err := callMeta(ctx, c, metapb.MetaClient.RemoveMds, &metapb.RemoveMdsRequest{Id: id, Force: force})
 	if status.Code(err) == codes.NotFound {
-		return Errorf(NotFound, "%s: list-services -M shows them", status.Convert(err).Message())
+		return Errorf(NotFound, "%s; run \"list-services -M\" to list the metadata servers", serverMessage(err))
 	}
 	return c.Explain(fmt.Sprintf("metadata server %d", id), err)
 }

@@ -39,7 +39,7 @@ func snapshotID(text string) ([]byte, error) {
 	}
 	id, ok := fsm.ParseSnapshotID(text)
 	if !ok {
-		return nil, Errorf(Invalid, "%q is no UUID (uuidgen makes one)", text)
+		return nil, Errorf(Invalid, "invalid UUID %q; generate one with uuidgen", text)
 	}
 	return id, nil
 }
@@ -52,7 +52,7 @@ func (c *Client) TakeSnapshots(ctx context.Context, volumes []string, o Snapshot
 		return nil, err
 	}
 	if o.UUID != "" && len(paths) > 1 {
-		return nil, Errorf(Invalid, "--uuid names one snapshot, and %d would be taken", len(paths))
+		return nil, Errorf(Invalid, "a UUID identifies a single snapshot, but %d would be created", len(paths))
 	}
 	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected}
 	for range paths {
@@ -88,7 +88,7 @@ func (c *Client) groupPaths(ctx context.Context, names []string) (paths []string
 		}
 		volumes := slices.DeleteFunc(reply.GetFiles(), (*metapb.FileInfo).GetDirectory)
 		if len(volumes) == 0 {
-			return nil, Errorf(NotFound, "%s/ has no volumes", path[1:])
+			return nil, Errorf(NotFound, "directory %s contains no volumes", path[1:])
 		}
 		for _, f := range volumes {
 			add(f.GetPath())
@@ -109,9 +109,9 @@ func (c *Client) takeSnapshots(ctx context.Context, request *metapb.SnapshotRequ
 		c.notify(Warning, "%v", closeErr) // the snapshot was taken nevertheless
 	}
 	if errors.Is(err, errContended) {
-		return nil, Errorf(Unavailable, "take a snapshot: the volumes are %w", err)
+		return nil, Errorf(Unavailable, "cannot create the snapshot: %w", err)
 	}
-	return taken, c.explainSnapshot("take a snapshot", err)
+	return taken, c.explainSnapshot("create snapshot", err)
 }
 
 // requestSnapshots repeats a request until the volumes' clients are ready.
@@ -152,7 +152,7 @@ func (c *Client) findSnapshot(ctx context.Context, name string) (_ *metapb.Snaps
 	if id, ok := fsm.ParseSnapshotID(name); ok {
 		request.Id = id
 	} else if at <= 0 || at == len(name)-1 {
-		return nil, Errorf(Invalid, "%q names no snapshot: give VOLUME@NAME, VOLUME@UUID or UUID", name)
+		return nil, Errorf(Invalid, "invalid snapshot name %q: use VOLUME@NAME, VOLUME@UUID or UUID", name)
 	} else {
 		request.Name = name[at+1:]
 		if request.Path, err = volumePath(name[:at]); err != nil {
@@ -196,10 +196,10 @@ func (c *Client) ScheduleSnapshots(ctx context.Context, volume string, s *views.
 
 // explainSnapshot is Explain for requests about snapshots, whose errors name their own subject.
 func (c *Client) explainSnapshot(what string, err error) error {
-	message := strings.TrimPrefix(status.Convert(err).Message(), "/")
+	message := strings.TrimPrefix(serverMessage(err), "/")
 	switch status.Code(err) {
 	case codes.NotFound:
-		return Errorf(NotFound, "%s", strings.Replace(message, fsm.ErrNotFound.Error(), "no such volume or folder", 1))
+		return Errorf(NotFound, "%s", strings.Replace(message, fsm.ErrNotFound.Error(), "no such volume or directory", 1))
 	case codes.AlreadyExists:
 		return Errorf(Exists, "%s", message)
 	case codes.Aborted:
@@ -243,9 +243,9 @@ func (c *Client) PlanDeleteSnapshots(ctx context.Context, names ...string) (*Del
 		switch {
 		case len(p.Snapshots) == 1: // the metadata servers report it
 		case s.Protected:
-			return nil, Errorf(Refused, "delete %s: it is protected against being deleted; none was deleted", s.At())
+			return nil, Errorf(Refused, "cannot delete %s: the snapshot is protected; no snapshots were deleted", s.At())
 		case len(s.Clones) > 0:
-			return nil, Errorf(Refused, "delete %s: clones need it (%s); none was deleted", s.At(), strings.Join(s.Clones, ", "))
+			return nil, Errorf(Refused, "cannot delete %s: the snapshot has clones (%s); no snapshots were deleted", s.At(), strings.Join(s.Clones, ", "))
 		}
 	}
 	return p, nil
@@ -262,7 +262,7 @@ func (c *Client) DeleteSnapshots(ctx context.Context, p *DeleteSnapshotsPlan) er
 			_, err = callMeta(ctx, c, metapb.MetaClient.DeleteSnapshot, &metapb.DeleteSnapshotRequest{Id: id})
 		}
 		if err = c.explainSnapshot("delete "+s.At(), err); err != nil && i > 0 {
-			err = fmt.Errorf("%w (%d of the %d were deleted before it)", err, i, len(p.Snapshots))
+			err = fmt.Errorf("%w (deleted %d of %d snapshots before this error)", err, i, len(p.Snapshots))
 		}
 		if err != nil {
 			return err

@@ -58,7 +58,7 @@ func TestASnapshotDoesNotFightForAVolume(t *testing.T) {
 		_, err := beforeOpen(cluster, before).TakeSnapshots(t.Context(), []string{"demo"}, admin.SnapshotOptions{})
 		return err
 	}
-	wantError(t, take(func() error { return inUse }), admin.Unavailable, "by others all the time")
+	wantError(t, take(func() error { return inUse }), admin.Unavailable, "keep opening and closing")
 	wantError(t, take(func() error { return status.Error(codes.NotFound, "/demo: no such file or directory") }), admin.NotFound, "demo")
 	check(take(func() error {
 		_, user := openVolume(t, other, "demo")
@@ -73,7 +73,7 @@ func TestADeletionThatEndsHalfWaySaysSo(t *testing.T) {
 	takeSnapshot(t, c, "demo", "b")
 	plan := ok(c.PlanDeleteSnapshots(t.Context(), "demo@a", "demo@b"))
 	ok(c.ProtectSnapshot(t.Context(), "demo@b", true))
-	wantError(t, c.DeleteSnapshots(t.Context(), plan), admin.Refused, "1 of the 2 were deleted before it")
+	wantError(t, c.DeleteSnapshots(t.Context(), plan), admin.Refused, "deleted 1 of 2 snapshots")
 }
 
 func TestARollbackRestoresDataUnlessAnotherCameFirst(t *testing.T) {
@@ -89,7 +89,7 @@ func TestARollbackRestoresDataUnlessAnotherCameFirst(t *testing.T) {
 	late := ok(c.PlanRollback(ctx, "demo@b"))
 	ok(other.Rollback(ctx, ok(other.PlanRollback(ctx, "demo@a"))))
 	_, err := c.Rollback(ctx, late)
-	wantError(t, err, admin.Refused, "by somebody else meanwhile")
+	wantError(t, err, admin.Refused, "another user rolled the volume back")
 	wantBlock(t, c, "demo", 0, 1)
 }
 

@@ -25,11 +25,11 @@ func (c *Client) explainNamed(what string, err error) error {
 	}
 	switch s.Code() {
 	case codes.NotFound:
-		return Errorf(NotFound, "%s", s.Message())
+		return Errorf(NotFound, "%s", serverMessage(err))
 	case codes.AlreadyExists:
-		return Errorf(Exists, "%s", s.Message())
+		return Errorf(Exists, "%s", serverMessage(err))
 	case codes.FailedPrecondition, codes.PermissionDenied:
-		return Errorf(Refused, "%s", s.Message())
+		return Errorf(Refused, "%s", serverMessage(err))
 	}
 	return c.Explain(what, err)
 }
@@ -40,11 +40,11 @@ func callTargets[R, T any](ctx context.Context, c *Client, what string, method r
 		reply, err = method(conn.Targets, ctx, request)
 		switch status.Code(err) {
 		case codes.InvalidArgument:
-			return Errorf(Invalid, "%s", stripSubject("", status.Convert(err).Message()))
+			return Errorf(Invalid, "%s", stripSubject("", serverMessage(err)))
 		case codes.Aborted:
-			return Errorf(Refused, "%s: it was changed meanwhile: look at it, and try again", what)
+			return Errorf(Refused, "%s: another user changed it in the meantime; review the change and try again", what)
 		case codes.Unimplemented:
-			return Errorf(Failed, "%s: the metadata servers are of a version that keeps no iSCSI targets", what)
+			return Errorf(Failed, "%s: the metadata servers run a version without iSCSI targets; upgrade them", what)
 		}
 		return c.explainNamed(what, err)
 	})
@@ -55,7 +55,7 @@ func callTargets[R, T any](ctx context.Context, c *Client, what string, method r
 func IQN(name string) (string, error) {
 	switch head, _, _ := strings.Cut(name, "."); {
 	case name == "":
-		return "", Errorf(Invalid, "which target? Name it with -t, for example: -t %stest1", iscsi.DefaultPrefix)
+		return "", Errorf(Invalid, "a target name is required (for example, -t %stest1)", iscsi.DefaultPrefix)
 	case head == "iqn" || head == "eui" || head == "naa":
 		return name, nil
 	}
@@ -83,7 +83,7 @@ func (c *Client) findTarget(ctx context.Context, what, iqn string, sessions bool
 	request := &targetpb.ListTargetsRequest{Name: iqn, Sessions: sessions}
 	reply, err := callTargets(ctx, c, what+" "+iqn, targetpb.TargetsClient.ListTargets, request)
 	if err == nil && len(reply.GetTargets()) != 1 {
-		err = Errorf(NotFound, "there is no target %s (%q shows them)", iqn, "pstorage-iscsi list")
+		err = Errorf(NotFound, "target %s does not exist; run %q to list the targets", iqn, "pstorage-iscsi list")
 	}
 	if err != nil {
 		return nil, reply.GetRefused(), err
@@ -135,7 +135,7 @@ type CreateTargetOptions struct {
 // CreateTarget creates a stopped target without LUNs, and registers it on this host.
 func (c *Client) CreateTarget(ctx context.Context, name string, o CreateTargetOptions) (views.Target, error) {
 	if name == "" {
-		return views.Target{}, Errorf(Invalid, "a target needs a name: -n NAME")
+		return views.Target{}, Errorf(Invalid, "a target name is required (-n NAME)")
 	}
 	return c.onTarget(name, func(iqn string, host Host) (_ *targetpb.Target, err error) {
 		request := &targetpb.CreateTargetRequest{Name: iqn, Account: o.Account, Mutual: o.Mutual, Comment: o.Comment,
@@ -173,7 +173,7 @@ func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions)
 		}
 	}
 	if len(o.Portals)+len(o.States) == 0 && o.Initiators == nil && cmp.Or(o.Account, o.Mutual, o.Comment) == nil {
-		return view, Errorf(Invalid, "what is to be changed? Give -a, -u, -m, -i, --state or --comment")
+		return view, Errorf(Invalid, "nothing to change: specify addresses, accounts, initiators, a portal group state or a comment")
 	}
 	return c.onTarget(name, func(iqn string, _ Host) (*targetpb.Target, error) {
 		if request.Name = iqn; len(o.States) > 0 {
@@ -198,7 +198,7 @@ func groupStates(t *targetpb.Target, changes []string) (*targetpb.GroupList, err
 		id, err := strconv.ParseUint(group, 10, 16)
 		state := slices.Index(views.GroupStates, word)
 		if err != nil || state < 0 {
-			return nil, Errorf(Invalid, "--state %s: a group and what it is to be: %s", text, strings.Join(views.GroupStates, ", "))
+			return nil, Errorf(Invalid, "invalid portal group state %q: use GROUP=STATE, where STATE is one of %s", text, strings.Join(views.GroupStates, ", "))
 		}
 		next := &targetpb.Group{Id: uint32(id), State: uint32(state)}
 		if i := slices.IndexFunc(groups, func(g *targetpb.Group) bool { return g.GetId() == next.Id }); i >= 0 {
@@ -237,7 +237,7 @@ func (p *DeleteTargetPlan) Question() string {
 	if len(p.LUNs) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("Delete target %s with %s and all their data?", p.Name, lunsText(p.LUNs...))
+	return fmt.Sprintf("Delete target %s with %s and all its data?", p.Name, lunsText(p.LUNs...))
 }
 
 // DeleteTarget deletes a stopped target with its LUNs.

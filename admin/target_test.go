@@ -37,7 +37,7 @@ func TestPlansDeleteNoLUNThatWasNotShown(t *testing.T) {
 	wantTargetCode(t, err, "")
 	lun, err := c.Admin.PlanDeleteLUN(ctx, "t", 1)
 	wantTargetCode(t, err, "")
-	if !strings.Contains(target.Question(), "LUN 1 (1GB") || !strings.Contains(lun.Question(), "LUN 1 (1GB") || lun.Force {
+	if !strings.Contains(target.Question(), "LUN 1 (1GiB") || !strings.Contains(lun.Question(), "LUN 1 (1GiB") || lun.Force {
 		t.Errorf("%q, %q, force %v", target.Question(), lun.Question(), lun.Force)
 	}
 

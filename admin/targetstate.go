@@ -45,7 +45,8 @@ func (c *Client) StartTarget(ctx context.Context, name string, wait TargetWait) 
 	}
 	for _, p := range t.Portals {
 		if ip, err := networks.IPOf(p.Address); err == nil && !ip.IsLoopback() {
-			c.notify(Warning, "everybody who reaches %s can use its disks; set -u ACCOUNT or set -i IQN limits that", p.Address)
+			c.notify(Warning, "any initiator that can reach %s can access the target's LUNs; restrict access with a CHAP "+
+				"account or a list of initiators", p.Address)
 			break
 		}
 	}
@@ -110,9 +111,9 @@ func (c *Client) awaitTarget(ctx context.Context, t *targetpb.Target, want targe
 	if t.GetStatus() == want || wait.Timeout == 0 {
 		return t, nil
 	}
-	reason := "the target daemon of host " + t.GetHost() + " has not said that it serves it (does targetd run there?)"
+	reason := "the target daemon on host " + t.GetHost() + " has not started it; check that targetd is running there"
 	if want == targetpb.Target_STOPPED {
-		reason = "commands of initiators have not ended yet; it goes on"
+		reason = "initiator commands are still in progress; the target will stop when they complete"
 	}
 	return nil, Errorf(Unavailable, "target %s is %s after %v: %s",
 		t.GetName(), views.NewTarget(t, "").State, time.Since(began).Round(time.Second), cmp.Or(t.GetFailure(), reason))
@@ -144,8 +145,8 @@ func (c *Client) RegisterTarget(ctx context.Context, name string) (views.Target,
 			return nil, err
 		}
 		if t.GetHost() != "" && !host.Has(t) {
-			return nil, Errorf(Refused, "target %s is registered on host %s: "+
-				"unregister it there first, or take it from there with move, whether that host lives or not", iqn, t.GetHost())
+			return nil, Errorf(Refused, "target %s is registered on host %s; unregister it there first, or move it, which "+
+				"works even if that host is down", iqn, t.GetHost())
 		}
 		return c.registerTarget(ctx, t, host)
 	})
@@ -159,7 +160,7 @@ func (c *Client) UnregisterTarget(ctx context.Context, name string, force bool) 
 			return nil, err
 		}
 		if t.GetHost() != "" && !host.Has(t) && !force {
-			return nil, Errorf(Refused, "target %s is registered on host %s: unregister it there, or with --force here", iqn, t.GetHost())
+			return nil, Errorf(Refused, "target %s is registered on host %s; unregister it there, or use --force", iqn, t.GetHost())
 		}
 		return c.registerTarget(ctx, t, Host{})
 	})

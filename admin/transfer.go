@@ -146,7 +146,7 @@ func (t *transfer) dropSnapshot(id []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
 	_, err := callMeta(ctx, t.Client, metapb.MetaClient.DeleteSnapshot, &metapb.DeleteSnapshotRequest{Id: id})
-	return t.explainSnapshot("delete the snapshot that was taken", err)
+	return t.explainSnapshot("delete the temporary snapshot", err)
 }
 
 // dropUntaken deletes a temporary snapshot after the request for it has failed. If the metadata

@@ -44,7 +44,7 @@ func TestAVolumeIsCopiedWholeAndIncrementally(t *testing.T) {
 		t.Errorf("%+v, reached %d, snapshots %+v", r, reached, left)
 	}
 	_, err := c.Import(ctx, "copy", bytes.NewReader(increment[:len(increment)-1]), importSmall)
-	wantError(t, err, admin.Damaged, "has not ended")
+	wantError(t, err, admin.Damaged, "is incomplete")
 	ok(c.Import(ctx, "copy", bytes.NewReader(increment), importSmall))
 	wantBlock(t, c, "copy", 0, 1)
 	wantBlock(t, c, "copy", 1<<20, 2)
@@ -71,10 +71,10 @@ func TestAnImportResumesWhereAnotherHostHasLeftIt(t *testing.T) {
 	cluster, c := withVolume(t, 1)
 	header := exportStream(t, c, "demo", admin.BackupOptions{}).Bytes()[:512]
 	_, err := c.Import(t.Context(), "copy", bytes.NewReader(header), importSmall)
-	wantError(t, err, admin.Damaged, "from byte 0 on")
+	wantError(t, err, admin.Damaged, "resume at byte 0")
 	c = cluster.NewClient(func(conn *admin.Conn) { conn.Meta = &staleMeta{MetaClient: conn.Meta} })
 	_, err = c.Import(t.Context(), "copy", bytes.NewReader(header), importSmall)
-	wantError(t, err, admin.Damaged, "from byte 1048576 on")
+	wantError(t, err, admin.Damaged, "resume at byte 1048576")
 }
 
 func TestSnapshotsOfKilledTransfersGoWithTheNextOne(t *testing.T) {
@@ -116,10 +116,10 @@ func TestAConversionReplacesOneThatWasKilledAndNoOtherImport(t *testing.T) {
 	for name, id := range map[string]string{"/killed": "convert\x0012345678", "/import": "0123456789abcdef"} {
 		ok(ok(c.Conn()).Meta.Create(ctx, &metapb.CreateRequest{Path: name, Size: 1 << 20, Incoming: &metapb.Incoming{Snapshot: []byte(id), Size: 1 << 20}}))
 	}
-	wantError(t, c.Convert(ctx, disk, "volume:import", o), admin.Refused, "another import has not ended")
+	wantError(t, c.Convert(ctx, disk, "volume:import", o), admin.Refused, "is incomplete; resume that import")
 	running := ok(c.BlockClient())
 	ok(running.Open(ctx, "/killed", blockstore.OpenOptions{Incoming: []byte("convert\x0012345678")}))
-	wantError(t, c.Convert(ctx, disk, "volume:killed", o), admin.Refused, "an earlier convert")
+	wantError(t, c.Convert(ctx, disk, "volume:killed", o), admin.Refused, "remove the incomplete volume")
 	check(running.Close())
 	check(c.Convert(ctx, disk, "volume:killed", o))
 	wantBlock(t, c, "killed", 4096, 1)

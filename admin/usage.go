@@ -35,7 +35,7 @@ func (c *Client) VolumeUsage(ctx context.Context, names ...string) ([]views.Surv
 		}
 		replicas := f.GetEffective().GetReplicasNorm()
 		surveys = append(surveys, views.Survey{Name: names[i], Size: s.Size, Data: s.Data, Unique: s.Own, Shared: s.Data - s.Own, Snapshots: s.Kept,
-			Replicas: replicas, Space: (s.Own + s.Kept) * int64(replicas)})
+			Replicas: replicas, Space: (s.Own + s.Kept) * int64(replicas), SnapshotBytes: s.Kept, ReplicasNorm: replicas})
 	}
 	return surveys, nil
 }

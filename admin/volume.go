@@ -13,6 +13,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/blockstore/block"
+	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -28,7 +29,7 @@ func volumePath(name string) (string, error) {
 	if path := NamespacePath(name); path != "/" {
 		return path, nil
 	}
-	return "", Errorf(Invalid, "a volume needs a name")
+	return "", Errorf(Invalid, "a volume name is required")
 }
 
 // newPath is volumePath for a new volume or directory. It refuses spaces around a name: they are a
@@ -36,7 +37,7 @@ func volumePath(name string) (string, error) {
 func newPath(name string) (string, error) {
 	for part := range strings.SplitSeq(name, "/") {
 		if part != strings.TrimSpace(part) {
-			return "", Errorf(Invalid, "%q: a name neither begins nor ends with a space", name)
+			return "", Errorf(Invalid, "invalid name %q: a name cannot begin or end with a space", name)
 		}
 	}
 	return volumePath(name)
@@ -54,7 +55,7 @@ func volumePaths(names []string) (paths []string, err error) {
 
 func checkVolumeSize(bytes uint64) error {
 	if bytes == 0 || bytes%block.SectorSize != 0 {
-		return Errorf(Invalid, "size %d: must be a multiple of %d bytes, and not 0", bytes, block.SectorSize)
+		return Errorf(Invalid, "invalid size %d: must be a positive multiple of %d bytes", bytes, block.SectorSize)
 	}
 	return nil
 }
@@ -107,7 +108,7 @@ func (c *Client) createFile(ctx context.Context, name string, attributes attr.Va
 // found, it is the parent directory.
 func (c *Client) explainCreate(name string, err error) error {
 	if status.Code(err) == codes.NotFound {
-		return Errorf(NotFound, "%s: there is no folder %s (mkdir makes one)", name[1:], path.Dir(name)[1:])
+		return Errorf(NotFound, "cannot create %s: directory %s does not exist; create it first", name[1:], path.Dir(name)[1:])
 	}
 	return c.Explain(name[1:], err)
 }
@@ -174,14 +175,19 @@ type RemoveVolumePlan struct {
 
 // Question returns what to ask before the removal; empty: nothing would be lost.
 func (p *RemoveVolumePlan) Question() string {
-	v, snapshots := p.Volume, ""
-	if v.Directory {
+	if p.Volume.Directory {
 		return ""
 	}
+	return "Delete volume " + p.Summary() + " and all its data?"
+}
+
+// Summary names the volume and what it holds: "db (10GiB, 64MiB allocated, 2 snapshots)".
+func (p *RemoveVolumePlan) Summary() string {
+	v, snapshots := p.Volume, ""
 	if v.Snapshots > 0 {
-		snapshots = fmt.Sprintf(", with %d snapshots", v.Snapshots)
+		snapshots = ", " + english.Count(v.Snapshots, "snapshot")
 	}
-	return fmt.Sprintf("Remove volume %s (%s, %d chunks written%s) and all its data?", v.Name, size.Format(v.Size), v.Chunks, snapshots)
+	return fmt.Sprintf("%s (%s, %s allocated%s)", v.Name, size.Format(v.Size), size.Format(v.Allocated), snapshots)
 }
 
 // PlanRemoveVolume returns what removing a volume or directory would destroy.
@@ -204,7 +210,7 @@ func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
 	}
 	_, err := callMeta(ctx, c, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: "/" + p.Volume.Name, Identity: p.Identity, Force: p.Force})
 	if status.Code(err) == codes.NotFound {
-		return Errorf(NotFound, "%s: somebody else has removed it meanwhile", p.Volume.Name)
+		return Errorf(NotFound, "%s was deleted by another user in the meantime", p.Volume.Name)
 	}
 	return c.Explain(p.Volume.Name, err)
 }
@@ -233,9 +239,9 @@ func (c *Client) RenameVolume(ctx context.Context, name, newName string) error {
 	case err != nil:
 		return c.Explain(from[1:], err)
 	case file.GetDirectory():
-		return Errorf(Invalid, "%s is a folder: rename is for volumes", from[1:])
+		return Errorf(Invalid, "%s is a directory; only volumes can be renamed", from[1:])
 	case file.GetHolder() != "":
-		return Errorf(Refused, "%s is in use on %s: disconnect its clients first", from[1:], file.GetHolderHost())
+		return Errorf(Refused, "%s is in use on %s; disconnect its clients first", from[1:], file.GetHolderHost())
 	}
 	return c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		request := &metapb.RenameRequest{Id: file.GetId(), Name: path.Base(from), NewName: path.Base(to), How: metapb.RenameRequest_KEEP}

@@ -67,17 +67,17 @@ func TestVolumesAreValidatedRenamedAndLimited(t *testing.T) {
 		code admin.Code
 		text string
 	}{
-		{"demo", smallVolume, admin.Exists, "there already"},
-		{"none/v", smallVolume, admin.NotFound, "no folder none"},
+		{"demo", smallVolume, admin.Exists, "already exists"},
+		{"none/v", smallVolume, admin.NotFound, "directory none does not exist"},
 		{"v ", smallVolume, admin.Invalid, "space"},
-		{"/", smallVolume, admin.Invalid, "needs a name"},
+		{"/", smallVolume, admin.Invalid, "name is required"},
 		{"v", admin.VolumeOptions{Size: 1000}, admin.Invalid, "multiple of 512"},
-		{"v", admin.VolumeOptions{Size: 512, Attributes: attr.Values{"tier": "9"}}, admin.Invalid, "tier=9"},
+		{"v", admin.VolumeOptions{Size: 512, Attributes: attr.Values{"tier": "9"}}, admin.Invalid, `invalid tier "9"`},
 	} {
 		_, err := c.CreateVolume(ctx, bad.name, bad.o)
 		wantError(t, err, bad.code, bad.text)
 	}
-	wantError(t, c.RenameVolume(ctx, "logs", "x"), admin.Invalid, "is a folder")
+	wantError(t, c.RenameVolume(ctx, "logs", "x"), admin.Invalid, "is a directory")
 	check(c.RenameVolume(ctx, "demo", "logs/web"))
 	if list := ok(c.ListVolumes(ctx, "logs", admin.ListOptions{})); len(list) != 1 || list[0].Name != "logs/web" || *list[0].Tier != 2 {
 		t.Errorf("%+v", list)
@@ -94,7 +94,7 @@ func TestARemovalSparesAVolumeThatReplacedThePlannedOne(t *testing.T) {
 	plan := ok(c.PlanRemoveVolume(ctx, "demo"))
 	check(other.RemoveVolume(ctx, ok(other.PlanRemoveVolume(ctx, "demo"))))
 	ok(other.CreateVolume(ctx, "demo", smallVolume))
-	wantError(t, c.RemoveVolume(ctx, plan), admin.NotFound, "meanwhile")
+	wantError(t, c.RemoveVolume(ctx, plan), admin.NotFound, "in the meantime")
 	ok(c.Volume(ctx, "demo"))
 }
 

@@ -95,7 +95,7 @@ func TestClusterThatDoesNotAnswerSaysWhatToLookAt(t *testing.T) {
 	s := clitest.NewSession(t)
 	for _, code := range []codes.Code{codes.Unavailable, codes.DeadlineExceeded} {
 		s.Meta.Err = status.Error(code, "no leader")
-		if r := s.Run("", "stat"); r.Code != cmdutil.ExitUnreachable || !strings.Contains(r.Err, "is mdsd running") {
+		if r := s.Run("", "stat"); r.Code != cmdutil.ExitUnreachable || !strings.Contains(r.Err, "check that mdsd") {
 			t.Errorf("%v: exit %d, %q", code, r.Code, r.Err)
 		}
 	}
@@ -106,7 +106,7 @@ func TestRemoveAsksFirst(t *testing.T) {
 	s.Tty = true
 	for _, answer := range []string{"n\n", "\n", "", "maybe\n"} {
 		s.Run("", "create", "demo", "-s", "1G")
-		if r := s.Run(answer, "rm", "demo"); r.Code != cmdutil.ExitRefused || s.Meta.Files["/demo"] == nil || !strings.Contains(r.Err, "1GB") {
+		if r := s.Run(answer, "rm", "demo"); r.Code != cmdutil.ExitRefused || s.Meta.Files["/demo"] == nil || !strings.Contains(r.Err, "1GiB") {
 			t.Errorf("answer %q: exit %d, %q", answer, r.Code, r.Err)
 		}
 	}
@@ -121,7 +121,7 @@ func TestWhatWasConfirmedIsRemovedAndNothingElse(t *testing.T) {
 	for _, directory := range []bool{false, true} {
 		s.Meta.Files["/demo"] = &metapb.FileInfo{Path: "/demo", Identity: 1, Directory: directory}
 		s.Meta.Looked = func(*metapb.FileInfo) { s.Meta.Files["/demo"] = &metapb.FileInfo{Path: "/demo", Identity: 2} }
-		if r := s.Run("y\n", "rm", "demo"); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "meanwhile") || s.Meta.Files["/demo"] == nil {
+		if r := s.Run("y\n", "rm", "demo"); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "in the meantime") || s.Meta.Files["/demo"] == nil {
 			t.Errorf("exit %d, %q; what has the name by now: %v", r.Code, r.Err, s.Meta.Files["/demo"])
 		}
 	}
@@ -144,7 +144,7 @@ func TestAVolumeInAFolderThatIsMissingNamesTheFolder(t *testing.T) {
 	s := clitest.NewSession(t)
 	s.Meta.Err = status.Error(codes.NotFound, "/logs/old: no such file or directory")
 	for _, line := range []string{"create logs/old/web -s 1G", "mkdir logs/old/db"} {
-		if r := s.Run("", strings.Fields(line)...); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "no folder logs/old (mkdir") {
+		if r := s.Run("", strings.Fields(line)...); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "directory logs/old does not exist") {
 			t.Errorf("%s: exit %d, %q", line, r.Code, r.Err)
 		}
 	}
@@ -325,15 +325,15 @@ func TestMessagesSayOnceWhatTheyAreAbout(t *testing.T) {
 	s := clitest.NewSession(t)
 	s.Run("", "mkdir", "logs")
 	for line, want := range map[string]string{
-		"mkdir logs":       "pstorage mkdir: logs: it is there already",
-		"get-attr nowhere": "pstorage get-attr: nowhere: no such volume or folder",
-		"create x 1G":      `the size is given with -s 1G`,
+		"mkdir logs":       "pstorage mkdir: logs already exists",
+		"get-attr nowhere": "pstorage get-attr: nowhere: no such volume or directory",
+		"create x 1G":      `specify the size as -s 1G`,
 	} {
 		if r := s.Run("", strings.Fields(line)...); !strings.Contains(r.Err, want) {
 			t.Errorf("%s: %s; want %s", line, r.Err, want)
 		}
 	}
-	if r := s.Run("", "create", "demo ", "-s", "1G"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "ends with a space") {
+	if r := s.Run("", "create", "demo ", "-s", "1G"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "end with a space") {
 		t.Error(r)
 	}
 }

@@ -17,7 +17,7 @@ func TestOfWhatIsNotThereTheCommandIsNamed(t *testing.T) {
 		"health":                "did you mean stat?",
 		"config":                "did you mean get-config, set-config?",
 		"iscsi lun-ad -t x -l1": "did you mean lun-add?",
-		"snapshot remove x":     "did you mean delete?",
+		"snapshot delte x":      "did you mean delete?",
 		"nothinglike -x":        `there is no command "nothinglike"` + "\n",
 		"ls --recursve":         "did you mean --recursive?",
 		"ls --nothinglike":      "unknown flag: --nothinglike\n",

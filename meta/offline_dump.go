@@ -34,6 +34,8 @@ type State struct {
 	Serving    []json.RawMessage `json:"serving_nodes,omitempty"` // fsmpb.ServingNode
 	Resources  []json.RawMessage `json:"resources,omitempty"`     // fsmpb.Resource
 	Events     []json.RawMessage `json:"events,omitempty"`        // fsmpb.Event
+
+	SnapshotCount int `json:"snapshot_count"`
 }
 
 // StateReserved is what initiators have reserved of a volume.
@@ -79,6 +81,9 @@ type StateFile struct {
 	Epoch    uint64          `json:"epoch"`
 	Held     bool            `json:"held"`
 	Clean    bool            `json:"clean"`
+
+	ReplicasNorm uint32 `json:"replicas_norm"`
+	ReplicasMin  uint32 `json:"replicas_min"`
 }
 
 // StateChunk is a chunk.
@@ -140,6 +145,7 @@ func (s *State) read(v *fsm.View, chunks bool) error {
 	s.readServers(v)
 	v.AllSnapshots(func(snap *fsmpb.Snapshot) bool {
 		s.Snapshots = append(s.Snapshots, record(snap))
+		s.SnapshotCount++
 		return true
 	})
 	var err error
@@ -150,6 +156,7 @@ func (s *State) read(v *fsm.View, chunks bool) error {
 		}
 		s.Files = append(s.Files, StateFile{
 			Path: f.Path, ID: f.ID, Record: record(n), Replicas: fmt.Sprintf("%d:%d", f.Policy.Norm, f.Policy.Min), Counts: f.Counts,
+			ReplicasNorm: f.Policy.Norm, ReplicasMin: f.Policy.Min,
 			Size: n.Size, Epoch: n.Epoch, Held: n.Holder != nil, Clean: n.Clean,
 		})
 		if chunks && !n.Directory {

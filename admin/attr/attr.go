@@ -22,6 +22,8 @@ import (
 // View is the form of attributes in results. Those that are not set are empty.
 type View struct {
 	Replicas      string `json:"replicas,omitempty"`
+	ReplicasNorm  uint32 `json:"replicas_norm,omitempty"`
+	ReplicasMin   uint32 `json:"replicas_min,omitempty"`
 	FailureDomain string `json:"failure_domain,omitempty"`
 	ChunkSize     uint64 `json:"chunk_size,omitempty"`
 	Tier          *int   `json:"tier,omitempty"`
@@ -44,27 +46,28 @@ type Attribute struct {
 
 // Table lists the attributes in the order of output.
 var Table = []Attribute{{
-	Name: "replicas", Usage: "copies of the data, `NORM[:MIN]`; with fewer than MIN, writes wait",
-	Syntax: "NORM[:MIN]", Help: "copies of the data; with fewer than MIN, writes wait (3 means 3:2)",
-	Label: "Copies", Hint: "How many copies to keep, and how many writes need.", Example: "3:2",
+	Name: "replicas", Usage: "number of replicas, as `NORM[:MIN]`; writes block below MIN",
+	Syntax: "NORM[:MIN]", Help: "number of replicas; writes block below MIN (3 means 3:2)",
+	Label: "Replicas", Hint: "The number of replicas to keep, and the minimum that writes require.", Example: "3:2",
 	parse: parseReplicas,
 	view: func(a *metapb.Attributes, v *View) {
 		if a.GetReplicasNorm() != 0 {
-			v.Replicas = fmt.Sprintf("%d:%d", a.GetReplicasNorm(), a.GetReplicasMin())
+			v.ReplicasNorm, v.ReplicasMin = a.GetReplicasNorm(), a.GetReplicasMin()
+			v.Replicas = fmt.Sprintf("%d:%d", v.ReplicasNorm, v.ReplicasMin)
 		}
 	},
 	text: func(v View) string { return v.Replicas },
 }, {
-	Name: "failure-domain", Usage: "what may hold one copy only: disk, host, rack, row or room",
-	Syntax: "disk|host", Help: "what may hold one copy only",
-	Label: "Failure domain", Hint: "What may hold only one of the copies.", Choices: topology.Domains,
+	Name: "failure-domain", Usage: "place each replica in a different disk, host, rack, row or room",
+	Syntax: "LEVEL", Help: "place each replica in a different disk, host, rack, row or room",
+	Label: "Failure domain", Hint: "The level at which the replicas of a chunk are kept apart.", Choices: topology.Domains,
 	parse: parseDomain,
 	view:  func(a *metapb.Attributes, v *View) { v.FailureDomain = a.GetFailureDomain() },
 	text:  func(v View) string { return v.FailureDomain },
 }, {
-	Name: "chunk-size", Usage: "size of the pieces, 1M to 256M",
-	Syntax: "1M...256M", Help: "of volumes created in a folder; fixed once a volume exists",
-	Label: "Chunk size", Hint: "A power of two from 1M to 256M.", Example: "64M", Fixed: true,
+	Name: "chunk-size", Usage: "chunk size, a power of two from 1M to 256M",
+	Syntax: "1M...256M", Help: "chunk size of new volumes; cannot be changed on an existing volume",
+	Label: "Chunk size", Hint: "A power of two from 1 MiB to 256 MiB.", Example: "64M", Fixed: true,
 	parse: parseChunkSize,
 	view:  func(a *metapb.Attributes, v *View) { v.ChunkSize = a.GetChunkSize() },
 	text: func(v View) string {
@@ -75,8 +78,8 @@ var Table = []Attribute{{
 	},
 }, {
 	Name: "tier", Usage: "storage tier, 0 to 3",
-	Syntax: "0...3", Help: "which chunk servers are preferred",
-	Label: "Tier", Hint: "The kind of disks, from 0 (slow) to 3.", Choices: []string{"0", "1", "2", "3"},
+	Syntax: "0...3", Help: "preferred storage tier",
+	Label: "Tier", Hint: "The preferred class of disks, from 0 (slowest) to 3 (fastest).", Choices: []string{"0", "1", "2", "3"},
 	parse: func(text string, a *metapb.Attributes) error {
 		tier, err := ParseTier(text)
 		a.Tier = tier + 1 // zero means inherited
@@ -109,12 +112,12 @@ func parseReplicas(text string, a *metapb.Attributes) error {
 	first, second, both := strings.Cut(text, ":")
 	n, err := strconv.ParseUint(first, 10, 32)
 	if err != nil || n < 1 || n > maxReplicas {
-		return fmt.Errorf("replicas=%s: must be NORM or NORM:MIN, NORM 1 to %d (example: 3:2)", text, maxReplicas)
+		return fmt.Errorf("invalid replica count %q: use NORM or NORM:MIN, with NORM from 1 to %d (for example, 3:2)", text, maxReplicas)
 	}
 	m := (n + 1) / 2
 	if both {
 		if m, err = strconv.ParseUint(second, 10, 32); err != nil || m < 1 || m > n {
-			return fmt.Errorf("replicas=%s: MIN must be between 1 and NORM (example: 3:2)", text)
+			return fmt.Errorf("invalid replica count %q: MIN must be between 1 and NORM (for example, 3:2)", text)
 		}
 	}
 	a.ReplicasNorm, a.ReplicasMin = uint32(n), uint32(m)
@@ -123,7 +126,7 @@ func parseReplicas(text string, a *metapb.Attributes) error {
 
 func parseDomain(text string, a *metapb.Attributes) error {
 	if !slices.Contains(topology.Domains, text) {
-		return fmt.Errorf("failure-domain=%s: must be one of %s", text, strings.Join(topology.Domains, ", "))
+		return fmt.Errorf("invalid failure domain %q: must be one of %s", text, strings.Join(topology.Domains, ", "))
 	}
 	a.FailureDomain = text
 	return nil
@@ -134,7 +137,7 @@ func parseChunkSize(text string, a *metapb.Attributes) (err error) {
 		return err
 	}
 	if n := a.ChunkSize; n < minChunkSize || n > maxChunkSize || bits.OnesCount64(n) != 1 {
-		return fmt.Errorf("chunk size %s: must be a power of two from 1M to 256M", text)
+		return fmt.Errorf("invalid chunk size %q: must be a power of two from 1 MiB to 256 MiB", text)
 	}
 	return nil
 }
@@ -143,7 +146,7 @@ func parseChunkSize(text string, a *metapb.Attributes) (err error) {
 func ParseTier(text string) (uint32, error) {
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || n > maxTier {
-		return 0, fmt.Errorf("tier=%s: must be 0 to %d", text, maxTier)
+		return 0, fmt.Errorf("invalid tier %q: must be between 0 and %d", text, maxTier)
 	}
 	return uint32(n), nil
 }

@@ -23,7 +23,7 @@ func Find(name string) (Attribute, error) {
 		names = append(names, a.Name)
 	}
 	last := len(names) - 1
-	return Attribute{}, fmt.Errorf("there is no attribute %q; there are %s and %s", name, strings.Join(names[:last], ", "), names[last])
+	return Attribute{}, fmt.Errorf("unknown attribute %q: the attributes are %s and %s", name, strings.Join(names[:last], ", "), names[last])
 }
 
 // Parse parses and validates NAME=VALUE arguments.
@@ -32,7 +32,7 @@ func Parse(pairs []string) (Values, error) {
 	for _, pair := range pairs {
 		name, text, ok := strings.Cut(strings.TrimPrefix(pair, "/"), "=")
 		if !ok {
-			return nil, fmt.Errorf("%q is not NAME=VALUE (example: replicas=3:2)", pair)
+			return nil, fmt.Errorf("invalid attribute %q: use NAME=VALUE (for example, replicas=3:2)", pair)
 		}
 		a, err := Find(name)
 		if err == nil {

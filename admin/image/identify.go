@@ -29,7 +29,7 @@ var signatures = []struct {
 	text string
 	kind Kind
 }{
-	{0, "QFI\xfb\x00\x00\x00\x01", Kind{Name: "a qcow image of version 1"}},
+	{0, "QFI\xfb\x00\x00\x00\x01", Kind{Name: "a qcow version 1 image"}},
 	{0, "QFI\xfb", Kind{Name: "a qcow2 image", Format: "qcow2"}},
 	{0, "WithoutFreeSpace", Kind{Name: "a ploop image", Format: "ploop"}},
 	{0, "WithouFreSpacExt", Kind{Name: "a ploop image", Format: "ploop"}},
@@ -40,24 +40,24 @@ var signatures = []struct {
 	{0x40, "\x7f\x10\xda\xbe", Kind{Name: "a VDI image", Format: "vdi"}},
 	{0, "QED\x00", Kind{Name: "a QED image"}},
 	{0, "Bochs Virtual HD Image", Kind{Name: "a Bochs image"}},
-	{0, "VMA\x00", Kind{Name: "a Proxmox backup (vma extract takes the disks out)"}},
-	{0, "PSEXPORT", Kind{Name: "an export of pstorage (import takes it)"}},
-	{0, "\x3a\xff\x26\xed", Kind{Name: "an Android sparse image (simg2img unpacks it)"}},
+	{0, "VMA\x00", Kind{Name: "a Proxmox backup (extract it with vma extract)"}},
+	{0, "PSEXPORT", Kind{Name: "a pstorage export (restore it with pstorage import)"}},
+	{0, "\x3a\xff\x26\xed", Kind{Name: "an Android sparse image (expand it with simg2img)"}},
 	{0, "partclone-image", Kind{Name: "a Partclone image"}},
 	{0, "EVF\x09\x0d\x0a\xff\x00", Kind{Name: "an EnCase image"}},
 	{0, "MSWIM\x00\x00\x00", Kind{Name: "a WIM archive"}},
-	{0, "\x1f\x8b\x08", Kind{Name: "packed with gzip (gunzip unpacks it)"}},
-	{0, "\x1f\x9d", Kind{Name: "packed with compress (gunzip unpacks it)"}},
-	{0, "\xfd7zXZ\x00", Kind{Name: "packed with xz (unxz unpacks it)"}},
-	{0, "BZh", Kind{Name: "packed with bzip2 (bunzip2 unpacks it)"}},
-	{0, "\x28\xb5\x2f\xfd", Kind{Name: "packed with zstd (unzstd unpacks it)"}},
-	{0, "\x04\x22\x4d\x18", Kind{Name: "packed with lz4 (unlz4 unpacks it)"}},
-	{0, "\x89LZO\x00\x0d\x0a\x1a\x0a", Kind{Name: "packed with lzop (lzop -d unpacks it)"}},
-	{0, "LZIP", Kind{Name: "packed with lzip (lzip -d unpacks it)"}},
-	{0, "PK\x03\x04", Kind{Name: "a zip archive (unzip unpacks it)"}},
-	{0, "7z\xbc\xaf\x27\x1c", Kind{Name: "a 7z archive (7z x unpacks it)"}},
-	{0, "Rar!\x1a\x07", Kind{Name: "a rar archive (unrar x unpacks it)"}},
-	{257, "ustar", Kind{Name: "a tar archive, as an .ova is (tar -xf unpacks it)"}},
+	{0, "\x1f\x8b\x08", Kind{Name: "compressed with gzip (decompress it with gunzip)"}},
+	{0, "\x1f\x9d", Kind{Name: "a .Z file (decompress it with gunzip)"}},
+	{0, "\xfd7zXZ\x00", Kind{Name: "compressed with xz (decompress it with unxz)"}},
+	{0, "BZh", Kind{Name: "compressed with bzip2 (decompress it with bunzip2)"}},
+	{0, "\x28\xb5\x2f\xfd", Kind{Name: "compressed with zstd (decompress it with unzstd)"}},
+	{0, "\x04\x22\x4d\x18", Kind{Name: "compressed with lz4 (decompress it with unlz4)"}},
+	{0, "\x89LZO\x00\x0d\x0a\x1a\x0a", Kind{Name: "compressed with lzop (decompress it with lzop -d)"}},
+	{0, "LZIP", Kind{Name: "compressed with lzip (decompress it with lzip -d)"}},
+	{0, "PK\x03\x04", Kind{Name: "a zip archive (extract it with unzip)"}},
+	{0, "7z\xbc\xaf\x27\x1c", Kind{Name: "a 7z archive (extract it with 7z x)"}},
+	{0, "Rar!\x1a\x07", Kind{Name: "a rar archive (extract it with unrar x)"}},
+	{257, "ustar", Kind{Name: "a tar or OVA archive (extract it with tar -xf)"}},
 }
 
 // textSignatures are beginnings, after spaces and in any case, of files that a web server has sent
@@ -92,7 +92,7 @@ func Identify(r io.ReaderAt, size int64) (Kind, error) {
 	begin := bytes.ToLower(bytes.TrimLeft(head[:min(len(head), 64)], "\xef\xbb\xbf \t\r\n"))
 	for _, text := range textSignatures {
 		if bytes.HasPrefix(begin, []byte(text)) {
-			return Kind{Name: "a text, perhaps what a server has answered instead of the image"}, nil
+			return Kind{Name: "a text file, possibly an error page from a failed download"}, nil
 		}
 	}
 	return Kind{}, nil

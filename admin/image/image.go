@@ -62,7 +62,7 @@ var unsupported = []string{
 // Errors that a caller may treat differently.
 var (
 	ErrFormat = errors.New("unknown format")
-	ErrOther  = errors.New("not a disk image as it is")
+	ErrOther  = errors.New("not a supported disk image")
 )
 
 // Names returns the names of the formats.
@@ -77,7 +77,7 @@ func Named(name string) (Format, error) {
 			return f, nil
 		}
 	}
-	return Format{}, fmt.Errorf("%q: %w: there are %s", name, ErrFormat, strings.Join(Names(), ", "))
+	return Format{}, fmt.Errorf("%w %q: must be one of %s", ErrFormat, name, strings.Join(Names(), ", "))
 }
 
 // Of returns the format for which a file's name stands.
@@ -85,7 +85,7 @@ func Of(file string) (Format, error) {
 	name := strings.ToLower(filepath.Base(file))
 	ending := filepath.Ext(name)
 	if slices.Contains(unsupported, ending) {
-		return Format{}, fmt.Errorf("%s: what ends in %s is %w", file, ending, ErrOther)
+		return Format{}, fmt.Errorf("%s: a %s file is %w", file, ending, ErrOther)
 	}
 	for _, f := range formats {
 		if slices.Contains(f.endings, ending) && !strings.HasSuffix(name, flatExtent) {

@@ -48,7 +48,7 @@ func TestWhatIsNoPlainDiskIsKnownByItsBeginning(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, packed := range []struct{ with, is string }{
-		{"gzip -c disk", "gzip"}, {"bzip2 -c disk", "bzip2"}, {"xz -c disk", "xz"}, {"tar -cf - disk", "tar archive"},
+		{"gzip -c disk", "gzip"}, {"bzip2 -c disk", "bzip2"}, {"xz -c disk", "xz"}, {"tar -cf - disk", "tar or OVA archive"},
 		{"cat disk", ""}, {"echo '  <!DOCTYPE HTML><p>404'", "a text"}, {"true", ""},
 	} {
 		cmd := exec.Command("sh", "-c", packed.with)

@@ -42,7 +42,7 @@ func checkQcow2(c imageFile) error {
 		q.features = binary.BigEndian.Uint64(h[72:])
 	}
 	if q.bits < 9 || q.bits > 21 {
-		return fmt.Errorf("a cluster of 2^%d bytes: no qcow2 image has that", q.bits)
+		return fmt.Errorf("invalid qcow2 cluster size of 2^%d bytes", q.bits)
 	}
 	first, n := binary.BigEndian.Uint64(h[40:]), uint64(binary.BigEndian.Uint32(h[36:]))
 	if err := c.holds(first, 8*n); err != nil {

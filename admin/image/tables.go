@@ -8,7 +8,7 @@ import (
 )
 
 // ErrCut means that some data of an image lies behind the end of its file.
-var ErrCut = errors.New("the file ends before its data do: was a copy or a download cut short?")
+var ErrCut = errors.New("the file is truncated, possibly by an interrupted copy or download")
 
 const sector = 512
 
@@ -21,7 +21,7 @@ type imageFile struct {
 // holds checks that a part lies within the file.
 func (c imageFile) holds(at, length uint64) error {
 	if length > c.size || at > c.size-length {
-		return fmt.Errorf("%w (%d bytes, and there are some at %d)", ErrCut, c.size, at)
+		return fmt.Errorf("%w (it has %d bytes but refers to data at offset %d)", ErrCut, c.size, at)
 	}
 	return nil
 }

@@ -19,10 +19,10 @@ const Tool = "qemu-img"
 
 // Errors that a caller may treat differently.
 var (
-	ErrNoTool  = errors.New(Tool + " is not installed: it knows the formats of image files")
-	ErrParent  = errors.New("it has only the differences from another image, which cannot be read with it: merge the two first")
-	ErrInUse   = errors.New("the image is in use: by a virtual machine, or by another program")
-	ErrDamaged = errors.New("the image is damaged")
+	ErrNoTool  = errors.New(Tool + " is required to convert image files but is not installed")
+	ErrParent  = errors.New("the image is a differencing image whose parent cannot be read; merge the two first")
+	ErrInUse   = errors.New("the image is in use by a virtual machine or another process")
+	ErrDamaged = errors.New("the image is corrupt")
 )
 
 // run runs the tool and returns its output. The tool gets files as its descriptors from 3 on.
@@ -75,7 +75,7 @@ func Inspect(ctx context.Context, file string, f Format) (size int64, names []st
 		return 0, nil, fmt.Errorf("%s: %s info: %q (%v)", file, Tool, out, err)
 	}
 	if chain[0].Size <= 0 {
-		return 0, nil, fmt.Errorf("%s: it is empty", file)
+		return 0, nil, fmt.Errorf("%s is empty", file)
 	}
 	for i, one := range chain {
 		if i > 0 {
@@ -114,7 +114,7 @@ func checkFileComplete(ctx context.Context, name, format string) error {
 	defer f.Close()
 	size, err := f.Seek(0, io.SeekEnd) // also works for a device
 	if err != nil {
-		return fmt.Errorf("%s: a pipe, or a folder, is no image: %w", name, err)
+		return fmt.Errorf("%s is not a regular file or device: %w", name, err)
 	}
 	kind, err := Identify(f, size)
 	switch {
@@ -152,7 +152,7 @@ func consistent(ctx context.Context, file string) error {
 	out, err := run(ctx, nil, "check", "-f", "qcow2", file)
 	if ended, ok := errors.AsType[*exec.ExitError](err); ok && ended.ExitCode() == checkFailed {
 		found, _, _ := strings.Cut(strings.TrimSpace(string(out)), "\n")
-		return fmt.Errorf("%s: %w: %s (%q mends what can be)", file, ErrDamaged, found, Tool+" check -r all")
+		return fmt.Errorf("%s: %w: %s (try to repair it with %q)", file, ErrDamaged, found, Tool+" check -r all")
 	}
 	return nil // unused clusters do no harm, and an error that prevents the check prevents reading too
 }

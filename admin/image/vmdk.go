@@ -17,7 +17,7 @@ import (
 const descriptorMark = "# Disk DescriptorFile"
 
 // ErrElsewhere means that an image refers to files in other directories.
-var ErrElsewhere = errors.New("names a file in another folder: put it beside the image")
+var ErrElsewhere = errors.New("refers to a file in another directory; move that file next to the image")
 
 // descriptor is the description of a VMDK.
 type descriptor struct {
@@ -182,7 +182,7 @@ func elsewhere(name string) bool {
 func (e extent) checkComplete(file string) error {
 	f, err := os.Open(file)
 	if err != nil {
-		return fmt.Errorf("it is described by one file, and its data are in another: %w", err)
+		return fmt.Errorf("the descriptor refers to a separate data file: %w", err)
 	}
 	defer f.Close()
 	size, err := f.Seek(0, io.SeekEnd)
@@ -219,7 +219,7 @@ func renameExtent(file, name string) error {
 	}
 	renamed := bytes.Replace(bytes.TrimRight(text, "\x00"), []byte(`"`+filepath.Base(file)+`"`), []byte(`"`+name+`"`), 1)
 	if len(renamed) > len(text) {
-		return fmt.Errorf("%s: no room in its description for the name %s", file, name)
+		return fmt.Errorf("%s: the descriptor is too small to hold the name %s", file, name)
 	}
 	_, err = f.WriteAt(append(renamed, make([]byte, len(text)-len(renamed))...), at)
 	return errors.Join(err, f.Close())

@@ -61,7 +61,7 @@ func (p *Process) attend(ctx context.Context, daemons metapb.DaemonsClient, log 
 		if ctx.Err() != nil {
 			return
 		}
-		log.Debug("the leading metadata server does not list this daemon", "error", err)
+		log.Debug("cannot register this daemon with the leader", "error", err)
 		if time.Since(began) > lastPause {
 			wait = firstPause
 		}

@@ -77,7 +77,7 @@ func (g *Gathering) Lacks(what string, err error) {
 	if s, ok := status.FromError(err); ok {
 		err = errors.New(s.Message())
 		if s.Code() == codes.DeadlineExceeded {
-			err = fmt.Errorf("no answer within %v", g.Each)
+			err = fmt.Errorf("no response within %v", g.Each)
 		}
 	}
 	g.mu.Lock()
@@ -130,7 +130,7 @@ func (g *Gathering) Daemons(ctx context.Context, meta metapb.DaemonsClient) {
 	defer cancel()
 	list, err := meta.ListDaemons(listing, &metapb.ListDaemonsRequest{})
 	if err != nil {
-		g.Lacks("daemons on other machines", err)
+		g.Lacks("daemons on other hosts", err)
 		return
 	}
 	var all []source
@@ -139,7 +139,7 @@ func (g *Gathering) Daemons(ctx context.Context, meta metapb.DaemonsClient) {
 		switch {
 		case g.have[d.Id]:
 		case d.SilentUnix != 0:
-			g.Lacks(name, fmt.Errorf("gone without a word at %v", time.Unix(d.SilentUnix, 0).UTC().Format(time.DateTime)))
+			g.Lacks(name, fmt.Errorf("unreachable since %v", time.Unix(d.SilentUnix, 0).UTC().Format(time.DateTime)))
 		default:
 			all = append(all, source{name, func(ctx context.Context) ([]byte, error) { return read(ctx, meta, d.Id) }})
 		}
@@ -196,7 +196,7 @@ func read(ctx context.Context, daemons metapb.DaemonsClient, id string) ([]byte,
 	}
 }
 
-var errTooLong = errors.New("the report is too long")
+var errTooLong = errors.New("the report is too large")
 
 // take copies a daemon's report into this one, unless it is there.
 func (g *Gathering) take(text []byte) error {
@@ -206,7 +206,7 @@ func (g *Gathering) take(text []byte) error {
 	}
 	var who about
 	if err := json.Unmarshal(files[0].text, &who); err != nil || files[0].name != aboutName {
-		return errors.Join(errors.New("the report does not say whose it is"), err)
+		return errors.Join(errors.New("the report does not identify its daemon"), err)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -39,7 +39,7 @@ func (p *Process) Listen(ctx context.Context, dir string, log *slog.Logger) erro
 				err = errors.Join(p.Write(conn), conn.Close())
 			}
 			if err != nil {
-				log.Info("a report was not made", "error", err)
+				log.Info("cannot create a report", "error", err)
 				time.Sleep(firstPause)
 			}
 		}

@@ -87,7 +87,7 @@ func (p *Process) Write(w io.Writer) error {
 	for _, part := range parts {
 		text, err := part.read()
 		if err != nil {
-			text = append(text, "\nnot whole: "+err.Error()+"\n"...)
+			text = append(text, "\nincomplete: "+err.Error()+"\n"...)
 		}
 		if len(text) == 0 {
 			continue

@@ -129,7 +129,7 @@ func TestReportsComeThroughTheLeader(t *testing.T) {
 	g.Daemons(t.Context(), meta)
 	lack, err := g.End()
 	if err != nil || len(lack) != 2 || !strings.Contains(lack[0], "/c on") ||
-		!strings.Contains(lack[0], "no answer within 1s") || !strings.Contains(lack[1], "/d on") {
+		!strings.Contains(lack[0], "no response within 1s") || !strings.Contains(lack[1], "/d on") {
 		t.Errorf("missing: %q, %v", lack, err)
 	}
 	files := filesIn(t, &out)

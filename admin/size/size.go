@@ -1,5 +1,4 @@
-// Package size reads and writes amounts of bytes as the commands show them: binary multiples with
-// one letter.
+// Package size reads and writes amounts of bytes as the commands show them, in binary units.
 package size
 
 import (
@@ -33,7 +32,7 @@ func Parse(text string) (uint64, error) {
 	}
 	fraction, err := strconv.ParseFloat(number, 64)
 	if err != nil || fraction < 0 || math.IsNaN(fraction) || shift == 0 || strings.ContainsAny(number, "eExX_+-") {
-		return 0, fmt.Errorf("%q is not a size (examples: 512M, 10G, 1.5T)", text)
+		return 0, fmt.Errorf("invalid size %q (examples: 512M, 10G, 1.5TiB)", text)
 	}
 	if fraction = fraction * float64(uint64(1)<<shift); fraction >= 1<<62 {
 		return 0, fmt.Errorf("size %q is too large", text)
@@ -58,7 +57,8 @@ func split(text string) (number string, shift int) {
 	return number, 0
 }
 
-// Format formats an amount with about three characters: 512B, 4KB, 1.6TB, 105GB.
+// Format formats an amount with about three digits and a binary unit: 512B, 4KiB, 1.6TiB, 105GiB.
+// The result is one word, which Parse accepts.
 func Format(n uint64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%dB", n)
@@ -71,7 +71,7 @@ func Format(n uint64) string {
 	if value < 9.95 {
 		text = strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0")
 	}
-	return text + units[unit:unit+1] + "B"
+	return text + units[unit:unit+1] + "iB"
 }
 
 // largeNumber matches an amount in a message that is hard to read in bytes.

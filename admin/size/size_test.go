@@ -29,8 +29,8 @@ func TestWhatIsNoSizeIsRefused(t *testing.T) {
 
 func TestFormatIsShort(t *testing.T) {
 	for n, want := range map[uint64]string{
-		0: "0B", 1023: "1023B", 1024: "1KB", 4096: "4KB", 10 << 30: "10GB", 105 << 30: "105GB", 1 << 40: "1TB", 1700 << 30: "1.7TB",
-		1<<30 - 1: "1GB", 1<<64 - 1: "16EB", 1023 << 20: "1023MB",
+		0: "0B", 1023: "1023B", 1024: "1KiB", 4096: "4KiB", 10 << 30: "10GiB", 105 << 30: "105GiB", 1 << 40: "1TiB", 1700 << 30: "1.7TiB",
+		1<<30 - 1: "1GiB", 1<<64 - 1: "16EiB", 1023 << 20: "1023MiB",
 	} {
 		if got := Format(n); got != want {
 			t.Errorf("Format(%d) = %q, want %q", n, got, want)
@@ -50,7 +50,7 @@ func TestPartsOfUnitsAreWholeSectors(t *testing.T) {
 
 func TestMessagesHaveSizesForPeople(t *testing.T) {
 	for text, want := range map[string]string{
-		"it has 10737418240 bytes and cannot shrink to 5368709120 bytes":  "it has 10GB and cannot shrink to 5GB",
+		"it has 10737418240 bytes and cannot shrink to 5368709120 bytes":  "it has 10GiB and cannot shrink to 5GiB",
 		"it has 10737418240 bytes and cannot shrink to 10737418239 bytes": "it has 10737418240 bytes and cannot shrink to 10737418239 bytes",
 		"a password has 1 to 1024 bytes, file 12345678":                   "a password has 1 to 1024 bytes, file 12345678",
 		"99999999999999999999999 bytes":                                   "99999999999999999999999 bytes",

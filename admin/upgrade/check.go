@@ -8,6 +8,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/meta/daemons"
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 )
 
@@ -127,7 +128,7 @@ func (s State) earlier(kind Kind, version string) []Obstacle {
 	if len(hosts) == 0 {
 		return nil
 	}
-	return passing("order", "%s comes first, and does not have version %s yet on %s", order[0].Kind, version, some(hosts))
+	return passing("order", "%s must be upgraded first and does not yet run version %s on %s", order[0].Kind, version, some(hosts))
 }
 
 func (s State) lock() []Obstacle {
@@ -161,7 +162,7 @@ func (s State) majority() []Obstacle {
 	if len(missing) == 0 || voters-len(missing)-1 > voters/2 {
 		return nil
 	}
-	return passing("metadata-majority", "of %d metadata servers, these are down or behind: %s; without one more, the rest is no majority", voters, some(missing))
+	return passing("metadata-majority", "a restart would lose the quorum of the %d metadata servers (down or lagging: %s)", voters, some(missing))
 }
 
 func (s State) fewMetadataServers() []Obstacle {
@@ -170,7 +171,7 @@ func (s State) fewMetadataServers() []Obstacle {
 		return nil
 	}
 	return []Obstacle{{Code: "few-metadata-servers", Lasting: true,
-		What: fmt.Sprintf("with fewer than three metadata servers (there are %d), the cluster pauses while one restarts", voters)}}
+		What: fmt.Sprintf("the cluster pauses while a metadata server restarts, because it has only %d instead of at least 3", voters)}}
 }
 
 // chunkServers reports servers whose replicas may be missing although the leader's counts do not
@@ -189,7 +190,7 @@ func (s State) chunkServers() (all []Obstacle) {
 		all = passing("chunk-server-down", "chunk servers are down: %s", some(down))
 	}
 	if len(unverified) > 0 {
-		all = append(all, passing("replicas-unverified", "chunk servers have replicas that are not verified yet: %s", some(unverified))...)
+		all = append(all, passing("replicas-unverified", "chunk servers have unverified replicas: %s", some(unverified))...)
 	}
 	return all
 }
@@ -197,11 +198,11 @@ func (s State) chunkServers() (all []Obstacle) {
 func (s State) replicas() []Obstacle {
 	switch n := max(s.Status.GetDegraded(), s.Status.GetUnwritable(), s.Status.GetLost()); {
 	case s.Status.GetVerifying():
-		return passing("metadata-recovered", "the metadata were recovered, and are being compared with the chunk servers")
+		return passing("metadata-recovered", "the recovered metadata is still being verified against the chunk servers")
 	case n > 0:
-		return passing("replicas-missing", "%d of %d chunks lack replicas", n, s.Status.GetChunks())
+		return passing("replicas-missing", "replicas are missing for %d of %d chunks", n, s.Status.GetChunks())
 	case s.Status.GetAwaiting() > 0:
-		return passing("blocks-bad", "%d chunks have bad blocks that are not repaired yet", s.Status.GetAwaiting())
+		return passing("blocks-bad", "bad blocks in %s are awaiting repair", english.Count(s.Status.GetAwaiting(), "chunk"))
 	}
 	return nil
 }
@@ -224,7 +225,7 @@ func (s State) fewReplicas() (all []Obstacle) {
 	}
 	if len(rigid) > 0 {
 		all = append(all, Obstacle{Code: "no-spare-replica", Lasting: true,
-			What: "writes to volumes that need all of their replicas pause while a chunk server restarts: " + some(rigid)})
+			What: "writes to volumes that require all of their replicas pause while a chunk server restarts: " + some(rigid)})
 	}
 	return all
 }

@@ -27,9 +27,9 @@ const (
 
 var (
 	// ErrNotNow: the cluster could not spare the daemon before the context ended.
-	ErrNotNow = errors.New("the cluster cannot spare it now")
+	ErrNotNow = errors.New("the daemon cannot be restarted safely now")
 	// ErrWouldPause: there are lasting obstacles, and pauses were not allowed.
-	ErrWouldPause = errors.New("requests would pause")
+	ErrWouldPause = errors.New("a restart would pause I/O")
 )
 
 // Host restarts the daemons of this machine.
@@ -48,7 +48,7 @@ type Host struct {
 //
 // Errors are ErrNotNow, ErrWouldPause, those of restart, and refusals by the metadata servers.
 func (h Host) Restart(ctx context.Context, kind Kind, restart func(context.Context) error) error {
-	said := "no metadata server has answered"
+	said := "no metadata server has responded"
 	for {
 		s, obstacles, err := h.look(ctx, kind, false)
 		if err == nil && len(obstacles) == 0 {
@@ -64,7 +64,7 @@ func (h Host) Restart(ctx context.Context, kind Kind, restart func(context.Conte
 		case errors.Is(err, errLocked):
 			reason = err.Error()
 		case Unreachable(err):
-			reason = "no metadata server leads"
+			reason = "the cluster has no leader"
 		case err != nil:
 			return err
 		case len(Passing(obstacles)) < len(obstacles):

@@ -49,13 +49,16 @@ type Replication struct {
 	Norm  uint32 `json:"norm"`
 	Limit uint32 `json:"limit"` // with fewer, a chunk takes no writes
 	Max   uint32 `json:"max"`   // for how many there are failure domains now; 0: not known
+
+	ReplicasNorm uint32 `json:"replicas_norm"` // Norm under its common name
+	ReplicasMin  uint32 `json:"replicas_min"`  // Limit under its common name
 }
 
 func newReplication(r *metapb.Replication) *Replication {
 	if r == nil {
 		return nil
 	}
-	return &Replication{r.GetNorm(), r.GetLimit(), r.GetMost()}
+	return &Replication{r.GetNorm(), r.GetLimit(), r.GetMost(), r.GetNorm(), r.GetLimit()}
 }
 
 // Room is how much data fit on one tier, or if copies had to be in other failure domains.
@@ -114,13 +117,16 @@ type Scrubbing struct {
 // Dates summarizes when replicas were last verified: the oldest of these dates (0: no replica was
 // ever verified), and the number of replicas that were never verified.
 type Dates struct {
-	Oldest int64  `json:"verified_unix"`
-	Never  uint64 `json:"never_verified"`
+	Oldest   int64     `json:"verified_unix"`
+	OldestAt time.Time `json:"verified,omitzero"`
+	Never    uint64    `json:"never_verified"`
 }
+
+func newDates(oldest int64, never uint64) Dates { return Dates{oldest, Time(oldest), never} }
 
 func newScrubbing(s *metapb.Scrubbing) Scrubbing {
 	return Scrubbing{Replicas: s.GetReplicas(), Bytes: s.GetBytes(), Bad: s.GetBad(), Repaired: s.GetMended(),
-		Dates: Dates{s.GetOldestUnix(), s.GetNever()}}
+		Dates: newDates(s.GetOldestUnix(), s.GetNever())}
 }
 
 // String returns the date, and the number of replicas without one.

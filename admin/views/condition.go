@@ -12,16 +12,17 @@ import (
 
 // Condition is a problem, as the leading metadata server judges it.
 type Condition struct {
-	Condition string   `json:"condition"`      // a short name that never changes
-	Severity  string   `json:"severity"`       // warning, degraded, blocked, failure or unknown
-	Kind      string   `json:"kind,omitempty"` // kind of the objects: volume, chunk server, ...
-	Objects   []string `json:"objects"`        // some of them if there are many
-	Count     uint64   `json:"count"`          // number of all objects
-	What      string   `json:"what"`
-	Advice    string   `json:"advice,omitempty"`
-	Since     int64    `json:"since_unix"`
-	Summary   string   `json:"summary"`             // the objects and the problem as complete sentences
-	CausedBy  string   `json:"caused_by,omitempty"` // the name of the condition that is its root cause
+	Condition string    `json:"condition"`      // a short name that never changes
+	Severity  string    `json:"severity"`       // warning, degraded, blocked, failure or unknown
+	Kind      string    `json:"kind,omitempty"` // kind of the objects: volume, chunk server, ...
+	Objects   []string  `json:"objects"`        // some of them if there are many
+	Count     uint64    `json:"count"`          // number of all objects
+	What      string    `json:"what"`
+	Advice    string    `json:"advice,omitempty"`
+	Since     int64     `json:"since_unix"`
+	SinceAt   time.Time `json:"since,omitzero"`
+	Summary   string    `json:"summary"`             // the objects and the problem as complete sentences
+	CausedBy  string    `json:"caused_by,omitempty"` // the name of the condition that is its root cause
 
 	cause int // position of the root cause in the list, counted from 1
 }
@@ -29,7 +30,8 @@ type Condition struct {
 func newConditions(list []*metapb.Condition) []Condition {
 	out := Map(list, func(c *metapb.Condition) Condition {
 		return Condition{Condition: c.GetCode(), Severity: word(c.GetSeverity()), Kind: c.GetKind(), Objects: append([]string{}, c.GetObjects()...),
-			Count: c.GetCount(), What: c.GetWhat(), Advice: c.GetAdvice(), Since: c.GetSinceUnix(), Summary: summaryOf(c)}
+			Count: c.GetCount(), What: c.GetWhat(), Advice: c.GetAdvice(), Since: c.GetSinceUnix(), SinceAt: Time(c.GetSinceUnix()),
+			Summary: summaryOf(c)}
 	})
 	for i, c := range list {
 		if at := int(c.GetCause()); at > 0 && at <= len(list) && list[at-1].GetCause() == 0 {

@@ -12,23 +12,24 @@ import (
 
 // CS is the view of a chunk server.
 type CS struct {
-	ID         uint32 `json:"id"`
-	Status     string `json:"status"` // active, releasing, failing, inactive, offline or dropped
-	Address    string `json:"address"`
-	Host       string `json:"host"`
-	Location   string `json:"location"`
-	Tier       uint32 `json:"tier"`
-	Space      Space  `json:"space"`
-	Replicas   uint64 `json:"replicas"`
-	Releasing  bool   `json:"releasing"`
-	Left       uint64 `json:"chunks_left"` // chunks that still need a replica on a server that is releasing or dropped
-	Unverified uint64 `json:"suspects"`
-	Reads      uint64 `json:"reads"`
-	Writes     uint64 `json:"writes"`
-	ReadB      uint64 `json:"read_bytes"`
-	WriteB     uint64 `json:"write_bytes"`
-	PulledB    uint64 `json:"pulled_bytes"` // written by rebuilds since its start
-	Errors     uint64 `json:"errors"`
+	ID           uint32 `json:"id"`
+	Status       string `json:"status"` // active, releasing, failing, inactive, offline or dropped
+	Address      string `json:"address"`
+	Host         string `json:"host"`
+	Location     string `json:"location"`
+	Tier         uint32 `json:"tier"`
+	Space        Space  `json:"space"`
+	Replicas     uint64 `json:"replicas"`
+	ReplicaCount uint64 `json:"replica_count"`
+	Releasing    bool   `json:"releasing"`
+	Left         uint64 `json:"chunks_left"` // chunks that still need a replica on a server that is releasing or dropped
+	Unverified   uint64 `json:"suspects"`
+	Reads        uint64 `json:"reads"`
+	Writes       uint64 `json:"writes"`
+	ReadB        uint64 `json:"read_bytes"`
+	WriteB       uint64 `json:"write_bytes"`
+	PulledB      uint64 `json:"pulled_bytes"` // written by rebuilds since its start
+	Errors       uint64 `json:"errors"`
 	// DiskErrors counts replicas on which the disk has failed to read, write or sync.
 	DiskErrors uint64    `json:"disk_errors"`
 	Scrubbing  Scrubbing `json:"scrubbing"`
@@ -84,7 +85,7 @@ func NewCS(c *metapb.Server) CS {
 		ID: c.GetId(), Status: strings.ToLower(c.GetState().String()), Address: c.GetAddress(), Host: c.GetHost(),
 		Location: c.GetLocation(), Tier: c.GetTier(), Releasing: c.GetReleasing(), Left: c.GetMembers(),
 		Space:    Space{c.GetSpaceTotal(), c.GetSpaceFree(), c.GetSpaceUsed()},
-		Replicas: c.GetReplicas(), Unverified: c.GetUnverified(), Reads: c.GetReads(), Writes: c.GetWrites(),
+		Replicas: c.GetReplicas(), ReplicaCount: c.GetReplicas(), Unverified: c.GetUnverified(), Reads: c.GetReads(), Writes: c.GetWrites(),
 		ReadB: c.GetReadBytes(), WriteB: c.GetWriteBytes(), PulledB: c.GetPulledBytes(), Errors: c.GetErrors(), Version: c.GetVersion(),
 		DiskErrors: c.GetDiskErrors(), Scrubbing: newScrubbing(c.GetScrubbing()),
 		Journal: c.GetJournalSize(), JournalU: c.GetJournalUsed(), Replay: newReplay(c.GetReplay()),

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"pstorage/meta/metapb"
 )
@@ -30,13 +31,14 @@ type DiskUse struct {
 
 // Smart is the health of a disk, by smartctl.
 type Smart struct {
-	State    string            `json:"state"` // ok, warn, failing or unknown
-	Findings []string          `json:"findings"`
-	Error    string            `json:"error,omitempty"` // why the last check has no result
-	Checked  int64             `json:"checked_unix"`    // of the last result; 0: there is none
-	Celsius  *int32            `json:"celsius,omitempty"`
-	Wear     *uint32           `json:"wear_percent,omitempty"`
-	Defects  map[string]uint64 `json:"defects,omitempty"`
+	State     string            `json:"state"` // ok, warn, failing or unknown
+	Findings  []string          `json:"findings"`
+	Error     string            `json:"error,omitempty"` // why the last check has no result
+	Checked   int64             `json:"checked_unix"`    // of the last result; 0: there is none
+	CheckedAt time.Time         `json:"checked,omitzero"`
+	Celsius   *int32            `json:"celsius,omitempty"`
+	Wear      *uint32           `json:"wear_percent,omitempty"`
+	Defects   map[string]uint64 `json:"defects,omitempty"`
 }
 
 // DiskTraffic is what a disk did over the last 20 s.
@@ -51,7 +53,8 @@ func newDisk(d *metapb.Disk) Disk {
 	s := cmp.Or(d.GetSmart(), &metapb.Smart{})
 	view := Disk{Name: d.GetName(), Host: d.GetHost(), Model: d.GetModel(), Serial: d.GetSerial(),
 		Capacity: d.GetCapacity(), Slow: d.GetSlow(),
-		Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error, s.CheckedUnix, s.Celsius, s.Wear, s.Defects}}
+		Smart: Smart{strings.ToLower(s.State.String()), append([]string{}, s.Findings...), s.Error,
+			s.CheckedUnix, Time(s.CheckedUnix), s.Celsius, s.Wear, s.Defects}}
 	view.Uses = Map(d.GetUses(), func(u *metapb.DiskUse) DiskUse { return DiskUse{u.GetKind(), u.GetServer()} })
 	if t := d.GetTraffic(); t != nil {
 		view.Traffic = &DiskTraffic{round(t.GetTransfers()), t.GetBytes(), float64(t.GetLatencyUs()) / 1e6, round(t.GetBusy())}
@@ -81,4 +84,7 @@ type Survey struct {
 	Snapshots int64  `json:"snapshots"` // older data that only snapshots keep, without data that belongs to another volume
 	Replicas  uint32 `json:"replicas"`
 	Space     int64  `json:"space"` // on all replicas
+
+	SnapshotBytes int64  `json:"snapshot_bytes"` // Snapshots under an unambiguous name
+	ReplicasNorm  uint32 `json:"replicas_norm"`  // Replicas under an unambiguous name
 }

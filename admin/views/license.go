@@ -15,6 +15,11 @@ type License struct {
 	Status      license.Status `json:"status"`
 	Reason      string         `json:"reason,omitempty"`
 	Data        uint64         `json:"data"` // bytes that count against the capacity
+
+	// These repeat terms in the names and units that all views share. Zero means no limit.
+	CapacityBytes    uint64 `json:"capacity_bytes"`
+	ReplicasMax      uint32 `json:"replicas_max"`
+	SnapshotsAllowed bool   `json:"snapshots_allowed"`
 }
 
 // NewLicense converts the cluster's license to its view; nil if it has none.
@@ -23,7 +28,7 @@ func NewLicense(m *metapb.License) *License {
 	if err != nil {
 		return nil
 	}
-	return &License{l.Terms, l.Fingerprint(), license.Status(m.Status), m.Reason, m.Data}
+	return &License{l.Terms, l.Fingerprint(), license.Status(m.Status), m.Reason, m.Data, l.Capacity * license.GB, l.Replicas, l.Snapshots}
 }
 
 // Line is what stat says of the license.

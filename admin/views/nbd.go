@@ -2,6 +2,7 @@ package views
 
 import (
 	"strings"
+	"time"
 
 	"pstorage/meta/metapb"
 	"pstorage/target/nbd"
@@ -22,20 +23,21 @@ func OfferedExports(all []nbd.Export) []OfferedExport {
 
 // NBDExport is a registered export.
 type NBDExport struct {
-	Name     string   `json:"name"`
-	Volume   string   `json:"volume"`
-	Snapshot string   `json:"snapshot,omitempty"`
-	ReadOnly bool     `json:"read_only"`
-	Hosts    []string `json:"hosts"`             // none: all
-	Clients  []string `json:"clients"`           // none: all
-	Address  string   `json:"address,omitempty"` // of its own, which moves with it
-	Created  int64    `json:"created_unix"`
+	Name      string    `json:"name"`
+	Volume    string    `json:"volume"`
+	Snapshot  string    `json:"snapshot,omitempty"`
+	ReadOnly  bool      `json:"read_only"`
+	Hosts     []string  `json:"hosts"`             // none: all
+	Clients   []string  `json:"clients"`           // none: all
+	Address   string    `json:"address,omitempty"` // of its own, which moves with it
+	Created   int64     `json:"created_unix"`
+	CreatedAt time.Time `json:"created,omitzero"`
 }
 
 // NewNBDExport converts an export to its view.
 func NewNBDExport(e *metapb.Export) NBDExport {
 	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(),
-		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix()}
+		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix(), Time(e.GetCreatedUnix())}
 }
 
 // NewNBDExports converts exports to their views.

@@ -3,6 +3,7 @@ package views
 import (
 	"cmp"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 
@@ -12,20 +13,22 @@ import (
 
 // ExportFile describes a file that export has written.
 type ExportFile struct {
-	Name     string `json:"name"`
-	Snapshot string `json:"snapshot_uuid"`
-	Base     string `json:"base_uuid"` // zeros: it is a full export
-	Created  int64  `json:"created_unix"`
-	Size     int64  `json:"size"`           // size of the volume
-	From     int64  `json:"from,omitempty"` // earlier data is not in the file
-	Data     int64  `json:"data"`           // bytes
-	Zeros    int64  `json:"zeros"`
-	Complete bool   `json:"complete"`
+	Name      string    `json:"name"`
+	Snapshot  string    `json:"snapshot_uuid"`
+	Base      string    `json:"base_uuid"` // zeros: it is a full export
+	Created   int64     `json:"created_unix"`
+	CreatedAt time.Time `json:"created,omitzero"`
+	Size      int64     `json:"size"`           // size of the volume
+	From      int64     `json:"from,omitempty"` // earlier data is not in the file
+	Data      int64     `json:"data"`           // bytes
+	Zeros     int64     `json:"zeros"`
+	Complete  bool      `json:"complete"`
 }
 
 // NewExportFile makes the view from the header of a stream.
 func NewExportFile(h *stream.Header) ExportFile {
-	return ExportFile{Name: h.Name, Snapshot: UUIDText(h.Snapshot[:]), Base: UUIDText(h.Base[:]), Created: h.Created, Size: h.Size, From: h.From}
+	return ExportFile{Name: h.Name, Snapshot: UUIDText(h.Snapshot[:]), Base: UUIDText(h.Base[:]),
+		Created: h.Created, CreatedAt: Time(h.Created), Size: h.Size, From: h.From}
 }
 
 // Add counts a record.
@@ -39,18 +42,19 @@ func (e *ExportFile) Add(r stream.Record) {
 
 // Snapshot is the view of a snapshot of a volume.
 type Snapshot struct {
-	UUID        string  `json:"uuid"`
-	Volume      string  `json:"volume"`
-	Name        string  `json:"name,omitempty"`
-	Description string  `json:"description,omitempty"`
-	Parent      string  `json:"parent_uuid"` // the previous snapshot; zeros: none
-	Created     int64   `json:"created_unix"`
-	Size        uint64  `json:"size"` // size of the volume at that time
-	Protected   bool    `json:"protected"`
-	Current     bool    `json:"current"`               // the volume's current state started from it
-	Origin      string  `json:"origin_uuid,omitempty"` // the exported snapshot that was imported as this one
-	Target      string  `json:"target,omitempty"`
-	LUN         *uint32 `json:"lun,omitempty"`
+	UUID        string    `json:"uuid"`
+	Volume      string    `json:"volume"`
+	Name        string    `json:"name,omitempty"`
+	Description string    `json:"description,omitempty"`
+	Parent      string    `json:"parent_uuid"` // the previous snapshot; zeros: none
+	Created     int64     `json:"created_unix"`
+	CreatedAt   time.Time `json:"created,omitzero"`
+	Size        uint64    `json:"size"` // size of the volume at that time
+	Protected   bool      `json:"protected"`
+	Current     bool      `json:"current"`               // the volume's current state started from it
+	Origin      string    `json:"origin_uuid,omitempty"` // the exported snapshot that was imported as this one
+	Target      string    `json:"target,omitempty"`
+	LUN         *uint32   `json:"lun,omitempty"`
 
 	Clones []string `json:"clones,omitempty"` // volumes that still read from it
 }
@@ -59,7 +63,8 @@ type Snapshot struct {
 func NewSnapshot(s *metapb.Snapshot) Snapshot {
 	view := Snapshot{
 		UUID: UUIDText(s.GetId()), Volume: strings.TrimPrefix(s.GetPath(), "/"), Name: s.GetName(), Description: s.GetDescription(),
-		Parent: UUIDText(s.GetParent()), Created: s.GetCreatedUnix(), Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(),
+		Parent: UUIDText(s.GetParent()), Created: s.GetCreatedUnix(), CreatedAt: Time(s.GetCreatedUnix()),
+		Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(),
 	}
 	for _, path := range s.GetClones() {
 		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))

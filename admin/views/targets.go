@@ -3,6 +3,7 @@ package views
 import (
 	"encoding/hex"
 	"strings"
+	"time"
 
 	"pstorage/meta/targetpb"
 )
@@ -65,12 +66,13 @@ type LUN struct {
 
 // Session is an initiator that is logged in.
 type Session struct {
-	Initiator string `json:"initiator"`
-	Address   string `json:"address"`
-	Since     int64  `json:"since_unix"`
-	Account   string `json:"account,omitempty"`
-	Portal    string `json:"portal"`
-	ISID      string `json:"isid"`
+	Initiator string    `json:"initiator"`
+	Address   string    `json:"address"`
+	Since     int64     `json:"since_unix"`
+	SinceAt   time.Time `json:"since,omitzero"`
+	Account   string    `json:"account,omitempty"`
+	Portal    string    `json:"portal"`
+	ISID      string    `json:"isid"`
 }
 
 // states are the names of a target's states.
@@ -103,7 +105,8 @@ func NewTarget(t *targetpb.Target, host string) Target {
 			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/")})
 	}
 	for _, s := range t.GetSessions() {
-		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), s.GetAccount(), s.GetPortal(), hex.EncodeToString(s.GetIsid())})
+		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), Time(s.GetSinceUnix()),
+			s.GetAccount(), s.GetPortal(), hex.EncodeToString(s.GetIsid())})
 	}
 	return v
 }
@@ -116,14 +119,15 @@ func NewTargets(list []*targetpb.Target, host func(*targetpb.Target) string) []T
 
 // Account is a CHAP account.
 type Account struct {
-	User    string   `json:"user"`
-	Targets []string `json:"targets"`
-	Changed int64    `json:"changed_unix,omitempty"`
+	User      string    `json:"user"`
+	Targets   []string  `json:"targets"`
+	Changed   int64     `json:"changed_unix,omitempty"`
+	ChangedAt time.Time `json:"changed,omitzero"`
 }
 
 // NewAccounts converts CHAP accounts to their views.
 func NewAccounts(list []*targetpb.Account) []Account {
 	return Map(list, func(a *targetpb.Account) Account {
-		return Account{a.GetUser(), append([]string{}, a.GetTargets()...), a.GetChangedUnix()}
+		return Account{a.GetUser(), append([]string{}, a.GetTargets()...), a.GetChangedUnix(), Time(a.GetChangedUnix())}
 	})
 }

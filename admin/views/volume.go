@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
@@ -21,37 +22,41 @@ func newQuota(q *metapb.Quota) Quota { return Quota{q.GetPath(), q.GetLimit(), q
 
 // String returns the quota as text.
 func (q Quota) String() string {
-	return fmt.Sprintf("%s of %s used, of %s", size.Format(q.Used), size.Format(q.Limit), q.Folder)
+	return fmt.Sprintf("%s of %s used in %s", size.Format(q.Used), size.Format(q.Limit), q.Folder)
 }
 
 // Volume is the view of a file or a directory of the cluster.
 type Volume struct {
-	Name       string    `json:"name"`
-	Directory  bool      `json:"directory,omitempty"`
-	ID         uint64    `json:"id,omitempty"`
-	Size       uint64    `json:"size"`
-	attr.View            // effective attributes
-	Chunks     uint64    `json:"chunks"`
-	Degraded   uint64    `json:"degraded_chunks"`
-	Blocked    uint64    `json:"blocked_chunks"`
-	Offline    uint64    `json:"offline_chunks"`
-	Losses     uint64    `json:"losses,omitempty"` // how often a chunk has lost writes that were not flushed
-	Lost       uint64    `json:"lost_blocks,omitempty"`
-	Waiting    uint64    `json:"waiting,omitempty"` // requests that wait for space in the cluster
-	Epoch      uint64    `json:"epoch"`
-	Holder     string    `json:"holder,omitempty"`
-	HolderHost string    `json:"holder_host,omitempty"`
-	Snapshots  uint64    `json:"snapshots,omitempty"` // includes snapshots that are being deleted
-	Clean      bool      `json:"clean"`
-	Parent     string    `json:"over,omitempty"`     // the snapshot from which it reads what was not written since
-	CloneOf    string    `json:"clone_of,omitempty"` // the same if that snapshot belongs to another volume
-	Flattening bool      `json:"flattening,omitempty"`
-	Link       string    `json:"link,omitempty"` // of a symbolic link, which is no volume: its target
-	Schedule   *Schedule `json:"snapshot_schedule,omitempty"`
-	Import     *Import   `json:"import,omitempty"`
-	Quotas     []Quota   `json:"quotas,omitempty"` // quotas that apply to it, the nearest first
-	Created    int64     `json:"created_unix,omitempty"`
-	Dates                // of the last verification
+	Name          string    `json:"name"`
+	Directory     bool      `json:"directory,omitempty"`
+	ID            uint64    `json:"id,omitempty"`
+	Size          uint64    `json:"size"`
+	Allocated     uint64    `json:"allocated"`        // bytes in the chunks that were written to, before replication
+	Status        string    `json:"status,omitempty"` // as State returns it; absent for directories and links
+	attr.View               // effective attributes
+	Chunks        uint64    `json:"chunks"`
+	Degraded      uint64    `json:"degraded_chunks"`
+	Blocked       uint64    `json:"blocked_chunks"`
+	Offline       uint64    `json:"offline_chunks"`
+	Losses        uint64    `json:"losses,omitempty"` // how often a chunk has lost writes that were not flushed
+	Lost          uint64    `json:"lost_blocks,omitempty"`
+	Waiting       uint64    `json:"waiting,omitempty"` // requests that wait for space in the cluster
+	Epoch         uint64    `json:"epoch"`
+	Holder        string    `json:"holder,omitempty"`
+	HolderHost    string    `json:"holder_host,omitempty"`
+	Snapshots     uint64    `json:"snapshots,omitempty"` // includes snapshots that are being deleted
+	SnapshotCount uint64    `json:"snapshot_count"`
+	Clean         bool      `json:"clean"`
+	Parent        string    `json:"over,omitempty"`     // the snapshot from which it reads what was not written since
+	CloneOf       string    `json:"clone_of,omitempty"` // the same if that snapshot belongs to another volume
+	Flattening    bool      `json:"flattening,omitempty"`
+	Link          string    `json:"link,omitempty"` // of a symbolic link, which is no volume: its target
+	Schedule      *Schedule `json:"snapshot_schedule,omitempty"`
+	Import        *Import   `json:"import,omitempty"`
+	Quotas        []Quota   `json:"quotas,omitempty"` // quotas that apply to it, the nearest first
+	Created       int64     `json:"created_unix,omitempty"`
+	CreatedAt     time.Time `json:"created,omitzero"`
+	Dates                   // of the last verification
 	// Conditions are the volume's problems, the gravest first.
 	Conditions []Condition `json:"conditions,omitempty"`
 }
@@ -66,7 +71,8 @@ func NewVolume(f *metapb.FileInfo) Volume {
 		Epoch: f.GetEpoch(), Holder: f.GetHolder(), HolderHost: f.GetHolderHost(), Clean: f.GetClean(), Created: f.GetCreatedUnix(),
 		Snapshots:  max(f.GetSnapshots(), uint64(max(len(f.GetLayers()), 1)-1)),
 		Flattening: f.GetFlattening(), Link: f.GetLink(),
-		Dates: Dates{f.GetVerifiedUnix(), f.GetNeverVerified()},
+		Dates: newDates(f.GetVerifiedUnix(), f.GetNeverVerified()), CreatedAt: Time(f.GetCreatedUnix()),
+		Allocated: min(f.GetChunks()*f.GetEffective().GetChunkSize(), f.GetSize()),
 	}
 	if o := f.GetParent(); o != nil {
 		view.Parent = strings.TrimPrefix(o.GetPath(), "/") + "@" + o.GetName()
@@ -81,6 +87,10 @@ func NewVolume(f *metapb.FileInfo) Volume {
 	}
 	if s := f.GetSchedule(); s != nil {
 		view.Schedule = &Schedule{s.GetHourly(), s.GetDaily(), s.GetWeekly()}
+	}
+	view.SnapshotCount = view.Snapshots
+	if view.Link == "" {
+		view.Status = view.State()
 	}
 	return view
 }

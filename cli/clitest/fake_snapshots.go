@@ -117,7 +117,7 @@ func (f *FakeMeta) DeleteSnapshot(_ context.Context, r *metapb.DeleteSnapshotReq
 		return nil, status.Errorf(codes.NotFound, "snapshot %x: no such snapshot", r.Id)
 	}
 	if f.Snaps.All[i].Protected {
-		return nil, status.Errorf(codes.FailedPrecondition, "snapshot %x: protected against being deleted", r.Id)
+		return nil, status.Errorf(codes.FailedPrecondition, "snapshot %x: protected against deletion", r.Id)
 	}
 	f.Snaps.All = slices.Delete(f.Snaps.All, i, i+1)
 	return &metapb.DeleteSnapshotReply{}, f.Err

@@ -61,7 +61,7 @@ func (f *FakeMeta) SetQuota(_ context.Context, r *metapb.SetQuotaRequest, _ ...g
 		return nil, err
 	}
 	if !file.Directory {
-		return nil, status.Error(codes.InvalidArgument, r.Path+" is no folder: invalid")
+		return nil, status.Error(codes.InvalidArgument, r.Path+" is not a directory: invalid")
 	}
 	if file.Quotas = nil; r.Limit > 0 {
 		file.Quotas = []*metapb.Quota{{Path: r.Path, Limit: r.Limit, Used: 4 << 30}, {Path: "/", Limit: 1 << 40, Used: 6 << 30}}

@@ -20,7 +20,7 @@ func HATables(w io.Writer, all views.HA, grouped bool) error {
 	}
 	fmt.Fprintf(w, "Nodes: %d\nResources: %d\n", len(all.Nodes), len(all.Resources))
 	if all.Waits != "" {
-		fmt.Fprintf(w, "Nothing is moved now: %s\n", all.Waits)
+		fmt.Fprintf(w, "Failover is paused: %s\n", all.Waits)
 	}
 	if len(all.Nodes) > 0 {
 		fmt.Fprintln(w)
@@ -87,7 +87,7 @@ func haResources(w io.Writer, title string, resources []views.HAResource) error 
 func HADetails(w io.Writer, r views.HAResource) error {
 	r = OneLine(r)
 	rows := [][]string{{"Resource:", r.Name}, {"Status:", r.Status}, {"Node:", cmp.Or(r.Node, "-")}}
-	for _, optional := range [][]string{{"Reason:", r.Reason}, {"Moves to:", r.MovingTo}, {"May be on:", strings.Join(r.Nodes, ", ")}, {"Role:", r.Role}} {
+	for _, optional := range [][]string{{"Reason:", r.Reason}, {"Moving to:", r.MovingTo}, {"Allowed:", strings.Join(r.Nodes, ", ")}, {"Role:", r.Role}} {
 		if optional[1] != "" {
 			rows = append(rows, optional)
 		}
@@ -105,7 +105,7 @@ func HADetails(w io.Writer, r views.HAResource) error {
 		return nil
 	}
 	fmt.Fprintln(w)
-	return List(w, []string{"TIME (UTC)", "FROM", "TO", "WHY"}, r.Events, func(e views.HAEvent) []string {
+	return List(w, []string{"TIME (UTC)", "FROM", "TO", "REASON"}, r.Events, func(e views.HAEvent) []string {
 		return []string{e.Time.Format(time.DateTime), cmp.Or(e.From, "-"), cmp.Or(e.To, "-"), e.Why}
 	})
 }

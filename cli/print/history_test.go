@@ -58,7 +58,7 @@ func TestTheGraphsOfADayFitInEightyColumns(t *testing.T) {
 func TestEachForecastIsASentence(t *testing.T) {
 	for want, f := range map[string]*views.Forecast{
 		"available after one hour":  nil,
-		"falling by 1GB per day":    {PerDay: -1 << 30},
+		"falling by 1GiB per day":   {PerDay: -1 << 30},
 		"not full within ten years": {},
 		"full in 3h":                {PerDay: 1 << 30, Full: now().Add(3*time.Hour + time.Minute)},
 	} {

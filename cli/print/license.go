@@ -16,7 +16,7 @@ func LicenseText(w io.Writer, hwid string, l *views.License) error {
 		return err
 	}
 	if l == nil {
-		_, err := fmt.Fprintln(w, "There is no license: nothing is limited.")
+		_, err := fmt.Fprintln(w, "No license is installed, so no limits apply.")
 		return err
 	}
 	quote, switched := strconv.Quote, map[bool]int{true: 1}

@@ -22,10 +22,10 @@ func NodeTable(w io.Writer, all views.Nodes) error {
 		return err
 	}
 	if len(all.NotJoined) > 0 {
-		_, err := fmt.Fprintf(w, "\nNot joined, and using the cluster: %s\n", strings.Join(all.NotJoined, ", "))
+		_, err := fmt.Fprintf(w, "\nHosts that use the cluster but have not joined: %s\n", strings.Join(all.NotJoined, ", "))
 		return err
 	}
-	_, err = fmt.Fprintln(w, "\nMachines that have not joined are answered, too (require-auth)")
+	_, err = fmt.Fprintln(w, "\nHosts that have not joined are also accepted. Run \"require-auth on\" to reject them.")
 	return err
 }
 

@@ -238,7 +238,7 @@ func TestAServerIsShownToReplayItsJournal(t *testing.T) {
 		want   string
 	}{
 		{nil, "inactive"}, {&metapb.Replay{}, "replaying"}, {&metapb.Replay{Done: 3 << 30, Total: 12 << 30},
-			"replaying 25% of 12GB"}, {&metapb.Replay{Done: 5, Total: 4}, "replaying 100% of 4B"},
+			"replaying 25% of 12GiB"}, {&metapb.Replay{Done: 5, Total: 4}, "replaying 100% of 4B"},
 	} {
 		if got := views.NewCS(&metapb.Server{State: metapb.Server_INACTIVE, Replay: c.replay}); got.State() != c.want || got.Status != "inactive" {
 			t.Errorf("%v: shown as %s, %s", c.replay, got.State(), got.Status)

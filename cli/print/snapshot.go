@@ -17,7 +17,7 @@ import (
 // ExportFileText writes the view.
 func ExportFileText(w io.Writer, e views.ExportFile) error {
 	e = OneLine(e)
-	since := yesNo(e.Base == views.UUIDText(nil), "nothing: it is a full export", e.Base)
+	since := yesNo(e.Base == views.UUIDText(nil), "none (full export)", e.Base)
 	_, err := fmt.Fprintf(w, "Snapshot: %s\nUUID: %s\nCreated: %s UTC\nSize: %s\nSince: %s\nFrom: %d\nData: %s\nZeros: %s\nComplete: %s\n",
 		orDash(e.Name), e.Snapshot, utcText(e.Created), size.Format(uint64(e.Size)), since, e.From,
 		size.Format(uint64(e.Data)), size.Format(uint64(e.Zeros)), yesNo(e.Complete, "yes", "no"))

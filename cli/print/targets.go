@@ -115,7 +115,7 @@ func Connected(w io.Writer, t views.Target) error {
 	for _, s := range t.Sessions {
 		fmt.Fprintf(&text, " Initiator:   %s (%s)\n", s.Initiator, views.HostOf(s.Address))
 	}
-	fmt.Fprintf(&text, "Unable stop target %s\n", t.IQN)
+	fmt.Fprintf(&text, "Unable to stop target %s\n", t.IQN)
 	_, err := io.WriteString(w, text.String())
 	return err
 }
@@ -124,7 +124,7 @@ func Connected(w io.Writer, t views.Target) error {
 func InUse(w io.Writer, lun uint32, t views.Target) error {
 	t = OneLine(t)
 	var text strings.Builder
-	fmt.Fprintf(&text, "LUN %d may be in use: these initiators are logged in to target %s\n", lun, t.IQN)
+	fmt.Fprintf(&text, "LUN %d may be in use. These initiators are logged in to target %s:\n", lun, t.IQN)
 	for _, s := range t.Sessions {
 		fmt.Fprintf(&text, " Initiator:   %s (%s), since %s UTC\n", s.Initiator, views.HostOf(s.Address), utcText(s.Since))
 	}

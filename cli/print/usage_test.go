@@ -14,7 +14,7 @@ func TestWhatIsNotKnownOfUsageIsNotTold(t *testing.T) {
 	if err := UsageTable(&out, []views.Usage{known, {Snapshot: views.Snapshot{UUID: "u"}}}); err != nil {
 		t.Fatal(err)
 	}
-	want := "SNAPSHOT SIZE DATA WRITTEN SPACE\na        10GB  1MB     4KB  12KB\nu          0B   0B       -     -\n"
+	want := "SNAPSHOT  SIZE DATA WRITTEN SPACE\na        10GiB 1MiB    4KiB 12KiB\nu           0B   0B       -     -\n"
 	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", out.String(), want)
 	}
@@ -26,7 +26,7 @@ func TestSurveysAreTables(t *testing.T) {
 		Shared: 2 << 20, Snapshots: 4 << 20, Replicas: 3, Space: 15 << 20}}); err != nil {
 		t.Fatal(err)
 	}
-	want := "VOLUME SIZE DATA UNIQUE SHARED SNAPSHOTS SPACE\na      10GB  3MB    1MB    2MB       4MB  15MB\n"
+	want := "VOLUME  SIZE DATA UNIQUE SHARED SNAPSHOTS SPACE\na      10GiB 3MiB   1MiB   2MiB      4MiB 15MiB\n"
 	if out.String() != want {
 		t.Errorf("got\n%swant\n%s", out.String(), want)
 	}

@@ -9,11 +9,12 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
 // QuotaTable writes the quotas that apply.
 func QuotaTable(w io.Writer, quotas []views.Quota) error {
-	return List(w, []string{"FOLDER", ">QUOTA", ">USED", ">FREE"}, quotas, func(q views.Quota) []string {
+	return List(w, []string{"DIRECTORY", ">QUOTA", ">USED", ">FREE"}, quotas, func(q views.Quota) []string {
 		return []string{q.Folder, size.Format(q.Limit), size.Format(q.Used), size.Format(max(q.Limit, q.Used) - q.Used)}
 	})
 }
@@ -29,7 +30,7 @@ func volumeReason(v views.Volume) string {
 // VolumeTable writes volumes as a table.
 func VolumeTable(w io.Writer, volumes []views.Volume) error {
 	volumes = OneLine(volumes)
-	header, rows := []string{"NAME", ">SIZE", ">CHUNKS", ">REPLICAS", "STATUS", "USED BY"}, make([][]string, 0, len(volumes))
+	header, rows := []string{"NAME", ">SIZE", ">ALLOCATED", ">CHUNKS", ">REPLICAS", "STATUS", "USED BY"}, make([][]string, 0, len(volumes))
 	clones := slices.ContainsFunc(volumes, func(v views.Volume) bool { return v.CloneOf != "" })
 	if clones {
 		header = append(header, "CLONE OF")
@@ -39,11 +40,11 @@ func VolumeTable(w io.Writer, volumes []views.Volume) error {
 		header = append(header, "REASON")
 	}
 	for _, v := range volumes {
-		row := []string{v.Name + "/", "", "", v.Replicas, "", ""}
+		row := []string{v.Name + "/", "", "", "", v.Replicas, "", ""}
 		if v.Link != "" {
-			row[0], row[3] = v.Name+" -> "+v.Link, ""
+			row[0], row[4] = v.Name+" -> "+v.Link, ""
 		} else if !v.Directory {
-			row = []string{v.Name, size.Format(v.Size), strconv.FormatUint(v.Chunks, 10), v.Replicas, v.State(), v.User()}
+			row = []string{v.Name, size.Format(v.Size), size.Format(v.Allocated), strconv.FormatUint(v.Chunks, 10), v.Replicas, v.State(), v.User()}
 		}
 		if clones {
 			row = append(row, v.CloneOf)
@@ -71,16 +72,16 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 		fmt.Fprintf(&lines, "Quota: %s\n", q)
 	}
 	if v.Chunks > 0 {
-		fmt.Fprintf(&lines, "Verified: %s\n", v.Dates)
+		fmt.Fprintf(&lines, "Last scrub: %s\n", v.Dates)
 	}
 	if v.Snapshots > 0 {
 		fmt.Fprintf(&lines, "Snapshots: %d\n", v.Snapshots)
 	}
 	if v.Schedule != nil {
-		fmt.Fprintf(&lines, "Snapshots taken: %s\n", v.Schedule)
+		fmt.Fprintf(&lines, "Snapshot schedule: %s\n", v.Schedule)
 	}
 	if v.Import != nil {
-		fmt.Fprintf(&lines, "Import: of %s, has not ended; the first %d bytes are there\n", v.Import.Snapshot, v.Import.Upto)
+		fmt.Fprintf(&lines, "Import: snapshot %s is incomplete; %d bytes imported\n", v.Import.Snapshot, v.Import.Upto)
 	}
 	if v.Parent != "" {
 		fmt.Fprintf(&lines, "Reads from: %s%s\n", v.Parent, yesNo(v.Flattening, " (being flattened)", ""))
@@ -89,7 +90,7 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 		fmt.Fprintln(&lines, strings.Join(conditionLines(c), "\n"))
 	}
 	if v.Waiting > 0 {
-		fmt.Fprintf(&lines, "Full: %d requests wait for room\n", v.Waiting)
+		fmt.Fprintf(&lines, "Full: %s waiting for free space\n", english.Count(v.Waiting, "request"))
 	}
 	writeLost(&lines, v.Losses, v.Lost)
 	_, err := io.WriteString(w, lines.String())

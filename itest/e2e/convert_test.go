@@ -48,7 +48,7 @@ func TestVolumesAreConvertedToImagesAndBack(t *testing.T) {
 	command(t, l.c, "convert", l.file("cloud.img"), "volume:cloud", "--format", "QCOW2")
 	l.holds("cloud")
 	must(t, os.Truncate(l.file("cloud.img"), 1<<20))
-	if said := l.refused(nil, 1, "convert", l.file("cloud.img"), "volume:broken", "--format", "qcow2"); !strings.Contains(said, "ends before its data do") {
+	if said := l.refused(nil, 1, "convert", l.file("cloud.img"), "volume:broken", "--format", "qcow2"); !strings.Contains(said, "is truncated") {
 		t.Error(said)
 	}
 	command(t, l.c, "convert", l.file("cloud.img"), "volume:bytes", "--format", "raw")

@@ -104,7 +104,7 @@ func TestImportedVolumesEqualTheExportedSnapshots(t *testing.T) {
 	if info := command(t, l.c, "export-check", l.file("three")); !strings.Contains(info, "Snapshot: v@three\n") || !strings.Contains(info, "Complete: yes\n") {
 		t.Error(info)
 	}
-	if out := command(t, l.c, "import", "copy", l.file("two")); !strings.Contains(out, "there already") {
+	if out := command(t, l.c, "import", "copy", l.file("two")); !strings.Contains(out, "already imported") {
 		t.Error(out)
 	}
 	l.holds("copy")
@@ -220,7 +220,7 @@ func TestABrokenImportIsClosedUntilItHasGoneOn(t *testing.T) {
 		whole, err := os.ReadFile(l.file(name))
 		must(t, err)
 		half := whole[:len(whole)/2]
-		if out := l.refused(half, 6, "import", volume); !strings.Contains(out, "has not ended") {
+		if out := l.refused(half, 6, "import", volume); !strings.Contains(out, "is incomplete") {
 			t.Error(out)
 		}
 		l.closed(volume)

@@ -40,7 +40,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 		args := []string{"sign-license", "PCSS.1", "--key", filepath.Join(c.Dir, key), "--new-key", "--hwid", hwid, "--server", provider.URL}
 		must(t, os.WriteFile(file, []byte(command(t, c, append(args, terms...)...)), 0o644))
 	}
-	says(0, "nothing is limited", "view-license")
+	says(0, "no limits apply", "view-license")
 	says(3, "no license to update", "update-license")
 	says(2, "name the provider's --server", "load-license", "-p", "ABCDEF-123456")
 	says(3, "no such license", "load-license", "-p", "ABCDEF-123456", "--server", provider.URL)
@@ -50,7 +50,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 	sign("ours", "--capacity", "500G", "--snapshots=false")
 	says(0, `status="VALID"`, "view-license", "-f", file)
 	says(0, "License: PCSS.1 is ACTIVE", "load-license", "-p", "PCSS.1", "--server", provider.URL)
-	says(0, "License: PCSS.1 is ACTIVE, 500GB capacity", "stat")
+	says(0, "License: PCSS.1 is ACTIVE, 500GiB capacity", "stat")
 	says(0, "no newer license", "update-license")
 	command(t, c, "create", "v", "-s", "1M")
 	says(5, "does not include snapshots", "snapshot", "create", "v")
@@ -58,7 +58,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 	sign("theirs")
 	says(5, "the new one is from", "update-license")
 	sign("ours", "--capacity", "1T")
-	says(0, "1TB capacity", "update-license")
+	says(0, "1TiB capacity", "update-license")
 	says(0, "capacity=1024\n", "view-license")
 	command(t, c, "snapshot", "create", "v")
 	for range 2 {

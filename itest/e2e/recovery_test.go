@@ -98,7 +98,7 @@ func TestRunbookLostDisk(t *testing.T) {
 	b.lose(1)
 	b.use(200) // two copies are left, and MIN is two
 	b.stat("inactive")
-	if got := invoke(t, b.Dir, "-c", cluster.Name, "rm-cs", "-f", id); got.code != 5 || !strings.Contains(got.err+got.out, " 0 none at all") {
+	if got := invoke(t, b.Dir, "-c", cluster.Name, "rm-cs", "-f", id); got.code != 5 || !strings.Contains(got.err+got.out, " 0 without any replica") {
 		t.Fatalf("unconfirmed: exit %d, %s%s", got.code, got.out, got.err)
 	}
 	command(t, b.Cluster, "rm-cs", "-f", id, "-y")
@@ -137,7 +137,7 @@ func TestRunbookAllCopiesLost(t *testing.T) {
 	b.lose(0)
 	b.stat("failure")
 	got := invoke(t, b.Dir, "-c", cluster.Name, "rm-cs", "-f", id)
-	if got.code != 5 || !strings.Contains(got.err+got.out, "LOST") || strings.Contains(got.err+got.out, " 0 none at all") {
+	if got.code != 5 || !strings.Contains(got.err+got.out, "DATA LOSS") || strings.Contains(got.err+got.out, " 0 without any replica") {
 		t.Fatalf("unconfirmed: exit %d, %s%s", got.code, got.out, got.err)
 	}
 	command(t, b.Cluster, "rm-cs", "-f", id, "-y")

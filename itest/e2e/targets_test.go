@@ -270,7 +270,7 @@ func TestRegisteredTargetLivesThroughItsHosts(t *testing.T) {
 	for limit := time.Now().Add(time.Minute); strings.Contains(a.err, "not heard from") && time.Now().Before(limit); { // other tests may keep the host busy
 		a = here.run("", "stop", "-t", iqnMoved)
 	}
-	want := "initiators still connected\n Initiator:   " + hostName + " (127.0.0.1)\nUnable stop target " + iqnMoved + "\n"
+	want := "initiators still connected\n Initiator:   " + hostName + " (127.0.0.1)\nUnable to stop target " + iqnMoved + "\n"
 	if a.code != 5 || a.err != want {
 		t.Errorf("stop while an initiator is connected: exit %d, %q", a.code, a.err)
 	}

@@ -40,7 +40,7 @@ const (
 	// GB is the unit of capacities, in bytes.
 	GB = 1 << 30
 
-	maxCapacity = 1 << 32          // GB
+	maxCapacity = 1 << 32          // GiB
 	maxGrace    = 10 * 365 * 86400 // seconds
 )
 
@@ -68,7 +68,7 @@ type Terms struct {
 	Expiration  time.Time `json:"expiration,omitzero"` // zero: never
 	GracePeriod uint64    `json:"graceperiod"`         // seconds
 
-	Capacity      uint64 `json:"capacity"`      // GB that chunks may take, each counted once; 0: no limit
+	Capacity      uint64 `json:"capacity"`      // GiB that chunks may take, each counted once; 0: no limit
 	GraceCapacity uint32 `json:"gracecapacity"` // percent of Capacity
 	Replicas      uint32 `json:"replicas"`      // the most that a volume may be given; 0: no limit
 
@@ -158,7 +158,7 @@ func (t *Terms) check() error {
 	case !server.MatchString(t.Server):
 		return errors.New("the server must have at most 255 characters and no spaces")
 	case t.Capacity > maxCapacity || t.GraceCapacity > 100:
-		return fmt.Errorf("the capacity must be at most %d GB, and the grace capacity at most 100 percent", maxCapacity)
+		return fmt.Errorf("the capacity must be at most %d GiB, and the grace capacity at most 100 percent", maxCapacity)
 	case t.GracePeriod > maxGrace:
 		return errors.New("the grace period must be at most ten years")
 	case !t.Expiration.IsZero() && !t.Expiration.After(t.Start):

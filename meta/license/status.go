@@ -36,7 +36,7 @@ func (l *License) Status(u Use) (s Status, why string) {
 	case !l.Expiration.IsZero() && u.Now.After(l.Expiration):
 		return Graced, fmt.Sprintf("expired on %s, and its grace period ends on %s", date(l.Expiration), date(end))
 	case l.Capacity > 0 && u.Data > l.Capacity*GB:
-		return Graced, fmt.Sprintf("covers %d GB, which the stored data exceeds", l.Capacity)
+		return Graced, fmt.Sprintf("covers %d GiB, which the stored data exceeds", l.Capacity)
 	}
 	return Active, ""
 }
@@ -52,7 +52,7 @@ func (l *License) AllowChunks(u Use, bytes uint64) error {
 		return fmt.Errorf("%w: %s %s", ErrRefused, l.KeyNumber, why)
 	}
 	if capacity := l.Capacity * GB; capacity > 0 && u.Data+bytes > capacity+capacity/100*uint64(l.GraceCapacity) {
-		return fmt.Errorf("%w: %s covers %d GB plus %d%%, all of which is used", ErrRefused, l.KeyNumber, l.Capacity, l.GraceCapacity)
+		return fmt.Errorf("%w: %s covers %d GiB plus %d%%, all of which is used", ErrRefused, l.KeyNumber, l.Capacity, l.GraceCapacity)
 	}
 	return nil
 }

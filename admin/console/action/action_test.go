@@ -140,7 +140,7 @@ func TestANameCannotForgeALineOfTheOutput(t *testing.T) {
 		t.say("created %s", "a\nb")
 		return errors.New("c\u202ed has 1073741824 bytes")
 	}}})
-	if <-job.Done(); job.State().Output != "created a b\nc d has 1GB" {
+	if <-job.Done(); job.State().Output != "created a b\nc d has 1GiB" {
 		t.Errorf("%q", job.State().Output)
 	}
 }

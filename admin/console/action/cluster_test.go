@@ -36,18 +36,18 @@ type step struct {
 }
 
 var volumeSteps = []step{
-	{form: "create?name=bad&size=much", code: admin.Invalid, says: `"much" is not a size`},
-	{form: "create?name=bad&size=1G&replicas=0", code: admin.Invalid, says: "replicas=0"},
-	{form: "create?name=db&size=1G", code: admin.Exists, says: "db: it is there already"},
-	{form: "create?name=wide&size=1G&replicas=9", says: "warning: writes wait"},
+	{form: "create?name=bad&size=much", code: admin.Invalid, says: `invalid size "much"`},
+	{form: "create?name=bad&size=1G&replicas=0", code: admin.Invalid, says: "invalid replica count"},
+	{form: "create?name=db&size=1G", code: admin.Exists, says: "db already exists"},
+	{form: "create?name=wide&size=1G&replicas=9", says: "warning: writes will block"},
 	{form: "mkdir?name=old&tier=1", says: "created old/"},
-	{form: "create?name=+old/a+&size=1G&failure-domain=disk", says: "created old/a, 1GB"},
+	{form: "create?name=+old/a+&size=1G&failure-domain=disk", says: "created old/a, 1GiB"},
 	{form: "rename?volume=old/a&name=old/b", says: "renamed old/a to old/b"},
 	{form: "place?volume=old/b", code: admin.Invalid, says: "nothing to change"},
-	{form: "place?volume=old/b&replicas=2:1&chunk-size=1M", says: "old/b has replicas=2:1 failure-domain=disk chunk-size=64MB tier=1"},
+	{form: "place?volume=old/b&replicas=2:1&chunk-size=1M", says: "old/b has replicas=2:1 failure-domain=disk chunk-size=64MiB tier=1"},
 	{form: "resize?volume=old/b&size=2G", says: "resized old/b to 2G"},
-	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", refuse: true, code: admin.Refused, says: "no changes were made"},
-	{form: "remove?volume=old/b", asks: "Remove volume old/b (2GB", says: "deleted old/b"},
+	{form: "remove?volume=old/b", asks: "Delete volume old/b (2GiB", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "remove?volume=old/b", asks: "Delete volume old/b (2GiB", says: "deleted old/b"},
 	{form: "remove?volume=old/b", code: admin.NotFound, says: "no such volume"},
 }
 
@@ -59,7 +59,7 @@ var snapshotSteps = []step{
 	{form: "schedule?volume=db&daily=-1", code: admin.Invalid, says: "from 0 to 65535"},
 	{form: "schedule?volume=db", says: "snapshots of db: none"},
 	{form: "resize?volume=db&size=2G"},
-	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GB to 1GB", says: "rolled back db to db@one"},
+	{form: "switch?snapshot=db@one", asks: "shrinks db from 2GiB to 1GiB", says: "rolled back db to db@one"},
 	{form: "clone?snapshot=db@one&name=copy&replicas=1", says: "created copy, a clone of db@one"},
 	{form: "flatten?volume=copy", says: "flattened copy"},
 	{form: "snapshot?volume=copy&name=two"},
@@ -69,13 +69,13 @@ var snapshotSteps = []step{
 }
 
 var servingSteps = []step{
-	{form: "nbd-export?volume=db&as=disk&address=192.0.2.9", says: "warning: everybody who reaches 192.0.2.9"},
+	{form: "nbd-export?volume=db&as=disk&address=192.0.2.9", says: "warning: any client that can reach 192.0.2.9"},
 	{form: "nbd-unexport?export=disk", says: "Volume db has no other exports"},
 	{form: "nbd-export?volume=db&to=10.0.0.1,+unix&on=h1&readonly=on", says: "exported db as db"},
-	{form: "create-target?name=t", code: admin.Invalid, says: "a target needs an address"},
+	{form: "create-target?name=t", code: admin.Invalid, says: "a target requires an address"},
 	{form: "create-target?name=t&address=127.0.0.1&second=127.0.0.2", says: "IQN: iqn.2014-04.com.pstorage:t"},
 	{form: "add-lun?target=t&lun=x&size=1G", code: admin.Invalid, says: `lun "x"`},
-	{form: "add-lun?target=t&lun=1&size=1G&replicas=9", says: "warning: writes wait"},
+	{form: "add-lun?target=t&lun=1&size=1G&replicas=9", says: "warning: writes will block"},
 	{form: "grow-lun?target=t&lun=1&size=2G"},
 	{form: "stop-target?target=t"},
 	{form: "start-target?target=t"},
@@ -127,12 +127,12 @@ var settingSteps = []step{
 var serverSteps = []step{
 	{form: "keep?server=1025", says: "canceled the release of chunk server 1025"},
 	{form: "release?server=7", code: admin.NotFound},
-	{form: "release?server=1026", asks: "dropped at once", refuse: true, code: admin.Refused, says: "no changes were made"},
-	{form: "release?server=1026", asks: "dropped at once", says: "chunk server 1026 is dropped"},
+	{form: "release?server=1026", asks: "dropped immediately", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "release?server=1026", asks: "dropped immediately", says: "chunk server 1026 is dropped"},
 	{form: "drop?server=1027", says: "chunk server 1027 is releasing"},
-	{form: "drop?server=1028", asks: "Drop for good?", refuse: true, code: admin.Refused, says: "no changes were made"},
-	{form: "drop?server=1028", asks: "Drop for good?", says: "chunk server 1028 is dropped"},
-	{form: "remove-mds?server=1", asks: "Remove metadata server 1", code: admin.Refused},
+	{form: "drop?server=1028", asks: "Drop permanently?", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "drop?server=1028", asks: "Drop permanently?", says: "chunk server 1028 is dropped"},
+	{form: "remove-mds?server=1", asks: "remove metadata server 1", code: admin.Refused},
 }
 
 var accountSteps = []step{

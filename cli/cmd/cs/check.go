@@ -30,6 +30,8 @@ type checkReport struct {
 	Marked     int       `json:"marked"`      // replicas that are marked as damaged
 	Aside      int       `json:"quarantined"`
 	Problems   []problem `json:"problems"`
+
+	ReplicaCount int `json:"replica_count"` // Replicas under an unambiguous name
 }
 
 type problem struct {
@@ -152,6 +154,7 @@ func checkStore(at string, identity cs.Identity) (checkReport, error) {
 	if errors.Is(err, store.ErrFormat) && !errors.Is(err, store.ErrVersion) {
 		return report, cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%w: --repair recreates the database from the files", err))
 	}
+	report.ReplicaCount = summary.Replicas
 	report.Replicas, report.Layers, report.Unverified = summary.Replicas, summary.Layers, summary.Unverified
 	report.Blocks, report.Zeros, report.Lost = summary.Blocks, summary.Zeros, summary.Lost
 	report.Damaged, report.Marked, report.Aside = summary.Damaged, summary.Marked, summary.Aside

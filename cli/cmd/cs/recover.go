@@ -23,6 +23,8 @@ type recoveredCS struct {
 	AsOf     time.Time `json:"as_of"`
 	Replicas int       `json:"replicas"`
 	Believed bool      `json:"believed"`
+
+	ReplicaCount int `json:"replica_count"` // Replicas under an unambiguous name
 }
 
 type recoverOptions struct {
@@ -66,7 +68,7 @@ func (o *recoverOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) 
 		if err != nil {
 			return err
 		}
-		view := recoveredCS{identity.Server, dir, done.As.UTC(), done.Replicas, o.believe}
+		view := recoveredCS{identity.Server, dir, done.As.UTC(), done.Replicas, o.believe, done.Replicas}
 		return env.Show(view, view.text(identity.Cluster))
 	})
 }

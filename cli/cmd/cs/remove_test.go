@@ -38,13 +38,13 @@ func TestServersAreReleasedWaitedForAndCancelled(t *testing.T) {
 		"rm-cs -f -y 1026":              {"chunk server 1026 is dropped", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{force}},
 		"rm-cs -f 1025":                 {"chunk server 1025 is releasing", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{check, check, force}},
 		"rm-cs --json 1025":             {`"lost": 1`, cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
-		"rm-cs 7":                       {"no such chunk server: stat shows them", cmdutil.ExitNotFound, []metapb.RemoveServersRequest_Action{release}},
+		"rm-cs 7":                       {"no such chunk server; run stat", cmdutil.ExitNotFound, []metapb.RemoveServersRequest_Action{release}},
 		"rm-cs":                         {"ID is missing", cmdutil.ExitUsage, nil},
 		"rm-cs x":                       {"not the id of a chunk server", cmdutil.ExitUsage, nil},
 		"rm-cs --cancel -f 1025":        {"--cancel goes with neither", cmdutil.ExitUsage, nil},
-		"make-cs -r d -t 4":             {"tier=4: must be 0 to 3", cmdutil.ExitUsage, nil},
+		"make-cs -r d -t 4":             {`invalid tier "4": must be between 0 and 3`, cmdutil.ExitUsage, nil},
 		"make-cs -r d --location 1.2":   {"use ROOM.ROW.RACK", cmdutil.ExitUsage, nil},
-		"create v -s 1G --tier 9":       {"tier=9", cmdutil.ExitUsage, nil},
+		"create v -s 1G --tier 9":       {`invalid tier "9"`, cmdutil.ExitUsage, nil},
 		"set-attr / failure-domain=hut": {"must be one of disk, host, rack, row, room", cmdutil.ExitUsage, nil},
 	} {
 		s := serverSession(t)
@@ -60,7 +60,7 @@ func TestADeadServerIsDroppedOnlyWhenConfirmed(t *testing.T) {
 		s := serverSession(t)
 		s.Tty = true
 		r := s.Run(answer, "rm-cs", "-f", "1026")
-		if r.Code != want || !strings.Contains(r.Err, "39 would have too few copies, and 1 none at all: LOST") {
+		if r.Code != want || !strings.Contains(r.Err, "39 degraded and 1 without any replica (DATA LOSS)") {
 			t.Errorf("answer %q: exit %d, %s", answer, r.Code, r.Err)
 		}
 		if dropped := slices.Contains(s.Meta.Removed, force); dropped != (want == cmdutil.ExitOK) {

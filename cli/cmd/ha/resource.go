@@ -30,15 +30,15 @@ func (o *resourceOptions) flags(cmd *cobra.Command) {
 			return err
 		})
 	}
-	part("volume", "a `VOLUME` that the host holds")
-	part("mount", "a volume that is mounted, `VOLUME:FOLDER[:TYPE[:OPTIONS]]`")
-	part("address", "an IP `ADDRESS[/PREFIX][%INTERFACE]`; by default on the interface in whose subnet it is")
-	part("unit", "a systemd `UNIT`, which must not be enabled itself")
-	part("script", "the path of a `PROGRAM` that is called with start, stop or check")
-	flags.StringSliceVar(&o.nodes, "nodes", nil, "`HOST`s where it may be, by name or ID, apart by commas; none: anywhere")
-	flags.Int32Var(&o.priority, "priority", 0, "resources with a higher one are moved first")
-	flags.StringVar(&o.role, "role", "", "`ROLE` that a host needs to have it")
-	flags.BoolVar(&o.stopped, "stopped", false, "it is not to run")
+	part("volume", "`VOLUME` that the active host holds the lease on")
+	part("mount", "volume to mount, as `VOLUME:DIRECTORY[:TYPE[:OPTIONS]]`")
+	part("address", "floating IP `ADDRESS[/PREFIX][%INTERFACE]` (default interface: the one in its subnet)")
+	part("unit", "systemd `UNIT` to run; the unit must not be enabled")
+	part("script", "absolute path of a `PROGRAM` that accepts start, stop and check")
+	flags.StringSliceVar(&o.nodes, "nodes", nil, "comma-separated names or IDs of the allowed `HOST`s (default: all)")
+	flags.Int32Var(&o.priority, "priority", 0, "resources with a higher priority move first")
+	flags.StringVar(&o.role, "role", "", "`ROLE` that a host must have to run the resource")
+	flags.BoolVar(&o.stopped, "stopped", false, "keep the resource stopped")
 }
 
 // given returns the flags that are on the command line.
@@ -52,9 +52,12 @@ func (o *resourceOptions) given(cmd *cobra.Command) admin.ResourceOptions {
 func addCommand(env *cmdutil.Env) *cobra.Command {
 	var o resourceOptions
 	cmd := &cobra.Command{
-		Use: "add RESOURCE --PART...", Short: "Add a resource: something that one host at a time serves",
-		Long: `Add a resource of the parts that are named. They are started in this order, each when the one before it works, and stopped in reverse. iSCSI targets need no resource of their
-own: each that runs on a host that takes part is one.`,
+		Use: "add RESOURCE --PART...", Short: "Add a resource that runs on one host at a time",
+		Long: `Add a resource that consists of volumes, mounts, IP addresses, systemd units and scripts. The parts
+start in the order given, each after the previous one is running, and stop in reverse order.
+
+You do not need to add iSCSI targets. Every target that runs on a member host is a resource
+automatically.`,
 		Example: "  shaman -c pcs1 add nfs --mount data:/srv/data:ext4 --unit nfs-server --address 192.168.10.50\n" +
 			"  shaman -c pcs1 add db --volume db --script /usr/local/bin/db --nodes host1,host2",
 		Args: cmdutil.Exactly("RESOURCE"),
@@ -73,8 +76,11 @@ func setCommand(env *cmdutil.Env) *cobra.Command {
 	var o resourceOptions
 	cmd := &cobra.Command{
 		Use: "set RESOURCE [--PART...] [--priority N] [--nodes HOST,...]", Short: "Change a resource",
-		Long: `Change a resource. What is not named stays as it is; if any part is named, all have to be. Of an iSCSI target only nodes, priority and role can be set here. The rest is the
-target's (pstorage-iscsi set).`,
+		Long: `Change the settings of a resource. Settings that you omit keep their values. To change the parts,
+specify the complete list.
+
+For an iSCSI target, only --nodes, --priority and --role apply. Use "pstorage-iscsi set" for its
+other settings.`,
 		Example: "  shaman -c pcs1 set nfs --priority 5\n  shaman -c pcs1 set iscsi:iqn.2014-04.com.pstorage:test1 " +
 			"--nodes host1,host2\n  shaman -c pcs1 set nfs --stopped=false",
 		Args: cmdutil.Exactly("RESOURCE"), ValidArgsFunction: cmdutil.First(completeResources(env)),
@@ -86,7 +92,7 @@ target's (pstorage-iscsi set).`,
 
 func (o *resourceOptions) set(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command, name string) error {
 	if cmd.Flags().NFlag() == 0 {
-		return cmdutil.Usagef("nothing to set")
+		return cmdutil.Usagef("nothing to change: specify at least one setting")
 	}
 	r, err := env.Admin().SetResource(ctx, name, o.given(cmd))
 	return cmdutil.Show(env, r, err, print.HADetails)
@@ -94,8 +100,8 @@ func (o *resourceOptions) set(ctx context.Context, env *cmdutil.Env, cmd *cobra.
 
 func infoCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "info RESOURCE", Short: "Show all about a resource: its parts, and why it has moved",
-		Long:    "Show all about a resource: its parts in the order in which they start, where it is, and when and why it has moved.",
+		Use: "info RESOURCE", Short: "Show a resource and its failover history",
+		Long:    "Show the parts of a resource in start order, its current host, and when and why it moved.",
 		Example: "  shaman -c pcs1 info iscsi:iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly("RESOURCE"), ValidArgsFunction: cmdutil.First(completeResources(env)),
 		RunE: func(cmd *cobra.Command, args []string) error { return runInfo(cmd.Context(), env, args[0]) },
@@ -109,8 +115,10 @@ func runInfo(ctx context.Context, env *cmdutil.Env, name string) error {
 
 func delCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "del RESOURCE", Short: "Stop a resource, and forget it",
-		Long:    "Stop a resource, and forget it. Its volumes stay. Of an iSCSI target this forgets what was set here, and nothing stops.",
+		Use: "del RESOURCE", Aliases: []string{"delete", "rm", "remove"}, Short: "Stop and delete a resource",
+		Long: "Stop a resource and delete its definition. Its volumes are not deleted.\n\n" +
+			"For an iSCSI target, the command only clears the settings made with \"shaman set\". The target keeps\n" +
+			"running.",
 		Example: "  shaman -c pcs1 del nfs",
 		Args:    cmdutil.Exactly("RESOURCE"), ValidArgsFunction: cmdutil.First(completeResources(env)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -121,9 +129,9 @@ func delCommand(env *cmdutil.Env) *cobra.Command {
 
 func cleanupCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "cleanup-broken [RESOURCE]", Short: "Try broken resources again",
-		Long: "Try a broken resource again, or all of them, after what was wrong was mended. " +
-			"A resource is broken when no host could start it, or when it has moved too often.",
+		Use: "cleanup-broken [RESOURCE]", Short: "Retry broken resources",
+		Long: "Retry one broken resource, or all of them, after you have fixed the cause. A resource is marked\n" +
+			"broken when no host can start it or when it has moved too often.",
 		Example: "  shaman -c pcs1 cleanup-broken",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: cmdutil.First(completeResources(env)),
 		RunE: env.RunE(runCleanup),
@@ -132,5 +140,5 @@ func cleanupCommand(env *cmdutil.Env) *cobra.Command {
 
 func runCleanup(ctx context.Context, env *cmdutil.Env, args []string) error {
 	names, err := env.Admin().RetryResources(ctx, strings.Join(args, ""))
-	return showNames(env, "tried_again", names, err, "%s is tried again")
+	return showNames(env, "tried_again", names, err, "retrying %s")
 }

@@ -17,9 +17,12 @@ import (
 func getRolesCommand(env *cmdutil.Env) *cobra.Command {
 	var node admin.HANodeRef
 	cmd := &cobra.Command{
-		Use: "get-roles [-n ADDRESS | -N ID]", Short: "Show the roles of hosts: which kinds of resources each takes",
-		Long: `Show the roles of hosts. A host takes only resources that need one of its roles, or any resource if it has none ("all"). The role of iSCSI targets is iscsi, that of NBD exports nbd,
-and that of other resources other, unless they were added with a role of their own (add --role).`,
+		Use: "get-roles [-n ADDRESS | -N ID]", Short: "Show the roles of hosts",
+		Long: `Show the roles of hosts. A host accepts only resources that require one of its roles. A host without
+roles, shown as "all", accepts any resource.
+
+iSCSI targets have the role iscsi, and NBD exports have the role nbd. Other resources have the role
+other unless they were added with --role.`,
 		Example: "  shaman -c pcs1 get-roles\n  shaman -c pcs1 get-roles -N host7",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runGetRoles(cmd.Context(), env, node) },
@@ -36,9 +39,10 @@ func runGetRoles(ctx context.Context, env *cmdutil.Env, node admin.HANodeRef) er
 func setRolesCommand(env *cmdutil.Env) *cobra.Command {
 	var node admin.HANodeRef
 	cmd := &cobra.Command{
-		Use: "set-roles ROLE,... [-n ADDRESS | -N ID]", Short: "Set the roles of this host, or of another one",
-		Long: "Set the roles of this host, or of another one: it gets only resources that need one of them. " +
-			"all lets it have any. What it serves already stays there.",
+		Use: "set-roles ROLE,... [-n ADDRESS | -N ID]", Short: "Set the roles of a host",
+		Long: "Set the roles of this host, or of the host selected with -n or -N. The host then accepts only\n" +
+			"resources that require one of these roles. Use \"all\" to accept any resource. Resources that already\n" +
+			"run on the host are not moved.",
 		Example: "  shaman -c pcs1 set-roles iscsi,nbd\n  shaman -c pcs1 set-roles all -N host7",
 		Args:    cmdutil.AtLeast("ROLE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return runSetRoles(cmd.Context(), env, node, args) },
@@ -49,13 +53,13 @@ func setRolesCommand(env *cmdutil.Env) *cobra.Command {
 
 func runSetRoles(ctx context.Context, env *cmdutil.Env, which admin.HANodeRef, roles []string) error {
 	node, err := env.Admin().SetHARoles(ctx, which, roles)
-	return env.Result(node, err, "host %s has the roles: %s", node.Name, cmp.Or(strings.Join(node.Roles, ","), admin.AnyRole))
+	return env.Result(node, err, "roles of host %s: %s", node.Name, cmp.Or(strings.Join(node.Roles, ","), admin.AnyRole))
 }
 
 func listRolesCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "list-supported-roles", Short: "List all roles: how many resources need each, and which hosts have it",
-		Long:    "List all roles that resources need or hosts have. A role that no host has is one whose resources cannot run.",
+		Use: "list-supported-roles", Short: "List roles with their resources and hosts",
+		Long:    "List every role that a resource requires or a host has. If no host has a role, the resources that\nrequire it cannot run.",
 		Example: "  shaman -c pcs1 list-supported-roles",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runListRoles),

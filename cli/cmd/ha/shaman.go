@@ -19,10 +19,13 @@ import (
 // Command returns the command shaman.
 func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "shaman", Short: "High availability: what a host serves goes on at another one when it fails (also called as shaman)",
-		Long: `Have iSCSI targets, with their addresses, go on at another host when theirs fails. A host takes part once join was run there; nothing else has to be done.
-Other resources are made of volumes, mounts, addresses, systemd units and programs (add).`,
-		Example: "  shaman -c pcs1 join\n  shaman -c pcs1 stat\n  shaman -c pcs1 drain    # before this host is shut down\n  shaman -c pcs1 undrain",
+		Use: "shaman", Short: "Manage high availability and failover",
+		Long: `Manage high availability. When a host fails, its iSCSI targets and their addresses fail over to
+another host. Run "join" on each host that should take part; no further setup is required.
+
+Use "add" to define other resources from volumes, mounts, IP addresses, systemd units and scripts.
+This command is also installed as "shaman".`,
+		Example: "  shaman -c pcs1 join\n  shaman -c pcs1 stat\n  shaman -c pcs1 drain    # before shutting down this host\n  shaman -c pcs1 undrain",
 		Args:    env.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -37,8 +40,8 @@ Other resources are made of volumes, mounts, addresses, systemd units and progra
 
 // nodeFlags adds the flags that select a node.
 func nodeFlags(cmd *cobra.Command, node *admin.HANodeRef) {
-	cmd.Flags().StringVarP(&node.Address, "node-ip", "n", "", "the host with this `ADDRESS`")
-	cmd.Flags().StringVarP(&node.Name, "node-id", "N", "", "the host with this `ID` or name")
+	cmd.Flags().StringVarP(&node.Address, "node-ip", "n", "", "select the host by `ADDRESS`")
+	cmd.Flags().StringVarP(&node.Name, "node-id", "N", "", "select the host by `ID` or name")
 	cmd.MarkFlagsMutuallyExclusive("node-ip", "node-id")
 }
 
@@ -66,8 +69,8 @@ func completeResources(env *cmdutil.Env) cobra.CompletionFunc {
 
 func getConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "get-config", Short: "Show the parameters of high availability",
-		Long:    "Show the parameters of high availability. They are some of the cluster's (pstorage get-config).",
+		Use: "get-config", Short: "Show high availability parameters",
+		Long:    "Show the high availability parameters. They are a subset of the cluster parameters that \"pstorage\nget-config\" shows.",
 		Example: "  shaman -c pcs1 get-config",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runConfig(cmd.Context(), env, nil) },
@@ -76,8 +79,8 @@ func getConfigCommand(env *cmdutil.Env) *cobra.Command {
 
 func setConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "set-config PARAMETER=VALUE...", Short: "Set parameters of high availability",
-		Long:    "Set parameters of high availability; an empty value sets the default again. The prefix " + admin.HAPrefix + " of their names can be left out.",
+		Use: "set-config PARAMETER=VALUE...", Short: "Set high availability parameters",
+		Long:    "Set high availability parameters. An empty value restores the default.\nYou can omit the prefix " + admin.HAPrefix + " from parameter names.",
 		Example: "  shaman -c pcs1 set-config mode=round-robin",
 		Args:    cmdutil.AtLeast("PARAMETER=VALUE"),
 		RunE:    env.RunE(runConfig),
@@ -89,7 +92,7 @@ func runConfig(ctx context.Context, env *cmdutil.Env, args []string) error {
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok {
-			return cmdutil.Usagef("%q is not PARAMETER=VALUE", arg)
+			return cmdutil.Usagef("invalid argument %q: use PARAMETER=VALUE", arg)
 		}
 		set[strings.TrimPrefix(name, admin.HAPrefix)] = value // the last of both spellings counts
 	}

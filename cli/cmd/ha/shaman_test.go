@@ -32,7 +32,7 @@ func TestShamanAnswers(t *testing.T) {
 
 func TestAHostJoinsByOneCommand(t *testing.T) {
 	s := clitest.NewSession(t)
-	if r := s.Run("", "shaman", "join", "--spare", "--roles", "iscsi"); r.Code != cmdutil.ExitOK || r.Out != "host here takes part in high availability\n" {
+	if r := s.Run("", "shaman", "join", "--spare", "--roles", "iscsi"); r.Code != cmdutil.ExitOK || r.Out != "host here joined high availability\n" {
 		t.Errorf("exit %d, %s%s", r.Code, r.Out, r.Err)
 	}
 	if n := s.HA.Nodes[2]; n.Id == "" || n.Priority != -1 || len(n.Roles) != 1 {
@@ -62,8 +62,8 @@ func TestWhatAHostHadStaysUntilItIsSynced(t *testing.T) {
 		kept      int
 	}{
 		{"join -r", "", cmdutil.ExitRefused, 1},
-		{"sync --dry-run", "iscsi:" + clitest.Test1 + " may go to other hosts\n", cmdutil.ExitOK, 1},
-		{"sync", "iscsi:" + clitest.Test1 + " may go to other hosts\n", cmdutil.ExitOK, 0},
+		{"sync --dry-run", "iscsi:" + clitest.Test1 + " can fail over to other hosts\n", cmdutil.ExitOK, 1},
+		{"sync", "iscsi:" + clitest.Test1 + " can fail over to other hosts\n", cmdutil.ExitOK, 0},
 		{"sync", "", cmdutil.ExitOK, 0},
 	} {
 		r := s.Run("", append([]string{"shaman"}, strings.Fields(step.line)...)...)

@@ -29,14 +29,15 @@ type statOptions struct {
 
 func (o *statOptions) flags(cmd *cobra.Command) {
 	nodeFlags(cmd, &o.node)
-	cmd.Flags().BoolVarP(&o.grouped, "group", "g", false, "resources in groups: active, broken, and the pool of those that are on no host")
+	cmd.Flags().BoolVarP(&o.grouped, "group", "g", false, "group resources into active, broken and unassigned (pool)")
 }
 
 func statCommand(env *cmdutil.Env) *cobra.Command {
 	var o statOptions
 	cmd := &cobra.Command{
-		Use: "stat [-g] [-n ADDRESS | -N ID]", Short: "Show the hosts that take part, and what each serves",
-		Long:    "Show the hosts that take part, and what each serves. The host where this runs is marked with *, and the one that decides with M.",
+		Use: "stat [-g] [-n ADDRESS | -N ID]", Aliases: []string{"status"}, Short: "Show member hosts and their resources",
+		Long: "Show the member hosts and the resources on each. An asterisk (*) marks this host, and M marks the\n" +
+			"host of the leader, which makes the failover decisions.",
 		Example: "  shaman -c pcs1 stat\n  shaman -c pcs1 stat -g -N host7",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.stat),
@@ -56,8 +57,8 @@ func (o *statOptions) stat(ctx context.Context, env *cmdutil.Env, _ []string) er
 func topCommand(env *cmdutil.Env) *cobra.Command {
 	var o statOptions
 	cmd := &cobra.Command{
-		Use: "top [-g] [-n ADDRESS | -N ID]", Short: "Show what stat shows again and again, until ctrl-C",
-		Long:    "Show what stat shows, every two seconds, until ctrl-C.",
+		Use: "top [-g] [-n ADDRESS | -N ID]", Short: "Show member hosts and their resources continuously",
+		Long:    "Refresh the output of \"stat\" every two seconds until you press Ctrl-C.",
 		Example: "  shaman -c pcs1 top",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.top),
@@ -68,7 +69,7 @@ func topCommand(env *cmdutil.Env) *cobra.Command {
 
 func (o *statOptions) top(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	if env.JSON {
-		return cmdutil.Usagef("top is for people: stat has --json")
+		return cmdutil.Usagef("top does not support --json; use \"stat --json\"")
 	}
 	running, stop := daemon.UntilSignal(ctx)
 	defer stop()

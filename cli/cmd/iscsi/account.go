@@ -24,19 +24,21 @@ func completeAccounts(env *cmdutil.Env) cobra.CompletionFunc {
 
 func accountCreateCommand(env *cmdutil.Env) *cobra.Command {
 	return accountCommand(env, "account-create", true, "Create a CHAP account",
-		"Create a CHAP account, which targets are bound to with create -u or set -u.")
+		"Create a CHAP account. Assign it to a target with \"create -u\" or \"set -u\".")
 }
 
 func accountSetCommand(env *cmdutil.Env) *cobra.Command {
 	return accountCommand(env, "account-set", false, "Change the password of a CHAP account",
-		"Change the password of a CHAP account. It holds for logins from then on; sessions that are there stay.")
+		"Change the password of a CHAP account. The new password applies to new logins, and existing sessions\ncontinue.")
 }
 
 func accountCommand(env *cmdutil.Env, name string, create bool, short, long string) *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
 		Use: name + " -u NAME", Short: short,
-		Long:    long + " The password is asked for; without a terminal it is a line of standard input.",
+		Long: long + "\n\n" +
+			"The command prompts for the password, which must be 12 to 255 bytes long. Without a terminal, it\n" +
+			"reads one line from standard input.",
 		Example: fmt.Sprintf("  pstorage-iscsi -c pcs1 %s -u user1\n  head -c 12 /dev/urandom | base64 | pstorage-iscsi -c pcs1 %[1]s -u user1", name),
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runAccount(cmd.Context(), env, user, create) },
@@ -60,7 +62,8 @@ func runAccount(ctx context.Context, env *cmdutil.Env, user string, create bool)
 func accountListCommand(env *cmdutil.Env) *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
-		Use: "account-list [-u NAME]", Short: "List CHAP accounts, or the targets that one is assigned to",
+		Use: "account-list [-u NAME]", Short: "List CHAP accounts or the targets that use one",
+		Long:    `List all CHAP accounts. With -u, list the targets that use that account. Passwords are never shown.`,
 		Example: "  pstorage-iscsi -c pcs1 account-list\n  pstorage-iscsi -c pcs1 account-list -u user1",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runAccountList(cmd.Context(), env, user) },
@@ -86,7 +89,9 @@ func runAccountList(ctx context.Context, env *cmdutil.Env, user string) error {
 func accountDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
-		Use: "account-delete -u NAME", Short: "Delete a CHAP account that no target uses",
+		Use: "account-delete -u NAME", Short: "Delete an unused CHAP account",
+		Long: `Delete a CHAP account. The command fails if a target uses the account; remove the account from the
+target first with "set".`,
 		Example: "  pstorage-iscsi -c pcs1 account-delete -u user1",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return env.Admin().DeleteCHAPAccount(cmd.Context(), user) },

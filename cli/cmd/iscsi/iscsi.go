@@ -12,10 +12,16 @@ import (
 // Command returns the command iscsi.
 func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "iscsi", Short: "Export volumes as iSCSI targets (also called as pstorage-iscsi)",
-		Long: `Export volumes to hypervisors and operating systems as LUNs of iSCSI targets. A target has addresses of its own, which have to be
-on the host that it is registered on; the target daemon there (targetd) serves it. It keeps its LUNs, accounts and reservations when it is moved to
-another host.`,
+		Use: "iscsi", Short: "Manage iSCSI targets and LUNs",
+		Long: `Export volumes to hypervisors and operating systems as LUNs of iSCSI targets. This command is also
+installed as "pstorage-iscsi".
+
+Each target is registered on one host, whose target daemon (targetd) serves it. The target's IP
+addresses must be configured on that host. A target keeps its LUNs, accounts and reservations when
+it moves to another host.
+
+In these commands, "this host" is the host on which you run the command, as identified by "pstorage
+host-id". The -t flag accepts a full IQN or the name after "iqn.2014-04.com.pstorage:".`,
 		Example: `  pstorage-iscsi -c pcs1 create -n test1 -a 192.168.10.100
   pstorage-iscsi -c pcs1 lun-add -t iqn.2014-04.com.pstorage:test1 -l 1 -s 100G
   pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1
@@ -27,7 +33,8 @@ another host.`,
 	cmd.AddCommand(
 		targetCreateCommand(env), targetSetCommand(env), targetDeleteCommand(env), targetListCommand(env), targetSessionsCommand(env),
 		lunAddCommand(env), lunDelCommand(env), lunGrowCommand(env),
-		lunSnapshotCreateCommand(env), lunSnapshotListCommand(env), lunSnapshotInfoCommand(env), lunSnapshotSwitchCommand(env), lunSnapshotDeleteCommand(env),
+		lunSnapshotCreateCommand(env), lunSnapshotListCommand(env), lunSnapshotInfoCommand(env), lunSnapshotRollbackCommand(env),
+		lunSnapshotDeleteCommand(env),
 		lunSnapshotScheduleCommand(env),
 		targetStartCommand(env), targetStopCommand(env), targetMoveCommand(env), targetRegisterCommand(env), targetUnregisterCommand(env),
 		accountCreateCommand(env), accountSetCommand(env), accountListCommand(env), accountDeleteCommand(env),
@@ -37,7 +44,7 @@ another host.`,
 
 // targetFlag adds the flag -t of commands about one target.
 func targetFlag(env *cmdutil.Env, cmd *cobra.Command, name *string) {
-	cmd.Flags().StringVarP(name, "target", "t", "", "`IQN` of the target; what precedes its name can be left out")
+	cmd.Flags().StringVarP(name, "target", "t", "", "`IQN` or short name of the target")
 	_ = cmd.RegisterFlagCompletionFunc("target",
 		cmdutil.CompleteFrom(env, (*admin.Client).Targets, func(t views.Target) string { return t.IQN }))
 }

@@ -23,7 +23,8 @@ func TestISCSIAnswersAreThoseOfTheGuide(t *testing.T) {
 	for _, step := range []struct{ input, line, out, err string }{
 		{"", "create -n test1 -a 192.168.10.100", "IQN: iqn.2014-04.com.pstorage:test1\n", ""},
 		{"", "lun-add -t T1 -l 1 -s 100G", "", ""},
-		{"", "start -t T1", "", "warning: everybody who reaches 192.168.10.100 can use its disks; set -u ACCOUNT or set -i IQN limits that\n"},
+		{"", "start -t T1", "", "warning: any initiator that can reach 192.168.10.100 can access the target's LUNs; " +
+			"restrict access with a CHAP account or a list of initiators\n"},
 		{"", "list -t T1", `Target iqn.2014-04.com.pstorage:test1:
  Portals:     192.168.10.100
  Status:      running
@@ -34,7 +35,7 @@ func TestISCSIAnswersAreThoseOfTheGuide(t *testing.T) {
 		{"", "create -n test2 -a 192.168.10.101", "IQN: iqn.2014-04.com.pstorage:test2\n", ""},
 		{"", "lun-add -t iqn.2014-04.com.pstorage:test2 -l 1 -s 10G", "", ""},
 		{"", "start -t iqn.2014-04.com.pstorage:test2", "",
-			"warning: everybody who reaches 192.168.10.101 can use its disks; set -u ACCOUNT or set -i IQN limits that\n"},
+			"warning: any initiator that can reach 192.168.10.101 can access the target's LUNs; restrict access with a CHAP account or a list of initiators\n"},
 		{"", "create -n test3 -a 192.168.10.102", "IQN: iqn.2014-04.com.pstorage:test3\n", ""},
 		{"", "lun-add -t test3 -l 7 -s 16T", "", ""},
 		{"", "create -n test4 -a 192.168.10.103 -u user1", "IQN: iqn.2014-04.com.pstorage:test4\n", ""},
@@ -64,7 +65,7 @@ iqn.2014-04.com.pstorage:test4  stopped 0    fefacc38a2f140ca 192.168.10.103
  LUN:   1, Size:  204800M, Used:     1M, Online: No
 `, ""},
 		{"", "register -t T1", "", ""},
-		{"y\n", "delete -t T1", "", "Delete target iqn.2014-04.com.pstorage:test1 with LUN 1 (200GB, 1MB used) and all their data? [y/N] "},
+		{"y\n", "delete -t T1", "", "Delete target iqn.2014-04.com.pstorage:test1 with LUN 1 (200GiB, 1MiB used) and all its data? [y/N] "},
 	} {
 		r := s.ISCSI(step.input, step.line)
 		if r.Out != step.out || r.Err != step.err || (r.Code == cmdutil.ExitOK) == strings.Contains(step.err, "stop it first") {
@@ -85,7 +86,7 @@ func stopWhileConnected(t *testing.T) {
 	r := s.ISCSI("", "stop -t T1")
 	want := `initiators still connected
  Initiator:   iqn.1994-05.com.redhat:c678b9f6f0 (192.168.30.100)
-Unable stop target iqn.2014-04.com.pstorage:test1
+Unable to stop target iqn.2014-04.com.pstorage:test1
 `
 	if r.Code != cmdutil.ExitRefused || r.Err != want || r.Out != "" {
 		t.Errorf("exit %d, %q, %q", r.Code, r.Out, r.Err)
@@ -175,14 +176,14 @@ func TestISCSIMistakesAreSaid(t *testing.T) {
 		"lun-add -t T1 -l 1 -s 1000":          {cmdutil.ExitUsage, "multiple"},
 		"lun-add -t T1 -l 1 -s 1G --tier 9":   {cmdutil.ExitUsage, "tier"},
 		"lun-grow -t none -l 1 -s 1G":         {cmdutil.ExitNotFound, "none"},
-		"set -t T1":                           {cmdutil.ExitUsage, "what is to be changed"},
+		"set -t T1":                           {cmdutil.ExitUsage, "nothing to change"},
 		"set -t none -a 10.0.0.1":             {cmdutil.ExitNotFound, "none"},
 		"set -t none --state 1=standby":       {cmdutil.ExitNotFound, "none"},
 		"set -t T1 --state 1=fast":            {cmdutil.ExitUsage, "non-optimized, standby"},
-		"set -t T1 --state standby":           {cmdutil.ExitUsage, "a group"},
+		"set -t T1 --state standby":           {cmdutil.ExitUsage, "GROUP=STATE"},
 		"delete":                              {cmdutil.ExitUsage, "-t"},
-		"delete -t none":                      {cmdutil.ExitNotFound, "no target"},
-		"list -t none":                        {cmdutil.ExitNotFound, "no target"},
+		"delete -t none":                      {cmdutil.ExitNotFound, "none does not exist"},
+		"list -t none":                        {cmdutil.ExitNotFound, "none does not exist"},
 		"list T1":                             {cmdutil.ExitUsage, "unexpected"},
 		"sessions":                            {cmdutil.ExitUsage, "-t"},
 		"start":                               {cmdutil.ExitUsage, "-t"},
@@ -190,7 +191,7 @@ func TestISCSIMistakesAreSaid(t *testing.T) {
 		"account-create":                      {cmdutil.ExitUsage, "-u"},
 		"account-create -u short":             {cmdutil.ExitUsage, "12 to 255"},
 		"account-list -u nobody":              {cmdutil.ExitNotFound, "nobody"},
-		"account-set -u nobody":               {cmdutil.ExitNotFound, "no such account"},
+		"account-set -u nobody":               {cmdutil.ExitNotFound, "nobody does not exist"},
 		"account-delete":                      {cmdutil.ExitUsage, "-u"},
 		"create -n a -a 10.0.0.1 -u nobody x": {cmdutil.ExitUsage, "unexpected"},
 	} {

@@ -24,7 +24,7 @@ type lunOptions struct {
 // flags adds the flags, and -s if its usage is given.
 func (o *lunOptions) flags(env *cmdutil.Env, cmd *cobra.Command, size string) {
 	targetFlag(env, cmd, &o.target)
-	cmd.Flags().IntVarP(&o.number, "lun", "l", -1, "`NUMBER` of the LUN")
+	cmd.Flags().IntVarP(&o.number, "lun", "l", -1, "LUN `NUMBER`")
 	if size != "" {
 		cmd.Flags().StringVarP(&o.size, "size", "s", "", size+": 512M, 100G, 16T")
 	}
@@ -34,7 +34,7 @@ func (o *lunOptions) flags(env *cmdutil.Env, cmd *cobra.Command, size string) {
 func (o *lunOptions) check() error {
 	_, err := admin.IQN(o.target)
 	if err == nil && o.number < 0 {
-		return cmdutil.Usagef("which LUN? Give its number with -l, for example: -l 1")
+		return cmdutil.Usagef("a LUN number is required (for example, -l 1)")
 	}
 	return err
 }
@@ -48,10 +48,15 @@ func lunAddCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunAddOptions
 	cmd := &cobra.Command{
 		Use: "lun-add -t IQN -l NUMBER {-s SIZE | --from SNAPSHOT | --disk DISK}", Short: "Add a LUN to a target",
-		Long: `Create a thin volume and add it to a target as a LUN. A target that runs shows it to its initiators at once. With --from it holds what a snapshot of any volume
-or LUN shows, at once and without copying; with --read-only it stays so. The snapshot cannot be deleted while the LUN needs it.
+		Long: `Create a thin volume and add it to a target as a LUN. If the target is running, initiators see the
+LUN immediately.
 
-With --disk it shows a ploop disk of the cluster, or a snapshot of that, read-only. The LUN has no data of its own then: removing it leaves the disk.`,
+With --from, the LUN is a clone of a snapshot of any volume or LUN, and no data is copied. Add
+--read-only to expose the snapshot unchanged. The snapshot cannot be deleted while the LUN depends
+on it, but its volume can still be rolled back.
+
+With --disk, the LUN exposes a ploop disk stored in the cluster, or a read-only snapshot of that
+disk. Such a LUN has no data of its own, and deleting it does not delete the disk.`,
 		Example: `  pstorage-iscsi -c pcs1 lun-add -t iqn.2014-04.com.pstorage:test1 -l 1 -s 100G
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 2 --from a1f54314-bc06-40c6-a587-965feb9d85bb --read-only
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 3 --from golden@v1
@@ -60,11 +65,11 @@ With --disk it shows a ploop disk of the cluster, or a snapshot of that, read-on
 		RunE: env.RunE(o.run),
 	}
 	o.flags(env, cmd, "`SIZE` of the LUN")
-	cmd.Flags().StringVar(&o.From, "from", "", "`SNAPSHOT` that the LUN begins as: its UUID, or VOLUME@NAME")
+	cmd.Flags().StringVar(&o.From, "from", "", "`SNAPSHOT` to clone, as a UUID or VOLUME@NAME")
 	_ = cmd.RegisterFlagCompletionFunc("from", env.CompleteSnapshots)
-	cmd.Flags().StringVar(&o.Disk, "disk", "", "`DISK` that the LUN shows: FOLDER/DiskDescriptor.xml, or with @UUID its snapshot")
-	cmd.Flags().Uint32Var(&o.BlockSize, "block-size", 0, "`BYTES` of a block: 512 (default) or 4096")
-	cmd.Flags().BoolVar(&o.ReadOnly, "read-only", false, "initiators cannot write to it")
+	cmd.Flags().StringVar(&o.Disk, "disk", "", "ploop `DISK` to expose, as DIRECTORY/DiskDescriptor.xml[@UUID]")
+	cmd.Flags().Uint32Var(&o.BlockSize, "block-size", 0, "logical block size in `BYTES`: 512 (default) or 4096")
+	cmd.Flags().BoolVar(&o.ReadOnly, "read-only", false, "make the LUN read-only")
 	cmdutil.ChangeableAttributeFlags(cmd, &o.Attributes)
 	return cmd
 }
@@ -89,8 +94,8 @@ func (o *lunAddOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) (
 func lunGrowCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunOptions
 	cmd := &cobra.Command{
-		Use: "lun-grow -t IQN -l NUMBER -s SIZE", Short: "Enlarge a LUN",
-		Long:    "Enlarge a LUN, also while it is in use: initiators are told that its capacity has changed.",
+		Use: "lun-grow -t IQN -l NUMBER -s SIZE", Aliases: []string{"lun-resize"}, Short: "Increase the size of a LUN",
+		Long:    "Increase the size of a LUN. The LUN can be in use, and initiators are notified of the new capacity.",
 		Example: "  pstorage-iscsi -c pcs1 lun-grow -t iqn.2014-04.com.pstorage:test1 -l 1 -s 200G",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.grow),
@@ -116,16 +121,18 @@ type lunDelOptions struct {
 func lunDelCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunDelOptions
 	cmd := &cobra.Command{
-		Use: "lun-del -t IQN -l NUMBER", Short: "Remove a LUN and its data",
-		Long: `Remove a LUN and all its data. It says who is logged in to the target, and asks first. Initiators that are lose the disk at once, and get no other under the same number
-before they have logged out and in again.`,
+		Use: "lun-del -t IQN -l NUMBER", Aliases: []string{"lun-delete", "lun-remove"}, Short: "Delete a LUN and its data",
+		Long: `Delete a LUN and all its data. The command lists the connected initiators and asks for confirmation.
+
+Connected initiators lose the disk immediately. They do not see a new LUN with the same number until
+they log out and log in again.`,
 		Example: "  pstorage-iscsi -c pcs1 lun-del -t iqn.2014-04.com.pstorage:test1 -l 1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
 	o.flags(env, cmd, "")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask; it is refused while initiators are connected")
-	cmd.Flags().BoolVar(&o.force, "force", false, "do not ask, and remove it although initiators are connected")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation, but fail if initiators are connected")
+	cmd.Flags().BoolVar(&o.force, "force", false, "skip confirmation and delete the LUN even if initiators are connected")
 	return cmd
 }
 

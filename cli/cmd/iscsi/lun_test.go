@@ -25,8 +25,8 @@ func TestLUNsBeginAsSnapshots(t *testing.T) {
 		code int
 		why  string
 	}{
-		"lun-add -t T1 -l 4 --from demo@v1 -s 1G": {cmdutil.ExitUsage, "leave -s out"},
-		"lun-add -t T1 -l 4 --from demo":          {cmdutil.ExitUsage, "names no snapshot"},
+		"lun-add -t T1 -l 4 --from demo@v1 -s 1G": {cmdutil.ExitUsage, "omit the size"},
+		"lun-add -t T1 -l 4 --from demo":          {cmdutil.ExitUsage, "invalid snapshot name"},
 		"lun-add -t T1 -l 4 --from demo@none":     {cmdutil.ExitNotFound, "no such snapshot"},
 		"lun-add -t T1 -l 4":                      {cmdutil.ExitUsage, "size"},
 	} {
@@ -41,18 +41,18 @@ func TestWhoRemovesALUNIsToldWhoUsesIt(t *testing.T) {
 	s.Play("create -n test1 -a 192.168.10.100", "lun-add -t T1 -l 1 -s 1G", "start -t T1")
 	x := s.Targets.Targets[0]
 	x.Sessions = []*targetpb.Session{{Initiator: "iqn.1994-05.com.redhat:a", Address: "192.168.30.100:40123", SinceUnix: 1397222211}}
-	const who = "LUN 1 may be in use: these initiators are logged in to target " + clitest.Test1 +
-		"\n Initiator:   iqn.1994-05.com.redhat:a (192.168.30.100), since 2014-04-11 13:16:51 UTC\n"
+	const who = "LUN 1 may be in use. These initiators are logged in to target " + clitest.Test1 +
+		":\n Initiator:   iqn.1994-05.com.redhat:a (192.168.30.100), since 2014-04-11 13:16:51 UTC\n"
 	for _, step := range []struct {
 		tty         bool
 		input, line string
 		code        int
 		says        string
 	}{
-		{false, "", "lun-del -t T1 -l 1 -y", cmdutil.ExitRefused, "give --force if they may lose the disk"},
+		{false, "", "lun-del -t T1 -l 1 -y", cmdutil.ExitRefused, "or force the deletion"},
 		{false, "", "lun-del -t T1 -l 1", cmdutil.ExitRefused, "no terminal to ask on: give --force if"},
 		{true, "n\n", "lun-del -t T1 -l 1", cmdutil.ExitRefused,
-			"They lose the disk at once. Remove LUN 1 (1GB, 1MB used) of " + clitest.Test1 + " and all its data? [y/N]"},
+			"Connected initiators will lose the disk immediately. Delete LUN 1 (1GiB, 1MiB used) of " + clitest.Test1 + " and all its data? [y/N]"},
 		{true, "y\n", "lun-del -t T1 -l 1", cmdutil.ExitOK, "[y/N]"},
 	} {
 		s.Tty = step.tty

@@ -22,7 +22,7 @@ type lunSnapshotOptions struct {
 func (o *lunSnapshotOptions) luns(ctx context.Context, env *cmdutil.Env, cmd *cobra.Command) (admin.LUNs, error) {
 	number := cmdutil.IfGiven(cmd, "lun", uint32(o.number))
 	if o.target != "" && number != nil && o.number < 0 {
-		return admin.LUNs{}, cmdutil.Usagef("LUN %d: it is a number from 0 on", o.number)
+		return admin.LUNs{}, cmdutil.Usagef("invalid LUN number %d: must not be negative", o.number)
 	}
 	return env.Admin().SelectLUNs(ctx, o.target, number)
 }
@@ -30,9 +30,12 @@ func (o *lunSnapshotOptions) luns(ctx context.Context, env *cmdutil.Env, cmd *co
 func lunSnapshotCreateCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunSnapshotOptions
 	cmd := &cobra.Command{
-		Use: "snapshot-create -t IQN [-l NUMBER]", Short: "Take a snapshot of a LUN, or of all LUNs of a target at once",
-		Long: `Take a snapshot of a LUN, in use or not. Without -l, snapshots of all LUNs of the target are taken, of one moment. What initiators have in memory
-and have not written yet is not in it: have them flush their file systems first where that matters.`,
+		Use: "snapshot-create -t IQN [-l NUMBER]", Short: "Create a snapshot of one LUN or all LUNs of a target",
+		Long: `Create a snapshot of a LUN, which can be in use. Without -l, the command creates snapshots of all
+LUNs of the target at the same instant. They also appear in "pstorage snapshot list".
+
+Snapshots are crash-consistent: they do not include data that initiators have cached but not yet
+written. Flush or freeze the file systems first if you need that data.`,
 		Example: `  pstorage-iscsi -c pcs1 snapshot-create -t iqn.2014-04.com.pstorage:test1 -l 1
   pstorage-iscsi -c pcs1 snapshot-create -t test1 --description nightly`,
 		Args: cmdutil.Exactly(),
@@ -58,8 +61,9 @@ func (o *lunSnapshotOptions) create(ctx context.Context, env *cmdutil.Env, cmd *
 func lunSnapshotListCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunSnapshotOptions
 	cmd := &cobra.Command{
-		Use: "snapshot-list -t IQN [-l NUMBER]", Short: "List the snapshots of a LUN, or of all LUNs of a target",
-		Long:    "List snapshots, oldest first; times are UTC. C: what the LUN has now began with the snapshot marked.",
+		Use: "snapshot-list -t IQN [-l NUMBER]", Short: "List the snapshots of a LUN or target",
+		Long: "List the snapshots of a LUN, or of all LUNs of a target, oldest first. Times are in UTC. Column C\n" +
+			"marks the snapshot on which the current contents of the LUN are based.",
 		Example: "  pstorage-iscsi -c pcs1 snapshot-list -t iqn.2014-04.com.pstorage:test1 -l 1",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return o.list(cmd.Context(), env, cmd) },
@@ -83,9 +87,12 @@ func (o *lunSnapshotOptions) list(ctx context.Context, env *cmdutil.Env, cmd *co
 func lunSnapshotScheduleCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunSnapshotOptions
 	cmd := &cobra.Command{
-		Use: "snapshot-schedule -t IQN [-l NUMBER] [hourly=N] [daily=N] [weekly=N]", Short: "Take snapshots of LUNs by themselves, and keep so many",
-		Long: `Have the cluster take snapshots of a LUN, or without -l of each LUN that the target has now, every hour, day or week, and keep the newest N of each; "none" ends that, and lets
-those stay that there are. Without a schedule, show what is set. It is the same as "pstorage snapshot schedule" of the LUN's volume.`,
+		Use: "snapshot-schedule -t IQN [-l NUMBER] [hourly=N] [daily=N] [weekly=N]", Short: "Schedule LUN snapshots and set their retention",
+		Long: `Schedule hourly, daily or weekly snapshots of a LUN, and keep the newest N of each kind. Without -l,
+the schedule applies to every LUN that the target currently has.
+
+Specify "none" to remove the schedule and keep the existing snapshots. Without a schedule, the
+command shows the current one. See "pstorage snapshot schedule" for details.`,
 		Example: `  pstorage-iscsi -c pcs1 snapshot-schedule -t iqn.2014-04.com.pstorage:test1 -l 1 hourly=24 daily=7 weekly=4
   pstorage-iscsi -c pcs1 snapshot-schedule -t test1
   pstorage-iscsi -c pcs1 snapshot-schedule -t test1 none`,
@@ -110,7 +117,7 @@ func (o *lunSnapshotOptions) schedule(ctx context.Context, env *cmdutil.Env, cmd
 		if volumes[i], err = env.Admin().ScheduleSnapshots(ctx, l.Volume, schedule); err != nil {
 			return err
 		}
-		env.Say("snapshots of LUN %d: %s", l.Number, volumes[i].Schedule.String())
+		env.Say("snapshot schedule of LUN %d: %s", l.Number, volumes[i].Schedule.String())
 	}
 	return env.ShowJSON(volumes, nil)
 }
@@ -131,7 +138,7 @@ func lunSnapshotInfoCommand(env *cmdutil.Env) *cobra.Command {
 	var o oneSnapshotOptions
 	cmd := &cobra.Command{
 		Use: "snapshot-info -u UUID", Short: "Show a snapshot of a LUN",
-		Long:    "Show a snapshot of a LUN; its time is UTC.",
+		Long:    "Show the details of a LUN snapshot. The creation time is in UTC.",
 		Example: "  pstorage-iscsi -c pcs1 snapshot-info -u 9c98b442-7482-4fd0-9c45-9259374ca84e",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.info),
@@ -149,14 +156,17 @@ func lunSnapshotDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	var o oneSnapshotOptions
 	cmd := &cobra.Command{
 		Use: "snapshot-delete -u UUID", Short: "Delete a snapshot of a LUN",
-		Long: `Delete a snapshot of a LUN, in use or not. What the next snapshot, or the LUN itself, still needs of it is merged into that, in the background. It asks
-first, and refuses what is protected ("pstorage snapshot unprotect").`,
+		Long: `Delete a snapshot of a LUN, which can be in use. Data that the next snapshot or the LUN still needs
+is merged in the background.
+
+The command asks for confirmation. To delete a protected snapshot, run "pstorage snapshot unprotect"
+first.`,
 		Example: "  pstorage-iscsi -c pcs1 snapshot-delete -u a1f54314-bc06-40c6-a587-965feb9d85bb",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.delete),
 	}
 	o.flags(env, cmd)
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 
@@ -171,20 +181,23 @@ func (o *oneSnapshotOptions) delete(ctx context.Context, env *cmdutil.Env, _ []s
 	return env.Admin().DeleteSnapshots(ctx, plan)
 }
 
-func lunSnapshotSwitchCommand(env *cmdutil.Env) *cobra.Command {
+func lunSnapshotRollbackCommand(env *cmdutil.Env) *cobra.Command {
 	var o oneSnapshotOptions
 	cmd := &cobra.Command{
-		Use: "snapshot-switch -u UUID", Short: "Have a LUN go on from a snapshot",
-		Long: "Have a LUN hold again what it held when a snapshot was taken. " + cmdutil.RollbackHelp + ` Its target has to be stopped; initiators find the same disk
-when it is started again, of the size that it had then. It asks first.`,
+		Use: "snapshot-rollback -u UUID", Aliases: []string{"snapshot-switch"}, Short: "Roll a LUN back to a snapshot",
+		Long: "Roll a LUN back to a snapshot. The target must be stopped. When it starts again, initiators see the\n" +
+			"same disk with the contents and size of the snapshot. Initiators that stayed logged in must log out\n" +
+			"and log in again to discard cached data.\n\n" + cmdutil.RollbackHelp + `
+
+The command asks for confirmation.`,
 		Example: `  pstorage-iscsi -c pcs1 stop -t iqn.2014-04.com.pstorage:test1
-  pstorage-iscsi -c pcs1 snapshot-switch -u a1f54314-bc06-40c6-a587-965feb9d85bb
+  pstorage-iscsi -c pcs1 snapshot-rollback -u a1f54314-bc06-40c6-a587-965feb9d85bb
   pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1`,
 		Args: cmdutil.Exactly(),
 		RunE: env.RunE(o.rollback),
 	}
 	o.flags(env, cmd)
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

@@ -34,14 +34,14 @@ func targetStartCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
 		Use: "start -t IQN", Short: "Start a target on this host",
-		Long: "Start a target that is registered on this host, and wait until initiators can log in. " +
-			"It is started again with every start of the host's target daemon, until it is stopped.",
+		Long: "Start a target that is registered on this host, and wait until initiators can log in. Until you stop\n" +
+			"the target, it starts automatically with the host's target daemon.",
 		Example: "  pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.start),
 	}
 	targetFlag(env, cmd, &o.target)
-	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "how long to wait until it is done; 0: not at all")
+	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "maximum time to wait; 0 returns immediately")
 	return cmd
 }
 
@@ -54,15 +54,16 @@ func targetStopCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
 		Use: "stop -t IQN [-f]", Short: "Stop a target",
-		Long: "Stop a target, and wait until it is. This is refused while initiators are connected. " +
-			"With -f they are told that their sessions end; that may result in I/O errors there.",
+		Long: "Stop a target and wait until it has stopped. If initiators are connected, the command lists them and\n" +
+			"exits with code 5.\n\n" +
+			"With --force, their sessions are terminated, which can cause I/O errors on the initiators.",
 		Example: "  pstorage-iscsi -c pcs1 stop -t iqn.2014-04.com.pstorage:test1\n  pstorage-iscsi -c pcs1 stop -t iqn.2014-04.com.pstorage:test1 -f",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.stop),
 	}
 	targetFlag(env, cmd, &o.target)
-	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "how long to wait until it is done; 0: not at all")
-	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although initiators are connected")
+	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "maximum time to wait; 0 returns immediately")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "stop the target even if initiators are connected")
 	return cmd
 }
 
@@ -80,16 +81,19 @@ func (o *stateOptions) stop(ctx context.Context, env *cmdutil.Env, _ []string) e
 func targetMoveCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
-		Use: "move -t IQN", Short: "Move a target to this host, while it is in use",
-		Long: `Move a target to this host from the one where it is registered, while it is in use: it is stopped there, registered here, and started. Its initiators are told
-that their sessions end, log in again, and find the same disks and reservations. Its addresses have to be moved to this host, too; the target comes up as soon as
-they are there.`,
+		Use: "move -t IQN", Short: "Move a running target to this host",
+		Long: `Move a target to this host while it is in use. The command stops the target on its current host,
+registers it here and starts it. Initiators are asked to log in again, and they find the same LUNs
+and reservations.
+
+You must also move the target's IP addresses to this host. The target starts as soon as they are
+present.`,
 		Example: "  pstorage-iscsi -c pcs1 move -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.move),
 	}
 	targetFlag(env, cmd, &o.target)
-	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "how long to wait at most until it has stopped there, and then until it runs here")
+	cmd.Flags().DurationVar(&o.timeout, "wait", admin.DefaultTargetWait, "maximum time to wait for the stop, and again for the start")
 	return cmd
 }
 
@@ -102,7 +106,8 @@ func targetRegisterCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
 		Use: "register -t IQN", Short: "Register a target on this host",
-		Long: "Register a target that is registered nowhere on this host, which can start it then. Its addresses have to be moved to this host, too.",
+		Long: "Register an unregistered target on this host so that it can be started here. You must also move the\n" +
+			"target's IP addresses to this host.",
 		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1    # there\n" +
 			"  pstorage-iscsi -c pcs1 register -t iqn.2014-04.com.pstorage:test1      # here",
 		Args: cmdutil.Exactly(),
@@ -120,14 +125,15 @@ func (o *stateOptions) register(ctx context.Context, env *cmdutil.Env, _ []strin
 func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
-		Use: "unregister -t IQN", Short: "Take a stopped target off its host",
-		Long:    "Take a stopped target off this host, so that another can register it. With --force also off another host, which may be down.",
+		Use: "unregister -t IQN", Short: "Unregister a stopped target from its host",
+		Long: "Unregister a stopped target from this host so that another host can register it. With --force, the\n" +
+			"target can be registered on another host, including one that is down.",
 		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.unregister),
 	}
 	targetFlag(env, cmd, &o.target)
-	cmd.Flags().BoolVar(&o.force, "force", false, "although it is registered on another host")
+	cmd.Flags().BoolVar(&o.force, "force", false, "unregister the target even if it is registered on another host")
 	return cmd
 }
 

@@ -22,11 +22,11 @@ type targetOptions struct {
 func (o *targetOptions) flags(env *cmdutil.Env, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringArrayVarP(&o.Portals, "address", "a", nil,
-		"`IP[:PORT][,GROUP]` that the target is served on, or the name of a front network instead of IP; may be repeated, for several paths")
-	f.StringVarP(&o.Account, "user", "u", "", "CHAP `ACCOUNT` that initiators have to prove")
-	f.StringVarP(&o.Mutual, "mutual", "m", "", "CHAP `ACCOUNT` that the target proves itself with, to initiators that ask for it")
-	f.StringArrayVarP(&o.Initiators, "initiator", "i", nil, "`IQN` of an initiator that may log in; may be repeated (default: all may)")
-	f.StringVar(&o.Comment, "comment", "", "`TEXT` that list shows")
+		"portal as `IP[:PORT][,GROUP]`, where IP can be a front network name (repeatable)")
+	f.StringVarP(&o.Account, "user", "u", "", "CHAP `ACCOUNT` that initiators must authenticate with")
+	f.StringVarP(&o.Mutual, "mutual", "m", "", "CHAP `ACCOUNT` that the target authenticates with (mutual CHAP)")
+	f.StringArrayVarP(&o.Initiators, "initiator", "i", nil, "`IQN` of an initiator allowed to log in (repeatable; default: all)")
+	f.StringVar(&o.Comment, "comment", "", "comment `TEXT`, shown by list")
 	for _, name := range []string{"user", "mutual"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, completeAccounts(env))
 	}
@@ -36,9 +36,13 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 	var o targetOptions
 	cmd := &cobra.Command{
 		Use: "create -n NAME [-a IP]... [-u ACCOUNT]", Short: "Create an iSCSI target on this host",
-		Long: "Create an iSCSI target, and register it on this host. It is stopped, and has no LUNs yet. " +
-			"Its addresses have to be on this host when it is started.\n\n" +
-			"In a cluster with front networks (net.front), a target without -a gets this host's own address in each of them.",
+		Long: "Create an iSCSI target and register it on this host. The new target is stopped and has no LUNs.\n\n" +
+			"The target's addresses must not belong to another target, and they must be configured on this host\n" +
+			"when the target starts. GROUP is the target port group of a portal and defaults to 1. In a cluster\n" +
+			"with front networks (net.front), a target created without -a uses this host's address in each of\n" +
+			"them.\n\n" +
+			"To restrict access, use -u to require CHAP, or -i to list the allowed initiators. On Linux, the\n" +
+			"initiator name is in /etc/iscsi/initiatorname.iscsi.",
 		Example: "  pstorage-iscsi -c pcs1 create -n test1 -a 192.168.10.100\n  pstorage-iscsi -c pcs1 create -n ps1 -a 192.168.10.101 -a 192.168.20.101 -u user1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.create),
@@ -57,19 +61,25 @@ func targetSetCommand(env *cmdutil.Env) *cobra.Command {
 	var o targetOptions
 	cmd := &cobra.Command{
 		Use:   "set -t IQN [-a IP]... [-u ACCOUNT] [-m ACCOUNT] [-i IQN]... [--state GROUP=STATE]...",
-		Short: "Change a target's addresses, accounts, initiators or paths",
-		Long: `Change a stopped target: its addresses, its CHAP accounts (an empty name: none), the initiators that may log in (an empty name: all may). What is not
-given stays as it is. The comment and the states of portal groups can be changed at any time; initiators are told of states.`,
+		Short: "Change the portals or access rules of a target",
+		Long: `Change the settings of a target. Settings that you omit keep their values.
+
+The target must be stopped to change its addresses, CHAP accounts or allowed initiators. An empty
+value for -u or -m removes the account, and an empty value for -i allows all initiators.
+
+You can change the comment and the states of portal groups at any time. Initiators are notified of a
+state change immediately. The group must be one that a portal of the target belongs to.`,
 		Example: "  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 -a 192.168.10.110\n" +
 			"  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 -u ''\n" +
-			"  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 --state 2=standby",
+			"  pstorage-iscsi -c pcs1 set -t test1 -a 192.168.10.110,1 -a 192.168.20.110,2\n" +
+			"  pstorage-iscsi -c pcs1 set -t test1 --state 2=standby",
 		Args: cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.set(cmd.Context(), env, cmd) },
 	}
 	targetFlag(env, cmd, &o.name)
 	o.flags(env, cmd)
 	cmd.Flags().StringArrayVar(&o.states, "state", nil,
-		"`GROUP=STATE` of the portals of a group: "+strings.Join(views.GroupStates, ", ")+"; may be repeated")
+		"`GROUP=STATE` of a portal group: "+strings.Join(views.GroupStates, ", ")+" (repeatable)")
 	return cmd
 }
 
@@ -90,15 +100,18 @@ type deleteOptions struct {
 func targetDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	var o deleteOptions
 	cmd := &cobra.Command{
-		Use: "delete -t IQN [--force]", Short: "Delete a stopped target with all its LUNs",
-		Long:    "Delete a stopped target, its LUNs and all their data. It asks first. One that is registered on another host is deleted by --force only.",
+		Use: "delete -t IQN [--force]", Aliases: []string{"rm", "remove"}, Short: "Delete a stopped target and its LUNs",
+		Long: "Delete a stopped target, its LUNs and all their data. A target that is registered on another host\n" +
+			"requires --force.\n\n" +
+			"The command asks for confirmation. Without a terminal, it exits with code 5 unless you pass --yes,\n" +
+			"so scripts written for the Parallels pstorage-iscsi must add that flag.",
 		Example: "  pstorage-iscsi -c pcs1 delete -t iqn.2014-04.com.pstorage:test1\n  pstorage-iscsi -c pcs1 delete -t iqn.2014-04.com.pstorage:test1 --force",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
 	targetFlag(env, cmd, &o.target)
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&o.force, "force", false, "do not ask, and delete even a target that is registered on another host")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
+	cmd.Flags().BoolVar(&o.force, "force", false, "skip confirmation and delete the target even if it is registered on another host")
 	return cmd
 }
 
@@ -119,9 +132,16 @@ func (o *deleteOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) e
 func targetListCommand(env *cmdutil.Env) *cobra.Command {
 	var target string
 	cmd := &cobra.Command{
-		Use: "list [-t IQN]", Short: "List iSCSI targets, or show one",
-		Long: `List all iSCSI targets of the cluster, or show one in detail. STATUS: running; stopped; starting and stopping; service failed: it is to run, and
-the daemon of its host does not serve it (FAILURE says why), or is not heard from; remote: registered on another host, and how it is there; unregistered: on none.`,
+		Use: "list [-t IQN]", Aliases: []string{"ls"}, Short: "List iSCSI targets or show one in detail",
+		Long: `List all iSCSI targets in the cluster, or show one in detail with -t. The command warns about hosts
+that cannot serve targets because another host has the same ID or name.
+
+STATUS is running, stopped, starting or stopping for a target on this host. "service failed" means
+that the target daemon is unreachable or cannot serve the target; FAILURE gives the reason. "remote"
+means that the target is registered on another host, and STATUS THERE shows its status on that host.
+"unregistered" means that it is not registered on any host.
+
+A LUN is Online when initiators can use it.`,
 		Example: "  pstorage-iscsi -c pcs1 list\n  pstorage-iscsi -c pcs1 list -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runList(cmd.Context(), env, target) },
@@ -142,7 +162,9 @@ func runList(ctx context.Context, env *cmdutil.Env, target string) error {
 func targetSessionsCommand(env *cmdutil.Env) *cobra.Command {
 	var target string
 	cmd := &cobra.Command{
-		Use: "sessions -t IQN", Short: "List the initiators that are logged in to a target",
+		Use: "sessions -t IQN", Short: "List the initiators logged in to a target",
+		Long: `List the sessions of a target. Each line shows the initiator, its address, its login time in UTC,
+its CHAP account and the portal that it uses.`,
 		Example: "  pstorage-iscsi -c pcs1 sessions -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runSessions(cmd.Context(), env, target) },

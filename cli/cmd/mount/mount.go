@@ -42,10 +42,15 @@ func Command(env *cmdutil.Env) *cobra.Command {
 	var forever time.Duration
 	cmd := &cobra.Command{
 		Use: "mount [pstorage://CLUSTER] DIR", Short: "Mount the cluster as a file system",
-		Long: `Show the cluster's volumes and folders as files below DIR. A process is left behind that serves them; umount ends it. What it has to say
-is in /var/log/pstorage/CLUSTER.
+		Long: `Mount the cluster on DIR, where its volumes and directories appear as files and directories. The
+command requires root and is also installed as "pstorage-mount".
 
-For a mount at every boot, put a line like the first example into /etc/fstab, or use the unit pstorage-mount@.service.`,
+A background process serves the mount until you run umount, and logs to /var/log/pstorage/CLUSTER.
+Use -C to add a read cache. When the cluster is full, writes wait for free space unless you pass
+--fail-on-nospace.
+
+To mount the cluster at boot, add a line like the first example to /etc/fstab, or enable
+pstorage-mount@.service.`,
 		Example: `  pstorage://pcs1 /pstorage/pcs1 fuse.pstorage ` + host.FstabOptions + ` 0 0
   pstorage-mount -c pcs1 /pstorage/pcs1
   pstorage-mount -c pcs1 /pstorage/pcs1 -C /mnt/ssd/pcs1.cache -R 64000
@@ -64,12 +69,12 @@ For a mount at every boot, put a line like the first example into /etc/fstab, or
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVarP(&f.options, "options", "o", nil, "`OPTIONS` as in /etc/fstab, with commas between them: ro, noexec, fail-on-nospace, ...")
+	flags.StringArrayVarP(&f.options, "options", "o", nil, "comma-separated mount `OPTIONS` as in /etc/fstab, such as ro or noexec")
 	flags.DurationVar(&forever, "fail-on-nospace", 0,
-		"have writes fail that find the cluster full, after `TIME`, or at once if none is given; without this flag they wait for room")
+		"fail writes to a full cluster after `TIME`, or immediately if no time is given")
 	flags.Lookup("fail-on-nospace").NoOptDefVal = "0s"
-	flags.BoolVar(&f.foreground, "foreground", false, "stay until DIR is unmounted")
-	flags.StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
+	flags.BoolVar(&f.foreground, "foreground", false, "run in the foreground until DIR is unmounted")
+	flags.StringVar(&env.LogLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 	f.cache.Add(cmd)
 	cmdutil.MetricsFlag(cmd, &f.metrics)
 	f.addHelperFlags(cmd)
@@ -79,10 +84,10 @@ For a mount at every boot, put a line like the first example into /etc/fstab, or
 // addHelperFlags adds what mount(8) passes to its helpers.
 func (f *mountCommandFlags) addHelperFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVarP(&f.fake, "fake", "f", false, "check the options only")
-	flags.StringP("types", "t", "", "type of the file system")
+	flags.BoolVarP(&f.fake, "fake", "f", false, "validate the options without mounting")
+	flags.StringP("types", "t", "", "file system type")
 	for name, short := range map[string]string{"sloppy": "s", "no-mtab": "n", "verbose": "v"} {
-		flags.BoolP(name, short, false, "for mount(8)")
+		flags.BoolP(name, short, false, "accepted for compatibility with mount(8)")
 		_ = flags.MarkHidden(name)
 	}
 	_ = flags.MarkHidden("fake")
@@ -105,7 +110,7 @@ func mount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, args []st
 	}
 	if len(args) == 2 {
 		if f.source = args[0]; !host.Use(env, strings.TrimPrefix(f.source, host.SourcePrefix)) {
-			return cmdutil.Usagef("%s and -c name different clusters", f.source)
+			return cmdutil.Usagef("%s and -c specify different clusters", f.source)
 		}
 	}
 	dir, err := filepath.Abs(args[len(args)-1])
@@ -163,12 +168,12 @@ func clearDir(ctx context.Context, dir string) error {
 	}
 	if m := host.MountAt(all, dir); m.Mountpoint != dir || m.FSType != fuse.TypeName {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			return cmdutil.Usagef("%s: no such folder to mount on", dir)
+			return cmdutil.Usagef("mount point %s does not exist or is not a directory", dir)
 		}
 		return nil
 	}
 	if !connectionEnded(ctx, dir) {
-		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: mounted already (umount, or umount -f if it does not answer)", dir))
+		return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s is already mounted; run umount first, or umount -f if it does not respond", dir))
 	}
 	return unix.Unmount(dir, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 }
@@ -203,7 +208,7 @@ func serveMount(env *cmdutil.Env, cmd *cobra.Command, f *mountCommandFlags, dir 
 		return err
 	}
 	if err := daemon.SurvivePressure(); err != nil {
-		logger.Info("when memory is short, this mount may hang: the process lacks a privilege", "error", err)
+		logger.Info("missing privilege; I/O may hang under memory pressure", "error", err)
 	}
 	if err := errors.Join(clearDir(cmd.Context(), dir), daemon.LeaveDir()); err != nil {
 		return err
@@ -240,5 +245,5 @@ func awaitLock(ctx context.Context, path string) (lock *lockfile.Lock, err error
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("the last mount there has not ended: %w", err)
+	return nil, fmt.Errorf("the previous mount process is still running: %w", err)
 }

@@ -69,7 +69,7 @@ func (o *mountOptions) parseOne(option string) error {
 	case name == "fail-on-nospace":
 		return o.parseNoSpace(value)
 	default:
-		return cmdutil.Usagef("mount option %q is unknown", option)
+		return cmdutil.Usagef("unknown mount option %q", option)
 	}
 	return nil
 }
@@ -80,7 +80,7 @@ func (o *mountOptions) parseNoSpace(value string) error {
 	if value != "" {
 		var err error
 		if after, err = time.ParseDuration(value); err != nil || after < 0 {
-			return cmdutil.Usagef("fail-on-nospace=%s: must be a time, for example 5m", value)
+			return cmdutil.Usagef("invalid option fail-on-nospace=%s: must be a duration, such as 5m", value)
 		}
 	}
 	o.noSpace = &after

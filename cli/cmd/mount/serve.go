@@ -63,7 +63,7 @@ func unmountAtSignal(server *fuse.Server, dir string, log *slog.Logger) {
 			return
 		case <-signals:
 			if err := server.Unmount(context.Background()); err != nil {
-				log.Warn("the mount stays, as it is in use", "dir", dir, "error", err)
+				log.Warn("cannot unmount; the mount is in use", "dir", dir, "error", err)
 			}
 		}
 	}

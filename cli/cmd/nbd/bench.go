@@ -28,15 +28,15 @@ type benchOptions struct {
 func BenchTargetCommand(env *cmdutil.Env) *cobra.Command {
 	var o benchOptions
 	cmd := &cobra.Command{
-		Use: "bench-target", Short: "Serve a volume in memory, to measure the front ends alone", Hidden: true,
+		Use: "bench-target", Short: "Serve an in-memory volume to benchmark the front ends", Hidden: true,
 		Example: "  pstorage bench-target --size 1G --nbd 127.0.0.1:0",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd, env) },
 	}
 	cmd.Flags().StringVarP(&o.size, "size", "s", "1G", "`SIZE` of the volume")
 	o.nbd.Add(cmd)
-	cmd.Flags().StringSliceVar(&o.iscsi, "iscsi", nil, "`ADDR` for iSCSI, HOST:PORT")
-	cmd.Flags().DurationVar(&o.latency, "latency", 0, "how long each request takes at least")
+	cmd.Flags().StringSliceVar(&o.iscsi, "iscsi", nil, "iSCSI listen `ADDR`, as HOST:PORT")
+	cmd.Flags().DurationVar(&o.latency, "latency", 0, "minimum latency of each request")
 	cmdutil.MetricsFlag(cmd, &o.metrics)
 	env.DaemonFlags(cmd)
 	return cmd

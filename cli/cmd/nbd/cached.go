@@ -28,7 +28,7 @@ func serveMapped(env *cmdutil.Env, cmd *cobra.Command, kernel *attach.Host, m at
 		return err
 	}
 	if err := daemon.SurvivePressure(); err != nil {
-		m.Log.Info("when memory is short, this disk may hang: the process lacks a privilege", "error", err)
+		m.Log.Info("missing privilege; I/O may hang under memory pressure", "error", err)
 	}
 	state := filepath.Join(env.Layout().Lib, "maps", url.PathEscape(m.Volume))
 	if err := errors.Join(cmdutil.MakeDir(state), cmdutil.MakeDir(kernel.Folder), daemon.LeaveDir()); err != nil {

@@ -36,13 +36,17 @@ type mapOptions struct {
 func mapCommand(env *cmdutil.Env) *cobra.Command {
 	var o mapOptions
 	cmd := &cobra.Command{
-		Use: "map VOLUME[@SNAPSHOT] [--server ADDR] [--connections N]", Short: "Make a volume a disk of this host",
-		Long: `Make a volume a disk of this host and print its name. A process is left behind that sees to its connections; what it has to say is in
-` + attach.DefaultFolder + `/VOLUME.log. If that process has ended, map the volume again: the disk stays as it is, and is looked after again.
+		Use: "map VOLUME[@SNAPSHOT] [--server ADDR] [--connections N]", Short: "Map a volume to a block device on this host",
+		Long: `Map a volume or snapshot to a block device and print the device name. The command requires root.
 
-With a read cache (-C) no server is needed: that process serves the disk itself, as a client of the cluster (-c). Each disk needs a file of its own.
+A background process reconnects the device when a connection fails. If that process exits, map the
+volume again to restart it without disturbing the device. The process logs to
+` + attach.DefaultFolder + `/VOLUME.log.
 
-For a disk at every boot use the unit pstorage-nbd@.service, which runs it in the foreground.`,
+With a read cache (-C), no NBD server is required: the background process serves the device itself
+as a client of the cluster (-c). Each device needs its own cache file.
+
+To map a volume at boot, enable pstorage-nbd@.service.`,
 		Example: `  pstorage-nbd map demo
   pstorage-nbd map demo --server 10.0.0.1:10809,10.0.0.2:10809 --insecure-network --connections 4
   pstorage-nbd -c pcs1 map demo -C /mnt/ssd/demo.cache -R 16000`,
@@ -52,10 +56,10 @@ For a disk at every boot use the unit pstorage-nbd@.service, which runs it in th
 	o.servers.add(cmd)
 	o.cache.Add(cmd)
 	flags := cmd.Flags()
-	flags.IntVar(&o.connections, "connections", min(4, runtime.NumCPU()), "how many connections the disk has, if the server allows several")
-	flags.DurationVar(&o.deadTimeout, "dead-timeout", defaultDeadTimeout, "how long the disk's requests wait when no server can be reached; then they fail")
-	flags.BoolVar(&o.foreground, "foreground", false, "stay until the disk is unmapped")
-	flags.StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
+	flags.IntVar(&o.connections, "connections", min(4, runtime.NumCPU()), "number of connections, if the server allows more than one")
+	flags.DurationVar(&o.deadTimeout, "dead-timeout", defaultDeadTimeout, "time that requests wait for an unreachable server before they fail")
+	flags.BoolVar(&o.foreground, "foreground", false, "run in the foreground until the device is unmapped")
+	flags.StringVar(&env.LogLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 	return cmd
 }
 
@@ -64,10 +68,10 @@ func (o *mapOptions) run(cmd *cobra.Command, env *cmdutil.Env, name string) erro
 		return err
 	}
 	if o.cache.Path != "" && cmd.Flags().Changed("server") {
-		return cmdutil.Usagef("-C and --server exclude each other: give the cache to the targetd that serves the disk, or leave --server out")
+		return cmdutil.Usagef("-C cannot be used with --server; configure the cache on the targetd that serves the volume, or omit --server")
 	}
 	if name == "" {
-		return cmdutil.Usagef("a volume needs a name")
+		return cmdutil.Usagef("a volume name is required")
 	}
 	if o.foreground {
 		return o.supervise(cmd, env, name)
@@ -78,9 +82,9 @@ func (o *mapOptions) run(cmd *cobra.Command, env *cmdutil.Env, name string) erro
 func (o *mapOptions) check(env *cmdutil.Env) error {
 	switch {
 	case o.connections < 1 || o.connections > maxConnections:
-		return cmdutil.Usagef("--connections %d: must be 1 to %d", o.connections, maxConnections)
+		return cmdutil.Usagef("invalid --connections %d: must be between 1 and %d", o.connections, maxConnections)
 	case o.deadTimeout < time.Second:
-		return cmdutil.Usagef("--dead-timeout %v: must be at least 1s", o.deadTimeout)
+		return cmdutil.Usagef("invalid --dead-timeout %v: must be at least 1s", o.deadTimeout)
 	}
 	if err := o.cache.Check(); err != nil {
 		return err
@@ -110,7 +114,7 @@ func (o *mapOptions) supervise(cmd *cobra.Command, env *cmdutil.Env, name string
 	return daemon.MapError(h.Map(ctx, m, func(r attach.Record) {
 		fmt.Fprintln(env.Out, r.Device)
 		if err := daemon.Notify(env.Getenv("NOTIFY_SOCKET"), "READY=1"); err != nil {
-			logger.Warn("the service manager was not told", "error", err)
+			logger.Warn("cannot notify the service manager", "error", err)
 		}
 	}))
 }
@@ -128,14 +132,17 @@ type unmapOptions struct{ force bool }
 func unmapCommand(env *cmdutil.Env) *cobra.Command {
 	var o unmapOptions
 	cmd := &cobra.Command{
-		Use: "unmap VOLUME|DEVICE", Short: "Take a mapped volume's disk away",
-		Long: `Flush a mapped volume's disk and take it away. This is refused while it is mounted, or a program has it open exclusively, and waits for a server that is away; ctrl-C leaves
-the disk as it is. With --force nothing is flushed, and whoever uses the disk gets I/O errors.`,
+		Use: "unmap VOLUME|DEVICE", Short: "Unmap the block device of a volume",
+		Long: `Flush the block device of a mapped volume and remove it. The command fails if the device is mounted
+or opened exclusively. If the server is unreachable, the command waits; press Ctrl-C to leave the
+device mapped.
+
+With --force, nothing is flushed, and processes that use the device get I/O errors.`,
 		Example: "  pstorage-nbd unmap demo\n  pstorage-nbd unmap /dev/nbd0",
 		Args:    cmdutil.Exactly("VOLUME or DEVICE"), ValidArgsFunction: completeMapped,
 		RunE: env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&o.force, "force", false, "although it is in use, and without flushing it")
+	cmd.Flags().BoolVar(&o.force, "force", false, "unmap without flushing, even if the device is in use")
 	return cmd
 }
 
@@ -149,7 +156,7 @@ func (o *unmapOptions) run(ctx context.Context, env *cmdutil.Env, args []string)
 	if err != nil {
 		return daemon.MapError(err)
 	}
-	env.Say("%s is not mapped to %s any more.", s.Volume, s.Device)
+	env.Say("unmapped %s from %s", s.Volume, s.Device)
 	return nil
 }
 
@@ -157,13 +164,13 @@ func (o *unmapOptions) run(ctx context.Context, env *cmdutil.Env, args []string)
 func flushMappedCommand(env *cmdutil.Env) *cobra.Command {
 	var readOnly bool
 	cmd := &cobra.Command{
-		Use: daemon.FlushName + " DEVICE", Short: "Flush a disk that nobody uses", Hidden: true,
+		Use: daemon.FlushName + " DEVICE", Short: "Flush an unused block device", Hidden: true,
 		Args: cmdutil.Exactly("DEVICE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return daemon.MapError(attach.FlushUnused(args[0], readOnly))
 		},
 	}
-	cmd.Flags().BoolVar(&readOnly, "read-only", false, "there is nothing to flush")
+	cmd.Flags().BoolVar(&readOnly, "read-only", false, "skip the flush because the device is read-only")
 	return cmd
 }
 

@@ -22,12 +22,12 @@ type serversFlag struct{ addresses []string }
 
 func (f *serversFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.addresses, "server", []string{daemon.LocalNBD},
-		"NBD server, `ADDR`: HOST:PORT or unix:PATH; several apart by commas, the first that answers is used")
+		"NBD server `ADDR`, as HOST:PORT or unix:PATH; a comma-separated list is tried in order")
 }
 
 func (f *serversFlag) check(env *cmdutil.Env) error {
 	if len(f.addresses) == 0 {
-		return cmdutil.Usagef("--server: where is NBD served?")
+		return cmdutil.Usagef("--server requires an address")
 	}
 	for _, address := range f.addresses {
 		if path, ok := strings.CutPrefix(address, "unix:"); ok && path != "" {
@@ -43,15 +43,18 @@ func (f *serversFlag) check(env *cmdutil.Env) error {
 // Command returns the command nbd.
 func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "nbd", Short: "Make volumes disks of this Linux host, and say what is exported over NBD",
-		Long: `Say what is exported over NBD, and to whom (export, unexport, exports).
+		Use: "nbd", Short: "Manage NBD exports and map volumes to block devices",
+		Long: `Control which clients can access volumes over NBD (export, unexport, exports), and map volumes to
+/dev/nbdN devices on this host (map, unmap, list). Mapping requires root and the nbd kernel module.
+This command is also installed as "pstorage-nbd".
 
-Make volumes that are served over NBD disks of this host, /dev/nbdN, by the Linux kernel's own client. Needs root and the kernel's nbd module.
+A background process reconnects each device to any of the listed servers when a server restarts,
+moves or becomes unreachable. Requests wait during the reconnection and are not lost. The device
+grows with its volume. /dev/pstorage/VOLUME links to the device, and /dev/pstorage/VOLUME-part1
+links to its first partition.
 
-A process stays with each disk and connects it again, to any of the servers named, when a server is restarted, moves or is cut off. The disk's requests
-wait meanwhile, and none is lost. The disk grows with its volume. The link /dev/pstorage/VOLUME leads to it, and /dev/pstorage/VOLUME-part1 to its first partition.
-
-The connections are not encrypted: the kernel's client cannot. Serve NBD on a unix socket of the same host, or on a network that is trusted.`,
+The kernel's NBD client does not support encryption. Serve NBD on a local Unix socket or on a
+trusted network.`,
 		Example: `  pstorage-nbd map demo
   mkfs.ext4 /dev/pstorage/demo
   pstorage-nbd list
@@ -60,7 +63,7 @@ The connections are not encrypted: the kernel's client cannot. Serve NBD on a un
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.PersistentFlags().BoolVar(&env.Insecure, "insecure-network", false,
-		"connect to addresses other than loopback, although nothing is encrypted or authenticated")
+		"allow unencrypted, unauthenticated connections to non-loopback addresses")
 	cmd.AddCommand(mapCommand(env), unmapCommand(env), flushMappedCommand(env), listMappedCommand(env), listExportsCommand(env),
 		exportCommand(env), unexportCommand(env), exportsCommand(env))
 	return cmd
@@ -68,9 +71,11 @@ The connections are not encrypted: the kernel's client cannot. Serve NBD on a un
 
 func listMappedCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the volumes that are disks of this host",
-		Long: `List the volumes that are disks of this host. KEEPER is the process that sees to a disk's connections; a disk without one works on for as long as
-its connections last: map the volume again.`,
+		Use: "list", Aliases: []string{"ls"}, Short: "List the volumes mapped on this host",
+		Long: `List the volumes that are mapped to block devices on this host.
+
+KEEPER is the process that reconnects the device. A device without one works only until its
+connections fail; map the volume again to restart the process.`,
 		Example: "  pstorage-nbd list",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runList),
@@ -92,8 +97,8 @@ func runList(_ context.Context, env *cmdutil.Env, _ []string) error {
 func listExportsCommand(env *cmdutil.Env) *cobra.Command {
 	var servers serversFlag
 	cmd := &cobra.Command{
-		Use: "list-exports [--server ADDR]", Short: "List what an NBD server exports",
-		Long:    "List the volumes that an NBD server exports. It needs neither root nor the kernel's module.",
+		Use: "list-exports [--server ADDR]", Short: "List the exports that an NBD server offers",
+		Long:    "List the exports that an NBD server offers to this host. The command does not require root or the\nnbd kernel module.",
 		Example: "  pstorage-nbd list-exports --server unix:/run/pstorage/nbd.sock",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(servers.listExports),
@@ -117,5 +122,5 @@ func (f *serversFlag) listExports(ctx context.Context, env *cmdutil.Env, _ []str
 		}
 		errs = append(errs, err)
 	}
-	return cmdutil.Coded(cmdutil.ExitUnreachable, fmt.Errorf("exports: %w", errors.Join(errs...)))
+	return cmdutil.Coded(cmdutil.ExitUnreachable, fmt.Errorf("list exports: %w", errors.Join(errs...)))
 }

@@ -21,8 +21,8 @@ const balloonFile = ".balloon-c3a5ae3d-ce7f-43c4-a1ea-c61e2b4504e8"
 
 func (c *command) balloonCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "balloon", Short: "Give back the space of deleted files, or keep space from being used", Args: cobra.ArbitraryArgs,
-		RunE: func(*cobra.Command, []string) error { return usagef("name a command: show, change or discard") },
+		Use: "balloon", Short: "Reclaim or reserve free space in a disk", Args: cobra.ArbitraryArgs,
+		RunE: func(*cobra.Command, []string) error { return usagef("a command is required: show, change or discard") },
 	}
 	cmd.AddCommand(c.balloonShowCommand(), c.balloonChangeCommand(), c.discardCommand())
 	return cmd
@@ -36,7 +36,7 @@ func (c *command) onFileSystem(use, short string, do func(ctx context.Context, d
 		Use: use + " {-d DEVICE | -m DIR | DiskDescriptor.xml}", Short: short,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args)+len(filled(device, dir)) != 1 {
-				return usagef("name the disk by its device, its folder or its DiskDescriptor.xml")
+				return usagef("specify exactly one of -d DEVICE, -m DIR and DiskDescriptor.xml")
 			}
 			at, err := c.fileSystemOf(device, dir, strings.Join(args, ""))
 			if err != nil && automount && len(args) == 1 && exitCode(err) == exitNotMounted {
@@ -48,9 +48,9 @@ func (c *command) onFileSystem(use, short string, do func(ctx context.Context, d
 			return do(cmd.Context(), at)
 		},
 	}
-	cmd.Flags().StringVarP(&device, "device", "d", "", "the disk's `DEVICE`")
-	cmd.Flags().StringVarP(&dir, "mount", "m", "", "the folder `DIR` on which it is mounted")
-	cmd.Flags().BoolVar(&automount, "automount", false, "mount the disk meanwhile if it is not mounted")
+	cmd.Flags().StringVarP(&device, "device", "d", "", "`DEVICE` of the disk")
+	cmd.Flags().StringVarP(&dir, "mount", "m", "", "mount point `DIR` of the disk")
+	cmd.Flags().BoolVar(&automount, "automount", false, "mount the disk temporarily if it is not mounted")
 	return cmd
 }
 
@@ -88,7 +88,7 @@ func (c *command) whileMounted(ctx context.Context, path string, do func(ctx con
 }
 
 func (c *command) balloonShowCommand() *cobra.Command {
-	cmd := c.onFileSystem("show", "Show how much space the balloon takes", func(_ context.Context, dir string) error {
+	cmd := c.onFileSystem("show", "Show the size of the balloon", func(_ context.Context, dir string) error {
 		size := int64(0)
 		if info, err := os.Lstat(filepath.Join(dir, balloonFile)); err == nil {
 			size = info.Size()
@@ -98,20 +98,20 @@ func (c *command) balloonShowCommand() *cobra.Command {
 		_, err := fmt.Fprintf(c.out, "Current size of hidden balloon is %d bytes\n", size)
 		return err
 	})
-	cmd.Flags().BoolP("force", "f", false, "accepted, without effect")
+	cmd.Flags().BoolP("force", "f", false, "ignored; accepted for compatibility")
 	return cmd
 }
 
 func (c *command) balloonChangeCommand() *cobra.Command {
 	var text string
 	var size int64
-	cmd := c.onFileSystem("change -s SIZE", "Keep so much of the file system's free space from being used", func(ctx context.Context, dir string) error {
+	cmd := c.onFileSystem("change -s SIZE", "Reserve free space by resizing the balloon", func(ctx context.Context, dir string) error {
 		if err := discard(ctx, dir, 0); err != nil { // afterwards that space is not free any more
 			return err
 		}
 		return changeBalloon(filepath.Join(dir, balloonFile), size)
 	})
-	cmd.Flags().StringVarP(&text, "size", "s", "", "`SIZE` of the balloon: in sectors, or with K, M, G or T")
+	cmd.Flags().StringVarP(&text, "size", "s", "", "balloon `SIZE`, in sectors or with a K, M, G or T suffix")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		if text == "" {
 			return usagef("-s SIZE is missing")
@@ -135,11 +135,11 @@ func changeBalloon(path string, size int64) error {
 		return err
 	}
 	if !info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink != 1 {
-		return fmt.Errorf("%s is no plain file", path)
+		return fmt.Errorf("%s is not a regular file", path)
 	}
 	if size > info.Size() {
 		if err := unix.Fallocate(int(f.Fd()), 0, 0, size); err != nil {
-			return errors.Join(fmt.Errorf("a balloon of %d bytes: %w", size, err), f.Truncate(info.Size()))
+			return errors.Join(fmt.Errorf("resize the balloon to %d bytes: %w", size, err), f.Truncate(info.Size()))
 		}
 	}
 	return errors.Join(f.Truncate(size), f.Sync())
@@ -148,12 +148,12 @@ func changeBalloon(path string, size int64) error {
 func (c *command) discardCommand() *cobra.Command {
 	var text string
 	var least int64
-	cmd := c.onFileSystem("discard", "Give back the space that the file system does not need", func(ctx context.Context, dir string) error {
+	cmd := c.onFileSystem("discard", "Release the unused space of the file system", func(ctx context.Context, dir string) error {
 		return discard(ctx, dir, least)
 	})
-	cmd.Flags().StringVar(&text, "min-block", "0", "leave free ranges alone that are shorter than `SIZE`")
-	cmd.Flags().String("to-free", "", "accepted, without effect: all is given back")
-	cmd.Flags().Bool("defrag", false, "accepted, without effect")
+	cmd.Flags().StringVar(&text, "min-block", "0", "skip free ranges smaller than `SIZE`")
+	cmd.Flags().String("to-free", "", "ignored; all free space is released")
+	cmd.Flags().Bool("defrag", false, "ignored; accepted for compatibility")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		least, err = parseSize(text)
 		return err

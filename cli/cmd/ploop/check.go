@@ -21,30 +21,34 @@ type checkOptions struct {
 func (c *command) checkCommand() *cobra.Command {
 	var o checkOptions
 	cmd := &cobra.Command{
-		Use: "check {DiskDescriptor.xml | FILE}", Short: "Look for damage, and repair it",
-		Long: `Look for damage of the images of a disk, or of one image, and repair what can be repaired without a loss.
-Images that were not closed, as after a crash, are closed: of one image only with -d.`,
+		Use: "check {DiskDescriptor.xml | FILE}", Short: "Check a disk for corruption and repair it",
+		Example: "  ploop check /srv/disk/DiskDescriptor.xml",
+		Long: `Check the images of a disk, or a single image, and make the repairs that do not lose data. Use -F to
+allow repairs that do.
+
+Images of a disk that were not closed cleanly, for example after a crash, are marked as closed. For
+a single image, this requires -d.`,
 		Args: arguments("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error { return c.check(args[0], o) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&o.id, "uuid", "u", "", "only the snapshot `UUID` and those that it is made of")
-	flags.BoolVarP(&o.force, "force", "f", false, "accepted, without effect: every image is checked")
-	flags.BoolVarP(&o.hard, "hard-force", "F", false, "repair also what costs data: clusters that are missing or used twice")
-	flags.BoolP("check", "c", false, "accepted, without effect: clusters that are used twice are always found")
-	flags.BoolVarP(&o.readOnly, "ro", "r", false, "change nothing")
+	flags.StringVarP(&o.id, "uuid", "u", "", "include only the snapshot `UUID` and its ancestors")
+	flags.BoolVarP(&o.force, "force", "f", false, "ignored; every image is checked")
+	flags.BoolVarP(&o.hard, "hard-force", "F", false, "also repair missing and duplicate clusters, which loses data")
+	flags.BoolP("check", "c", false, "ignored; duplicate clusters are always detected")
+	flags.BoolVarP(&o.readOnly, "ro", "r", false, "check without repairing")
 	flags.BoolVarP(&o.silent, "silent", "s", false, "print errors only")
-	flags.BoolVarP(&o.dropInUse, "drop-inuse", "d", false, "mark an image as closed that its last user has not closed")
-	flags.BoolVarP(&o.raw, "raw", "R", false, "FILE has the plain contents of a disk: there is nothing to check")
-	flags.Int64P("blocksize", "b", 0, "accepted, without effect")
-	flags.BoolP("repair-sparse", "S", false, "accepted, without effect: images may have holes")
+	flags.BoolVarP(&o.dropInUse, "drop-inuse", "d", false, "clear the in-use flag of an image that was not closed cleanly")
+	flags.BoolVarP(&o.raw, "raw", "R", false, "treat FILE as a raw image, which has no metadata to check")
+	flags.Int64P("blocksize", "b", 0, "ignored; accepted for compatibility")
+	flags.BoolP("repair-sparse", "S", false, "ignored; images can be sparse")
 	return cmd
 }
 
 func (c *command) check(path string, o checkOptions) error {
 	if !isDescriptor(path) {
 		if o.id != "" {
-			return usagef("-u needs a DiskDescriptor.xml")
+			return usagef("-u requires a DiskDescriptor.xml")
 		}
 		if o.raw {
 			return nil
@@ -112,7 +116,7 @@ func (c *command) checkSize(t *ploop.Tree, o checkOptions) error {
 	if err := t.Extend(); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.err, "%s: extended to %d bytes with zeros\n", t.Find(descriptor.Top).File, t.Size)
+	fmt.Fprintf(c.err, "%s: padded with zeros to %d bytes\n", t.Find(descriptor.Top).File, t.Size)
 	return nil
 }
 
@@ -127,14 +131,14 @@ func (c *command) checkFile(file image.File, path string, o checkOptions) error 
 		fmt.Fprintf(c.err, "%s: %s\n", path, finding.Text)
 	}
 	if report.Omitted > 0 {
-		fmt.Fprintf(c.err, "%s: %d more\n", path, report.Omitted)
+		fmt.Fprintf(c.err, "%s: %d more not shown\n", path, report.Omitted)
 	}
 	left := len(report.Findings) > 0
 	switch {
 	case report.Fatal() && (!o.hard || o.readOnly):
-		return coded(exitDamaged, fmt.Errorf("%s is damaged, and not repaired (-F repairs what it can, and loses the rest)", path))
+		return coded(exitDamaged, fmt.Errorf("%s is corrupt and was not repaired; use -F to repair it and discard unrecoverable data", path))
 	case report.InUse && !o.dropInUse:
-		return coded(exitInUse, fmt.Errorf("%s was not closed: -d marks it as closed if nobody uses it", path))
+		return coded(exitInUse, fmt.Errorf("%s was not closed cleanly; if it is not in use, clear its in-use flag with -d", path))
 	case left && !o.readOnly:
 		if _, err := image.Repair(file, o.hard); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
@@ -144,6 +148,6 @@ func (c *command) checkFile(file image.File, path string, o checkOptions) error 
 	if o.silent {
 		return nil
 	}
-	_, err = fmt.Fprintf(c.out, "%s: %d of %d clusters are used, %d in the file are free\n", path, report.Used, report.Clusters, report.Unused)
+	_, err = fmt.Fprintf(c.out, "%s: %d of %d clusters used, %d free in the file\n", path, report.Used, report.Clusters, report.Unused)
 	return err
 }

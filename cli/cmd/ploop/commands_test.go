@@ -86,7 +86,7 @@ func TestDisksAreDescribed(t *testing.T) {
 	if got := l.run(0, "info", "-s", l.disk()); !strings.HasSuffix(got, "fmt_version:\t2\n") {
 		t.Error(got)
 	}
-	if got := l.run(0, "check", l.disk()); got != "DIR/root.hds: 0 of 1024 clusters are used, 0 in the file are free\n" {
+	if got := l.run(0, "check", l.disk()); got != "DIR/root.hds: 0 of 1024 clusters used, 0 free in the file\n" {
 		t.Error(got)
 	}
 	before, err := os.ReadFile(l.disk())

@@ -107,7 +107,7 @@ func (c *command) obey(path string, disk *image.Disk) func(order) error {
 			case o.Size > disk.Size():
 				return t.ResizeLive(disk, o.Size)
 			}
-			return fmt.Errorf("%w: a disk that is in use only grows", ploop.ErrNotNow)
+			return fmt.Errorf("%w: a disk cannot shrink while it is in use", ploop.ErrNotNow)
 		})
 	}
 }

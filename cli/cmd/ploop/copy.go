@@ -24,18 +24,20 @@ func (c *command) copyCommand() *cobra.Command {
 	var from, to string
 	var output, input int
 	cmd := &cobra.Command{
-		Use: "copy [-s {DEVICE | DiskDescriptor.xml}] [-d FILE]", Short: "Copy a disk to one new image",
-		Long: `Copy a disk, which may be mounted, to one new image without snapshots: as it is at one moment, in which a snapshot is taken.
-Without -d the image is written to the output, without -s it is read from the input.`,
+		Use: "copy [-s {DEVICE | DiskDescriptor.xml}] [-d FILE]", Short: "Copy a disk to a single new image",
+		Long: `Copy a disk to a single new image without snapshots. The disk can be mounted, because the copy is
+made from a temporary snapshot.
+
+Without -d, the image is written to standard output. Without -s, it is read from standard input.`,
 		Example: "  ploop copy -s /srv/disk/DiskDescriptor.xml | ssh other ploop copy -d /srv/disk/root.hds",
 		Args:    arguments(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx := cmd.Context()
 			switch {
 			case from == "" && to == "":
-				return usagef("-s or -d is needed")
+				return usagef("-s or -d is required")
 			case from != "" && cmd.Flags().Changed("input"), to != "" && cmd.Flags().Changed("output"):
-				return usagef("-i is for a copy without -s, -o for one without -d")
+				return usagef("-i cannot be used with -s, and -o cannot be used with -d")
 			case from == "":
 				return withStream(input, func(in *os.File) error { return c.receive(ctx, in, to) })
 			case to == "":
@@ -46,10 +48,10 @@ Without -d the image is written to the output, without -s it is read from the in
 			return c.atOneMoment(ctx, from, func(d *image.Disk) error { return c.copy(ctx, d, to) })
 		},
 	}
-	cmd.Flags().StringVarP(&from, "source", "s", "", "`DISK`: a mounted disk's device, or a DiskDescriptor.xml")
-	cmd.Flags().StringVarP(&to, "destination", "d", "", "the new `FILE`")
-	cmd.Flags().IntVarP(&output, "output", "o", 1, "write the image to the file descriptor `FD`")
-	cmd.Flags().IntVarP(&input, "input", "i", 0, "read the image from the file descriptor `FD`")
+	cmd.Flags().StringVarP(&from, "source", "s", "", "source `DISK`: the device of a mounted disk, or a DiskDescriptor.xml")
+	cmd.Flags().StringVarP(&to, "destination", "d", "", "destination `FILE`")
+	cmd.Flags().IntVarP(&output, "output", "o", 1, "write the image to file descriptor `FD`")
+	cmd.Flags().IntVarP(&input, "input", "i", 0, "read the image from file descriptor `FD`")
 	return cmd
 }
 
@@ -57,7 +59,7 @@ Without -d the image is written to the output, without -s it is read from the in
 // standard output it would end the process before that has deleted its snapshot.
 func withStream(fd int, f func(*os.File) error) error {
 	if _, err := unix.IoctlGetTermios(fd, unix.TCGETS); err == nil {
-		return usagef("file descriptor %d is a terminal: use a pipe, or both -s and -d", fd)
+		return usagef("file descriptor %d is a terminal; use a pipe, or specify both -s and -d", fd)
 	}
 	own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 3)
 	if err != nil {
@@ -77,7 +79,7 @@ func (c *command) atOneMoment(ctx context.Context, path string, f func(*image.Di
 			return err
 		}
 		if s = r.source; s.Descriptor == "" && !s.ReadOnly {
-			return usagef("%s has no DiskDescriptor.xml, so no snapshot can be taken", path)
+			return usagef("cannot create a snapshot of %s: it has no DiskDescriptor.xml", path)
 		}
 		s.ReadOnly = true
 	}

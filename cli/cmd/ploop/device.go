@@ -65,7 +65,7 @@ func (c *command) chooseDriver(device string) (*attach.Host, error) {
 	if device != "" {
 		named := devicePath.FindStringSubmatch(device)
 		if named == nil {
-			return nil, usagef("-d %s: a disk can be /dev/nbdN or /dev/loopN", device)
+			return nil, usagef("invalid device %s: must be /dev/nbdN or /dev/loopN", device)
 		}
 		driver = named[1]
 	}
@@ -79,7 +79,7 @@ func (c *command) chooseDriver(device string) (*attach.Host, error) {
 		}
 		return host, coded(exitDevice, err)
 	}
-	return nil, usagef("%s=%s: there are nbd and loop", driverVariable, driver)
+	return nil, usagef("invalid %s=%s: must be nbd or loop", driverVariable, driver)
 }
 
 func nbdHost() (*attach.Host, error) {

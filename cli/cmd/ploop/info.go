@@ -19,8 +19,9 @@ import (
 func (c *command) infoCommand() *cobra.Command {
 	var spec, device bool
 	cmd := &cobra.Command{
-		Use: "info DiskDescriptor.xml", Short: "Show how full the file system is",
-		Args: arguments("DiskDescriptor.xml"),
+		Use: "info DiskDescriptor.xml", Short: "Show the space and inode usage of a disk",
+		Example: "  ploop info /srv/disk/DiskDescriptor.xml\n  ploop info -s /srv/disk/DiskDescriptor.xml",
+		Args:    arguments("DiskDescriptor.xml"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			r, err := c.mounted(args[0])
 			if err != nil {
@@ -42,8 +43,8 @@ func (c *command) infoCommand() *cobra.Command {
 			return c.printUsage(usage)
 		},
 	}
-	cmd.Flags().BoolVarP(&device, "device", "d", false, "show the device of a mounted disk, and the one with its file system")
-	cmd.Flags().BoolVarP(&spec, "spec", "s", false, "show size and cluster size, in sectors, and the version of the image")
+	cmd.Flags().BoolVarP(&device, "device", "d", false, "show the device and partition of a mounted disk")
+	cmd.Flags().BoolVarP(&spec, "spec", "s", false, "show the disk size and cluster size in sectors, and the format version")
 	return cmd
 }
 

@@ -35,23 +35,23 @@ func (c *command) initCommand() *cobra.Command {
 	var o initOptions
 	cmd := &cobra.Command{
 		Use: "init -s SIZE FILE", Short: "Create a disk with a file system",
-		Long:    "Create a disk in FILE, with one partition and a file system, and a DiskDescriptor.xml beside it.",
+		Long:    "Create a disk image in FILE with one partition and a file system, and write DiskDescriptor.xml to\nthe same directory.",
 		Example: "  ploop init -s 10g -t ext4 /pstorage/ploop0/root.hds",
 		Args:    arguments("FILE"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return c.init(cmd.Context(), args[0], o) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&o.size, "size", "s", "", "`SIZE` of the disk: in sectors, or with K, M, G or T")
-	flags.StringVarP(&o.format, "format", "f", "ploop1", "`FORMAT`: ploop1 (or expanded), preallocated, raw")
-	flags.IntVarP(&o.version, "version", "v", 2, "version of the image: 1 or 2")
-	flags.StringVarP(&o.files.Type, "fstype", "t", "ext4", "file system: ext4, ext3, xfs; none: no partition either")
+	flags.StringVarP(&o.size, "size", "s", "", "disk `SIZE`, in sectors or with a K, M, G or T suffix")
+	flags.StringVarP(&o.format, "format", "f", "ploop1", "image `FORMAT`: ploop1 (or expanded), preallocated or raw")
+	flags.IntVarP(&o.version, "version", "v", 2, "image format version: 1 or 2")
+	flags.StringVarP(&o.files.Type, "fstype", "t", "ext4", "file system type: ext4, ext3, xfs, or none for an unpartitioned disk")
 	flags.Int64VarP(&o.cluster, "blocksize", "b", image.DefaultCluster/512, "cluster size in `SECTORS`")
-	flags.Int64VarP(&o.files.BlockSize, "fsblocksize", "B", 0, "block size of the file system, in `BYTES`")
+	flags.Int64VarP(&o.files.BlockSize, "fsblocksize", "B", 0, "file system block size in `BYTES`")
 	flags.StringVarP(&o.files.Label, "label", "L", "", "`LABEL` of the file system")
-	flags.BoolVarP(&o.files.NoLazy, "nolazy", "n", false, "initialize the file system at once, rather than when it is mounted")
-	flags.BoolP("sparse", "S", false, "accepted, without effect: images may have holes")
-	flags.BoolVarP(&o.plain, "without-partition", "P", false, "put the file system on the disk itself")
-	flags.StringVarP(&o.image, "type", "T", "ploop", "type of the image: ploop")
+	flags.BoolVarP(&o.files.NoLazy, "nolazy", "n", false, "initialize the file system now instead of after the first mount")
+	flags.BoolP("sparse", "S", false, "ignored; images can be sparse")
+	flags.BoolVarP(&o.plain, "without-partition", "P", false, "create the file system without a partition table")
+	flags.StringVarP(&o.image, "type", "T", "ploop", "image type; only ploop is supported")
 	return cmd
 }
 
@@ -64,15 +64,15 @@ func (o *initOptions) parse() (ploop.Format, error) {
 	case err != nil:
 		return ploop.Format{}, err
 	case !known:
-		return ploop.Format{}, usagef("-f %s: there are ploop1, expanded, preallocated and raw", o.format)
+		return ploop.Format{}, usagef("invalid format %q: must be ploop1, expanded, preallocated or raw", o.format)
 	case o.files.Type != "none" && !slices.Contains(filesystem.Types, o.files.Type):
-		return ploop.Format{}, usagef("-t %s: there are %s and none", o.files.Type, strings.Join(filesystem.Types, ", "))
+		return ploop.Format{}, usagef("invalid file system type %q: must be %s or none", o.files.Type, strings.Join(filesystem.Types, ", "))
 	case o.image != "ploop":
-		return ploop.Format{}, usagef("-T %s: only ploop images can be made (qemu-img makes others)", o.image)
+		return ploop.Format{}, usagef("unsupported image type %q: only ploop images can be created; use qemu-img for other types", o.image)
 	case o.version != 1 && o.version != 2:
-		return ploop.Format{}, usagef("-v %d: there are 1 and 2", o.version)
+		return ploop.Format{}, usagef("invalid version %d: must be 1 or 2", o.version)
 	case o.cluster <= 0 || o.cluster > image.MaxCluster:
-		return ploop.Format{}, usagef("-b %d sectors", o.cluster)
+		return ploop.Format{}, usagef("invalid cluster size of %d sectors", o.cluster)
 	}
 	g := image.Geometry{Version: o.version, Size: size, Cluster: o.cluster * 512}
 	return ploop.Format{Geometry: g, Raw: format.raw, Preallocated: format.preallocated}, nil
@@ -89,7 +89,7 @@ func (c *command) init(ctx context.Context, path string, o initOptions) error {
 		return err
 	}
 	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeDevice != 0 {
-		return usagef("%s is a device: name a file", path)
+		return usagef("%s is a device; specify a file", path)
 	}
 	return ploop.Create(folder, descriptor.Name, name, format, func(disk *image.Disk) error {
 		return o.makeFileSystem(ctx, disk, scratch(folder))
@@ -115,7 +115,7 @@ func (o *initOptions) makeFileSystem(ctx context.Context, disk *image.Disk, scra
 		}
 	}
 	if err := filesystem.Make(ctx, disk, partition, scratch, o.files); err != nil {
-		return coded(exitMkfs, fmt.Errorf("the file system was not made: %w", err))
+		return coded(exitMkfs, fmt.Errorf("cannot create the file system: %w", err))
 	}
 	return nil
 }
@@ -124,8 +124,8 @@ func (c *command) restoreCommand() *cobra.Command {
 	var format string
 	var cluster int64
 	cmd := &cobra.Command{
-		Use: "restore-descriptor DIR FILE", Short: "Make a lost DiskDescriptor.xml anew",
-		Long: "Make DIR/DiskDescriptor.xml for the image FILE, which is in DIR and has no snapshots.",
+		Use: "restore-descriptor DIR FILE", Short: "Recreate a lost DiskDescriptor.xml",
+		Long: "Recreate DIR/DiskDescriptor.xml for the image FILE, which must be in DIR and have no snapshots.",
 		Args: arguments("DIR", "FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			f, known := formats[format]
@@ -149,7 +149,7 @@ func (c *command) restoreCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&format, "format", "f", "ploop1", "`FORMAT` of the image: ploop1 or raw")
-	cmd.Flags().Int64VarP(&cluster, "blocksize", "b", 0, "cluster size in `SECTORS`, for raw images (default: the largest that fits)")
+	cmd.Flags().Int64VarP(&cluster, "blocksize", "b", 0, "cluster size of a raw image in `SECTORS` (default: the largest that fits)")
 	return cmd
 }
 
@@ -181,5 +181,5 @@ func rawCluster(file string) (int64, error) {
 			return cluster / 512, nil
 		}
 	}
-	return 0, usagef("%s has %d bytes, which is no multiple of 32K", file, info.Size())
+	return 0, usagef("the size of %s, %d bytes, is not a multiple of 32 KiB", file, info.Size())
 }

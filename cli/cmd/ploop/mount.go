@@ -30,20 +30,24 @@ type mountOptions struct {
 func (c *command) mountCommand() *cobra.Command {
 	var o mountOptions
 	cmd := &cobra.Command{
-		Use: "mount [-m DIR] {DiskDescriptor.xml | BASE... TOP}", Short: "Make a disk a device of this host, and mount its file system",
-		RunE: func(cmd *cobra.Command, args []string) error { return c.mount(cmd.Context(), args, o) },
+		Use: "mount [-m DIR] {DiskDescriptor.xml | BASE... TOP}", Short: "Attach a disk as a device and mount its file system",
+		Long: `Attach a disk as a block device and, with -m, mount its file system. Specify the disk by its
+DiskDescriptor.xml, or list its images from the base to the top. A background process serves the
+device until you run "ploop umount".`,
+		Example: "  ploop mount -m /mnt/disk /srv/disk/DiskDescriptor.xml",
+		RunE:    func(cmd *cobra.Command, args []string) error { return c.mount(cmd.Context(), args, o) },
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.dir, "mount", "m", "", "mount the file system on `DIR`")
-	flags.StringVarP(&o.kind, "fstype", "t", "", "type of the file system (default: what it is)")
-	flags.StringVarP(&o.options, "options", "o", "", "`OPTIONS` for mount")
-	flags.StringVarP(&o.id, "uuid", "u", "", "a snapshot's `UUID`, read-only; base: the lowest one")
-	flags.StringVarP(&o.device, "device", "d", "", "use this `DEVICE`: /dev/nbdN or /dev/loopN (default: a free one)")
-	flags.StringVarP(&o.format, "format", "f", "ploop1", "without a descriptor: `FORMAT` of the lowest image, ploop1 or raw")
-	flags.Int64VarP(&o.cluster, "blocksize", "b", 0, "with -f raw: cluster size in `SECTORS`")
+	flags.StringVarP(&o.kind, "fstype", "t", "", "file system type (default: detected)")
+	flags.StringVarP(&o.options, "options", "o", "", "mount `OPTIONS`")
+	flags.StringVarP(&o.id, "uuid", "u", "", "mount the snapshot `UUID` read-only; \"base\" selects the base image")
+	flags.StringVarP(&o.device, "device", "d", "", "`DEVICE` to use, /dev/nbdN or /dev/loopN (default: any free device)")
+	flags.StringVarP(&o.format, "format", "f", "ploop1", "`FORMAT` of the base image when there is no descriptor: ploop1 or raw")
+	flags.Int64VarP(&o.cluster, "blocksize", "b", 0, "cluster size in `SECTORS`, for -f raw")
 	flags.BoolVarP(&o.readOnly, "read-only", "r", false, "read-only")
 	flags.BoolVarP(&o.fsck, "fsck", "F", false, "check the file system first")
-	flags.BoolP("noprobe", "n", false, "accepted, without effect")
+	flags.BoolP("noprobe", "n", false, "ignored; accepted for compatibility")
 	return cmd
 }
 
@@ -153,11 +157,12 @@ func mountedAt(device string) (dirs []string, err error) {
 func (c *command) umountCommand() *cobra.Command {
 	var device, dir string
 	cmd := &cobra.Command{
-		Use: "umount {-d DEVICE | -m DIR | DiskDescriptor.xml}", Short: "Unmount a disk, and end its device",
-		Args: cobra.MaximumNArgs(1),
+		Use: "umount {-d DEVICE | -m DIR | DiskDescriptor.xml}", Aliases: []string{"unmount"}, Short: "Unmount a disk and detach its device",
+		Example: "  ploop umount /srv/disk/DiskDescriptor.xml\n  ploop umount -m /mnt/disk",
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if given := len(args) + len(filled(device, dir)); given != 1 {
-				return usagef("name the disk by its device, its folder or its DiskDescriptor.xml")
+				return usagef("specify exactly one of -d DEVICE, -m DIR and DiskDescriptor.xml")
 			}
 			r, err := c.find(device, dir, strings.Join(args, ""))
 			if err != nil {
@@ -166,8 +171,8 @@ func (c *command) umountCommand() *cobra.Command {
 			return r.umount(cmd.Context())
 		},
 	}
-	cmd.Flags().StringVarP(&device, "device", "d", "", "the disk's `DEVICE`")
-	cmd.Flags().StringVarP(&dir, "mount", "m", "", "the folder `DIR` on which it is mounted")
+	cmd.Flags().StringVarP(&device, "device", "d", "", "`DEVICE` of the disk")
+	cmd.Flags().StringVarP(&dir, "mount", "m", "", "mount point `DIR` of the disk")
 	return cmd
 }
 
@@ -250,7 +255,7 @@ func (r *record) umount(ctx context.Context) error {
 func (c *command) listCommand() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
-		Use: "list [-a]", Short: "List the mounted disks: device and lowest image",
+		Use: "list [-a]", Aliases: []string{"ls"}, Short: "List mounted disks with their devices and base images",
 		Args: arguments(),
 		RunE: func(*cobra.Command, []string) error {
 			records, err := c.records()
@@ -268,7 +273,7 @@ func (c *command) listCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVarP(&all, "all", "a", false, "also where they are mounted")
+	cmd.Flags().BoolVarP(&all, "all", "a", false, "also show mount points")
 	return cmd
 }
 

@@ -14,9 +14,12 @@ import (
 // Command passes everything on to a command with options and exit codes of its own.
 func Command(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "ploop COMMAND", Short: "Disks in files, with snapshots (ploop images)",
-		Long: `Make and use disks in ordinary files (ploop images), with snapshots. No cluster is needed.
-Options and exit codes are those of OpenVZ's ploop command: pstorage ploop --help lists its commands.`,
+		Use: "ploop COMMAND", Short: "Manage ploop disk images and their snapshots",
+		Long: `Create and use disks that are stored in ordinary files (ploop images) and support snapshots. No
+cluster is required.
+
+The options and exit codes match those of the OpenVZ ploop command. Run "pstorage ploop --help" to
+list the subcommands. This command is also installed as "ploop".`,
 		Example:            "  pstorage ploop init -s 10g -t ext4 /srv/disk/root.hds\n  pstorage ploop snapshot /srv/disk/DiskDescriptor.xml",
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {

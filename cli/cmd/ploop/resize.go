@@ -19,8 +19,10 @@ import (
 func (c *command) resizeCommand() *cobra.Command {
 	var text string
 	cmd := &cobra.Command{
-		Use: "resize -s SIZE DiskDescriptor.xml", Short: "Change the size of a disk and its file system",
-		Long: "Change the size of a disk, its partition and its file system. A mounted disk can grow; to shrink, it must not be mounted, and have ext4.",
+		Use: "resize -s SIZE DiskDescriptor.xml", Short: "Resize a disk and its file system",
+		Example: "  ploop resize -s 20G /srv/disk/DiskDescriptor.xml",
+		Long: "Resize a disk together with its partition and file system. A disk can grow while it is mounted. To\n" +
+			"shrink, it must be unmounted and contain an ext4 file system.",
 		Args: arguments("DiskDescriptor.xml"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if text == "" {
@@ -31,7 +33,7 @@ func (c *command) resizeCommand() *cobra.Command {
 				return err
 			}
 			if size == 0 {
-				return usagef("-s 0: a disk cannot be empty")
+				return usagef("the size must be greater than 0")
 			}
 			r, err := c.mounted(args[0])
 			if err != nil {
@@ -43,7 +45,7 @@ func (c *command) resizeCommand() *cobra.Command {
 			return c.resize(cmd.Context(), args[0], size)
 		},
 	}
-	cmd.Flags().StringVarP(&text, "size", "s", "", "new `SIZE`: in sectors, or with K, M, G or T")
+	cmd.Flags().StringVarP(&text, "size", "s", "", "new `SIZE`, in sectors or with a K, M, G or T suffix")
 	return cmd
 }
 
@@ -199,10 +201,10 @@ func shrinkFileSystem(ctx context.Context, device *os.File, size int64) error {
 	case err != nil:
 		return err
 	case kind == "xfs":
-		return coded(exitResizeFS, errors.New("xfs cannot shrink"))
+		return coded(exitResizeFS, errors.New("an XFS file system cannot shrink"))
 	}
 	if size < gpt.MinSize {
-		return usagef("%d bytes are too few", size)
+		return usagef("a size of %d bytes is too small", size)
 	}
 	partition, err := gpt.Find(device)
 	room := size

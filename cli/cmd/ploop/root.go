@@ -132,24 +132,24 @@ func Tree() *cobra.Command { return (&command{}).root() }
 
 func (c *command) root() *cobra.Command {
 	root := &cobra.Command{
-		Use: "ploop", Short: "Disks in files, with snapshots",
+		Use: "ploop", Short: "Manage ploop disk images and their snapshots",
 		SilenceErrors: true, SilenceUsage: true,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usagef("there is no command %q", args[0])
+				return usagef("unknown command %q", args[0])
 			}
-			return errors.Join(cmd.Usage(), usagef("name a command"))
+			return errors.Join(cmd.Usage(), usagef("a command is required"))
 		},
 	}
 	root.TraverseChildren = true // -v means something else after init
-	root.Flags().CountP("verbose", "v", "accepted, without effect")
+	root.Flags().CountP("verbose", "v", "ignored; accepted for compatibility")
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return coded(exitParameter, err) })
 	manual.FormatHelp(root)
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.AddCommand(
 		c.initCommand(), c.infoCommand(), c.resizeCommand(), c.convertCommand(), c.checkCommand(), c.restoreCommand(),
-		c.snapshotCommand(), c.switchCommand(), c.deleteCommand(), c.mergeCommand(), c.snapshotListCommand(),
+		c.snapshotCommand(), c.rollbackCommand(), c.deleteCommand(), c.mergeCommand(), c.snapshotListCommand(),
 		c.mountCommand(), c.umountCommand(), c.tsnapshotCommand(), c.copyCommand(), c.balloonCommand(), c.listCommand(),
 		c.serveCommand(), c.watchCommand(), c.helperCommand(),
 	)
@@ -176,7 +176,7 @@ func parseSize(text string) (int64, error) {
 	}
 	n, err := size.Parse(text)
 	if err != nil || n > 1<<62 {
-		return 0, usagef("-s %s is no size: 2097152 (sectors), 512M, 10G", text)
+		return 0, usagef("invalid size %q (examples: 2097152 for sectors, 512M, 10G)", text)
 	}
 	return int64(n), nil
 }

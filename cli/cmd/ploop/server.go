@@ -90,7 +90,7 @@ func (c *command) serve(s source, folder string, overNBD bool) error {
 	}
 	stop()
 	if err = errors.Join(err, disk.Close()); err != nil {
-		log.Error("the disk was not closed as it should be", "disk", s, "error", err)
+		log.Error("cannot close the disk cleanly", "disk", s, "error", err)
 	}
 	return err
 }
@@ -183,7 +183,7 @@ func failed(err error, said string) error {
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
 		return coded(exit.ExitCode(), errors.New(strings.TrimPrefix(said, "ploop serve: ")))
 	}
-	return fmt.Errorf("the disk's server ended: %w: %s", err, said)
+	return fmt.Errorf("the disk's server process exited: %w: %s", err, said)
 }
 
 func (r *record) save() error {
@@ -256,7 +256,7 @@ func (r *record) ended(ctx context.Context) error {
 	select {
 	case err = <-done:
 	case <-ctx.Done():
-		return fmt.Errorf("process %d still writes to %s: %w", r.Server, r.source, ctx.Err())
+		return fmt.Errorf("process %d is still writing to %s: %w", r.Server, r.source, ctx.Err())
 	}
 	if said := r.logTail(); strings.Contains(said, "level=ERROR") {
 		err = errors.New(said)

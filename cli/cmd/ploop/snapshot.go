@@ -17,8 +17,10 @@ import (
 func (c *command) snapshotCommand() *cobra.Command {
 	var id string
 	cmd := &cobra.Command{
-		Use: "snapshot DiskDescriptor.xml", Short: "Take a snapshot",
-		Args: arguments("DiskDescriptor.xml"),
+		Use: "snapshot DiskDescriptor.xml", Short: "Create a snapshot",
+		Long:    `Create a snapshot of a disk and print its UUID. The disk can be mounted.`,
+		Example: "  ploop snapshot /srv/disk/DiskDescriptor.xml",
+		Args:    arguments("DiskDescriptor.xml"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			snapshot := descriptor.NewGUID()
 			if id != "" {
@@ -34,7 +36,7 @@ func (c *command) snapshotCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVarP(&id, "uuid", "u", "", "`UUID` of the snapshot (default: a new one)")
+	cmd.Flags().StringVarP(&id, "uuid", "u", "", "`UUID` of the snapshot (default: random)")
 	return cmd
 }
 
@@ -76,7 +78,8 @@ func (c *command) onSnapshot(name, short, done string, do func(ctx context.Conte
 	var id string
 	cmd := &cobra.Command{
 		Use: name + " -u UUID DiskDescriptor.xml", Short: short,
-		Args: arguments("DiskDescriptor.xml"),
+		Example: "  ploop " + name + " -u a1f54314-bc06-40c6-a587-965feb9d85bb /srv/disk/DiskDescriptor.xml",
+		Args:    arguments("DiskDescriptor.xml"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if id == "" {
 				return usagef("-u UUID is missing")
@@ -96,15 +99,21 @@ func (c *command) onSnapshot(name, short, done string, do func(ctx context.Conte
 	return cmd
 }
 
-func (c *command) switchCommand() *cobra.Command {
-	return c.onSnapshot("snapshot-switch", "Make the disk what it was in a snapshot; what it has now is lost", "switched to",
+func (c *command) rollbackCommand() *cobra.Command {
+	cmd := c.onSnapshot("snapshot-rollback", "Roll a disk back to a snapshot", "switched to",
 		func(_ context.Context, path string, id descriptor.GUID) error {
 			return c.with(path, func(t *ploop.Tree) error { return t.Switch(t.Resolve(id)) })
 		})
+	cmd.Aliases = []string{"snapshot-switch"}
+	cmd.Long = `Roll a disk back to a snapshot. All changes since the most recent snapshot are lost, and the command
+does not ask for confirmation. The disk must not be mounted.`
+	return cmd
 }
 
 func (c *command) deleteCommand() *cobra.Command {
-	return c.onSnapshot("snapshot-delete", "Delete a snapshot", "deleted", c.delete)
+	cmd := c.onSnapshot("snapshot-delete", "Delete a snapshot", "deleted", c.delete)
+	cmd.Long = "Delete a snapshot without changing the current contents of the disk. The disk can be mounted."
+	return cmd
 }
 
 // delete deletes a snapshot. If a mounted disk stands on it, the disk's server does that.
@@ -133,15 +142,18 @@ func (c *command) mergeCommand() *cobra.Command {
 	var id, into string
 	var all bool
 	cmd := &cobra.Command{
-		Use: "snapshot-merge [-u UUID | -A] DiskDescriptor.xml", Short: "Merge a snapshot with its parent, whose UUID is lost",
-		Args: arguments("DiskDescriptor.xml"),
+		Use: "snapshot-merge [-u UUID | -A] DiskDescriptor.xml", Short: "Merge a snapshot with its parent",
+		Long: `Merge a snapshot with its parent. The parent snapshot no longer exists afterward. Without -u, the
+current state of the disk is merged with its most recent snapshot.`,
+		Example: "  ploop snapshot-merge -A /srv/disk/DiskDescriptor.xml",
+		Args:    arguments("DiskDescriptor.xml"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			snapshot := descriptor.Top
 			switch {
 			case id != "" && all:
-				return usagef("-u and -A exclude each other")
+				return usagef("-u cannot be used with -A")
 			case into != "" && all:
-				return usagef("-n and -A exclude each other")
+				return usagef("-n cannot be used with -A")
 			case id != "":
 				var err error
 				if snapshot, err = guid(id); err != nil {
@@ -164,9 +176,9 @@ func (c *command) mergeCommand() *cobra.Command {
 			return c.with(args[0], func(t *ploop.Tree) error { return merge(t, snapshot, into, all) })
 		},
 	}
-	cmd.Flags().StringVarP(&id, "uuid", "u", "", "`UUID` of the snapshot (default: the disk as it is now)")
-	cmd.Flags().BoolVarP(&all, "all", "A", false, "merge all that the disk is made of")
-	cmd.Flags().StringVarP(&into, "new", "n", "", "merge into the new image `FILE`")
+	cmd.Flags().StringVarP(&id, "uuid", "u", "", "`UUID` of the snapshot (default: the current state of the disk)")
+	cmd.Flags().BoolVarP(&all, "all", "A", false, "merge the entire chain of images")
+	cmd.Flags().StringVarP(&into, "new", "n", "", "merge into a new image `FILE`")
 	return cmd
 }
 
@@ -225,8 +237,9 @@ type listOptions struct {
 func (c *command) snapshotListCommand() *cobra.Command {
 	var o listOptions
 	cmd := &cobra.Command{
-		Use: "snapshot-list DiskDescriptor.xml", Short: "List the snapshots",
-		Args: arguments("DiskDescriptor.xml"),
+		Use: "snapshot-list DiskDescriptor.xml", Short: "List the snapshots of a disk",
+		Example: "  ploop snapshot-list /srv/disk/DiskDescriptor.xml",
+		Args:    arguments("DiskDescriptor.xml"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return c.with(args[0], func(t *ploop.Tree) error {
 				dir, err := filepath.Abs(filepath.Dir(args[0]))
@@ -238,10 +251,10 @@ func (c *command) snapshotListCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringSliceVarP(&o.fields, "output", "o", []string{"parent_uuid", "current", "uuid", "fname"}, "`FIELD`s")
-	cmd.Flags().StringVarP(&o.id, "uuid", "u", "", "only the snapshot `UUID` and those that it is made of")
-	cmd.Flags().StringVar(&o.id, "id", "", "the same as -u `UUID`")
-	cmd.Flags().BoolVarP(&o.bare, "no-header", "H", false, "no header")
-	cmd.Flags().BoolVarP(&o.onlyHistory, "snapshot", "s", false, "only snapshots; the star marks the one on which the disk is based")
+	cmd.Flags().StringVarP(&o.id, "uuid", "u", "", "include only the snapshot `UUID` and its ancestors")
+	cmd.Flags().StringVar(&o.id, "id", "", "same as -u `UUID`")
+	cmd.Flags().BoolVarP(&o.bare, "no-header", "H", false, "omit the header")
+	cmd.Flags().BoolVarP(&o.onlyHistory, "snapshot", "s", false, "list only snapshots; * marks the one on which the disk is based")
 	return cmd
 }
 

@@ -53,11 +53,11 @@ func (c *command) imagesOf(s source, files []string, o mountOptions) (source, er
 	format, known := formats[cmp.Or(o.format, "ploop1")]
 	switch {
 	case o.id != "":
-		return s, usagef("-u needs a DiskDescriptor.xml")
+		return s, usagef("-u requires a DiskDescriptor.xml")
 	case !known:
-		return s, usagef("-f %s: there are ploop1 and raw", o.format)
+		return s, usagef("invalid format %q: must be ploop1 or raw", o.format)
 	case format.raw && (o.cluster < image.MinCluster/512 || o.cluster > image.MaxCluster/512):
-		return s, usagef("-f raw needs -b with a cluster size of %d to %d sectors", image.MinCluster/512, image.MaxCluster/512)
+		return s, usagef("-f raw requires -b with a cluster size of %d to %d sectors", image.MinCluster/512, image.MaxCluster/512)
 	case format.raw:
 		s.RawCluster = o.cluster * 512
 	}
@@ -94,10 +94,10 @@ func (c *command) checkWritable(images []string) error {
 			continue
 		}
 		if described.Split() {
-			return usagef("%s is a part of a split disk, which is read-only: use -r", top)
+			return usagef("%s is part of a split disk, which is read-only; use -r", top)
 		}
 		if chain, err := described.Chain(s.ID); err != nil || s.ID != descriptor.Top || len(chain) != len(images) {
-			return usagef("%s is a part of a disk with snapshots: mount %s, or use -r", top, dir+descriptor.Name)
+			return usagef("%s is part of a disk with snapshots; mount %s, or use -r", top, dir+descriptor.Name)
 		}
 	}
 	return nil

@@ -11,12 +11,13 @@ import (
 func (c *command) tsnapshotCommand() *cobra.Command {
 	var id, dir, component string
 	cmd := &cobra.Command{
-		Use: "tsnapshot -u UUID -c NAME [-m DIR] DiskDescriptor.xml", Short: "Take a snapshot and mount it, for a backup",
-		Long: "Take a snapshot of a disk, which may be mounted, and mount the snapshot read-only. After the backup, unmount it and delete it (snapshot-delete).",
+		Use: "tsnapshot -u UUID -c NAME [-m DIR] DiskDescriptor.xml", Short: "Create and mount a temporary snapshot for a backup",
+		Long: "Create a snapshot of a disk and mount the snapshot read-only. The disk itself can be mounted. After\n" +
+			"the backup, unmount the snapshot and delete it with \"snapshot-delete\".",
 		Args: arguments("DiskDescriptor.xml"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if id == "" || component == "" {
-				return usagef("-u UUID and -c NAME are needed")
+				return usagef("-u UUID and -c NAME are required")
 			}
 			snapshot, err := guid(id)
 			if err != nil {
@@ -33,7 +34,7 @@ func (c *command) tsnapshotCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&id, "uuid", "u", "", "`UUID` of the snapshot")
-	cmd.Flags().StringVarP(&component, "component", "c", "", "`NAME` of who takes it; it has no effect here")
+	cmd.Flags().StringVarP(&component, "component", "c", "", "`NAME` of the calling component; required for compatibility but not used")
 	cmd.Flags().StringVarP(&dir, "mount", "m", "", "mount the file system on `DIR`")
 	return cmd
 }

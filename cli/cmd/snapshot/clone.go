@@ -12,16 +12,22 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/meta/english"
 )
 
 // CloneCommand returns the command clone.
 func CloneCommand(env *cmdutil.Env) *cobra.Command {
 	var attributes attr.Values
 	cmd := &cobra.Command{
-		Use: "clone VOLUME@NAME NEW...", Short: "Make volumes that begin as a snapshot",
-		Long: `Make a volume, or several at once, that holds what a snapshot shows, and is written to like any other. It is there at once, and takes no space until it is written to: what it
-has not written itself it reads from the snapshot, which cannot be deleted meanwhile. What is not given is inherited from its folder; its chunks are
-as large as the snapshot's.`,
+		Use: "clone VOLUME@NAME NEW...", Short: "Create writable clones of a snapshot",
+		Long: `Create one or more writable volumes from a snapshot. Cloning is immediate and copies no data. A
+clone reads unmodified blocks from the snapshot and uses space only for its own writes.
+
+While a clone depends on a snapshot, neither the snapshot nor its volume can be deleted, even with
+--force. Use "flatten" to remove the dependency. Clones of clones can be nested 32 levels deep.
+
+A clone has the chunk size of its snapshot. It inherits any other attribute that you omit from its
+directory.`,
 		Example: `  pstorage -c pcs1 snapshot create golden --name v1
   pstorage -c pcs1 clone golden@v1 vm1
   pstorage -c pcs1 clone golden@v1 test/vm2 --replicas 2:1    # after: mkdir test
@@ -57,14 +63,20 @@ func FlattenCommand(env *cmdutil.Env) *cobra.Command {
 	var cancel bool
 	cmd := &cobra.Command{
 		Use: "flatten VOLUME", Short: "Make a clone independent of its snapshot",
-		Long: `Copy into a clone what it still reads from the snapshot that it was made of, and wait until it needs that no more. Whoever has the volume open copies, in the background,
-under the limits of recovery, and goes on if this command is ended; a volume that nobody has open is opened by this command. Snapshots of the clone itself have to be
-deleted before, and none is taken meanwhile.`,
+		Long: `Copy all data that a clone still reads from its snapshot into the clone, and wait until the clone is
+independent.
+
+If a front end has the volume open, it copies the data in the background at the recovery rate
+limits, and continues if you interrupt this command. Otherwise, the command opens the volume and
+copies the data itself.
+
+You must delete the clone's own snapshots first. No snapshots of the clone can be created until
+flattening completes.`,
 		Example: "  pstorage -c pcs1 flatten vm1\n  pstorage -c pcs1 flatten vm1 --cancel",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, args []string) error { return runFlatten(cmd.Context(), env, args[0], cancel) },
 	}
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "leave it a clone")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop flattening and leave the volume a clone")
 	return cmd
 }
 
@@ -75,7 +87,7 @@ func runFlatten(ctx context.Context, env *cmdutil.Env, volume string, cancel boo
 	} else {
 		v, err = env.Admin().Flatten(ctx, volume, admin.FlattenOptions{Progress: func(p admin.FlattenProgress) {
 			if !env.JSON {
-				fmt.Fprintf(env.Err, "%s: %d chunks, at most %d more\n", p.Volume, p.Chunks, p.Remaining)
+				fmt.Fprintf(env.Err, "%s: %s in the clone, at most %d left to copy\n", p.Volume, english.Count(p.Chunks, "chunk"), p.Remaining)
 			}
 		}})
 	}
@@ -84,7 +96,7 @@ func runFlatten(ctx context.Context, env *cmdutil.Env, volume string, cancel boo
 	case v.Parent != "":
 		env.Say("%s is a clone of %s", v.Name, v.Parent)
 	default:
-		env.Say("%s needs no other volume", v.Name)
+		env.Say("%s does not depend on a snapshot", v.Name)
 	}
 	return err
 }

@@ -55,11 +55,12 @@ func aFlatteningIsWaitedFor(t *testing.T) {
 		}
 	}
 	r := s.Run("", "flatten", "vm")
-	if want := "vm: 60 chunks, at most 100 more\nvm: 120 chunks, at most 40 more\n"; r.Code != 0 || r.Out != "vm needs no other volume\n" || r.Err != want {
+	if want := "vm: 60 chunks in the clone, at most 100 left to copy\nvm: 120 chunks in the clone, at most 40 left to copy\n"; r.Code != 0 ||
+		r.Out != "vm does not depend on a snapshot\n" || r.Err != want {
 		t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 	s.Meta.Looked = nil
-	if r := s.Run("", "flatten", "vm"); r.Code != 0 || r.Out != "vm needs no other volume\n" || r.Err != "" {
+	if r := s.Run("", "flatten", "vm"); r.Code != 0 || r.Out != "vm does not depend on a snapshot\n" || r.Err != "" {
 		t.Errorf("again: exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 }
@@ -76,7 +77,7 @@ func aFlatteningThatIsCancelledEnds(t *testing.T) {
 			t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
 		}
 	}
-	if r := s.Run("", "flatten", "vm"); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "cancelled") || r.Out != "" {
+	if r := s.Run("", "flatten", "vm"); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "canceled") || r.Out != "" {
 		t.Errorf("exit %d\n%s%s", r.Code, r.Out, r.Err)
 	}
 	if r := s.Run("", "flatten", "none"); r.Code != cmdutil.ExitNotFound {

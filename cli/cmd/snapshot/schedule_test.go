@@ -16,12 +16,12 @@ func TestSchedulesInTheTerminal(t *testing.T) {
 		line, says string
 		code       int
 	}{
-		{"snapshot schedule demo", "snapshots of demo: none\n", 0},
-		{"snapshot schedule demo hourly=24 weekly=4", "snapshots of demo: hourly=24 weekly=4\n", 0},
-		{"get-attr demo", "Snapshots taken: hourly=24 weekly=4\n", 0},
-		{"snapshot schedule demo daily=7", "snapshots of demo: daily=7\n", 0},
+		{"snapshot schedule demo", "snapshot schedule of demo: none\n", 0},
+		{"snapshot schedule demo hourly=24 weekly=4", "snapshot schedule of demo: hourly=24 weekly=4\n", 0},
+		{"get-attr demo", "Snapshot schedule: hourly=24 weekly=4\n", 0},
+		{"snapshot schedule demo daily=7", "snapshot schedule of demo: daily=7\n", 0},
 		{"snapshot schedule demo --json", `"daily": 7`, 0},
-		{"snapshot schedule demo none", "snapshots of demo: none\n", 0},
+		{"snapshot schedule demo none", "snapshot schedule of demo: none\n", 0},
 		{"snapshot schedule demo monthly=7", "a schedule is", cmdutil.ExitUsage},
 		{"snapshot schedule demo daily", "a schedule is", cmdutil.ExitUsage},
 		{"snapshot schedule demo none daily=1", "a schedule is", cmdutil.ExitUsage},
@@ -47,9 +47,9 @@ func TestSchedulesOfLUNs(t *testing.T) {
 		line, says string
 		code       int
 	}{
-		{"snapshot-schedule -t T1 hourly=24 weekly=4", "snapshots of LUN 0: hourly=24 weekly=4\nsnapshots of LUN 7: hourly=24 weekly=4\n", 0},
-		{"snapshot-schedule -t T1 -l 7 none", "snapshots of LUN 7: none\n", 0},
-		{"snapshot-schedule -t T1", "snapshots of LUN 0: hourly=24 weekly=4\nsnapshots of LUN 7: none\n", 0},
+		{"snapshot-schedule -t T1 hourly=24 weekly=4", "snapshot schedule of LUN 0: hourly=24 weekly=4\nsnapshot schedule of LUN 7: hourly=24 weekly=4\n", 0},
+		{"snapshot-schedule -t T1 -l 7 none", "snapshot schedule of LUN 7: none\n", 0},
+		{"snapshot-schedule -t T1", "snapshot schedule of LUN 0: hourly=24 weekly=4\nsnapshot schedule of LUN 7: none\n", 0},
 		{"snapshot-schedule -t T1 -l 1 daily=1", "LUN 1", cmdutil.ExitNotFound},
 		{"snapshot-schedule -t T1 yearly=1", "a schedule is", cmdutil.ExitUsage},
 		{"snapshot-schedule daily=1", "-t", cmdutil.ExitUsage},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -17,31 +18,44 @@ import (
 // Command returns the command snapshot with its subcommands.
 func Command(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "snapshot", Short: "Take, show and delete snapshots of volumes",
-		Long: `Take snapshots of volumes, in use or not. A snapshot is what the volume held at one moment, after every write that had been acknowledged then. It
-takes no space until the volume is written to again. Writes wait for a moment, however much there is to flush. Snapshots are named VOLUME@NAME, VOLUME@UUID or by
-their UUID alone.`,
-		Example: `  pstorage -c pcs1 snapshot create demo --name before-upgrade
+		Use: "snapshot", Short: "Create, list, roll back and delete snapshots",
+		Long: `Manage snapshots of volumes. A snapshot is a read-only, point-in-time image of a volume that
+includes every write acknowledged before it was created. It uses no space until the volume changes.
+A volume can have up to 1,000 snapshots.
+
+Refer to a snapshot as VOLUME@NAME, as VOLUME@UUID or by its UUID alone. Times are in UTC.`,
+		Example: `  pstorage -c pcs1 snapshot create demo@before-upgrade
   pstorage -c pcs1 snapshot list demo
-  pstorage -c pcs1 snapshot info demo@before-upgrade
+  pstorage -c pcs1 snapshot rollback demo@before-upgrade
   pstorage -c pcs1 snapshot delete demo@before-upgrade`,
 		Args: env.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(createCommand(env), listCommand(env), infoCommand(env), switchCommand(env),
+	cmd.AddCommand(createCommand(env), listCommand(env), infoCommand(env), rollbackCommand(env),
 		deleteCommand(env), scheduleCommand(env), usageCommand(env),
-		protectCommand(env, "protect", "Keep a snapshot from being deleted", true),
-		protectCommand(env, "unprotect", "Let a snapshot be deleted again", false))
+		protectCommand(env, "protect", "Protect a snapshot from deletion", true),
+		protectCommand(env, "unprotect", "Allow a protected snapshot to be deleted", false))
 	return cmd
 }
 
 func createCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.SnapshotOptions
 	cmd := &cobra.Command{
-		Use: "create VOLUME|FOLDER/...", Short: "Take a snapshot of a volume, or of several at once",
-		Long: `Take a snapshot of a volume, or of all volumes in a folder. Snapshots of several volumes are of the same moment: no write of one is in its snapshot that came
-after a write of another that is not in the other's.`,
-		Example: `  pstorage -c pcs1 snapshot create demo --name before-upgrade --description "before 2.0"
+		Use: "create {VOLUME | DIRECTORY/}[@NAME]...", Short: "Create a snapshot of one or more volumes",
+		Long: `Create a snapshot of each volume, which can be in use. A directory name that ends in a slash selects
+all volumes below it. Set the snapshot name with @NAME or --name; all volumes must use the same
+name.
+
+Snapshots of several volumes form a consistency group: they capture the same instant and preserve
+the order of writes across the volumes. Writes pause for a few milliseconds. Idle volumes are opened
+briefly.
+
+The command returns when all earlier writes are on stable storage, which can take a while after
+heavy writing. After one minute, it exits with code 4, and the snapshot appears when it is ready.
+The snapshot fails if, before then, the volume's front end crashes or all replicas of a chunk lose
+power.`,
+		Example: `  pstorage -c pcs1 snapshot create demo@before-upgrade --description "before 2.0"
+  pstorage -c pcs1 snapshot create data@nightly log@nightly
   pstorage -c pcs1 snapshot create db/ --name nightly`,
 		Args: cmdutil.AtLeast("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, args []string) error { return runCreate(cmd.Context(), env, args, o) },
@@ -50,7 +64,38 @@ after a write of another that is not in the other's.`,
 	return cmd
 }
 
-func runCreate(ctx context.Context, env *cmdutil.Env, volumes []string, o admin.SnapshotOptions) error {
+// splitNames separates arguments of the form VOLUME@NAME into the volumes and their common snapshot
+// name. flag is the value of --name.
+func splitNames(ctx context.Context, env *cmdutil.Env, args []string, flag string) (volumes []string, common string, _ error) {
+	common = flag
+	for i, arg := range args {
+		volume, name := arg, flag
+		if at := strings.LastIndexByte(arg, '@'); at >= 0 {
+			// A file that was created through a mount can have an @ in its own name.
+			switch _, err := env.Admin().Volume(ctx, arg); {
+			case admin.CodeOf(err) == admin.Unavailable:
+				return nil, "", err
+			case err == nil:
+			case at == len(arg)-1:
+				return nil, "", cmdutil.Usagef("invalid argument %q: the snapshot name after @ is empty", arg)
+			default:
+				volume, name = arg[:at], arg[at+1:]
+			}
+		}
+		if name != common && (i > 0 || flag != "") {
+			return nil, "", cmdutil.Usagef("snapshots that are created together must have the same name, but got %q and %q", common, name)
+		}
+		volumes, common = append(volumes, volume), name
+	}
+	return volumes, common, nil
+}
+
+func runCreate(ctx context.Context, env *cmdutil.Env, args []string, o admin.SnapshotOptions) error {
+	volumes, name, err := splitNames(ctx, env, args, o.Name)
+	if err != nil {
+		return err
+	}
+	o.Name = name
 	taken, err := env.Admin().TakeSnapshots(ctx, volumes, o)
 	return cmdutil.Show(env, taken, err, func(w io.Writer, taken []views.Snapshot) (err error) {
 		for _, s := range taken {
@@ -66,9 +111,11 @@ func runCreate(ctx context.Context, env *cmdutil.Env, volumes []string, o admin.
 
 func listCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [VOLUME]", Short: "List the snapshots of a volume, or all",
-		Long: `List snapshots, oldest first. PARENT: what the volume had begun with when it was taken; C: what the volume has now began with the snapshot marked;
-P: protected.`,
+		Use: "list [VOLUME]", Aliases: []string{"ls"}, Short: "List snapshots",
+		Long: `List the snapshots of a volume, or of all volumes, oldest first.
+
+PARENT is the snapshot on which the volume was based when this snapshot was created. Column C marks
+the snapshot on which the current contents are based, and column P marks protected snapshots.`,
 		Example: `  pstorage -c pcs1 snapshot list
   pstorage -c pcs1 snapshot list demo --json`,
 		Args: cmdutil.AtMost(1), ValidArgsFunction: env.CompleteVolumes,
@@ -88,8 +135,9 @@ func runList(ctx context.Context, env *cmdutil.Env, args []string) (err error) {
 
 func infoCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "info VOLUME@NAME", Short: "Show a snapshot",
-		Long:    "Show a snapshot in detail, named as VOLUME@NAME, VOLUME@UUID, or by its UUID alone.",
+		Use: "info VOLUME@NAME", Short: "Show the details of a snapshot",
+		Long: "Show the details of a snapshot, including the clones that depend on it. Specify the snapshot as\n" +
+			"VOLUME@NAME, as VOLUME@UUID or by its UUID alone.",
 		Example: "  pstorage -c pcs1 snapshot info demo@before-upgrade\n  pstorage -c pcs1 snapshot info a1f54314-bc06-40c6-a587-965feb9d85bb",
 		Args:    cmdutil.Exactly("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
 		RunE: func(cmd *cobra.Command, args []string) error { return runInfo(cmd.Context(), env, args[0]) },
@@ -103,9 +151,15 @@ func runInfo(ctx context.Context, env *cmdutil.Env, name string) error {
 
 func usageCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "usage VOLUME", Short: "Show how much snapshots hold, and what was written for each",
-		Long: `Show, by 4 KiB block and exactly, how much data each snapshot of a volume shows, how much of that was written since the one before it, and the space that takes on all replicas together. What
-the volume has since its newest snapshot is not among it: pstorage stat VOLUME.`,
+		Use: "usage VOLUME", Short: "Show the space used by each snapshot of a volume",
+		Long: `Show the space used by each snapshot of a volume, counted exactly in 4 KiB blocks.
+
+DATA is the amount of data in the snapshot. WRITTEN is the part written since its parent, which is
+the previous snapshot or, after a rollback, the snapshot that the volume was rolled back to. SPACE
+is WRITTEN multiplied by the number of replicas. WRITTEN and SPACE are not available for the first
+snapshot of a clone.
+
+Data written after the most recent snapshot is not included; see "pstorage stat VOLUME".`,
 		Example: "  pstorage -c pcs1 snapshot usage demo",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -122,7 +176,9 @@ func runUsage(ctx context.Context, env *cmdutil.Env, volume string) error {
 func protectCommand(env *cmdutil.Env, name, short string, protected bool) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " VOLUME@NAME", Short: short,
-		Long:    short + ". A volume with a protected snapshot is removed by force only.",
+		Long: short + ".\n\n" +
+			"A protected snapshot cannot be deleted and does not expire under a snapshot schedule. Its volume can\n" +
+			"be deleted only with \"rm --force\".",
 		Example: "  pstorage -c pcs1 snapshot " + name + " demo@before-upgrade",
 		Args:    cmdutil.Exactly("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -138,9 +194,17 @@ func runProtect(ctx context.Context, env *cmdutil.Env, verb, name string, protec
 
 func scheduleCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "schedule VOLUME [hourly=N] [daily=N] [weekly=N]", Short: "Take snapshots of a volume by themselves, and keep so many",
-		Long: `Have the cluster take snapshots of a volume each hour, day or week, and keep the newest N of each; "none" ends that, and lets those stay that there are. What is not named is not
-taken. Periods begin with the hour, the day and Monday, in UTC. A volume that nobody has opened since the last one gets no other.`,
+		Use: "schedule VOLUME [[hourly=N] [daily=N] [weekly=N] | none]", Short: "Schedule snapshots and set their retention",
+		Long: `Schedule hourly, daily or weekly snapshots of a volume, and keep the newest N of each kind. The new
+schedule replaces the old one, so omitted periods are disabled. Specify "none" to remove the
+schedule and keep the existing snapshots. With only VOLUME, the command shows the current schedule.
+
+Periods start on the hour, at midnight and on Monday, in UTC. A missed snapshot is created once,
+later in its period. A snapshot that is due for several periods counts toward each. Scheduled
+snapshots are named scheduled-DATE-TIME.
+
+A volume that has not been opened since its last snapshot is skipped. A volume that is not open is
+fenced first. Protected snapshots and snapshots with clones never expire.`,
 		Example: `  pstorage -c pcs1 snapshot schedule demo hourly=24 daily=7 weekly=4
   pstorage -c pcs1 snapshot schedule demo
   pstorage -c pcs1 snapshot schedule demo none`,
@@ -157,23 +221,28 @@ func runSchedule(ctx context.Context, env *cmdutil.Env, volume string, words []s
 		return err
 	}
 	v, err := env.Admin().ScheduleSnapshots(ctx, volume, schedule)
-	return env.Result(v, err, "snapshots of %s: %s", v.Name, v.Schedule)
+	return env.Result(v, err, "snapshot schedule of %s: %s", v.Name, v.Schedule)
 }
 
-func switchCommand(env *cmdutil.Env) *cobra.Command {
+func rollbackCommand(env *cmdutil.Env) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "switch VOLUME@NAME", Short: "Have a volume go on from a snapshot",
-		Long:    "Have a volume hold again what it held when a snapshot was taken. " + cmdutil.RollbackHelp + " It asks first.",
-		Example: "  pstorage -c pcs1 snapshot create demo --name after\n  pstorage -c pcs1 snapshot switch demo@before-upgrade",
-		Args:    cmdutil.Exactly("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
-		RunE: func(cmd *cobra.Command, args []string) error { return runSwitch(cmd.Context(), env, args[0], yes) },
+		Use: "rollback VOLUME@NAME", Aliases: []string{"switch"}, Short: "Roll a volume back to a snapshot",
+		Long: "Roll a volume back to a snapshot. The volume keeps its identity and returns to the size that it had\n" +
+			"when the snapshot was created. The command warns you if this shrinks the volume.\n\n" + cmdutil.RollbackHelp + "\n\n" +
+			"Each rollback to a new snapshot adds a level to the chain that the volume reads from. At 32 levels,\n" +
+			"you must flatten the volume before you can create more snapshots manually; scheduled snapshots\n" +
+			"continue. The command asks for confirmation.",
+		Example: "  pstorage -c pcs1 snapshot create demo@after-upgrade    # optional: keep the current state\n" +
+			"  pstorage -c pcs1 snapshot rollback demo@before-upgrade",
+		Args: cmdutil.Exactly("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
+		RunE: func(cmd *cobra.Command, args []string) error { return runRollback(cmd.Context(), env, args[0], yes) },
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 
-func runSwitch(ctx context.Context, env *cmdutil.Env, snapshot string, yes bool) error {
+func runRollback(ctx context.Context, env *cmdutil.Env, snapshot string, yes bool) error {
 	plan, err := env.Admin().PlanRollback(ctx, snapshot)
 	if err == nil {
 		err = env.ConfirmRollback(plan, yes)
@@ -182,21 +251,26 @@ func runSwitch(ctx context.Context, env *cmdutil.Env, snapshot string, yes bool)
 		return err
 	}
 	v, err := env.Admin().Rollback(ctx, plan)
-	return env.Result(v, err, "%s is as it was at %s", v.Name, plan.Snapshot.At())
+	return env.Result(v, err, "rolled back %s to %s", v.Name, plan.Snapshot.At())
 }
 
 func deleteCommand(env *cmdutil.Env) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "delete VOLUME@NAME...", Short: "Delete snapshots",
-		Long: `Delete snapshots. What later snapshots, or the volume itself, still need is merged into them, in the background, and the rest of the space given back. Volumes may be
-in use. It asks first, and refuses what is protected.`,
+		Use: "delete VOLUME@NAME...", Aliases: []string{"rm", "remove"}, Short: "Delete snapshots",
+		Long: `Delete snapshots. The volumes can be in use. The command asks for confirmation and does not delete
+snapshots that are protected or have clones.
+
+The name of a deleted snapshot can be reused immediately. Data that later snapshots or the volume
+still need is merged in the background at the recovery rate limits, and the remaining space is
+freed. Until then, the volume's snapshot count includes the deleted snapshot. After a rollback, the
+space is freed only when no earlier state of the volume reads from the snapshot.`,
 		Example: `  pstorage -c pcs1 snapshot delete demo@before-upgrade
-  pstorage -c pcs1 snapshot delete demo@monday demo@tuesday --yes    # from a script`,
+  pstorage -c pcs1 snapshot delete demo@monday demo@tuesday --yes`,
 		Args: cmdutil.AtLeast("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
 		RunE: func(cmd *cobra.Command, args []string) error { return runDelete(cmd.Context(), env, args, yes) },
 	}
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

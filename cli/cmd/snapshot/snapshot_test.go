@@ -46,7 +46,7 @@ func TestSnapshotsInTheTerminal(t *testing.T) {
 		"snapshot delete demo@before logs/web@before --yes",
 		"snapshot list",
 		"snapshot frobnicate",
-		"snapshot rm demo@a1f54314",
+		"snapshot purge demo@a1f54314",
 		"snapshot creat demo",
 	} {
 		r := s.Run("", strings.Fields(line)...)
@@ -128,8 +128,8 @@ func TestMistakesAboutLUNSnapshotsAreSaid(t *testing.T) {
 		"snapshot-create -t none":                          {cmdutil.ExitNotFound, "none"},
 		"snapshot-create -t T1":                            {cmdutil.ExitNotFound, "no LUN"},
 		"snapshot-create -t two -l 5":                      {cmdutil.ExitNotFound, "LUN 5"},
-		"snapshot-create -t two -l -2":                     {cmdutil.ExitUsage, "LUN -2"},
-		"snapshot-create -t two -u " + clitest.GuideSecond: {cmdutil.ExitUsage, "2 would be taken"},
+		"snapshot-create -t two -l -2":                     {cmdutil.ExitUsage, "LUN number -2"},
+		"snapshot-create -t two -u " + clitest.GuideSecond: {cmdutil.ExitUsage, "2 would be created"},
 		"snapshot-create -t two -l 1 -u x":                 {cmdutil.ExitUsage, "UUID"},
 		"snapshot-list":                                    {cmdutil.ExitUsage, "-t"},
 		"snapshot-list -t T1 -l 1":                         {cmdutil.ExitNotFound, "no LUN"},
@@ -156,7 +156,7 @@ func TestAFolderIsTakenAsOne(t *testing.T) {
 	if asked := s.Meta.Snaps.Requests; r.Code != 0 || !slices.Equal(asked[0].Paths, []string{"/db/data", "/db/log", "/other"}) {
 		t.Errorf("exit %d, asked %v", r.Code, asked)
 	}
-	if r := s.Run("", "snapshot", "create", "none/"); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "none/") {
+	if r := s.Run("", "snapshot", "create", "none/"); r.Code != cmdutil.ExitNotFound || !strings.Contains(r.Err, "none contains no volumes") {
 		t.Errorf("exit %d, %s", r.Code, r.Err)
 	}
 }
@@ -193,7 +193,7 @@ func TestRemovingAVolumeSaysHowManySnapshotsGo(t *testing.T) {
 	s.Tty = true
 	s.Run("", "create", "demo", "-s", "1G")
 	s.Meta.Files["/demo"].Layers = []uint32{1, 4, 5}
-	if r := s.Run("n\n", "rm", "demo"); !strings.Contains(r.Err, "with 2 snapshots") {
+	if r := s.Run("n\n", "rm", "demo"); !strings.Contains(r.Err, "allocated, 2 snapshots") {
 		t.Errorf("%q", r.Err)
 	}
 	if r := s.Run("", "get-attr", "demo"); !strings.Contains(r.Out, "Snapshots: 2\n") {
@@ -211,6 +211,29 @@ func TestSnapshotsAreCompleted(t *testing.T) {
 		r := s.Run("", append([]string{"__complete"}, strings.Split(line, " ")...)...)
 		if got, _, _ := strings.Cut(r.Out, ":"); got != want {
 			t.Errorf("%s: %q, want %q", line, r.Out, want)
+		}
+	}
+}
+
+func TestCreateTakesTheNameAfterTheAtSign(t *testing.T) {
+	s := clitest.NewSession(t)
+	s.Must("create", "a", "-s", "1G")
+	s.Must("create", "b", "-s", "1G")
+	s.Meta.Files["/me@home"] = &metapb.FileInfo{Path: "/me@home", Size: 512}
+	for args, want := range map[string][]string{
+		"a@one": {"a@one"}, "a@two b@two": {"a@two", "b@two"}, "a@three b --name three": {"a@three", "b@three"},
+		"me@home --name x": {"me@home@x"}, "me@home@y": {"me@home@y"},
+	} {
+		out := s.Must(strings.Fields("snapshot create " + args)...).Out
+		for _, name := range want {
+			if !strings.Contains(out, "created "+name+",") {
+				t.Errorf("%s: %q lacks %s", args, out, name)
+			}
+		}
+	}
+	for _, args := range []string{"a@x b@y", "a@x b", "a b@x", "a@x --name y", "a@", "@x"} {
+		if r := s.Run("", strings.Fields("snapshot create "+args)...); r.Code != cmdutil.ExitUsage {
+			t.Errorf("%s: exit %d, %q", args, r.Code, r.Err)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestSwitchingInTheTerminal(t *testing.T) {
 	s.Run("", "clone", "demo@one", "vm")
 	var transcript strings.Builder
 	for _, line := range []string{
-		"snapshot switch demo@one",
+		"snapshot rollback demo@one",
 		"snapshot switch demo@one --yes",
 		"snapshot list demo",
 		"get-attr demo",
@@ -27,7 +27,7 @@ func TestSwitchingInTheTerminal(t *testing.T) {
 		"ls",
 		"ls --json",
 		"snapshot info demo@one",
-		"snapshot switch demo@none --yes",
+		"snapshot rollback demo@none --yes",
 		"snapshot switch demo --yes",
 	} {
 		r := s.Run("", strings.Fields(line)...)
@@ -43,14 +43,14 @@ func TestSwitchingAsksFirstAndSwitchesWhatWasConfirmed(t *testing.T) {
 	s.Run("", "create", "iscsi/test1/lun3", "-s", "10G") // the fake's targets have no volumes
 	const path = "/iscsi/test1/lun3"
 	for line, question := range map[string]string{
-		"snapshot switch " + clitest.GuideFirst:          "Switch iscsi/test1/lun3 to iscsi/test1/lun3@" + clitest.GuideFirst + "? What was written since",
-		"iscsi snapshot-switch -u " + clitest.GuideFirst: "Switch LUN 3 of " + clitest.Test1 + " to snapshot " + clitest.GuideFirst + "? What was written since",
+		"snapshot switch " + clitest.GuideFirst:          "Roll back iscsi/test1/lun3 to iscsi/test1/lun3@" + clitest.GuideFirst + "? All changes since",
+		"iscsi snapshot-switch -u " + clitest.GuideFirst: "Roll back LUN 3 of " + clitest.Test1 + " to snapshot " + clitest.GuideFirst + "? All changes since",
 	} {
 		if r := s.Run("n\n", strings.Fields(line)...); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, question) || s.Meta.Files[path].Parent != nil {
 			t.Errorf("%s: exit %d, %q", line, r.Code, r.Err)
 		}
 	}
-	if r := s.ISCSI("y\n", "snapshot-switch -u "+clitest.GuideFirst); r.Code != 0 || s.Meta.Files[path].Parent == nil {
+	if r := s.ISCSI("y\n", "snapshot-rollback -u "+clitest.GuideFirst); r.Code != 0 || s.Meta.Files[path].Parent == nil {
 		t.Errorf("exit %d, %q", r.Code, r.Err)
 	}
 	s.Meta.Err = status.Error(codes.FailedPrecondition, "in use")

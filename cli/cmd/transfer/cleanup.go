@@ -38,7 +38,7 @@ func (c *cleaner) track(r admin.TempResource) (err error) {
 	}
 	if c.stdin == nil {
 		if c.stdin, err = c.env.StartCleaner(c.env); err != nil {
-			return fmt.Errorf("start what cleans up if this command is killed: %w", err)
+			return fmt.Errorf("start the cleanup process: %w", err)
 		}
 	}
 	return json.NewEncoder(c.stdin).Encode(r)
@@ -79,8 +79,10 @@ func StartCleaner(env *cmdutil.Env) (io.WriteCloser, error) {
 // CleanUpCommand returns the command clean-up, which is hidden.
 func CleanUpCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: cleanUpName, Short: "Take away what a command that was killed has left", Hidden: true,
-		Long:    "Export, import and convert start this themselves. It reads what they make from standard input, and takes it away if that ends without a word.",
+		Use: cleanUpName, Short: "Clean up after a killed export, import or convert", Hidden: true,
+		Long: "The export, import and convert commands start this process automatically. It reads a list of\n" +
+			"temporary objects from standard input and deletes them if the input ends before the command reports\n" +
+			"completion.",
 		Example: "  pstorage clean-up < /dev/null",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runCleanUp(cmd.Context(), env) },

@@ -18,14 +18,26 @@ import (
 func ConvertCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.ConvertOptions
 	cmd := &cobra.Command{
-		Use: "convert volume:VOLUME[@SNAPSHOT] FILE | FILE volume:VOLUME", Short: "Make an image file of a volume, or a volume of an image file",
-		Long: `Make an image file (raw, qcow2, ploop, vmdk, vhd, vhdx or vdi) of a snapshot, or of a volume as it is now, or a new volume of an image file. It needs qemu-img.
-Neither has its name, or can be opened, before it is complete; what fails, or is killed, leaves nothing.
+		Use: "convert volume:VOLUME[@SNAPSHOT] FILE | FILE volume:VOLUME", Short: "Convert between a volume and a disk image file",
+		Long: `Write a volume or snapshot to an image file, or create a volume from an image file. Image files
+require qemu-img. A ploop disk, specified as DiskDescriptor.xml or DiskDescriptor.xml@UUID for one
+of its snapshots, can replace either the volume or the file.
 
-The file's name tells the format. What is in a file is never taken for one: a file without such a name that begins as an image, or as something packed, is refused unless
---format says how it is to be read. Of an image that is not whole no volume is made.
+The file extension selects the format: .qcow2, .vmdk, .vhd, .vhdx, .vdi, or .hds and .ploop for a
+single ploop image. All other files, including -flat.vmdk, are raw. Use --format to override the
+extension, for example for a qcow2 cloud image named .img.
 
-A DiskDescriptor.xml stands for a ploop disk with its snapshots (DiskDescriptor.xml@UUID: one of them), and can take the place of the volume, or of the file.`,
+The format is never detected from the contents, because a crafted image could refer to other files
+on the host. If the contents look like another format, an archive or a compressed file, the command
+exits with code 2 unless you pass --format.
+
+The backing file of a qcow2 image is read too, and the extents of a VMDK must be in the same
+directory as its descriptor. Other differencing images and truncated images are rejected. A raw file
+that is smaller than its partition table indicates is accepted with a warning.
+
+Until the conversion completes, the file is named FILE.partial and the volume has the status
+importing. A conversion that fails or is killed leaves nothing behind. After a power failure, the
+next conversion of the same volume or file removes the leftovers.`,
 		Example: `  pstorage -c pcs1 convert volume:demo@monday demo.qcow2
   pstorage -c pcs1 convert golden.vmdk volume:golden --replicas 3:2
   pstorage -c pcs1 convert debian-12-generic-amd64.img volume:debian --format qcow2
@@ -35,7 +47,8 @@ A DiskDescriptor.xml stands for a ploop disk with its snapshots (DiskDescriptor.
 			return cmdutil.WithSignals(cmd, func(ctx context.Context) error { return runConvert(ctx, env, args[0], args[1], o) })
 		},
 	}
-	cmd.Flags().StringVar(&o.Format, "format", "", "`FORMAT` of the file: "+strings.Join(image.Names(), ", ")+" (default: by its name, else raw)")
+	cmd.Flags().StringVar(&o.Format, "format", "", "file `FORMAT`: "+strings.Join(image.Names(), ", ")+" (default: by extension, "+
+		"otherwise raw)")
 	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(image.Names(), cobra.ShellCompDirectiveNoFileComp))
 	cmdutil.AttributeFlags(cmd, &o.Attributes)
 	return cmd

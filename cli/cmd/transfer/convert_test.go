@@ -22,18 +22,18 @@ func TestConversionsThatMeanNothingAreRefused(t *testing.T) {
 		code int
 		why  string
 	}{
-		"convert a b":                              {cmdutil.ExitUsage, "one of the two"},
-		"convert volume:a volume:b":                {cmdutil.ExitUsage, "one of the two"},
+		"convert a b":                              {cmdutil.ExitUsage, "one argument must be a volume"},
+		"convert volume:a volume:b":                {cmdutil.ExitUsage, "one argument must be a volume"},
 		"convert volume:demo":                      {cmdutil.ExitUsage, "TO is missing"},
 		"convert volume:demo x --format tape":      {cmdutil.ExitUsage, "raw, qcow2, ploop, vmdk, vhd, vhdx, vdi"},
-		"convert volume:demo x.qcow2.gz":           {cmdutil.ExitUsage, "--format says"},
-		"convert volume:demo -":                    {cmdutil.ExitUsage, "is no pipe"},
-		"convert - volume:x":                       {cmdutil.ExitUsage, "is no pipe"},
+		"convert volume:demo x.qcow2.gz":           {cmdutil.ExitUsage, "specify the output format"},
+		"convert volume:demo -":                    {cmdutil.ExitUsage, "to a pipe"},
+		"convert - volume:x":                       {cmdutil.ExitUsage, "to a pipe"},
 		"convert /nowhere/x.img volume:x":          {cmdutil.ExitFailure, "no such file"},
-		"convert x volume:":                        {cmdutil.ExitUsage, "needs a name"},
-		"convert volume:demo " + there:             {cmdutil.ExitRefused, "there already"},
+		"convert x volume:":                        {cmdutil.ExitUsage, "name is required"},
+		"convert volume:demo " + there:             {cmdutil.ExitRefused, "already exists"},
 		"convert volume:nowhere@x x":               {cmdutil.ExitNotFound, "no such snapshot"},
-		"convert x volume:demo --replicas 1:2:3:4": {cmdutil.ExitUsage, "replicas"},
+		"convert x volume:demo --replicas 1:2:3:4": {cmdutil.ExitUsage, "invalid replica count"},
 	} {
 		if r := s.Run("", strings.Fields(line)...); r.Code != want.code || !strings.Contains(r.Err, want.why) {
 			t.Errorf("%s: exit %d, %s", line, r.Code, r.Err)
@@ -62,14 +62,14 @@ func TestFilesThatBeginAsSomethingElseAreNotTakenForDisks(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir) // without qemu-img
 	for _, c := range []struct{ name, begins, why string }{
-		{"cloud.img", "QFI\xfb\x00\x00\x00\x03", "is a qcow2 image: --format qcow2 reads it as that"},
+		{"cloud.img", "QFI\xfb\x00\x00\x00\x03", "is a qcow2 image; use --format qcow2"},
 		{"disk.raw", "KDMV", "--format vmdk"},
 		{"disk.qcow2", "vhdxfile", "--format vhdx"},
-		{"disk", "\x1f\x8b\x08", "packed with gzip"},
-		{"disk.qcow2.xz", "\xfd7zXZ\x00", "packed with xz"},
-		{"disk.gz", "in truth plain", "make a disk image of it first"},
-		{"demo", "PSEXPORT", "import takes it"},
-		{"page.img", "<!DOCTYPE html>", "a server has answered"},
+		{"disk", "\x1f\x8b\x08", "compressed with gzip"},
+		{"disk.qcow2.xz", "\xfd7zXZ\x00", "compressed with xz"},
+		{"disk.gz", "in truth plain", "into a supported disk image first"},
+		{"demo", "PSEXPORT", "with pstorage import"},
+		{"page.img", "<!DOCTYPE html>", "an error page"},
 	} {
 		file := filepath.Join(dir, c.name)
 		if err := os.WriteFile(file, append([]byte(c.begins), make([]byte, 4096)...), 0o600); err != nil {
@@ -77,10 +77,10 @@ func TestFilesThatBeginAsSomethingElseAreNotTakenForDisks(t *testing.T) {
 		}
 		s := clitest.NewSession(t)
 		if r := s.Run("", "convert", file, "volume:v"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, c.why) ||
-			!strings.Contains(r.Err, "--format raw takes") {
+			!strings.Contains(r.Err, "--format raw to copy") {
 			t.Errorf("%s: exit %d, %s", c.name, r.Code, r.Err)
 		}
-		if r := s.Run("", "convert", file, "volume:v", "--format", "raw"); strings.Contains(r.Err, "--format raw takes") {
+		if r := s.Run("", "convert", file, "volume:v", "--format", "raw"); strings.Contains(r.Err, "--format raw to copy") {
 			t.Errorf("%s as it is: %s", c.name, r.Err)
 		}
 	}

@@ -24,12 +24,21 @@ type exportOptions struct {
 func ExportCommand(env *cmdutil.Env) *cobra.Command {
 	var o exportOptions
 	cmd := &cobra.Command{
-		Use: "export VOLUME[@SNAPSHOT] [--since SNAPSHOT] [-o FILE]", Short: "Write a snapshot to a file or a pipe",
-		Long: `Write what a snapshot holds, with checksums and without holes, to a file or to standard output: for a backup, or for another cluster (see import). Of a volume
-without @SNAPSHOT a snapshot is taken, exported and deleted. With --since it is only what has changed since an older snapshot of the same volume.
+		Use: "export VOLUME[@SNAPSHOT] [--since SNAPSHOT] [-o FILE]", Short: "Export a snapshot to a file or pipe",
+		Long: `Write a snapshot to a file or to standard output, as a backup or for "import" on another cluster.
+The stream has checksums and omits holes. With --since, the export is incremental and contains only
+the changes since an older snapshot of the same volume.
 
-FILE is there once it is complete, and FILE.partial until then: what was interrupted goes on where it was when the same command is given again. It is of the same moment then: where
-none was named, the snapshot that was taken is kept until then. For a pipe that broke, --from says what need not be sent again; "get-attr" shows how far an import has come.`,
+Without @SNAPSHOT, the command creates a temporary snapshot, exports it and deletes it. Use --keep
+to retain that snapshot as the base of the next incremental export.
+
+The output is named FILE.partial until it is complete. To resume an interrupted export, run the same
+command again. It verifies the partial file and continues from the same snapshot. To abandon the
+export, delete FILE.partial and the temporary snapshot. Both are deleted automatically if the export
+fails with an error, such as a full disk.
+
+To resume after a broken pipe, run "get-attr" on the destination volume to see how many bytes were
+imported, and pass that number to --from.`,
 		Example: `  pstorage -c pcs1 export demo@monday -o demo-monday.export
   pstorage -c pcs1 export demo@tuesday --since monday -o demo-tuesday.export
   pstorage -c pcs1 export demo --keep monday | ssh there pstorage -c pcs2 import demo`,
@@ -39,10 +48,10 @@ none was named, the snapshot that was taken is kept until then. For a pipe that 
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Since, "since", "", "only what has changed since this `SNAPSHOT` of the volume, a name or a UUID")
-	f.StringVarP(&o.output, "output", "o", "", "write to `FILE` (default, and for -: standard output)")
-	f.StringVar(&o.Keep, "keep", "", "`NAME` of the snapshot that is taken, and kept: for --since the next time")
-	f.Int64Var(&o.From, "from", 0, "leave out what lies before `BYTE`, which the importing side has already")
+	f.StringVar(&o.Since, "since", "", "export only the changes since `SNAPSHOT`, given by name or UUID")
+	f.StringVarP(&o.output, "output", "o", "", "write to `FILE` instead of standard output (-)")
+	f.StringVar(&o.Keep, "keep", "", "keep the temporary snapshot under `NAME`")
+	f.Int64Var(&o.From, "from", 0, "skip the data before offset `BYTE`, to resume after a broken pipe")
 	return cmd
 }
 
@@ -53,12 +62,12 @@ func (o *exportOptions) run(ctx context.Context, env *cmdutil.Env, name string) 
 	if o.output != "" && o.output != "-" {
 		file, err := env.Admin().ExportToFile(ctx, name, o.output, o.BackupOptions)
 		if file != nil {
-			env.Say("exported %s to %s, %s", file.Snapshot, o.output, size.Format(uint64(file.Length)))
+			env.Say("exported %s to %s (%s)", file.Snapshot, o.output, size.Format(uint64(file.Length)))
 		}
 		return err
 	}
 	if env.OutIsTerminal() {
-		return cmdutil.Usagef("an export is not for a terminal: name a file with -o FILE, or give it to a pipe")
+		return cmdutil.Usagef("cannot write an export to a terminal; use -o FILE or a pipe")
 	}
 	return env.Admin().Export(ctx, name, print.Unescaped(env.Out), o.BackupOptions)
 }
@@ -66,8 +75,9 @@ func (o *exportOptions) run(ctx context.Context, env *cmdutil.Env, name string) 
 // CheckExportCommand returns the command export-check.
 func CheckExportCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "export-check FILE", Short: "Verify what export has written, and show what it is",
-		Long:    "Read an export from a file, or from standard input for \"-\", verify all of it, and show what it is of. It needs no cluster.",
+		Use: "export-check FILE", Short: "Verify an export file and show its details",
+		Long: "Verify every checksum of an export and show the snapshot that it contains. Use \"-\" to read from\n" +
+			"standard input. No cluster is required. The exit code is 6 if the export is corrupt or incomplete.",
 		Example: "  pstorage export-check demo-monday.export",
 		Args:    cmdutil.Exactly("FILE"),
 		RunE:    func(_ *cobra.Command, args []string) error { return runCheckExport(env, args[0]) },

@@ -97,7 +97,7 @@ func TestADashIsStandardOutput(t *testing.T) {
 	if _, err := os.Lstat("-"); r.Code != cmdutil.ExitNotFound || err == nil {
 		t.Errorf("exit %d, %s; a file is there: %v", r.Code, r.Err, err == nil)
 	}
-	if r := s.Run("", "export", "demo", "-o", "-", "--from", "-5"); !strings.Contains(r.Err, "it is for pipes") {
+	if r := s.Run("", "export", "demo", "-o", "-", "--from", "-5"); !strings.Contains(r.Err, "applies only to pipes") {
 		t.Error(r)
 	}
 	if r := s.Run("", "export", "nowhere@x", "-o", "-", "--from", "512"); r.Code != cmdutil.ExitNotFound {

@@ -15,10 +15,20 @@ import (
 func ImportCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.ImportOptions
 	cmd := &cobra.Command{
-		Use: "import VOLUME [FILE]", Short: "Make a volume of an export, or bring one up to date",
-		Long: `Make a volume of what export has written, from a file or standard input; or, with what has changed since a snapshot, bring up to date a volume that was imported before
-and has not been changed since. In the end the volume has a snapshot that equals the one exported; until then nobody can open it. What was interrupted goes on when the same
-command is given again. To give it up, remove the volume ("rm"), or, of an increment, switch back to its newest snapshot.`,
+		Use: "import VOLUME [FILE]", Short: "Create or update a volume from an export",
+		Long: `Create a volume from a full export, or apply an incremental export to an existing volume. The export
+is read from FILE or from standard input. The import ends by creating a snapshot that is identical
+to the exported one.
+
+An incremental export requires the volume to be unchanged since its base snapshot. If the volume was
+modified, roll it back to that snapshot first.
+
+During the import, the volume has the status importing. It cannot be opened and no snapshots of it
+can be created, but its existing snapshots remain usable.
+
+If the import is interrupted, or the export is corrupt or truncated (exit code 6), run the same
+command again to resume. "get-attr" shows the progress. To abandon a full import, delete the volume.
+To abandon an incremental import, roll back to the most recent snapshot.`,
 		Example: `  pstorage -c pcs2 import demo demo-monday.export
   pstorage -c pcs2 import demo demo-tuesday.export
   pstorage -c pcs2 import copies/demo --replicas 2:1 < demo-monday.export`,
@@ -33,7 +43,7 @@ command is given again. To give it up, remove the volume ("rm"), or, of an incre
 			return runImport(cmd, env, args[0], append(args, "-")[1], o)
 		},
 	}
-	cmd.Flags().StringVar(&o.Name, "name", "", "`NAME` of the snapshot (default: that of the exported one, if it is free)")
+	cmd.Flags().StringVar(&o.Name, "name", "", "`NAME` of the new snapshot (default: the exported name, if it is not in use)")
 	cmdutil.AttributeFlags(cmd, &o.Attributes)
 	return cmd
 }
@@ -54,7 +64,7 @@ func runImport(cmd *cobra.Command, env *cmdutil.Env, volume, file string, o admi
 		case r == nil:
 			return err
 		case r.Existed:
-			env.Say("%s is there already, as %s", r.Source, r.Snapshot.At())
+			env.Say("%s was already imported as %s", r.Source, r.Snapshot.At())
 			return err
 		}
 		return env.Print(r.Snapshot, "imported %s as %s", r.Source, r.Snapshot.At())

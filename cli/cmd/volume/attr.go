@@ -22,14 +22,22 @@ type attrOptions struct{ recursive, inCluster bool }
 func SetAttrCommand(env *cmdutil.Env) *cobra.Command {
 	var o attrOptions
 	cmd := &cobra.Command{
-		Use: "set-attr [-R] [-p] NAME ATTRIBUTE=VALUE...", Short: "Set attributes of a volume or folder",
-		Long: `Set attributes. What a folder has is inherited by everything in it that has not its own. NAME may be a path in a mount of the cluster.
+		Use: "set-attr [-R] [-p] NAME ATTRIBUTE=VALUE...", Short: "Set the attributes of a volume or directory",
+		Long: `Set the attributes of a volume or directory. Volumes and subdirectories inherit each attribute that
+they do not set themselves, so the attributes of / are the defaults for the cluster. NAME can also
+be a path in a mounted cluster.
+
+If you omit MIN, it is half of NORM, rounded up. The command warns you if the new attributes block
+writes, either because there are too few chunk servers or because chunks must first reach a higher
+minimum replica count.
+
+Attributes:
 ` + attributeHelp(),
 		Example: "  pstorage -c pcs1 set-attr demo replicas=3:2\n  pstorage -c pcs1 set-attr / failure-domain=disk\n" +
 			"  pstorage set-attr -R /pstorage/pcs1/private replicas=3",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(withRoot(args)) < 2 {
-				return cmdutil.Usagef("NAME and at least one ATTRIBUTE=VALUE are needed")
+				return cmdutil.Usagef("NAME and at least one ATTRIBUTE=VALUE are required")
 			}
 			return nil
 		},
@@ -41,7 +49,7 @@ func SetAttrCommand(env *cmdutil.Env) *cobra.Command {
 		},
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runSet(cmd.Context(), env, withRoot(args)) },
 	}
-	cmd.Flags().BoolVarP(&o.recursive, "recursive", "R", false, "also for everything below that has attributes of its own")
+	cmd.Flags().BoolVarP(&o.recursive, "recursive", "R", false, "also override the attributes set on everything below the directory")
 	clusterPathFlag(cmd, &o.inCluster)
 	return cmd
 }
@@ -76,8 +84,10 @@ func (o *attrOptions) runSet(ctx context.Context, env *cmdutil.Env, args []strin
 func GetAttrCommand(env *cmdutil.Env) *cobra.Command {
 	var o attrOptions
 	cmd := &cobra.Command{
-		Use: "get-attr [-p] NAME", Short: "Show attributes of a volume or folder",
-		Long:    "Show attributes of a volume or folder. NAME may be a path in a mount of the cluster.",
+		Use: "get-attr [-p] NAME", Short: "Show the attributes of a volume or directory",
+		Long: "Show the effective attributes of a volume or directory, with its quotas, snapshot schedule and any\n" +
+			"health conditions. Use / for the cluster defaults.\n\n" +
+			"NAME can also be a path in a mounted cluster, in which case -c is not required.",
 		Example: "  pstorage -c pcs1 get-attr demo\n  pstorage -c pcs1 get-attr /\n  pstorage get-attr /pstorage/pcs1",
 		Args:    cmdutil.Exactly("NAME"), ValidArgsFunction: cmdutil.First(env.CompleteNames(true, true)),
 		RunE: func(cmd *cobra.Command, args []string) error { return o.runGet(cmd.Context(), env, args[0]) },
@@ -92,7 +102,7 @@ func (o *attrOptions) runGet(ctx context.Context, env *cmdutil.Env, name string)
 
 // clusterPathFlag adds -p.
 func clusterPathFlag(cmd *cobra.Command, inCluster *bool) {
-	cmd.Flags().BoolVarP(inCluster, "cluster-path", "p", false, "NAME is a path in the cluster, even if a mount has such a path too")
+	cmd.Flags().BoolVarP(inCluster, "cluster-path", "p", false, "treat NAME as a path in the cluster, never as a path in a mount")
 }
 
 // show shows the volume or directory that get returns for its name in the cluster. If it was named

@@ -21,7 +21,7 @@ func TestAttributesAreSetForEverythingBelow(t *testing.T) {
 	}
 	s.Must("set-attr", "vms", "replicas=4") // reaches only the volume that has none of its own
 	for name, want := range map[string][]string{
-		"vms/own": {"replicas=2:1", "chunk-size=16MB"}, "vms/none": {"replicas=4:2"}, "beside": {"replicas=1:1"},
+		"vms/own": {"replicas=2:1", "chunk-size=16MiB"}, "vms/none": {"replicas=4:2"}, "beside": {"replicas=1:1"},
 	} {
 		for _, pair := range want {
 			if r := s.Must("get-attr", name); !strings.Contains(r.Out, pair) {

@@ -16,15 +16,20 @@ import (
 // QuotaCommand returns the command quota.
 func QuotaCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "quota FOLDER [SIZE | none]", Short: "Limit the sizes of all volumes below a folder together",
-		Long: `Limit the sizes of all volumes below a folder together, whatever they take on the disks; "none" ends that. Clones count with their whole size, snapshots not at all. What would not fit
-into the quotas of all folders it is in is refused; what is there already stays. Without SIZE, show the quotas that hold.`,
+		Use: "quota DIRECTORY [SIZE | none]", Short: "Set or show the quota of a directory",
+		Long: `Limit the total provisioned size of all volumes below a directory, regardless of the space that they
+use on disk. Use / for the whole cluster. Clones count at their full size, and snapshots do not
+count. Specify "none" to remove the quota, or omit SIZE to show the quotas that apply.
+
+A volume must fit within the quota of every directory above it. Creating, cloning, resizing,
+importing or rolling back a volume or LUN fails with exit code 5 if it would exceed a quota. You can
+set a quota below the current total; existing volumes are unaffected but cannot grow.`,
 		Example: `  pstorage -c pcs1 quota logs 10T
   pstorage -c pcs1 quota logs
   pstorage -c pcs1 quota / none`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return cmdutil.Usagef("FOLDER is needed, and SIZE or none to set its quota")
+				return cmdutil.Usagef("specify DIRECTORY, optionally followed by SIZE or none")
 			}
 			return nil
 		},
@@ -54,7 +59,7 @@ func runQuota(ctx context.Context, env *cmdutil.Env, args []string) error {
 	}{path, append([]views.Quota{}, v.Quotas...)}
 	return env.Show(view, func(w io.Writer) error {
 		if len(view.Quotas) == 0 {
-			env.Say("no quota holds for %s", path)
+			env.Say("no quota applies to %s", path)
 			return nil
 		}
 		return print.QuotaTable(w, view.Quotas)
@@ -71,7 +76,7 @@ func parseQuota(words []string) (uint64, error) {
 		return 0, cmdutil.Usagef("%w", err)
 	}
 	if n == 0 {
-		return 0, cmdutil.Usagef("a quota of 0: it has to be more, or none")
+		return 0, cmdutil.Usagef("a quota must be greater than 0; use \"none\" to remove it")
 	}
 	return n, nil
 }

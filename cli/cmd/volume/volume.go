@@ -25,13 +25,18 @@ func CreateCommand(env *cmdutil.Env) *cobra.Command {
 	var o createOptions
 	cmd := &cobra.Command{
 		Use: "create NAME -s SIZE", Short: "Create a thin volume",
-		Long: "Create a volume. It takes no space until it is written to. What is not given is inherited from its folder.",
+		Long: "Create a thin-provisioned volume, which uses no space until it is written to. The volume inherits\n" +
+			"any attribute that you omit from its directory. The command warns you if there are too few chunk\n" +
+			"servers to accept writes.\n\n" +
+			"The name cannot contain @, and its directory must already exist (see \"mkdir\"). NBD serves a volume\n" +
+			"under its full path, such as logs/web. iSCSI names cannot contain slashes, so only volumes in the\n" +
+			"root directory are served over iSCSI by name.",
 		Example: `  pstorage -c pcs1 create demo -s 10G
   pstorage -c pcs1 create logs/web -s 1T --replicas 2:1 --chunk-size 16M    # after: mkdir logs`,
 		Args: nameAndSize, ValidArgsFunction: cmdutil.First(env.CompleteNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), env, args[0]) },
 	}
-	cmd.Flags().StringVarP(&o.size, "size", "s", "", "`SIZE` of the volume: 512M, 10G, 1T")
+	cmd.Flags().StringVarP(&o.size, "size", "s", "", "`SIZE` of the volume, such as 512M, 10G or 1.5T")
 	cmdutil.AttributeFlags(cmd, &o.attributes)
 	return cmd
 }
@@ -50,7 +55,7 @@ func (o *createOptions) run(ctx context.Context, env *cmdutil.Env, name string) 
 func nameAndSize(cmd *cobra.Command, args []string) error {
 	if len(args) == 2 {
 		if _, err := size.Parse(args[1]); err == nil {
-			return cmdutil.Usagef("unexpected argument %q: the size is given with -s %s", args[1], args[1])
+			return cmdutil.Usagef("unexpected argument %q; specify the size as -s %s", args[1], args[1])
 		}
 	}
 	return cmdutil.Exactly("NAME")(cmd, args)
@@ -60,8 +65,8 @@ func nameAndSize(cmd *cobra.Command, args []string) error {
 func MkdirCommand(env *cmdutil.Env) *cobra.Command {
 	var attributes attr.Values
 	cmd := &cobra.Command{
-		Use: "mkdir NAME", Short: "Make a folder for volumes",
-		Long:    "Make a folder. What is given holds for all that will be in it, unless a volume has its own.",
+		Use: "mkdir NAME", Short: "Create a directory for volumes",
+		Long:    "Create a directory. Volumes and subdirectories in it inherit its attributes unless they set their\nown.",
 		Example: "  pstorage -c pcs1 mkdir logs --replicas 2:1\n  pstorage -c pcs1 create logs/web -s 1T",
 		Args:    cmdutil.Exactly("NAME"), ValidArgsFunction: cmdutil.First(env.CompleteNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -81,14 +86,23 @@ func runMkdir(ctx context.Context, env *cmdutil.Env, name string, attributes att
 func ListCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.ListOptions
 	cmd := &cobra.Command{
-		Use: "ls [FOLDER]", Short: "List volumes",
+		Use: "ls [DIRECTORY]", Aliases: []string{"list"}, Short: "List volumes and directories",
+		Long: `List the volumes and subdirectories of a directory, or of the root directory.
+
+SIZE is the provisioned size. ALLOCATED is the used space before replication, counted in whole
+chunks: a chunk counts in full once any part of it has been written. For exact figures, including
+the space used by snapshots, run "pstorage stat VOLUME".
+
+REPLICAS is the configured number of replicas and the minimum that writes require. USED BY is the
+host that has the volume open. CLONE OF appears if any volume is a clone, and REASON appears if any
+volume has a health condition.`,
 		Example: "  pstorage -c pcs1 ls\n  pstorage -c pcs1 ls -R --json",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: cmdutil.First(env.CompleteNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return runList(cmd.Context(), env, strings.Join(args, ""), o)
 		},
 	}
-	cmd.Flags().BoolVarP(&o.Recursive, "recursive", "R", false, "what is in folders too")
+	cmd.Flags().BoolVarP(&o.Recursive, "recursive", "R", false, "list subdirectories recursively")
 	return cmd
 }
 
@@ -101,8 +115,10 @@ func runList(ctx context.Context, env *cmdutil.Env, directory string, o admin.Li
 func ResizeCommand(env *cmdutil.Env) *cobra.Command {
 	var sizeText string
 	cmd := &cobra.Command{
-		Use: "resize NAME -s SIZE", Short: "Enlarge a volume",
-		Long:    "Enlarge a volume, in use or not. Front ends that have it open learn of it within seconds, and at once when an NBD client connects.",
+		Use: "resize NAME -s SIZE", Short: "Increase the size of a volume",
+		Long: "Increase the size of a volume, which can be in use. Volumes cannot shrink.\n\n" +
+			"A front end that has the volume open detects the new size within seconds, or immediately when an NBD\n" +
+			"client connects.",
 		Example: "  pstorage -c pcs1 resize demo -s 20G",
 		Args:    nameAndSize, ValidArgsFunction: cmdutil.First(env.CompleteNames(true, false)),
 		RunE: func(cmd *cobra.Command, args []string) error { return runResize(cmd.Context(), env, args[0], sizeText) },
@@ -117,15 +133,17 @@ func runResize(ctx context.Context, env *cmdutil.Env, name, sizeText string) err
 		return err
 	}
 	v, err := env.Admin().ResizeVolume(ctx, name, bytes)
-	return env.Result(v, err, "%s is %s now", v.Name, size.Format(v.Size))
+	return env.Result(v, err, "resized %s to %s", v.Name, size.Format(v.Size))
 }
 
 // RenameCommand returns the command rename.
 func RenameCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "rename NAME NEW", Short: "Give a volume another name, or move it to another folder",
-		Long: `Give a volume that nobody uses another name. Its snapshots, clones and NBD exports follow; clients that know it by its name have to be told.
-In another folder it inherits that folder's attributes.`,
+		Use: "rename NAME NEW", Short: "Rename a volume or move it to another directory",
+		Long: `Rename a volume or move it to another directory. The volume must not be in use.
+
+Its snapshots, clones and NBD exports follow it, but you must reconfigure clients that refer to it
+by name. A moved volume inherits the attributes of its new directory.`,
 		Example: "  pstorage -c pcs1 rename demo db\n  pstorage -c pcs1 rename db archive/db",
 		Args:    cmdutil.Exactly("NAME", "NEW"), ValidArgsFunction: cmdutil.First(env.CompleteNames(true, false)),
 		RunE: func(cmd *cobra.Command, args []string) error { return runRename(cmd.Context(), env, args[0], args[1]) },
@@ -134,36 +152,5 @@ In another folder it inherits that folder's attributes.`,
 
 func runRename(ctx context.Context, env *cmdutil.Env, from, to string) error {
 	err := env.Admin().RenameVolume(ctx, from, to)
-	return env.Done(err, "%s is called %s now", strings.Trim(from, "/"), strings.Trim(to, "/"))
-}
-
-type removeOptions struct{ yes, force bool }
-
-// RemoveCommand returns the command rm.
-func RemoveCommand(env *cmdutil.Env) *cobra.Command {
-	var o removeOptions
-	cmd := &cobra.Command{
-		Use: "rm NAME", Short: "Remove a volume and its data, or an empty folder",
-		Long: "Remove a volume and all its data, or an empty folder. It asks first, and refuses while the volume is in use.",
-		Example: `  pstorage -c pcs1 rm demo
-  pstorage -c pcs1 rm demo --yes      # from a script
-  pstorage -c pcs1 rm demo --force    # even if a client has it open: that client gets errors`,
-		Args: cmdutil.Exactly("NAME"), ValidArgsFunction: cmdutil.First(env.CompleteNames(true, true)),
-		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), env, args[0]) },
-	}
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "do not ask, and remove even a volume in use")
-	return cmd
-}
-
-func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, name string) error {
-	plan, err := env.Admin().PlanRemoveVolume(ctx, name)
-	if err == nil && !o.yes && !o.force && plan.Question() != "" {
-		err = env.Confirm(plan.Question(), "--yes (or --force)")
-	}
-	if err != nil {
-		return err
-	}
-	plan.Force = o.force
-	return env.Done(env.Admin().RemoveVolume(ctx, plan), "removed %s", plan.Volume.Name)
+	return env.Done(err, "renamed %s to %s", strings.Trim(from, "/"), strings.Trim(to, "/"))
 }

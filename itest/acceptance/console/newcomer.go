@@ -93,7 +93,7 @@ func (t Trial) useVolume(ctx context.Context, w *window, demo string) error {
 	w.Click("Roll back")
 	w.See("Equivalent command")
 	w.Click("Roll back")
-	w.See("What was written since its newest snapshot is lost.")
+	w.See("All changes since its most recent snapshot will be lost.")
 	w.look("question")
 	w.Click("Confirm")
 	w.See("rolled back guest to guest@first-boot")

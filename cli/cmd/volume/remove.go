@@ -1,0 +1,119 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/meta/english"
+)
+
+type removeOptions struct{ yes, force bool }
+
+// RemoveCommand returns the command rm.
+func RemoveCommand(env *cmdutil.Env) *cobra.Command {
+	var o removeOptions
+	cmd := &cobra.Command{
+		Use: "rm NAME...", Aliases: []string{"delete", "remove"}, Short: "Delete volumes or empty directories",
+		Long: `Delete volumes with all their data and snapshots, or delete empty directories. The command asks for
+confirmation once before it deletes any volume. Without a terminal, it requires --yes or --force.
+
+A volume that is in use or has protected snapshots can be deleted only with --force. A volume whose
+snapshots have clones cannot be deleted at all until the clones are flattened or deleted.
+
+Names are processed in order. If one cannot be deleted, the command continues with the rest, reports
+every failure, and exits with the code of the first. With --json and several names, it prints the
+outcome for each name.`,
+		Example: `  pstorage -c pcs1 rm demo
+  pstorage -c pcs1 rm logs/web logs/db logs --yes
+  pstorage -c pcs1 rm demo --force    # clients that have it open get I/O errors`,
+		Args: cmdutil.AtLeast("NAME"), ValidArgsFunction: env.CompleteNames(true, true),
+		RunE: env.RunE(o.run),
+	}
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "skip confirmation and delete volumes even if they are in use")
+	return cmd
+}
+
+// removal is the outcome for one name.
+type removal struct {
+	Name    string     `json:"name"`
+	Deleted bool       `json:"deleted"`
+	Code    admin.Code `json:"code,omitempty"`
+	Error   string     `json:"error,omitempty"`
+
+	plan *admin.RemoveVolumePlan // nil if the lookup failed
+	err  error
+}
+
+func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, names []string) error {
+	all, err := planRemovals(ctx, env, names)
+	if question := removalQuestion(all); question != "" && !o.yes && !o.force {
+		err = env.Confirm(question, "--yes (or --force)")
+	}
+	if err != nil {
+		return err
+	}
+	for _, r := range all {
+		if r.plan != nil {
+			r.plan.Force = o.force
+			r.err = env.Done(env.Admin().RemoveVolume(ctx, r.plan), "deleted %s", r.Name)
+		}
+		if r.Deleted = r.err == nil; !r.Deleted {
+			r.Code, r.Error = admin.CodeOf(r.err), r.err.Error()
+		}
+	}
+	if len(names) == 1 {
+		return all[0].err
+	}
+	return errors.Join(removalError(all), env.ShowJSON(all, nil))
+}
+
+// planRemovals looks up each name once. It gives up if the cluster is unreachable, since every
+// further name would wait for the same timeout.
+func planRemovals(ctx context.Context, env *cmdutil.Env, names []string) (all []*removal, _ error) {
+	for _, name := range names {
+		r := &removal{Name: strings.Trim(name, "/")}
+		if slices.ContainsFunc(all, func(other *removal) bool { return other.Name == r.Name }) {
+			continue
+		}
+		if r.plan, r.err = env.Admin().PlanRemoveVolume(ctx, name); admin.CodeOf(r.err) == admin.Unavailable {
+			return nil, r.err
+		}
+		all = append(all, r)
+	}
+	return all, nil
+}
+
+// removalQuestion returns one question about all volumes, or nothing if no data would be lost.
+func removalQuestion(all []*removal) string {
+	volumes := slices.DeleteFunc(slices.Clone(all), func(r *removal) bool { return r.plan == nil || r.plan.Question() == "" })
+	switch len(volumes) {
+	case 0:
+		return ""
+	case 1:
+		return volumes[0].plan.Question()
+	}
+	var text strings.Builder
+	for _, r := range volumes {
+		fmt.Fprintf(&text, "  %s\n", views.Printable(r.plan.Summary()))
+	}
+	return fmt.Sprintf("%sDelete these %d volumes and all their data?", &text, len(volumes))
+}
+
+// removalError lists all failures. It has the codes of the first.
+func removalError(all []*removal) error {
+	failed := slices.DeleteFunc(slices.Clone(all), func(r *removal) bool { return r.Deleted })
+	if len(failed) == 0 {
+		return nil
+	}
+	reasons := strings.Join(views.Map(failed, func(r *removal) string { return r.Error }), "\n  ")
+	return admin.Errorf(failed[0].Code, "%d of %s could not be deleted:\n  %s", len(failed), english.Count(len(all), "name"), reasons)
+}
