@@ -1,7 +1,7 @@
-# make run     a whole cluster in one process, data in ./.data (DATA=DIR for another folder)
-# make quick   lint and short unit tests; needs no root, apt or network
-# make test    what CI runs; installs the tools it needs by apt
-# make help    the rest
+# make run     Run a complete cluster in one process, with its data in ./.data (or DATA=DIR).
+# make quick   Run the linters and short unit tests, without root, apt or network access.
+# make test    Run the same tests as CI. This installs the required tools with apt.
+# make help    List all targets.
 
 GO         ?= go
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
@@ -29,20 +29,20 @@ LDFLAGS = -s -w -X main.version=$(VERSION)
 INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
-.PHONY: help build run quick test race fuzz sim sim-bugs model bench judge interop lint proto install uninstall packages clean
+.PHONY: help build run quick test race fuzz sim sim-bugs model bench judge interop lint proto docs install uninstall packages clean
 
 help:
 	@sed -n '/^##/s/^## //p' Makefile
 
-## build      bin/pstorage
+## build      Build bin/pstorage.
 build:
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(PROGRAM) .
+	@$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(PROGRAM) .
 
-## run        start a whole cluster: pstorage up --data $(DATA) (ARGS= for more flags)
+## run        Run a complete cluster with its data in DATA (.data). ARGS= passes flags to up.
 run: build
-	$(PROGRAM) up --data $(DATA) $(ARGS)
+	@$(PROGRAM) up --data $(DATA) $(ARGS)
 
-## quick      lint and short unit tests, without root, apt or network
+## quick      Run the linters and short unit tests, without root, apt or network access.
 quick:
 	@GOPROXY=file://$$($(GO) env GOMODCACHE)/cache/download GOSUMDB=off $(MAKE) -s .cache/staticcheck 2>/dev/null || \
 		echo "staticcheck is skipped: make lint downloads it"
@@ -50,43 +50,43 @@ quick:
 		out=$$($(GO) test -short -vet=off -p 4 $(PRODUCT) 2>&1); unit=$$?; \
 		echo "$$out" | grep -v '^ok \|no test files'; wait $$lint && [ $$unit = 0 ] && echo "lint and unit tests passed"
 
-## test       lint, unit tests, the race detector, the simulator, tests with real clients and processes
+## test       Run the linters, unit tests, race detector, simulator and end-to-end tests.
 test:
 	itest/run-tests '$(RACE)'
 
-## race       unit tests with the race detector (needs a C compiler)
+## race       Run the unit tests with the race detector (requires a C compiler).
 race:
 	CGO_ENABLED=1 $(GO) test $(RACE) $(PRODUCT)
 
-## fuzz       every fuzz target for FUZZTIME (10s)
+## fuzz       Run every fuzz target for FUZZTIME (10s).
 fuzz:
 	itest/run-fuzz $(FUZZTIME)
 
-## sim        the tests that play failures through, SEEDS (20) seeds each
+## sim        Run the failure simulations with SEEDS (20) seeds each.
 sim:
 	itest/run-sim $(SEEDS)
 
-## model      every interleaving of the rules that keep data safe, in larger bounds than the tests' (MODEL= for flags: see docs/internals/model.md)
+## model      Model-check the safety rules in larger bounds (MODEL=; see docs/internals/model.md).
 model:
 	$(GO) run ./itest/model $(or $(MODEL),-larger)
 
-## sim-bugs   each rule left out of the real code in turn: the simulator must notice (BUG=RULE for one)
+## sim-bugs   Disable each safety rule in turn and check that the simulator notices (BUG=RULE).
 sim-bugs:
 	$(GO) test -tags plantedbugs -count=1 -v -run 'TestEachRuleLeftOutIsNoticed/$(if $(BUG),^$(BUG)$$)' ./itest/sim
 
-## bench      speed, side by side with peers (BENCH= for flags: see go run ./itest/bench -h)
+## bench      Benchmark pstorage and its peers (BENCH=; see go run ./itest/bench -h).
 bench: build
 	$(GO) run ./itest/bench $(value BENCH)
 
-## judge      the long acceptance runs: real clients, faults, power cuts, conformance, guest (JUDGE= for flags)
+## judge      Run the long acceptance tests: clients, faults, power cuts, conformance (JUDGE=).
 judge: build
 	$(GO) run ./itest/acceptance $(value JUDGE)
 
-## interop    gotgt and go-nbd as clients and peers, in a module of their own (INTEROP= for flags: -bench . measures)
+## interop    Test against gotgt and go-nbd (INTEROP= passes flags; "-bench ." benchmarks).
 interop:
 	cd itest/interop && $(GO) test -count=1 $(value INTEROP) .
 
-## lint       gofmt, go vet, directions of imports, sizes, staticcheck
+## lint       Run gofmt, go vet and staticcheck, and check import directions and size limits.
 lint: .cache/staticcheck
 	itest/run-lint $<
 
@@ -96,24 +96,28 @@ lint: .cache/staticcheck
 .cache/gotestsum:
 	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install $(GOTESTSUM)
 
-## proto      the generated code of *.proto (needs protoc, protoc-gen-go, protoc-gen-go-grpc)
+## proto      Regenerate code from *.proto (requires protoc, protoc-gen-go, protoc-gen-go-grpc).
 proto:
 	for f in $$(git ls-files '*.proto'); do protoc --go_out=. --go_opt=module=pstorage --go-grpc_out=. --go-grpc_opt=module=pstorage $$f || exit 1; done
 
-## install    the program, its other names, units, manual and completions, below DESTDIR and PREFIX; what is missing in /etc/pstorage
+## docs       Regenerate docs/reference/commands.md from the help texts.
+docs:
+	$(GO) test ./cli -run TestTheCommandReferenceIsCurrent -update
+
+## install    Install the binary, links, units, manual and default configuration (DESTDIR, PREFIX).
 install: build
 	install -D $(PROGRAM) "$(DESTDIR)$(PREFIX)/bin/pstorage"
 	$(INSTALL_FILES) --destdir "$(DESTDIR)" --prefix "$(PREFIX)"
 	$(INSTALL_FILES) --destdir "$(DESTDIR)" --configure
 	$(RELOAD)
 
-## uninstall  what install has put there, but /etc/pstorage; it stops no daemon
+## uninstall  Remove the installed files except /etc/pstorage. Running daemons are not stopped.
 uninstall: build
 	$(INSTALL_FILES) --destdir "$(DESTDIR)" --prefix "$(PREFIX)" --remove
 	rm -f "$(DESTDIR)$(PREFIX)/bin/pstorage"
 	$(RELOAD)
 
-## packages   a deb and an rpm in PACKAGES (bin), for GOARCH; VERSION=1.2.0 names them
+## packages   Build a deb and an rpm for GOARCH in PACKAGES (bin). Set VERSION to name them.
 packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 packages: build .cache/nfpm-$(NFPM)/nfpm
 	tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && umask 022 && \
@@ -125,6 +129,6 @@ packages: build .cache/nfpm-$(NFPM)/nfpm
 .cache/nfpm-$(NFPM)/nfpm:
 	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM)
 
-## clean      what was built
+## clean      Delete the build output.
 clean:
 	rm -rf bin .cache

@@ -11,9 +11,9 @@ license: Apache-2.0
 umask: 0o022
 description: |-
   replicated block storage over iSCSI, NBD and FUSE
-  pstorage turns the disks of ordinary servers into one store that keeps several
-  replicas of all data. This package has every role: metadata server, chunk
-  server, front ends and the commands.
+  pstorage pools the disks of commodity servers into replicated block storage.
+  This package contains all components: the metadata server, the chunk server,
+  the front ends and the command-line tools.
 # The names under which the guide installs each role.
 provides:
   - pstorage-ctl

@@ -3,7 +3,7 @@
 //
 //	systemd   units
 //	etc       configuration files as a new host gets them
-//	modprobe  and sysusers: files for the system's folders of these names
+//	modprobe  and sysusers: files for the system's directories of these names
 //	topics    help that belongs to no command
 //	scripts   what the package managers run; nfpm.yaml describes the packages
 package packaging
