@@ -238,7 +238,7 @@ func TestASecondClusterOfANameIsNotMadeBesideOneThatRuns(t *testing.T) {
 	s.There = "127.0.0.1:2511"
 	second := filepath.Join(s.Root, "second")
 	for _, line := range []string{"-c pcs1 make-mds -I -a 127.0.0.1:2520 -r ", "-c pcs2 make-mds -I -a 127.0.0.1:2510 -r "} {
-		if r := s.Run("", strings.Fields(line+second)...); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "leave out -I") {
+		if r := s.Run("", strings.Fields(line+second)...); r.Code != cmdutil.ExitRefused || !strings.Contains(r.Err, "omit -I") {
 			t.Errorf("%s: exit %d, %q", line, r.Code, r.Err)
 		}
 	}
@@ -297,7 +297,7 @@ func TestADaemonStartedTooEarlyLeavesNothing(t *testing.T) {
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		if r := s.Run("", "-c", "pcs1", "-b", "127.0.0.1", command, "-r", dir); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "creates one") {
+		if r := s.Run("", "-c", "pcs1", "-b", "127.0.0.1", command, "-r", dir); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "to create a server") {
 			t.Errorf("exit %d, %s", r.Code, r.Err)
 		}
 	}
@@ -314,7 +314,7 @@ func TestAServerOfAnotherClusterIsNotStartedNorRecovered(t *testing.T) {
 	}
 	for _, command := range []string{"mdsd -r", "mds-recover -y -r"} {
 		r := s.Run("", append([]string{"-c", "pcs1"}, strings.Fields(command+" "+dir)...)...)
-		if r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "is of cluster pcs2, not of pcs1") {
+		if r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "belongs to cluster pcs2, not pcs1") {
 			t.Errorf("%s: exit %d, %s", command, r.Code, r.Err)
 		}
 	}

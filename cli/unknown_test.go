@@ -10,7 +10,7 @@ import (
 
 func TestOfWhatIsNotThereTheCommandIsNamed(t *testing.T) {
 	for line, want := range map[string]string{
-		"creat x -s 1G":         `there is no command "creat"; did you mean create?`,
+		"creat x -s 1G":         `unknown command "creat"; did you mean create?`,
 		"load-licence -p X":     "did you mean load-license?",
 		"statt":                 "did you mean stat?",
 		"craete x --size 1G":    "did you mean create?",
@@ -18,7 +18,7 @@ func TestOfWhatIsNotThereTheCommandIsNamed(t *testing.T) {
 		"config":                "did you mean get-config, set-config?",
 		"iscsi lun-ad -t x -l1": "did you mean lun-add?",
 		"snapshot delte x":      "did you mean delete?",
-		"nothinglike -x":        `there is no command "nothinglike"` + "\n",
+		"nothinglike -x":        `unknown command "nothinglike"` + "\n",
 		"ls --recursve":         "did you mean --recursive?",
 		"ls --nothinglike":      "unknown flag: --nothinglike\n",
 		"ls -q":                 "unknown shorthand flag: 'q'",

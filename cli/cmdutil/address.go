@@ -8,14 +8,14 @@ import (
 )
 
 // ErrNotLoopback means that other machines could reach the address.
-var ErrNotLoopback = errors.New("not a loopback address, and nobody who connects there has to prove who it is, so this needs --insecure-network")
+var ErrNotLoopback = errors.New("not a loopback address; accepting unauthenticated connections there requires --insecure-network")
 
 // CheckAddress refuses an address that is not HOST:PORT, and without insecure one that is not
 // loopback.
 func CheckAddress(address string, insecure bool) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
-		return fmt.Errorf("%q is not an address (example: 127.0.0.1:10809): %w", address, err)
+		return fmt.Errorf("invalid address %q (expected HOST:PORT, such as 127.0.0.1:10809): %w", address, err)
 	}
 	if insecure || host == "localhost" {
 		return nil

@@ -26,7 +26,7 @@ func WithPort(address string, port int) (string, error) {
 		host = strings.TrimSuffix(in, "]")
 	}
 	if net.ParseIP(host) == nil && host != "localhost" {
-		return "", Usagef("%q is not an address: HOST or HOST:PORT (example: 127.0.0.1:%d)", address, port)
+		return "", Usagef("invalid address %q: expected IP or IP:PORT, such as 127.0.0.1:%d", address, port)
 	}
 	return net.JoinHostPort(host, strconv.Itoa(port)), nil
 }
@@ -37,14 +37,14 @@ const mountHelper = "mount." + fuse.TypeName
 // ParseVolumeSize parses the size of a volume, which must be a multiple of the sector size.
 func ParseVolumeSize(text string) (uint64, error) {
 	if text == "" {
-		return 0, Usagef("how large? Give the size with -s, for example: -s 10G")
+		return 0, Usagef("no size specified; use -s SIZE, such as -s 10G")
 	}
 	n, err := size.Parse(text)
 	if err != nil {
 		return 0, Coded(ExitUsage, err)
 	}
 	if n == 0 || n%block.SectorSize != 0 {
-		return 0, Usagef("size %s: must be a multiple of %d bytes, and not 0", text, block.SectorSize)
+		return 0, Usagef("size %s: must be a positive multiple of %d bytes", text, block.SectorSize)
 	}
 	return n, nil
 }
@@ -94,8 +94,8 @@ func AtMost(n int) cobra.PositionalArgs {
 // DaemonFlags adds the flags of every command that listens.
 func (env *Env) DaemonFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&env.Insecure, "insecure-network", false,
-		"listen on, and connect to, addresses other than loopback, although connections may be neither encrypted nor authenticated")
-	cmd.Flags().StringVar(&env.LogLevel, "log-level", "info", "least important lines to log: debug, info, warn, error")
+		"allow unencrypted, unauthenticated connections on addresses other than loopback")
+	cmd.Flags().StringVar(&env.LogLevel, "log-level", "info", "minimum `LEVEL` to log: debug, info, warn or error")
 }
 
 // DefaultRoomWait is shorter than the time that clients wait: by default, Linux gives up a SCSI
@@ -106,13 +106,13 @@ const DefaultRoomWait = 20 * time.Second
 func RoomFlag(cmd *cobra.Command, wait *time.Duration) {
 	const name = "fail-on-nospace"
 	cmd.Flags().DurationVar(wait, name, DefaultRoomWait,
-		"have writes fail that find the cluster full, after `TIME`, or at once if none is given (--fail-on-nospace=5m)")
+		"when the cluster is full, fail writes after `TIME` (--fail-on-nospace=5m), or immediately if the flag has no value")
 	cmd.Flags().Lookup(name).NoOptDefVal = "0s"
 }
 
 // MetricsFlag adds --metrics.
 func MetricsFlag(cmd *cobra.Command, address *string) {
-	cmd.Flags().StringVar(address, "metrics", "", "serve Prometheus /metrics and /debug/pprof at `ADDR`, HOST:PORT")
+	cmd.Flags().StringVar(address, "metrics", "", "serve Prometheus /metrics and /debug/pprof at `HOST:PORT`")
 }
 
 // IfGiven returns value if the named flag is on the command line, and nil otherwise.

@@ -32,7 +32,7 @@ func (env *Env) SaveAddresses(log *slog.Logger) func([]string) {
 			return
 		}
 		if err := discovery.Learn(env.Layout(), addresses); err != nil {
-			log.Warn("the metadata servers' addresses cannot be kept", "error", err)
+			log.Warn("cannot save the metadata server addresses", "error", err)
 		}
 	}
 }

@@ -155,7 +155,7 @@ func (env *Env) Level() (level slog.Level, err error) {
 // under the cluster's name.
 func (env *Env) NeedCluster() error {
 	if env.Cluster == "" {
-		return Usagef("which cluster? Name it with -c, for example: pstorage -c pcs1 ...")
+		return Usagef("no cluster specified; use -c NAME, such as -c pcs1")
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (env *Env) NeedCluster() error {
 // started.
 func Absolute(dir string) (string, error) {
 	if dir == "" {
-		return "", Usagef("which folder? Name it with -r DIR")
+		return "", Usagef("no directory specified; use -r DIR")
 	}
 	return filepath.Abs(dir)
 }
@@ -177,7 +177,7 @@ func (env *Env) DataHome() (string, error) {
 	if dir := env.Getenv("HOME"); dir != "" {
 		return filepath.Join(dir, ".local/share/pstorage"), nil
 	}
-	return "", Usagef("where to keep the data? Name a folder with --data DIR")
+	return "", Usagef("no data directory specified, and HOME is not set; use --data DIR")
 }
 
 // MakeDir makes a directory that only its owner can read.

@@ -25,14 +25,17 @@ const (
 
 // ExitCodesHelp describes the exit codes to users.
 const ExitCodesHelp = `Exit codes:
-  0  done
-  1  failed; the message on standard error says why
-  2  the command line, or a value on it, is wrong
-  3  there is no such volume, snapshot, iSCSI target or account
-  4  no metadata server answers, or the cluster cannot do it now: try again
-  5  refused: not confirmed, in use, or there already
-  6  cs-check found damage, hwflush-check a cache error, or an export is damaged or not whole
-  7  cs-check --repair has done its part: start the chunk server, and the cluster does the rest`
+  0  The command succeeded.
+  1  The command failed for a reason not listed below. See the message on standard error.
+  2  A flag or argument is invalid.
+  3  The volume, snapshot, iSCSI target or account does not exist.
+  4  The cluster is unreachable or temporarily unable to perform the operation. Try again later.
+  5  The operation was not confirmed, or the object is in use or already exists.
+  6  cs-check found corruption, hwflush-check found a cache error, or an export is corrupt or
+     incomplete.
+  7  cs-check --repair finished. Start the chunk server to complete the repair.
+
+The ploop command and "stat --check" have their own exit codes.`
 
 // codedError is an error with its exit code.
 type codedError struct {

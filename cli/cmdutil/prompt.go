@@ -18,11 +18,11 @@ import (
 func (env *Env) Confirm(question, flags string) error {
 	if !env.Interactive {
 		fmt.Fprintln(env.Err, question)
-		return Coded(ExitRefused, fmt.Errorf("not confirmed, and there is no terminal to ask on: give %s if you mean it", flags))
+		return Coded(ExitRefused, fmt.Errorf("not confirmed, and there is no terminal to prompt on; use %s to proceed", flags))
 	}
 	yes, err := env.answer(question)
 	if err == nil && !yes {
-		return Coded(ExitRefused, errors.New("not confirmed; nothing was done"))
+		return Coded(ExitRefused, errors.New("not confirmed; nothing was changed"))
 	}
 	return err
 }
@@ -83,7 +83,7 @@ func (env *Env) Password(ask bool, file string, isNew bool) (p Passwords, err er
 
 func (env *Env) typedPassword(isNew bool) (Passwords, error) {
 	if !env.Interactive {
-		return nil, Usagef("-p asks for the password, but there is no terminal: give --password-file")
+		return nil, Usagef("cannot prompt for the password without a terminal; use --password-file")
 	}
 	password, err := env.prompt("Please enter password for cluster: ", isNew)
 	if err != nil {
@@ -102,7 +102,7 @@ func (env *Env) prompt(text string, verify bool) (string, error) {
 	}
 	again, err := env.prompt("Verify password: ", false)
 	if err == nil && again != string(password) {
-		err = Usagef("the two passwords differ")
+		err = Usagef("the passwords do not match")
 	}
 	return again, err
 }
@@ -113,7 +113,7 @@ func (env *Env) prompt(text string, verify bool) (string, error) {
 func ReadPasswordFile(path string) (Passwords, error) {
 	data, err := smallfile.Read(path, maxPasswordFile)
 	if errors.Is(err, smallfile.ErrTooLarge) {
-		return nil, Usagef("%s: a password has 1 to %d bytes", path, maxPassword)
+		return nil, Usagef("%s: the password must be 1 to %d bytes long", path, maxPassword)
 	}
 	if err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func ReadPasswordFile(path string) (Passwords, error) {
 func checkPasswords(readings ...string) (Passwords, error) {
 	valid := slices.DeleteFunc(slices.Compact(readings), func(p string) bool { return p == "" || len(p) > maxPassword })
 	if len(valid) == 0 {
-		return nil, Usagef("a password has 1 to %d bytes", maxPassword)
+		return nil, Usagef("the password must be 1 to %d bytes long", maxPassword)
 	}
 	return valid, nil
 }
@@ -147,7 +147,7 @@ func (env *Env) secretLine(limit int64) (string, error) {
 	}
 	line = strings.TrimRight(line, "\r\n")
 	if strings.TrimRight(line, " \t") != line {
-		fmt.Fprintln(env.Err, "warning: the password ends in white space, which is a part of it")
+		fmt.Fprintln(env.Err, "warning: the password ends in white space, which is kept as part of it")
 	}
 	return line, nil
 }

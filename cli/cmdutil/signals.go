@@ -33,7 +33,7 @@ func WithSignals(cmd *cobra.Command, f func(context.Context) error) error {
 	}()
 	err := f(ctx)
 	if err != nil && (ctx.Err() != nil || isBroken(syscall.Stdout)) {
-		return fmt.Errorf("stopped: %w", err)
+		return fmt.Errorf("interrupted: %w", err)
 	}
 	return err
 }

@@ -12,16 +12,17 @@ import (
 )
 
 // RollbackHelp is the help text of the commands that roll a volume or LUN back.
-const RollbackHelp = `What was written since the newest snapshot is lost (take one before, if it is needed); all snapshots stay, and one can switch to any
-of them at any time. It takes no time, and copies nothing: what is not written again is read from the snapshot. Nobody may be using it.`
+const RollbackHelp = `All changes since the latest snapshot are lost, so create a snapshot first if you might need them.
+Existing snapshots, including later ones, are kept and remain available for rollback. A rollback is
+instantaneous and copies no data. The volume must not be in use.`
 
 // SnapshotFlags adds the flags of the commands that take snapshots.
 func SnapshotFlags(cmd *cobra.Command, o *admin.SnapshotOptions) {
 	f := cmd.Flags()
-	f.StringVar(&o.Name, "name", "", "`NAME` of the snapshot, one of its own among those of the volume")
-	f.StringVar(&o.Description, "description", "", "`TEXT` that info shows")
-	f.BoolVar(&o.Protected, "protected", false, "it cannot be deleted, nor can the volume, before it is unprotected")
-	f.StringVarP(&o.UUID, "uuid", "u", "", "`UUID` of the snapshot (default: a random one)")
+	f.StringVar(&o.Name, "name", "", "snapshot `NAME`, which must be unique within the volume")
+	f.StringVar(&o.Description, "description", "", "descriptive `TEXT` to store with the snapshot")
+	f.BoolVar(&o.Protected, "protected", false, "protect the snapshot and its volume from deletion")
+	f.StringVarP(&o.UUID, "uuid", "u", "", "snapshot `UUID` (default: randomly generated)")
 }
 
 // ConfirmRollback asks the plan's question. With yes, it only prints the plan's warning.
@@ -49,7 +50,7 @@ func ParseSchedule(words []string) (*views.Schedule, error) {
 		name, text, _ := strings.Cut(word, "=")
 		n, err := strconv.ParseUint(text, 10, 16)
 		if periods[name] == nil || err != nil {
-			return nil, Usagef("%q: a schedule is hourly=N, daily=N, weekly=N, or none", word)
+			return nil, Usagef("invalid schedule %q: expected hourly=N, daily=N, weekly=N or none", word)
 		}
 		*periods[name] = uint32(n)
 	}

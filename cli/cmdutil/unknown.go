@@ -28,7 +28,7 @@ func (env *Env) UnknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
-	message := fmt.Sprintf("there is no command %q", args[0])
+	message := fmt.Sprintf("unknown command %q", args[0])
 	if near := meant(cmd, args[0]); len(near) > 0 {
 		message += "; did you mean " + strings.Join(near, ", ") + "?"
 	}

@@ -60,7 +60,7 @@ func StartInBackground(ctx context.Context, env *cmdutil.Env, log string, furthe
 func notStarted(env *cmdutil.Env, started *exec.Cmd, log string, begun int64) error {
 	var ended *exec.ExitError
 	if err := started.Wait(); !errors.As(err, &ended) {
-		return errors.Join(errors.New("the process in the background has ended"), err)
+		return errors.Join(errors.New("the background process exited unexpectedly"), err)
 	}
 	f, err := os.Open(log)
 	if err != nil {

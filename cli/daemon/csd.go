@@ -28,17 +28,19 @@ func CSCommand(env *cmdutil.Env) *cobra.Command {
 	var o csOptions
 	cmd := &cobra.Command{
 		Use: "csd -r DIR", Short: "Run a chunk server",
-		Long: `Run the chunk server made in a folder with make-cs, until SIGTERM.
+		Long: `Run a chunk server that was created with make-cs. The daemon stays in the foreground until it
+receives SIGTERM. Values given with -a, --host and --location are saved for later starts.
 
-The address given with -a is remembered. Where this machine has other addresses than before, the server follows, if it is clear which one is in the place of the old one; else it says so, and needs -a.`,
+If the host's address has changed, the server switches to the new address when the choice is
+unambiguous. Otherwise, it exits with an error, and you must specify the address with -a.`,
 		Example: "  pstorage -c pcs1 csd -r /pstorage/pcs1-cs\n  pstorage -c pcs1 csd -r /pstorage/pcs1-cs --metrics 127.0.0.1:9101",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
-	cmd.Flags().StringVarP(&o.address, "address", "a", "", "`HOST:PORT` instead of the one before, remembered")
-	cmd.Flags().StringVar(&o.given.Host, "host", "", "`NAME` of the machine for failure domains, remembered; auto: what the machine is called")
-	cmd.Flags().StringVar(&o.given.Location, "location", "", "`ROOM.ROW.RACK`, remembered; auto: what /etc/pstorage/location says")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "chunk server's `DIR` (default: the only one on this host)")
+	cmd.Flags().StringVarP(&o.address, "address", "a", "", "listen on `HOST:PORT` from now on")
+	cmd.Flags().StringVar(&o.given.Host, "host", "", "host `NAME` for failure domains, or \"auto\" to follow this host's own")
+	cmd.Flags().StringVar(&o.given.Location, "location", "", "location as `ROOM.ROW.RACK`, or \"auto\" to follow /etc/pstorage/location")
 	o.removed.add(cmd)
 	cmdutil.MetricsFlag(cmd, &o.metrics)
 	env.DaemonFlags(cmd)
@@ -72,7 +74,7 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 		r, err := startCS(ctx, env, h, cs.Config{Dir: dir, MDS: mds, Address: now, FailureDomain: where})
 		if err == nil && o.address != "" {
 			if err := (host.SavedAddress{Address: o.address}).Save(dir); err != nil {
-				h.Logger.Warn("the address cannot be remembered: give it again with -a at the next start", "error", err)
+				h.Logger.Warn("cannot save the address; specify it with -a again at the next start", "error", err)
 			}
 		}
 		if err == nil && o.address == "" {
@@ -115,9 +117,11 @@ func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config)
 func ExplainJournal(dir string, err error) error {
 	switch {
 	case errors.Is(err, store.ErrJournal):
-		return fmt.Errorf("%w\nbring its disk back, or give the journal up: pstorage configure-cs -r %s -d --force", err, dir)
+		return fmt.Errorf("%w\nrestore the journal's disk, or discard the journal: pstorage configure-cs -r %s -d --force", err, dir)
 	case errors.Is(err, store.ErrJournalBusy):
-		return fmt.Errorf("%w\nkeep the journal: it may be all that has some writes. Mend this (where space is short, make room), and start again", err)
+		return fmt.Errorf("%w\n"+
+			"keep the journal, because it may hold the only copy of some writes; fix the problem (for example, free "+
+			"some space) and start the server again", err)
 	case errors.Is(err, store.ErrHasJournal), errors.Is(err, fs.ErrExist):
 		return cmdutil.Coded(cmdutil.ExitRefused, err)
 	}

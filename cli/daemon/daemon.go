@@ -91,6 +91,6 @@ func parseKernel(release string) (k Kernel, ok bool) {
 // warnOfKernel logs a warning if the kernel is older than the supported versions.
 func warnOfKernel(log *slog.Logger) {
 	if k, ok := thisKernel(); ok && k.Before(oldestKernel) {
-		log.Warn("this kernel is older than what is supported: nothing here was tested with it", "kernel", k, "oldest", oldestKernel)
+		log.Warn("unsupported kernel; this version is older than any that was tested", "kernel", k, "oldest", oldestKernel)
 	}
 }

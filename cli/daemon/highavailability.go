@@ -58,7 +58,7 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	case err != nil:
 		return "", err
 	case d != nil && !slices.Equal(d.Servers, []string{server}):
-		return "", fmt.Errorf("%s is %s on this host already: unmap that, and end the programs that have it open", volume, d.Device)
+		return "", fmt.Errorf("%s is already mapped as %s on this host; stop the processes that use it, and unmap it", volume, d.Device)
 	case d != nil && d.Kept:
 		return d.Device, nil
 	}
@@ -70,7 +70,7 @@ func mapDisk(ctx context.Context, volume, server string) (string, error) {
 	mapping.Env = append(os.Environ(), "NOTIFY_SOCKET=") // it is not this service
 	out, err := mapping.Output()
 	if ended, ok := errors.AsType[*exec.ExitError](err); ok {
-		return "", fmt.Errorf("map %s: %s", volume, strings.TrimSpace(string(ended.Stderr)))
+		return "", fmt.Errorf("cannot map %s: %s", volume, strings.TrimSpace(string(ended.Stderr)))
 	}
 	return strings.TrimSpace(string(out)), err
 }

@@ -36,7 +36,7 @@ func announceMDS(dir string, log *slog.Logger, closeServer func() error) func() 
 		announcement, err = zeroconf.Announce(zeroconf.Server{Cluster: cluster, Address: at})
 	}
 	if err != nil {
-		log.Warn("the metadata server is not announced by zeroconf", "error", err)
+		log.Warn("cannot announce the metadata server through zeroconf", "error", err)
 		return closeServer
 	}
 	return func() error { return errors.Join(announcement.Close(), closeServer()) }
@@ -59,16 +59,19 @@ func MDSCommand(env *cmdutil.Env) *cobra.Command {
 	var o mdsOptions
 	cmd := &cobra.Command{
 		Use: "mdsd -r DIR [-a HOST[:PORT]]", Short: "Run a metadata server",
-		Long: `Run the metadata server made in a folder with make-mds, until SIGTERM.
+		Long: `Run a metadata server that was created with make-mds. The daemon stays in the foreground until it
+receives SIGTERM. It also serves the web console, and prints the console's address after "ready".
 
-One whose machine has another address now is started with that (-a), which it keeps. The others have to run, and follow it. If several have moved: configure-mds.`,
+If the host's address has changed, start the server once with -a. The other metadata servers must be
+running so that they can record the new address. If several servers have moved, use configure-mds
+instead.`,
 		Example: "  pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds\n  pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds -a 10.10.20.2",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
-	cmd.Flags().StringVarP(&o.address, "address", "a", "", "new `HOST[:PORT]`, remembered (default: the one that it has)")
-	cmd.Flags().BoolVar(&o.announced, "zeroconf", false, "announce the cluster's name and this address on the network that the server listens on")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "metadata server's `DIR` (default: the only one on this host)")
+	cmd.Flags().StringVarP(&o.address, "address", "a", "", "move the server to `HOST[:PORT]` (default: its current address)")
+	cmd.Flags().BoolVar(&o.announced, "zeroconf", false, "announce the cluster name and this server's address on its network")
 	o.console.add(cmd)
 	o.removed.add(cmd)
 	cmdutil.MetricsFlag(cmd, &o.metrics)

@@ -98,7 +98,7 @@ func Listen(address string, insecure bool) (net.Listener, error) {
 	}
 	listener, err := net.Listen("tcp", address)
 	if errors.Is(err, unix.EADDRINUSE) {
-		return nil, fmt.Errorf("%s is taken by another program; choose another address, or port 0 for a free one: %w", address, err)
+		return nil, fmt.Errorf("%s is in use by another process; choose a different address, or use port 0 for any free port: %w", address, err)
 	}
 	return listener, err
 }
@@ -111,7 +111,7 @@ func listenUnix(path string) (net.Listener, error) {
 		return listener, err
 	}
 	if info, statErr := os.Lstat(path); statErr != nil || info.Mode().Type() != os.ModeSocket {
-		return nil, fmt.Errorf("%s is there and is not a socket: %w", path, err)
+		return nil, fmt.Errorf("%s already exists and is not a socket: %w", path, err)
 	}
 	if conn, dialErr := net.Dial("unix", path); dialErr == nil {
 		conn.Close()

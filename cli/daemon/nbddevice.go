@@ -73,8 +73,8 @@ func FlushInChild(env *cmdutil.Env) func(context.Context, string, bool) error {
 		child.Args[0] = cmdutil.ProgramName
 		child.Stderr, child.Dir, child.SysProcAttr = &stderr, "/", &syscall.SysProcAttr{Setsid: true}
 		notice := time.AfterFunc(flushNoticeDelay, func() {
-			fmt.Fprintf(env.Err, "waiting for the server to take what was written to %s; "+
-				"ctrl-C leaves the disk mapped, unmap --force gives up what is not there yet\n", device)
+			fmt.Fprintf(env.Err, "waiting for the server to acknowledge writes to %s; press Ctrl-C to leave it mapped, or use "+
+				"\"unmap --force\" to discard them\n", device)
 		})
 		defer notice.Stop()
 		err = child.Run()

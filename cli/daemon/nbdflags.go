@@ -22,16 +22,17 @@ type NBDFlags struct {
 // Add adds the flags, with default addresses.
 func (f *NBDFlags) Add(cmd *cobra.Command, addresses ...string) {
 	flags := cmd.Flags()
-	flags.StringSliceVar(&f.Addresses, "nbd", addresses, "`ADDR` for NBD, HOST:PORT or unix:PATH; several apart by commas; empty: none")
-	flags.StringVar(&f.tls, "nbd-tls", "off", "encryption of NBD: off, allow or require")
+	flags.StringSliceVar(&f.Addresses, "nbd", addresses, "serve NBD at `ADDR`, a comma-separated list of HOST:PORT or "+
+		"unix:PATH; an empty value disables NBD")
+	flags.StringVar(&f.tls, "nbd-tls", "off", "TLS `MODE` for NBD: off, allow or require")
 	flags.StringVar(&f.certificates, "nbd-tls-certificates", "",
-		"`DIR` with server-cert.pem, server-key.pem and ca-cert.pem, which signs the certificates that clients show")
-	flags.BoolVar(&f.anonymous, "nbd-tls-anonymous", false, "encrypt, but let clients in without a certificate")
+		"`DIR` that contains server-cert.pem, server-key.pem and ca-cert.pem (the CA for client certificates)")
+	flags.BoolVar(&f.anonymous, "nbd-tls-anonymous", false, "accept TLS clients that have no certificate")
 }
 
 // addExports adds the flags for the front ends of a cluster.
 func (f *NBDFlags) addExports(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.only, "nbd-only-exports", false, "serve over NBD what was exported (pstorage nbd export), and nothing else")
+	cmd.Flags().BoolVar(&f.only, "nbd-only-exports", false, "serve over NBD only the exports created with \"pstorage nbd export\"")
 }
 
 // tlsModes are the values of --nbd-tls.
@@ -45,9 +46,9 @@ func (f *NBDFlags) Check(env *cmdutil.Env) (t nbd.TLS, err error) {
 	case mode < 0:
 		return t, cmdutil.Usagef("--nbd-tls %s: must be one of %s", f.tls, strings.Join(tlsModes, ", "))
 	case mode > 0 && f.certificates == "":
-		return t, cmdutil.Usagef("--nbd-tls %s needs --nbd-tls-certificates", f.tls)
+		return t, cmdutil.Usagef("--nbd-tls %s requires --nbd-tls-certificates", f.tls)
 	case mode == 0 && (f.certificates != "" || f.anonymous):
-		return t, cmdutil.Usagef("certificates are of no use without --nbd-tls allow or require")
+		return t, cmdutil.Usagef("--nbd-tls-certificates and --nbd-tls-anonymous apply only with --nbd-tls allow or --nbd-tls require")
 	}
 	if t.Mode = nbd.TLSMode(mode); mode > 0 {
 		if t.Config, err = nbd.Certificates(f.certificates, f.anonymous); err != nil {

@@ -41,11 +41,11 @@ func Notify(socket, state string) error {
 		return nil
 	}
 	if !strings.HasPrefix(socket, "/") && !strings.HasPrefix(socket, "@") {
-		return fmt.Errorf("NOTIFY_SOCKET %q is neither a path nor an abstract name", socket)
+		return fmt.Errorf("NOTIFY_SOCKET %q is neither a path nor an abstract socket name", socket)
 	}
 	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: socket, Net: "unixgram"})
 	if err != nil {
-		return fmt.Errorf("tell the service manager: %w", err)
+		return fmt.Errorf("cannot connect to NOTIFY_SOCKET: %w", err)
 	}
 	defer conn.Close()
 	_, err = conn.Write([]byte(state))
@@ -57,7 +57,7 @@ func Notify(socket, state string) error {
 type removedExit struct{ code uint8 }
 
 func (r *removedExit) add(cmd *cobra.Command) {
-	cmd.Flags().Uint8Var(&r.code, "removed-exit-code", cmdutil.ExitFailure, "end with this `CODE` if the server was removed from the cluster")
+	cmd.Flags().Uint8Var(&r.code, "removed-exit-code", cmdutil.ExitFailure, "exit with `CODE` if the server has been removed from the cluster")
 }
 
 // mark gives the code to an error that says so, and returns any other as it is.

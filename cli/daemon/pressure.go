@@ -32,13 +32,13 @@ func SurvivePressure() error {
 	if err != nil {
 		return err
 	}
-	return fmt.Errorf("start %s again: %w", program, unix.Exec(program, os.Args, append(os.Environ(), flusherMark)))
+	return fmt.Errorf("cannot restart %s: %w", program, unix.Exec(program, os.Args, append(os.Environ(), flusherMark)))
 }
 
 // lockMemory keeps all pages that the process uses in memory.
 func lockMemory() error {
 	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {
-		return fmt.Errorf("lock memory: %w", err)
+		return fmt.Errorf("cannot lock memory: %w", err)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ const (
 	cacheOpenTimeout = 30 * time.Second
 	// cacheCloseTimeout is how long it may take to save the cache, of closeTime.
 	cacheCloseTimeout = 4 * time.Second
-	noCache           = "the read cache cannot be used; all reads go to the cluster"
+	noCache           = "read cache unavailable; all reads go to the cluster"
 )
 
 // CacheOptions are the options of the read cache, from flags or from /etc/fstab.
@@ -39,10 +39,10 @@ type CacheOptions struct {
 // Add adds the flags of the read cache.
 func (o *CacheOptions) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVarP(&o.Path, "cache", "C", "", "`FILE` on an SSD of this host, for a cache of what is read again and again")
+	flags.StringVarP(&o.Path, "cache", "C", "", "cache frequently read data in `FILE` on a local SSD")
 	flags.StringVarP(&o.Megabytes, "cache-size", "R", "",
-		"size of the cache in `MB` (default: as it is; for a new one the SSD's free space, less 10 GB and a tenth of the SSD)")
-	flags.BoolVarP(&o.NoChecksums, "no-cache-checksums", "S", false, "do not verify what is read from the cache")
+		"cache size, where `MB` is a number of MiB (default: the current size; for a new cache, the free space minus 10 GiB and 10% of the SSD)")
+	flags.BoolVarP(&o.NoChecksums, "no-cache-checksums", "S", false, "do not verify checksums when reading from the cache")
 }
 
 // ParseOne takes an option of /etc/fstab, and reports whether it is one of the cache.
@@ -60,7 +60,7 @@ func (o *CacheOptions) ParseOne(name, value string) (known bool, err error) {
 		return false, nil
 	}
 	if value == "" {
-		return true, cmdutil.Usagef("mount option %s needs a value", name)
+		return true, cmdutil.Usagef("mount option %s requires a value", name)
 	}
 	return true, nil
 }
@@ -69,14 +69,14 @@ func (o *CacheOptions) ParseOne(name, value string) (known bool, err error) {
 func (o *CacheOptions) Check() (err error) {
 	if o.Path == "" {
 		if o.Megabytes != "" || o.NoChecksums {
-			return cmdutil.Usagef("the read cache needs a file: -C FILE, or cache=FILE in /etc/fstab")
+			return cmdutil.Usagef("the read cache options require a cache file; use -C FILE, or cache=FILE in /etc/fstab")
 		}
 		return nil
 	}
 	if o.Megabytes != "" {
 		n, err := strconv.ParseInt(o.Megabytes, 10, 64)
 		if err != nil || n < cache.MinSize/Megabyte || n > cache.MaxSize/Megabyte {
-			return cmdutil.Usagef("size of the read cache %q: must be a number of MB from %d to %d", o.Megabytes, cache.MinSize/Megabyte, cache.MaxSize/Megabyte)
+			return cmdutil.Usagef("invalid read cache size %q: must be a number of MiB from %d to %d", o.Megabytes, cache.MinSize/Megabyte, cache.MaxSize/Megabyte)
 		}
 		o.size = n * Megabyte
 	}
@@ -106,7 +106,7 @@ func openCache(ctx context.Context, env *cmdutil.Env, h Runtime, o CacheOptions)
 	} else {
 		allowMemory(r.cache.Memory(), env.Getenv)
 		s := r.stats()
-		r.log.Info("read cache open", "size", s.MainSize+s.BootSize, "kept", s.Used)
+		r.log.Info("read cache opened", "size", s.MainSize+s.BootSize, "kept", s.Used)
 	}
 	h.Registry.MustRegister(cache.Collector(r.stats))
 	h.disks.Watch(smart.Cache, 0, filepath.Dir(o.Path)) // also if the file could not be made
@@ -141,7 +141,7 @@ func (r *ReadCache) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), cacheCloseTimeout)
 	defer cancel()
 	if err := r.cache.Close(ctx); err != nil {
-		r.log.Warn("the read cache was not saved, and will start empty", "error", err)
+		r.log.Warn("cannot save the read cache; it will start empty", "error", err)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ const readdressInterval = 2 * time.Second
 
 // errReaddressed ends a daemon whose host has another address. The service manager starts it again,
 // and then it listens there.
-var errReaddressed = errors.New("the host's address has changed: the daemon has to be started again")
+var errReaddressed = errors.New("the host's address has changed, so the daemon must be restarted")
 
 // readdressed returns a channel that is closed when a daemon's host has another address instead of
 // the one that it listens at. next returns the address at which the daemon would listen if it was

@@ -104,21 +104,21 @@ func (d Process) Run(cmd *cobra.Command, start func(context.Context, Runtime) (*
 	registry := newRegistry()
 	h := Runtime{logger, registry, func(state string) {
 		if err := Notify(d.Env.Getenv("NOTIFY_SOCKET"), state); err != nil {
-			logger.Warn("service manager", "error", err)
+			logger.Warn("cannot notify the service manager", "error", err)
 		}
 	}, report.NewProcess(cmd.Name(), d.Name, cmdutil.Version, recent, registry), d.diskMonitor(cmd.Name(), logger)}
 	if d.Metrics != "" {
 		metrics, err := serveMetrics(d.Metrics, d.Env.Insecure, h.Registry, logger)
 		if err != nil {
-			return fmt.Errorf("metrics: %w", err)
+			return fmt.Errorf("cannot serve metrics: %w", err)
 		}
 		defer metrics.Close()
-		logger.Info("metrics page", "url", "http://"+metrics.Addr()+"/metrics")
+		logger.Info("serving metrics", "url", "http://"+metrics.Addr()+"/metrics")
 		h.self.Daemon.Metrics = metrics.Addr()
 	}
 	if d.Cluster != "" {
 		if err := h.self.Listen(ctx, host.ReportSockets(d.Env, d.Cluster), logger); err != nil {
-			logger.Info("make-report cannot ask this process without the metadata servers", "error", err)
+			logger.Info("cannot open the report socket; make-report can reach this daemon only through the metadata servers", "error", err)
 		}
 		certificate := d.Env.Admin().Certificate(ctx, d.Cluster, logger)
 		certificate.Renew(ctx)
@@ -214,7 +214,7 @@ func closeWithin(limit time.Duration, closeAll func() error, busy func() bool) e
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("not everything had stopped after %v; it will recover at the next start", time.Since(began).Round(100*time.Millisecond))
+		return fmt.Errorf("shutdown did not finish within %v; recovery will run at the next start", time.Since(began).Round(100*time.Millisecond))
 	}
 }
 

@@ -32,8 +32,8 @@ type consoleFlag []string
 
 func (f *consoleFlag) add(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar((*[]string)(f), "console", []string{consoleAuto},
-		"`ADDR` of the web console: IP[:PORT], or the name of a front network; several apart by commas; "+
-			"empty: none; auto: port 2580 in the front networks, or on loopback")
+		"serve the web console at `ADDR`, a comma-separated list of IP[:PORT] or front network names; \"auto\" uses port 2580 "+
+			"on the front networks or on loopback, and an empty value disables the console")
 }
 
 // Check refuses what can never be an address. Names of networks are known only later.
@@ -44,7 +44,7 @@ func (f consoleFlag) Check() error {
 			host, port = entry, "0"
 		}
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil || host == "" {
-			return cmdutil.Usagef("--console %s: must be IP, IP:PORT or the name of a front network (example: 127.0.0.1:%d)", entry, consolePort)
+			return cmdutil.Usagef("--console %s: must be IP, IP:PORT or the name of a front network, such as 127.0.0.1:%d", entry, consolePort)
 		}
 	}
 	return nil
@@ -109,7 +109,7 @@ func serveConsole(env *cmdutil.Env, w webConsole, log *slog.Logger, r *Service) 
 		})
 	}
 	if err != nil {
-		log.Warn("there is no web console; everything else runs. --console ADDR gives it another address", "error", err)
+		log.Warn("cannot start the web console; continuing without it (use --console to choose another address)", "error", err)
 		return
 	}
 	part.Offer(served.Link)

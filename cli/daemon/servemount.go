@@ -37,7 +37,7 @@ func ConnectStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.C
 func openStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.Closers, meta *client.Client, state string, o CacheOptions) (*ClusterStore, error) {
 	identity, err := blockstore.LoadPlacedIdentity(filepath.Join(state, "client"))
 	if err != nil {
-		return nil, fmt.Errorf("identity in %s: %w", state, err)
+		return nil, fmt.Errorf("cannot load the client identity in %s: %w", state, err)
 	}
 	c.Add(identity.Release)
 	here, err := env.Admin().ThisHost()

@@ -36,10 +36,17 @@ func TargetCommand(env *cmdutil.Env) *cobra.Command {
 	var o targetOptions
 	cmd := &cobra.Command{
 		Use: "targetd", Short: "Serve the cluster's volumes over NBD and iSCSI",
-		Long: `Serve all volumes of the cluster over NBD, and over iSCSI at the addresses given, until SIGTERM. Besides, serve the iSCSI targets that are
-registered on this host (pstorage iscsi), each on its own addresses. A volume is opened when a client first uses it.
+		Long: `Run the NBD and iSCSI front ends until SIGTERM. The daemon serves all volumes at the addresses given
+with --nbd and --iscsi. It also serves the iSCSI targets registered on this host (see "pstorage
+iscsi") at their own addresses. A volume is opened when a client first uses it.
 
-In a cluster with front networks (net.front), an address may be the name of one, or "front" for all of them: it stands for this host's own address there. Other addresses than those, loopback and unix sockets are refused.`,
+If the cluster has front networks (net.front), an address can be a network name, or "front" for all
+of them, with an optional :PORT. The name stands for this host's address in that network. Such a
+cluster allows only front network addresses, loopback addresses and Unix sockets.
+
+The daemon stores its identity in the directory given with -r, which lets it reclaim its volumes
+immediately after a restart. After a reboot, or when started from a copy of that directory, it waits
+for the existing leases to expire.`,
 		Example: "  pstorage -c pcs1 targetd\n  pstorage -c pcs1 targetd --nbd unix:/run/pstorage/nbd.sock --iscsi 127.0.0.1:3260\n" +
 			"  pstorage -c pcs1 targetd --iscsi front --insecure-network",
 		Args: cmdutil.Exactly(),
@@ -48,8 +55,9 @@ In a cluster with front networks (net.front), an address may be the name of one,
 	o.nbd.Add(cmd, LocalNBD)
 	o.nbd.addExports(cmd)
 	cmd.Flags().StringSliceVar(&o.iscsi, "iscsi", []string{"127.0.0.1:3260"},
-		"`ADDR` where every volume is an iSCSI target, HOST:PORT; several apart by commas; empty: none")
-	cmd.Flags().StringVarP(&o.state, "repository", "r", "", "`DIR` for the daemon's identity (default: targetd in the cluster's state folder)")
+		"serve each volume as an iSCSI target at `ADDR`, a comma-separated list of HOST:PORT; an empty value disables these targets")
+	cmd.Flags().StringVarP(&o.state, "repository", "r", "", "`DIR` that stores the daemon's identity (default: targetd in the "+
+		"cluster's state directory)")
 	cmdutil.RoomFlag(cmd, &o.spaceTimeout)
 	o.cache.Add(cmd)
 	cmdutil.MetricsFlag(cmd, &o.metrics)

@@ -36,11 +36,19 @@ var firstVolume = embedded.Volume{Name: "demo", Size: 10 << 30}
 func UpCommand(env *cmdutil.Env) *cobra.Command {
 	var flags upFlags
 	cmd := &cobra.Command{
-		Use: "up", Short: "Run a whole cluster in this process, in one folder",
-		Long: `Run a metadata server, chunk servers and the front ends in one process, with everything in one folder. A new
-folder gets a volume demo of 10 GiB. Every address may have port 0 (a free one is taken). It prints one line for each
-way to each volume, then "ready", then a link that signs you in to the web console. SIGTERM or ctrl-C ends it,
-and the next start has everything again.`,
+		Use: "up", Short: "Run a complete cluster in one process",
+		Long: `Run a metadata server, chunk servers, the NBD and iSCSI front ends and the web console in one
+process. All data is stored in one directory, so the replicas do not protect against the loss of
+that disk or host. A new cluster starts with a 10 GiB volume named demo.
+
+The command prints the URLs of each volume, then "ready", and then a sign-in link for the web
+console. Stop it with Ctrl-C or SIGTERM. The data is preserved for the next start.
+
+The cluster is named local. Other commands find it with "-c local" or without -c, provided that
+--mds keeps its default. In any address, port 0 selects a free port.
+
+The log is written to up.log in the data directory and rotated to up.log.1 at 8 MiB. Only warnings
+and errors appear on standard error, unless you specify --log-level.`,
 		Example: `  pstorage up
   pstorage up --data ./data --cs 3 --replicas 3:2 --volume db=100G --volume logs=1T
   pstorage up --data ./data --nbd unix:/tmp/nbd.sock --iscsi 127.0.0.1:0 --mds 127.0.0.1:0`,
@@ -48,16 +56,18 @@ and the next start has everything again.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return up(env, cmd, flags) },
 	}
 	f := cmd.Flags()
-	f.StringVar(&flags.data, "data", "", "`DIR` of the cluster, made if need be (default: pstorage in your data folder, ~/.local/share)")
-	f.IntVar(&flags.servers, "cs", 3, "`N` chunk servers; a folder that has more keeps them")
-	f.StringVar(&flags.replicas, "replicas", "", "copies of the data, `NORM[:MIN]` (default in a new folder: 3:2, or what the chunk servers allow)")
-	f.StringArrayVar(&flags.volumes, "volume", nil, "`NAME=SIZE` of a volume to make if it is not there; may be repeated (default in a new folder: demo=10G)")
-	f.StringVar(&flags.chunkSize, "chunk-size", "", "`SIZE` of the pieces of new volumes, 1M to 256M (default 64M)")
+	f.StringVar(&flags.data, "data", "", "data `DIR`, created if necessary (default: ~/.local/share/pstorage, or pstorage in $XDG_DATA_HOME)")
+	f.IntVar(&flags.servers, "cs", 3, "run `N` chunk servers; existing ones are never removed")
+	f.StringVar(&flags.replicas, "replicas", "", "default number of replicas as `NORM[:MIN]` (default for a new cluster: 3:2, "+
+		"or less with fewer chunk servers)")
+	f.StringArrayVar(&flags.volumes, "volume", nil, "create the volume `NAME=SIZE` unless it exists; can be repeated (default "+
+		"for a new cluster: demo=10G)")
+	f.StringVar(&flags.chunkSize, "chunk-size", "", "chunk `SIZE` for new volumes, from 1M to 256M (default 64M)")
 	flags.nbd.Add(cmd, LocalNBD)
 	flags.nbd.addExports(cmd)
-	f.StringVar(&flags.iscsi, "iscsi", "127.0.0.1:3260", "`ADDR` for iSCSI, HOST:PORT; several apart by commas; empty: none")
-	f.StringSliceVar(&flags.lun, "lun", nil, "`KIND` of disk over iSCSI: "+kindsOfLUN+"; several apart by commas (default: blocks of 512 bytes)")
-	f.StringVar(&flags.mds, "mds", "127.0.0.1:2510", "`ADDR` of the metadata server: this port and the next; commands use them")
+	f.StringVar(&flags.iscsi, "iscsi", "127.0.0.1:3260", "serve iSCSI at `ADDR`, a comma-separated list of HOST:PORT; an empty value disables iSCSI")
+	f.StringSliceVar(&flags.lun, "lun", nil, "comma-separated LUN `OPTIONS`: "+kindsOfLUN+" (default: 512-byte blocks)")
+	f.StringVar(&flags.mds, "mds", "127.0.0.1:2510", "`HOST:PORT` of the metadata server, which also uses the next port")
 	flags.console.add(cmd)
 	cmdutil.RoomFlag(cmd, &flags.roomWait)
 	cmdutil.MetricsFlag(cmd, &flags.metrics)
@@ -119,7 +129,7 @@ func upConfig(env *cmdutil.Env, flags upFlags) (config embedded.Config, err erro
 		return config, err
 	}
 	if config.Servers < 1 || config.Servers > embedded.MaxServers {
-		return config, cmdutil.Usagef("--cs %d: must be 1 to %d", config.Servers, embedded.MaxServers)
+		return config, cmdutil.Usagef("--cs %d: must be between 1 and %d", config.Servers, embedded.MaxServers)
 	}
 	defaults, err := attr.Values{"replicas": flags.replicas, "chunk-size": flags.chunkSize}.Proto()
 	if err != nil {
@@ -148,7 +158,7 @@ func splitList(text string) []string {
 	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' })
 }
 
-const kindsOfLUN = "4k (blocks of 4096 bytes), 512e (of 512 in physical ones of 4096), read-only, removable (for tests)"
+const kindsOfLUN = "4k (4096-byte blocks), 512e (512-byte logical, 4096-byte physical blocks), read-only, removable (for tests)"
 
 func parseLUN(kinds []string) (l iscsi.LUN, err error) {
 	for _, kind := range kinds {
@@ -162,7 +172,7 @@ func parseLUN(kinds []string) (l iscsi.LUN, err error) {
 		case "removable":
 			l.Removable = true
 		default:
-			return l, cmdutil.Usagef("--lun %s: must be of %s", kind, kindsOfLUN)
+			return l, cmdutil.Usagef("--lun %s: must be one of %s", kind, kindsOfLUN)
 		}
 	}
 	return l, nil
@@ -172,7 +182,7 @@ func parseVolumes(texts []string) (volumes []embedded.Volume, err error) {
 	for _, text := range texts {
 		name, sizeText, ok := strings.Cut(text, "=")
 		if !ok || name == "" {
-			return nil, cmdutil.Usagef("--volume %s: must be NAME=SIZE (example: db=100G)", text)
+			return nil, cmdutil.Usagef("--volume %s: must be NAME=SIZE, such as db=100G", text)
 		}
 		bytes, err := cmdutil.ParseVolumeSize(sizeText)
 		if err != nil {

@@ -59,7 +59,7 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 		return meta.Create(dir, meta.CreateOptions{Cluster: ClusterName, Address: c.config.MDS})
 	})
 	if err != nil {
-		return fmt.Errorf("make metadata server: %w", err)
+		return fmt.Errorf("cannot create the metadata server: %w", err)
 	}
 	c.mds, err = meta.Start(ctx, meta.Config{
 		Dir: dir, Address: c.config.MDS, Logger: c.config.Logger.With("service", "mds"), Registry: c.registry("mds"), InsecureNetwork: c.config.InsecureNetwork,
@@ -67,7 +67,7 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 		TakeOver: blockstore.TakeOver(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
 	})
 	if err != nil {
-		return fmt.Errorf("metadata server: %w", err)
+		return fmt.Errorf("cannot start the metadata server: %w", err)
 	}
 	c.closers.Add(c.mds.Close)
 	if c.meta, err = client.New(c.metaAddresses()); err != nil {
@@ -109,7 +109,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 	// Ids are assigned in order, so that server 1 is the first.
 	for _, name := range folders {
 		if err := c.makeServer(ctx, name); err != nil {
-			return fmt.Errorf("make chunk server %s: %w", name, err)
+			return fmt.Errorf("cannot create chunk server %s: %w", name, err)
 		}
 	}
 	var group errgroup.Group
@@ -120,7 +120,7 @@ func (c *Cluster) startServers(ctx context.Context) error {
 				Logger: c.config.Logger.With("service", name), Registry: c.registry(name), InsecureNetwork: c.config.InsecureNetwork,
 			})
 			if err != nil {
-				return fmt.Errorf("chunk server %s: %w", name, err)
+				return fmt.Errorf("cannot start chunk server %s: %w", name, err)
 			}
 			return nil
 		})
@@ -177,7 +177,7 @@ func (c *Cluster) closeServers() error {
 func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	identity, err := blockstore.LoadIdentity(c.path("client"))
 	if err != nil {
-		return fmt.Errorf("identity of the front ends: %w", err)
+		return fmt.Errorf("cannot load the identity of the front ends: %w", err)
 	}
 	c.closers.Add(identity.Release)
 	volumes, err := blockstore.New(blockstore.Config{
@@ -202,7 +202,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 		Logger:       c.config.Logger.With("service", "target"), Registry: c.registry("target"), InsecureNetwork: c.config.InsecureNetwork,
 	})
 	if err != nil {
-		return fmt.Errorf("front ends: %w", err)
+		return fmt.Errorf("cannot start the front ends: %w", err)
 	}
 	c.closers.Add(func() error { return c.targets.Close(context.Background()) })
 	return nil

@@ -56,7 +56,7 @@ func (c *Cluster) prepare(ctx context.Context) error {
 	}
 	isNew := !exists(c.path(volumesMark))
 	if err := c.setAttributes(ctx, isNew); err != nil {
-		return fmt.Errorf("set the cluster's attributes: %w", err)
+		return fmt.Errorf("cannot set the cluster's attributes: %w", err)
 	}
 	volumes := c.config.Volumes
 	if isNew && len(volumes) == 0 {
@@ -64,7 +64,7 @@ func (c *Cluster) prepare(ctx context.Context) error {
 	}
 	for _, volume := range volumes {
 		if err := c.makeVolume(ctx, volume); err != nil {
-			return fmt.Errorf("make volume %s: %w", volume.Name, err)
+			return fmt.Errorf("cannot create volume %s: %w", volume.Name, err)
 		}
 	}
 	if isNew {
@@ -82,7 +82,7 @@ func (c *Cluster) waitForServers(ctx context.Context) error {
 	for {
 		reply, err := c.meta.Status(ctx, &metapb.StatusRequest{})
 		if err != nil {
-			return fmt.Errorf("state of the cluster: %w", err)
+			return fmt.Errorf("cannot get the cluster status: %w", err)
 		}
 		active := map[uint32]bool{}
 		for _, server := range reply.GetServers() {
@@ -137,7 +137,7 @@ func (c *Cluster) makeVolume(ctx context.Context, volume Volume) error {
 	}
 	there, err := c.meta.Lookup(ctx, &metapb.LookupRequest{Path: path})
 	if err == nil && there.GetSize() != volume.Size {
-		c.config.Logger.Warn("the volume is there with another size, which it keeps (pstorage resize enlarges it)",
+		c.config.Logger.Warn("volume already exists with a different size; use \"pstorage resize\" to enlarge it",
 			"volume", volume.Name, "size", size.Format(there.GetSize()))
 	}
 	return err

@@ -44,7 +44,7 @@ func (c *ClusterDisks) Disks(path string) (*admin.PloopDisks, string, error) {
 		c.source = m.Source
 	}
 	if err == nil && (c.opened == nil || c.source != m.Source) {
-		err = cmdutil.Usagef("%s: a command works with one cluster, and that is another one", path)
+		err = cmdutil.Usagef("%s is in a different cluster; a command can access only one cluster", path)
 	}
 	return c.opened, filepath.Join(m.Root, strings.TrimPrefix(path, m.Mountpoint)), err
 }

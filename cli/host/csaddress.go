@@ -79,12 +79,12 @@ func (r SavedAddress) current(towards string, mine []string) (string, error) {
 	case len(mine) == 1:
 		return net.JoinHostPort(mine[0], port), nil
 	}
-	has := "none but loopback"
+	has := "only loopback"
 	if len(mine) > 0 {
 		has = strings.Join(mine, ", ")
 	}
-	return "", cmdutil.Usagef("this machine has not the address %s any more, at which the chunk server listens, and it "+
-		"is not clear which one is in its place (it has %s): give it with -a HOST:PORT; it is remembered", r.Address, has)
+	return "", cmdutil.Usagef("the chunk server's address %s no longer belongs to this host, and no replacement can be chosen "+
+		"automatically (available: %s); specify the new address once with -a HOST:PORT", r.Address, has)
 }
 
 // NewCSAddress returns the address of a new chunk server: the given one, or this host's own in the
@@ -126,7 +126,8 @@ func AddressNow(ctx context.Context, env *cmdutil.Env, dir, given string, mds []
 	}
 	address, err := r.current(outgoing(mds), mine)
 	if err == nil {
-		fmt.Fprintf(env.Err, "this machine has not the address %s any more: the chunk server listens at %s (-a HOST:PORT sets another)\n", r.Address, address)
+		fmt.Fprintf(env.Err, "the address %s no longer belongs to this host, so the chunk server now listens on %s (use -a "+
+			"HOST:PORT to override)\n", r.Address, address)
 	}
 	return address, err
 }
@@ -190,7 +191,7 @@ func addressTowards(env *cmdutil.Env, mds []string) (string, error) {
 	address := net.JoinHostPort(from, "0")
 	switch err := env.CheckAddresses(address); {
 	case errors.Is(err, cmdutil.ErrNotLoopback):
-		return "", fmt.Errorf("others reach the chunk server at %w (or -a %s, if only this machine uses it)", err, anyAddress)
+		return "", fmt.Errorf("the chunk server would listen on %w (or use -a %s if only this host needs access)", err, anyAddress)
 	case err != nil:
 		return "", err
 	}

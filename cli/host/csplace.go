@@ -69,7 +69,8 @@ func loadPlace(env *cmdutil.Env, dir string) (p CSPlace, err error) {
 	}
 	if identity.Host != name {
 		if !isNameless(identity.Host) {
-			fmt.Fprintf(env.Err, "the chunk server counts at host %s, where it was made, and this machine is %s: --host auto has it count here\n", identity.Host, name)
+			fmt.Fprintf(env.Err, "the chunk server remains in the failure domain of host %s, where it was created, although "+
+				"this host is %s; use --host auto to update it\n", identity.Host, name)
 		}
 		return CSPlace{Host: identity.Host}, nil
 	}

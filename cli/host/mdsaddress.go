@@ -36,9 +36,9 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 	defer cancel()
 	if err := meta.Move(ctx, dir, address); err != nil {
 		if errors.Is(err, unix.EADDRNOTAVAIL) {
-			return cmdutil.Usagef("this machine has no address %s: %w", address, err)
+			return cmdutil.Usagef("the address %s does not belong to this host: %w", address, err)
 		}
-		return env.Admin().Explain("move the metadata server", fmt.Errorf("%w (if others have moved, too: configure-mds)", err))
+		return env.Admin().Explain("cannot move the metadata server", fmt.Errorf("%w (if other metadata servers have also moved, use configure-mds)", err))
 	}
 	env.Cluster = cmp.Or(env.Cluster, ClusterName(dir))
 	return ReaddressBootstrap(env, []meta.Relocation{{From: before, To: address}})
@@ -48,8 +48,8 @@ func moveMDS(ctx context.Context, env *cmdutil.Env, dir, address string) error {
 // address.
 func ExplainMDS(dir string, err error) error {
 	if address, unknown := meta.AddressOf(dir); unknown == nil && errors.Is(err, unix.EADDRNOTAVAIL) {
-		return fmt.Errorf("%w: this machine has no address %s any more. "+
-			"Say its new one with -a, if the other metadata servers run, or configure-mds if several have moved", err, address)
+		return fmt.Errorf("%w: the address %s no longer belongs to this host; specify the new one with -a while the other "+
+			"metadata servers are running, or use configure-mds if several have moved", err, address)
 	}
 	return err
 }
@@ -100,7 +100,7 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 	}
 	now, err := here.OnBack(port)
 	if errors.Is(err, networks.ErrNone) {
-		err = fmt.Errorf("%w; if the setting is wrong, and no metadata server runs, change it with configure-mds --net-back", err)
+		err = fmt.Errorf("%w; if the setting is wrong and no metadata server is running, change it with configure-mds --net-back", err)
 	}
 	if err != nil {
 		return err
@@ -113,10 +113,10 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 		return err
 	case NotLocal(before):
 		return cmdutil.Coded(cmdutil.ExitUnreachable,
-			fmt.Errorf("too few of the others run to agree that this server is at %s now, and not at %s: "+
-				"start them; if they have moved, too, use configure-mds on all: %w", now, before, err))
+			fmt.Errorf("there is no quorum to record this server's new address %s (previously %s); start the other metadata "+
+				"servers, or run configure-mds on all of them if they have also moved: %w", now, before, err))
 	}
-	log.Warn("the metadata server stays outside the back network: the others do not answer, and would not find it; restart it once they run",
-		"address", before, "would be", now)
+	log.Warn("cannot move to the back network while the other metadata servers are unreachable; restart this server once they are running",
+		"address", before, "new_address", now)
 	return nil
 }

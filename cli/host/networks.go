@@ -15,8 +15,8 @@ import (
 
 // NetFlags are the flags for the networks of a new or moved cluster.
 func NetFlags(cmd *cobra.Command, t *networks.Texts) {
-	cmd.Flags().StringVar(&t.Back, "net-back", "", "`CIDR` of the network between servers (parameter net.back)")
-	cmd.Flags().StringVar(&t.Front, "net-front", "", "`[NAME=]CIDR` of the network to clients (parameter net.front)")
+	cmd.Flags().StringVar(&t.Back, "net-back", "", "`CIDR` of the back network, which connects the servers (sets net.back)")
+	cmd.Flags().StringVar(&t.Front, "net-front", "", "`[NAME=]CIDR` of the front network, which clients use (sets net.front)")
 }
 
 // ChangeNetworks applies those of these flags that were given, and reports whether there are any.
@@ -57,5 +57,5 @@ func pathOf(servers []string) string {
 			return ""
 		}
 	}
-	return fmt.Sprintf("; this host has no address in their network, the back network of the cluster: it has %v", host.Reachable())
+	return fmt.Sprintf("; this host has no address in the cluster's back network (its addresses are %v)", host.Reachable())
 }

@@ -52,12 +52,12 @@ func OwnDir(env *cmdutil.Env, dir, kind string) (string, error) {
 		all = slices.DeleteFunc(all, func(s Service) bool { _, err := checkDir(env, s.Dir, kind); return err != nil })
 	}
 	if len(all) != 1 {
-		return "", cmdutil.Usagef("which folder? Name it with -r DIR (%d were made here; list-services shows them)", len(all))
+		return "", cmdutil.Usagef("no directory specified, and this host has %d servers of this type; use -r DIR (see list-services)", len(all))
 	}
 	return checkDir(env, all[0].Dir, kind)
 }
 
-var errNoServer = errors.New("there is no such folder")
+var errNoServer = errors.New("directory does not exist")
 
 // checkDir checks that the directory holds a server of the cluster. So a mistyped path is not
 // created, no lock file is left where make-mds needs an empty directory, and no server of another
@@ -75,7 +75,7 @@ func checkDir(env *cmdutil.Env, dir, kind string) (string, error) {
 		return "", explainMissing(env, dir, kind, err)
 	}
 	if err == nil && env.Cluster != "" && env.Cluster != cluster {
-		return "", cmdutil.Usagef("the server in %s is of cluster %s, not of %s", dir, cluster, env.Cluster)
+		return "", cmdutil.Usagef("the server in %s belongs to cluster %s, not %s", dir, cluster, env.Cluster)
 	}
 	return dir, nil
 }
@@ -122,11 +122,11 @@ var kindNames = map[string]string{"cs": "chunk server", "mds": "metadata server"
 // Almost always its disk is not mounted.
 func explainMissing(env *cmdutil.Env, dir, kind string, why error) error {
 	if s, cluster := recordedService(env, dir); s != nil && s.Kind == kind {
-		return cmdutil.Usagef("%s %d of cluster %s was made in %s, and its data are not there: "+
-			"is its disk mounted? Mount it, and start the server again. make-%s would make another, empty one",
+		return cmdutil.Usagef("the data of %s %d of cluster %s is missing from %s; check that its disk is mounted, and start "+
+			"the server again (make-%s would create a new, empty server)",
 			kindNames[kind], s.ID, cluster, dir, kind)
 	}
-	return cmdutil.Usagef("%w; make-%s creates one", why, kind)
+	return cmdutil.Usagef("%w; use make-%s to create a server", why, kind)
 }
 
 // CheckUnregistered refuses a directory in which another chunk server was made that is still part
@@ -142,17 +142,18 @@ func CheckUnregistered(ctx context.Context, env *cmdutil.Env, dir string) error 
 	list := ServicesFile(discovery.Paths(env.Root(), cluster))
 	if cluster != env.Cluster {
 		return cmdutil.Coded(cmdutil.ExitRefused,
-			fmt.Errorf("chunk server %d of cluster %s was made in %s, and its data are not there: "+
-				"is its disk mounted? If it is not needed any more, take its line out of %s, and repeat this", s.ID, cluster, dir, list))
+			fmt.Errorf("the data of chunk server %d of cluster %s is missing from %s; check that its disk is mounted, or if "+
+				"the server is no longer needed, delete its line from %s and try again", s.ID, cluster, dir, list))
 	}
 	all, err := env.Admin().ChunkServers(ctx)
 	if err != nil || !slices.ContainsFunc(all, func(c views.CS) bool { return uint64(c.ID) == s.ID && c.Status != "dropped" }) {
 		return err
 	}
 	return cmdutil.Coded(cmdutil.ExitRefused,
-		fmt.Errorf("chunk server %d was made in %s, and its data are not there: "+
-			"is its disk mounted? Mount it, and start the server with csd. If its data are lost for "+
-			"good, say so with rm-cs -f %d, and repeat this. (If it is another host's now, take its line out of %s.)",
+		fmt.Errorf("the data of chunk server %d is missing from %s; check that its disk is mounted, and start the server with "+
+			"csd\n"+
+			"if the data is permanently lost, run \"rm-cs -f %d\" and try again\n"+
+			"if the disk has moved to another host, delete the server's line from %s",
 			s.ID, dir, s.ID, list))
 }
 

@@ -43,7 +43,7 @@ func fullMetadataDisks(env *cmdutil.Env) (text string) {
 	all, _ := ReadServices(env.Layout()) // it only adds a hint
 	for _, s := range all {
 		if s.Kind == "mds" && meta.DiskIsFull(s.Dir) {
-			text += fmt.Sprintf("; the disk of metadata server %d on this host is full: free space in %s, then start mdsd", s.ID, s.Dir)
+			text += fmt.Sprintf("; the disk of metadata server %d on this host is full, so free some space in %s and start mdsd", s.ID, s.Dir)
 		}
 	}
 	return text
@@ -102,7 +102,7 @@ func withServices(l discovery.Layout, change func(path string) error) error {
 	}
 	lock := flock.New(l.Etc, flock.SetFlag(os.O_RDONLY))
 	if err := lock.Lock(); err != nil {
-		return fmt.Errorf("locking %s: %w", l.Etc, err)
+		return fmt.Errorf("cannot lock %s: %w", l.Etc, err)
 	}
 	defer lock.Close()
 	return change(ServicesFile(l))

@@ -94,7 +94,7 @@ func HowToStart(ctx context.Context, env *cmdutil.Env, s Service, address string
 		err = ReloadUnits(ctx)
 	}
 	if err != nil {
-		fmt.Fprintf(env.Err, "warning: the unit %s may not start this server: %v\n", unit, err)
+		fmt.Fprintf(env.Err, "warning: the unit %s might not start this server: %v\n", unit, err)
 	}
 	if !managed || err != nil {
 		return line
@@ -126,7 +126,7 @@ func SaveCredentials(env *cmdutil.Env, c *trust.Credentials) error {
 		return err
 	}
 	if _, err := configureUnits(env, ""); err != nil {
-		fmt.Fprintf(env.Err, "warning: set CLUSTER=%s for the units yourself: %v\n", env.Cluster, err)
+		fmt.Fprintf(env.Err, "warning: cannot configure the systemd units; set CLUSTER=%s in daemons.env yourself: %v\n", env.Cluster, err)
 	}
 	if missing != nil && env.Root() == "" { // else it keeps the permissions that it had
 		shareWithGroup(env, key)
@@ -148,7 +148,7 @@ func shareWithGroup(env *cmdutil.Env, key string) {
 		err = os.Chmod(key, 0o640)
 	}
 	if err != nil {
-		fmt.Fprintf(env.Err, "warning: members of the group %s cannot use the cluster: %v\n", packaging.Group, err)
+		fmt.Fprintf(env.Err, "warning: members of the %s group cannot access the cluster: %v\n", packaging.Group, err)
 	}
 }
 

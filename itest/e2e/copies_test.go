@@ -255,7 +255,7 @@ func TestWhatOnlyAnOldCopyHasIsServedWhenThatIsAccepted(t *testing.T) {
 		if believe {
 			args = append(args, "--believe-files")
 		}
-		if _, err := c.Run(ctx, args...); err == nil || !strings.Contains(err.Error(), "4 of them have no other copy") {
+		if _, err := c.Run(ctx, args...); err == nil || !strings.Contains(err.Error(), "including 4 with no other replica") {
 			t.Errorf("it does not say what depends on it: %v", err)
 		}
 		command(t, c, append(args, "-y")...)

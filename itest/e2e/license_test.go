@@ -42,7 +42,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 	}
 	says(0, "no limits apply", "view-license")
 	says(3, "no license to update", "update-license")
-	says(2, "name the provider's --server", "load-license", "-p", "ABCDEF-123456")
+	says(2, "specify the provider's server with --server", "load-license", "-p", "ABCDEF-123456")
 	says(3, "no such license", "load-license", "-p", "ABCDEF-123456", "--server", provider.URL)
 
 	sign("ours", "--expires", "2001-01-01")
@@ -62,7 +62,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 	says(0, "capacity=1024\n", "view-license")
 	command(t, c, "snapshot", "create", "v")
 	for range 2 {
-		says(0, "nothing is limited", "rm-license")
+		says(0, "no limits apply", "rm-license")
 	}
 	eventually.Succeeds(t, time.Minute, func() error {
 		if out := command(t, c, "get-event"); !strings.Contains(out, "the license was removed") {

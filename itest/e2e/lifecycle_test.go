@@ -80,7 +80,7 @@ func TestReleasedServerIsEmptiedUnderLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	whileChanging(t, model, client, func() {
-		if out := command(t, c, "rm-cs", "--wait", "1025"); !strings.Contains(out, "chunk server 1025 is dropped") {
+		if out := command(t, c, "rm-cs", "--wait", "1025"); !strings.Contains(out, "chunk server 1025 was dropped") {
 			t.Errorf("rm-cs printed\n%s", out)
 		}
 	})

@@ -244,7 +244,7 @@ func TestOneMetadataServerGoesOnWhenTwoAreLost(t *testing.T) {
 	}
 	c.MDS[0].Kill()
 	if got := invoke(t, c.Dir, "-c", cluster.Name, "mds-recover", "-r", c.MDSDir(0), "-y"); got.code != 5 ||
-		!strings.Contains(got.err, "other metadata servers of the cluster run") {
+		!strings.Contains(got.err, "other metadata servers are still running") {
 		t.Fatalf("recovery beside a majority: exit %d, %s", got.code, got.err)
 	}
 	best := 0

@@ -71,7 +71,7 @@ func TestADiskThatIsNotMountedIsAskedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, line := range [][]string{{"csd", "-r", dir}, {"make-cs", "-r", dir}} {
-		if _, err := c.Run(ctx, line...); err == nil || !strings.Contains(err.Error(), "is its disk mounted?") || !strings.Contains(err.Error(), "1025") {
+		if _, err := c.Run(ctx, line...); err == nil || !strings.Contains(err.Error(), "check that its disk is mounted") || !strings.Contains(err.Error(), "1025") {
 			t.Errorf("%s: %v", line[0], err)
 		}
 	}
@@ -134,7 +134,7 @@ func TestAChunkServerFollowsItsMachinesAddress(t *testing.T) {
 	if err := net.Host(1).Renumber("10.77.0.151"); err != nil { // while it runs
 		t.Fatal(err)
 	}
-	if _, err := c.CS[0].Wait(); err == nil || !strings.Contains(err.Error(), "started again") {
+	if _, err := c.CS[0].Wait(); err == nil || !strings.Contains(err.Error(), "must be restarted") {
 		t.Errorf("a server whose host has another address: %v", err)
 	}
 	if err := c.StartCS(ctx, 0); err != nil {

@@ -138,7 +138,7 @@ func TestEachDaemonStaysOnItsNetwork(t *testing.T) {
 					}
 				}
 			}
-			refused(3, "--timeout 2s stat", "this host has no address in their network", w.front[3].String()+" on front")
+			refused(3, "--timeout 2s stat", "this host has no address in the cluster's back network", w.front[3].String()+" on front")
 			refused(2, "make-cs -r /pstorage/disk1/cs --insecure-network -a ["+w.front[2].String()+"]:0", "is not in the back network "+nets[0])
 			refused(2, "iscsi create -n t2 -a "+w.back[2].String(), "is not in the front network lan ("+nets[1]+")")
 			refused(2, "set-config net.back=10.99.0.0/24", "no address in the back network 10.99.0.0/24")

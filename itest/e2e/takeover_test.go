@@ -59,7 +59,7 @@ func TestWhatAFrontEndLeavesIsMadeWholeWithoutOne(t *testing.T) {
 		return nil
 	})
 	command(t, c, "rm-cs", "-f", "-y", "1026")
-	if out := command(t, c, "rm-cs", "--wait", "1025"); !strings.Contains(out, "chunk server 1025 is dropped") {
+	if out := command(t, c, "rm-cs", "--wait", "1025"); !strings.Contains(out, "chunk server 1025 was dropped") {
 		t.Fatal(out)
 	}
 	compareRest(t, c, 2, 3, 4)

@@ -16,9 +16,12 @@ import (
 // SetConfigCommand returns `pstorage set-config`.
 func SetConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "set-config PARAMETER=VALUE...", Short: "Set parameters of the cluster",
-		Long: "Set parameters of the cluster, from now on; an empty value sets the default again. " +
-			"get-config shows them. Where a value has no effect, or not all of it, both say so.",
+		Use: "set-config PARAMETER=VALUE...", Short: "Set cluster parameters",
+		Long: `Set one or more cluster parameters. Changes take effect without a restart. An empty value restores a
+parameter's default.
+
+Both set-config and get-config warn if a value cannot take full effect. To change the number of
+replicas or other volume attributes, use set-attr instead.`,
 		Example:           "  pstorage -c pcs1 set-config mds.alloc.fill_margin=10\n  pstorage -c pcs1 set-config mds.wd.offline_tout=10min mds.wd.max_offline_cs=3",
 		ValidArgsFunction: env.CompleteParameters,
 		RunE:              env.RunE(runSetConfig),
@@ -33,7 +36,7 @@ func runSetConfig(ctx context.Context, env *cmdutil.Env, args []string) error {
 	for _, arg := range args {
 		name, value, ok := strings.Cut(arg, "=")
 		if !ok {
-			return cmdutil.Usagef("%q is not PARAMETER=VALUE (example: mds.alloc.fill_margin=10)", arg)
+			return cmdutil.Usagef("invalid argument %q: expected PARAMETER=VALUE, such as mds.alloc.fill_margin=10", arg)
 		}
 		set[name] = value
 	}
@@ -44,8 +47,9 @@ func runSetConfig(ctx context.Context, env *cmdutil.Env, args []string) error {
 // GetConfigCommand returns `pstorage get-config`.
 func GetConfigCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "get-config", Short: "Show the parameters of the cluster",
-		Long:    "Show all parameters of the cluster and their values, defaults where they were not set.",
+		Use: "get-config", Short: "Show cluster parameters",
+		Long: `Show every cluster parameter with its current value. Parameters that have not been set are shown
+with their defaults.`,
 		Example: "  pstorage -c pcs1 get-config\n  pstorage -c pcs1 get-config --json",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runGetConfig),

@@ -15,13 +15,20 @@ import (
 // DiscoverCommand returns `pstorage discover`.
 func DiscoverCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "discover", Short: "Find the clusters on the network, or the metadata servers of one",
-		Long: `Find the names of clusters: in the bs.lists of this machine, by DNS (TXT records pstorage_clusters, or the transfer of a zone with SRV records), and by zeroconf.
+		Use: "discover", Short: "Discover clusters, or the metadata servers of one cluster",
+		Long: `Without -c, list the clusters that this host can find through its bs.list files, DNS and zeroconf.
+DNS discovery uses the pstorage_clusters TXT records, or a zone transfer that contains SRV records.
 
-With -c, find the metadata servers of that cluster, in every way that there is: its bs.list, what the cluster itself has named before, DNS (SRV records _pstorage._tcp.CLUSTER),
-and zeroconf. All other commands take the first that works, and ask nobody on the network if this machine knows one.
+With -c, list the metadata servers of that cluster. The command tries every method: bs.list,
+addresses learned from the cluster, the _pstorage._tcp.CLUSTER SRV records, and zeroconf. Other
+commands stop at the first method that succeeds. See "pstorage help discovery".
 
-What came of each way is written to standard error.`,
+The results go to standard output, and the outcome of each method goes to standard error. FAIL means
+that a method found nothing, and --json shows the reason. If no method finds anything, the exit code
+is 3.
+
+The command waits up to 2 s for DNS and 1 s for zeroconf. It reports a maximum of 64 clusters and 64
+metadata servers per cluster.`,
 		Example: "  pstorage discover\n  pstorage -c pcs1 discover",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return discover(env, cmd) },
@@ -45,7 +52,7 @@ type discoveryWay struct {
 
 func discover(env *cmdutil.Env, cmd *cobra.Command) error {
 	if len(env.Servers) > 0 {
-		return cmdutil.Usagef("-b names the metadata servers: there is nothing to discover")
+		return cmdutil.Usagef("-b cannot be used with discover because it bypasses discovery")
 	}
 	view := Discovered{Cluster: env.Cluster}
 	tell := func(t discovery.Attempt) { view.Ways = append(view.Ways, tellWay(env, t)) }

@@ -30,27 +30,34 @@ type getEventOptions struct {
 func GetEventCommand(env *cmdutil.Env) *cobra.Command {
 	var o getEventOptions
 	cmd := &cobra.Command{
-		Use: "get-event [--since TIME] [--severity LEVEL] [--follow]", Short: "Show what has happened in the cluster",
-		Long: `Show the cluster's log of events, the oldest first: when problems began and ended, what the cluster has decided, and what administrators have changed. The last 10,000 are kept.
+		Use: "get-event [--since TIME] [--severity LEVEL] [--follow]", Short: "Show the cluster event log",
+		Long: `Show the cluster's event log, oldest first. The log records when problems began and ended, the
+actions that the cluster took, and the changes that administrators made. The cluster retains the
+last 10,000 events.
 
-An event that repeats within an hour is one line with a count. Times are those of this machine's zone.
+An event that recurs within an hour appears once, with a count. Times are shown in this host's time
+zone. Each event belongs to one of these subsystems:
 
-  JRN  the metadata servers among themselves    VOL  volumes and snapshots    SEC  machines and certificates
-  MDS  chunk servers, replicas and room         HA   targets and their hosts  NET  network and clocks
-  CFG  settings
+  JRN  metadata servers and their replicated log
+  MDS  chunk servers, replicas and free space
+  VOL  volumes and snapshots
+  HA   targets and the hosts that serve them
+  SEC  host authentication and certificates
+  NET  networks and clocks
+  CFG  configuration
 
-With --follow and --json, each event is a JSON object on a line of its own.`,
+With --follow and --json, each event is printed as one JSON object per line.`,
 		Example: "  pstorage -c pcs1 get-event --since 8h --severity warning\n" +
 			"  pstorage -c pcs1 get-event --since '2026-12-24 03:00' --system HA\n  pstorage -c pcs1 get-event -n 10 --follow",
 		Args: cmdutil.Exactly(),
 		RunE: env.RunE(o.run),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.since, "since", "", "only events from `TIME` on: an age (90m, 2d), a time (03:00), a date (2026-12-24), or both")
-	flags.StringVarP(&o.filter.Severity, "severity", "s", "info", "only events of this `LEVEL` and graver ones: info, warning, error")
-	flags.StringSliceVar(&o.filter.Systems, "system", nil, "only events of these `PARTS`: "+strings.Join(events.Systems, ", "))
-	flags.Uint32VarP(&o.filter.Last, "last", "n", 0, "only the last `N` of them")
-	flags.BoolVarP(&o.follow, "follow", "f", false, "go on with new events, until Ctrl-C")
+	flags.StringVar(&o.since, "since", "", "show events since `TIME`: an age (90m, 2d), a time (03:00), a date (2026-12-24), or a date and time")
+	flags.StringVarP(&o.filter.Severity, "severity", "s", "info", "minimum severity `LEVEL` to show: info, warning or error")
+	flags.StringSliceVar(&o.filter.Systems, "system", nil, "show only these comma-separated `SUBSYSTEMS`: "+strings.Join(events.Systems, ", "))
+	flags.Uint32VarP(&o.filter.Last, "last", "n", 0, "show only the last `N` matching events")
+	flags.BoolVarP(&o.follow, "follow", "f", false, "keep printing new events until interrupted")
 	_ = cmd.RegisterFlagCompletionFunc("severity", cobra.FixedCompletions([]string{"info", "warning", "error"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("system", cobra.FixedCompletions(events.Systems, cobra.ShellCompDirectiveNoFileComp))
 	return cmd

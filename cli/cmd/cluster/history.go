@@ -23,16 +23,19 @@ type historyOptions struct {
 func HistoryCommand(env *cmdutil.Env) *cobra.Command {
 	var o historyOptions
 	cmd := &cobra.Command{
-		Use: "history [--since TIME] [--step TIME]", Short: "Show load, latency, space and state of the last day",
-		Long: `Show how the cluster was during the last day, and when it will be full if data go on growing as they did.
+		Use: "history [--since TIME] [--step TIME]", Short: "Show load, latency, space and health for the last 24 hours",
+		Long: `Show the cluster's load, latency, space usage and health over the last 24 hours, and estimate when
+the cluster will be full at the current growth rate.
 
-Each line has the worst state of its step with the problems of that time, the average load of all clients, the chunk server whose requests took the longest, and the space at the step's end. get-event tells what has happened, and to what.`,
+Each line covers one interval. It shows the worst health state and its causes, the average load of
+all clients, the chunk server with the highest latency, and the space usage at the end of the
+interval. Use get-event to find out which objects were affected.`,
 		Example: "  pstorage -c pcs1 history\n  pstorage -c pcs1 history --since 03:00 --step 1m\n  pstorage -c pcs1 history --step 1m --json",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVar(&o.since, "since", "", "only from `TIME` on: an age (90m), a time (03:00), or a date and a time")
-	cmd.Flags().StringVar(&o.step, "step", "", "`TIME` that a line stands for, 1m to 24h (default: so that there are at most 25)")
+	cmd.Flags().StringVar(&o.since, "since", "", "start at `TIME`: an age (90m), a time (03:00), or a date and time")
+	cmd.Flags().StringVar(&o.step, "step", "", "`TIME` covered by each line, in whole minutes from 1m to 24h (default: chosen to fit 25 lines)")
 	return cmd
 }
 

@@ -41,16 +41,20 @@ type makeReportOptions struct {
 func MakeReportCommand(env *cmdutil.Env) *cobra.Command {
 	var o makeReportOptions
 	cmd := &cobra.Command{
-		Use: "make-report [-f FILE.tgz]", Short: "Collect what helps to find a fault, from all machines, into one file",
-		Long: `Collect states, settings, events, logs, metrics and versions of the cluster and of all its daemons into one file, over the cluster's own connections.
-Daemons that do not answer within --timeout are named. If the metadata servers do not answer, the report has what is on this machine.
+		Use: "make-report [-f FILE.tgz]", Short: "Collect diagnostics from all hosts into one archive",
+		Long: `Collect the status, settings, events, logs, metrics and versions of the cluster and all its daemons
+into one archive. The command uses the cluster's own connections and requires the admin role.
 
-It has no passwords, keys or data of volumes. It has names: of machines, volumes, files and initiators.`,
+Daemons that do not respond within --timeout are listed as missing. If the metadata servers are
+unreachable, the report contains only the information available on this host.
+
+The report contains no passwords, keys or volume data. It does contain the names of hosts, volumes,
+files and initiators.`,
 		Example: "  pstorage -c pcs1 make-report\n  pstorage -c pcs1 make-report -f /tmp/pcs1.tgz",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&o.name, "file", "f", "", "`FILE` to write (default: pstorage-report-DATE-NUMBER.tgz in this folder)")
+	cmd.Flags().StringVarP(&o.name, "file", "f", "", "write the report to `FILE` (default: ./pstorage-report-DATE-NUMBER.tgz)")
 	return cmd
 }
 
@@ -86,7 +90,7 @@ func makeReport(ctx context.Context, env *cmdutil.Env, name, title string) (lack
 	g := report.Begin(file, title, env.Timeout)
 	g.Progress = func(done, total int) {
 		if done%100 == 0 || done == total {
-			fmt.Fprintf(env.Err, "%d of %d daemons\n", done, total)
+			fmt.Fprintf(env.Err, "queried %d of %d daemons\n", done, total)
 		}
 	}
 	addThisMachine(ctx, env, g)
@@ -107,7 +111,7 @@ func makeReport(ctx context.Context, env *cmdutil.Env, name, title string) (lack
 
 // addThisMachine adds what can be had without the metadata servers.
 func addThisMachine(ctx context.Context, env *cmdutil.Env, g *report.Gathering) {
-	fmt.Fprintln(env.Err, "this machine")
+	fmt.Fprintln(env.Err, "collecting from this host")
 	l := env.Layout()
 	logs, _ := filepath.Glob(filepath.Join(l.Log, "*.log")) // the pattern is good
 	for _, name := range append(logs, l.BootstrapList(), host.ServicesFile(l), l.Networks(), l.Location(), l.HostID()) {
@@ -148,16 +152,16 @@ func addCluster(ctx context.Context, env *cmdutil.Env, g *report.Gathering) erro
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(env.Err, "metadata servers")
+	fmt.Fprintln(env.Err, "collecting from the metadata servers")
 	g.Servers(ctx, members(ctx, conn.Client, servers), conn.Client.At)
 	for _, line := range reported {
 		text, code := capture(ctx, env, strings.Fields(line))
 		g.Add("cluster/"+strings.ReplaceAll(strings.ReplaceAll(line, " /", ""), " ", "-")+".txt", text)
 		if code == cmdutil.ExitUnreachable {
-			return errors.New("no leading metadata server answers: there is only what is on this machine, and what the metadata servers say of themselves")
+			return errors.New("the leader is unreachable, so the report covers only this host and the metadata servers that responded")
 		}
 	}
-	fmt.Fprintln(env.Err, "other daemons")
+	fmt.Fprintln(env.Err, "collecting from the other daemons")
 	g.Daemons(ctx, metapb.NewDaemonsClient(conn.Client))
 	return nil
 }

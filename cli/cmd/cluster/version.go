@@ -12,7 +12,9 @@ import (
 // VersionCommand returns `pstorage version`.
 func VersionCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Show the version", Example: "  pstorage version --json", Args: cmdutil.Exactly(),
+		Use: "version", Short: "Show the version of pstorage",
+		Long:    "Show the version of this binary, the Go version that built it, and its platform.",
+		Example: "  pstorage version --json", Args: cmdutil.Exactly(),
 		RunE: env.RunE(runVersion),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
+	"pstorage/meta/english"
 )
 
 // maxProblems limits the problems listed in JSON. All of them are counted.
@@ -47,32 +48,38 @@ type checkOptions struct {
 func CheckCommand(env *cmdutil.Env) *cobra.Command {
 	var o checkOptions
 	cmd := &cobra.Command{
-		Use: "cs-check DIR", Short: "Check everything a stopped chunk server has on disk, and repair it",
-		Long: `Check a stopped chunk server's folder: every header, table and block against its checksum. Nothing is changed without --repair.
-"torn" blocks belong to writes that a crash cut off; the next start resolves them.
+		Use: "cs-check DIR", Short: "Check and repair the data of a stopped chunk server",
+		Long: `Verify every header, table and block in a stopped chunk server's directory against its checksum.
+Nothing is modified unless you pass --repair. Blocks reported as "torn" belong to writes that a
+crash interrupted, and the server resolves them when it next starts.
 
---repair does what can be done without the cluster, and takes nothing away that can be read: it marks damaged replicas, so that the server
-reports them when it starts and the cluster replaces them from good copies; sets sizes and headers of files right; moves files of no replica to
-store/quarantine; and recreates a lost database from the files. Replicas of such a database serve nothing: they are compared with good copies
-and brought up to date, which is quicker than copying them.
+With --repair, the command makes the repairs that do not need the cluster, and never discards
+readable data. It corrects file sizes and headers, and moves files that belong to no replica to
+store/quarantine. It also marks corrupt replicas, which the cluster rebuilds from healthy ones after
+the server starts.
 
---believe-files goes with a lost database: its replicas may then serve if no other server has anything better. Writes can be missing. Use
-it only for chunks that are lost otherwise.
+If the database is lost, --repair recreates it from the chunk files. The recovered replicas are not
+served until the cluster has compared them with healthy replicas and updated them, which is faster
+than a full rebuild. Adding --believe-files allows them to be served when no better replica exists.
+Recent writes may be missing, so use it only for chunks that would otherwise be lost.
 
-Exit code 6: damage was found, and nothing was done. Exit code 7: --repair has marked damage that only the cluster can replace: start the server.`,
+Exit codes:
+  6  Corruption was found and has not been repaired.
+  7  --repair marked replicas for the cluster to rebuild. Start the chunk server.`,
 		Example: "  pstorage cs-check /pstorage/pcs1-cs\n  pstorage cs-check /pstorage/pcs1-cs --repair",
 		Args:    cmdutil.Exactly("DIR"),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&o.repair, "repair", false, "do what can be done without the cluster")
-	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "with --repair, a lost database and no better copies: let what the files hold be served")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "repair without asking")
+	cmd.Flags().BoolVar(&o.repair, "repair", false, "make the repairs that do not need the cluster")
+	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "with --repair after losing the database, serve recovered "+
+		"replicas if no better ones exist")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
 func (o *checkOptions) run(_ context.Context, env *cmdutil.Env, args []string) error {
 	if o.believe && !o.repair {
-		return cmdutil.Usagef("--believe-files goes with --repair")
+		return cmdutil.Usagef("--believe-files requires --repair")
 	}
 	return whileStopped(args[0], func(identity cs.Identity, at string) error {
 		if !o.repair {
@@ -119,11 +126,11 @@ func csRepair(env *cmdutil.Env, at string, identity cs.Identity, o store.RepairO
 	}
 	switch {
 	case report.Check.Damaged > 0:
-		return cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%d damaged, and not mended", report.Check.Damaged))
+		return cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%s could not be repaired", english.Count(report.Check.Damaged, "problem")))
 	case report.Check.Marked+report.Repaired.Rebuilt > 0:
 		return cmdutil.Coded(cmdutil.ExitMarked,
-			fmt.Errorf("%d replicas are left for the cluster: start the server, and they are replaced from good copies, or compared with them",
-				report.Check.Marked+report.Repaired.Rebuilt))
+			fmt.Errorf("the cluster must verify or rebuild %s; start the chunk server to complete the repair",
+				english.Count(report.Check.Marked+report.Repaired.Rebuilt, "replica")))
 	}
 	return nil
 }
@@ -138,7 +145,8 @@ func csCheck(env *cmdutil.Env, at string, identity cs.Identity) error {
 	}
 	if report.Damaged+report.Marked > 0 {
 		return cmdutil.Coded(cmdutil.ExitDamaged,
-			fmt.Errorf("%d damaged: start the server, and they are replaced from good copies; --repair marks them before", report.Damaged+report.Marked))
+			fmt.Errorf("found %s; mark corrupt replicas with --repair, then start the chunk server so that the cluster "+
+				"rebuilds them", english.Count(report.Damaged+report.Marked, "problem")))
 	}
 	return nil
 }
@@ -152,7 +160,7 @@ func checkStore(at string, identity cs.Identity) (checkReport, error) {
 		}
 	})
 	if errors.Is(err, store.ErrFormat) && !errors.Is(err, store.ErrVersion) {
-		return report, cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%w: --repair recreates the database from the files", err))
+		return report, cmdutil.Coded(cmdutil.ExitDamaged, fmt.Errorf("%w; use --repair to recreate the database from the chunk files", err))
 	}
 	report.ReplicaCount = summary.Replicas
 	report.Replicas, report.Layers, report.Unverified = summary.Replicas, summary.Layers, summary.Unverified
@@ -167,9 +175,10 @@ func (r checkReport) text(w io.Writer) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "chunk server %d: %d replicas (%d unverified), %d layers, %d blocks "+
-		"with data, %d of zeros, %d lost: %d damaged, %d marked; %d files in quarantine\n",
-		r.Server, r.Replicas, r.Unverified, r.Layers, r.Blocks, r.Zeros, r.Lost, r.Damaged, r.Marked, r.Aside)
+	_, err := fmt.Fprintf(w, "chunk server %d: %s (%d unverified), %s\n"+
+		"blocks: %d with data, %d zero, %d lost\nproblems: %d damaged, %d marked for rebuild, %s in quarantine\n",
+		r.Server, english.Count(r.Replicas, "replica"), r.Unverified, english.Count(r.Layers, "layer"),
+		r.Blocks, r.Zeros, r.Lost, r.Damaged, r.Marked, english.Count(r.Aside, "file"))
 	return err
 }
 
@@ -178,7 +187,7 @@ func (r checkReport) text(w io.Writer) error {
 func whileStopped(dir string, do func(identity cs.Identity, at string) error) error {
 	identity, err := cs.LoadIdentity(dir)
 	if err != nil {
-		return fmt.Errorf("%s is not a chunk server's folder: %w", dir, err)
+		return fmt.Errorf("%s is not a chunk server directory: %w", dir, err)
 	}
 	return cs.Stopped(dir, func(at string) error { return do(identity, at) })
 }

@@ -13,6 +13,7 @@ import (
 	"pstorage/cli/daemon"
 	"pstorage/cli/host"
 	"pstorage/cs"
+	"pstorage/meta/english"
 )
 
 // journalFlags are the flags of configure-cs.
@@ -40,26 +41,28 @@ func ConfigureCommand(env *cmdutil.Env) *cobra.Command {
 	var f journalFlags
 	cmd := &cobra.Command{
 		Use: "configure-cs -r DIR [-a PATH -s MB | -s MB | -d [--force]]", Short: "Add, resize or remove a chunk server's write journal",
-		Long: `Change the write journal of a stopped chunk server. What is in the journal is put into the chunk files first, so nothing is lost.
+		Long: `Show or change the write journal of a stopped chunk server. Before any change, pending journal
+records are applied to the chunk files, so no data is lost.
 
-  -a PATH -s MB   add one in the folder PATH, which is made, best on an SSD
-  -s MB           give it another size
-  -d              remove it; to move it, remove it and add it elsewhere
-  (none of them)  show it
+  -a PATH -s MB   Create a journal in the directory PATH, preferably on an SSD.
+  -s MB           Resize the journal.
+  -d              Remove the journal. To move a journal, remove it and add a new one.
+  (no flags)      Show the journal.
 
-If the journal is lost, for its disk is, the server does not start. Then -d --force gives it up: replicas that were being written
-when the server ended count as incomplete and are rebuilt from others.`,
+A chunk server does not start if its journal is lost, for example after an SSD failure. In that
+case, discard the journal with -d --force. Replicas that were being written when the server stopped
+are marked incomplete and rebuilt from other replicas.`,
 		Example: "  pstorage -c pcs1 configure-cs -r /pstorage/pcs1-cs -a /ssd/pcs1-cs-journal -s 2048\n  pstorage -c pcs1 configure-cs -r /pstorage/pcs1-cs -d",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, args []string) error { return f.run(cmd, env, args) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&f.dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
-	flags.StringVarP(&f.add, "add-journal", "a", "", "`PATH` of a folder for a new journal")
-	flags.Int64VarP(&f.sizeMB, "size", "s", 0, "size of the journal in `MB` (32 at least)")
+	flags.StringVarP(&f.dir, "repository", "r", "", "chunk server's `DIR` (default: the only one on this host)")
+	flags.StringVarP(&f.add, "add-journal", "a", "", "create a journal in the directory `PATH`")
+	flags.Int64VarP(&f.sizeMB, "size", "s", 0, "journal size, where `MB` is a number of MiB (minimum 32)")
 	flags.BoolVarP(&f.destroy, "destroy-journal", "d", false, "remove the journal")
-	flags.BoolVar(&f.lost, "force", false, "with -d: the journal cannot be read any more")
-	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask")
+	flags.BoolVar(&f.lost, "force", false, "with -d, discard a journal that can no longer be read")
+	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -91,11 +94,11 @@ func withoutData(dir string) string {
 func (f journalFlags) check(sized bool) error {
 	switch {
 	case f.destroy && (f.add != "" || sized):
-		return cmdutil.Usagef("-d goes without -a and -s")
+		return cmdutil.Usagef("-d cannot be combined with -a or -s")
 	case f.lost && !f.destroy:
-		return cmdutil.Usagef("--force goes with -d only")
+		return cmdutil.Usagef("--force requires -d")
 	case f.add != "" && !sized:
-		return cmdutil.Usagef("-a needs the size, -s MB")
+		return cmdutil.Usagef("-a requires a journal size; specify it with -s MB")
 	case sized:
 		return checkJournalSize(f.sizeMB)
 	}
@@ -105,7 +108,7 @@ func (f journalFlags) check(sized bool) error {
 // checkJournal checks the journal's options for a new chunk server, and completes them.
 func checkJournal(o *cs.CreateOptions, mb int64, sized bool) error {
 	if (o.Journal != "") != sized {
-		return cmdutil.Usagef("a write journal needs both -j PATH and -s MB")
+		return cmdutil.Usagef("a write journal requires both -j PATH and -s MB")
 	}
 	if !sized {
 		return nil
@@ -116,7 +119,7 @@ func checkJournal(o *cs.CreateOptions, mb int64, sized bool) error {
 
 func checkJournalSize(mb int64) error {
 	if mb < 0 || mb > 1<<22 {
-		return cmdutil.Usagef("a write journal cannot have %d MB", mb)
+		return cmdutil.Usagef("%d MiB is not a valid journal size", mb)
 	}
 	if err := cs.CheckJournalSize(mb << 20); err != nil {
 		return cmdutil.Coded(cmdutil.ExitUsage, err)
@@ -159,7 +162,8 @@ func configureCS(env *cmdutil.Env, f journalFlags) (err error) {
 }
 
 // errReadable means that the journal can be used, so that nothing needs to be given up.
-var errReadable = errors.New("the write journal can be read, and may be all that has some writes: -d without --force puts them into the chunk files")
+var errReadable = errors.New("the write journal is readable and may hold the only copy of some writes; use -d without --force " +
+	"to apply them before it is removed")
 
 func loseJournal(env *cmdutil.Env, f journalFlags) (int, error) {
 	if info, err := cs.Journal(f.dir); err != nil {
@@ -168,7 +172,8 @@ func loseJournal(env *cmdutil.Env, f journalFlags) (int, error) {
 		return 0, cmdutil.Coded(cmdutil.ExitRefused, errReadable)
 	}
 	if !f.yes {
-		question := "Writes that are in the journal alone are lost here. The cluster rebuilds them from other replicas, if there are any. Give it up?"
+		question := "Writes that exist only in the journal will be lost on this server. The cluster rebuilds them from other " +
+			"replicas, if any exist. Discard the journal?"
 		if err := env.Confirm(question, "-y"); err != nil {
 			return 0, err
 		}
@@ -182,13 +187,13 @@ func (r journalReport) text(w io.Writer) error {
 	case r.Journal == "":
 		_, err = fmt.Fprintf(w, "chunk server %d has no write journal\n", r.Server)
 	case r.Damage != "":
-		_, err = fmt.Fprintf(w, "chunk server %d has a write journal in %s that cannot be used: %s\n", r.Server, r.Journal, r.Damage)
+		_, err = fmt.Fprintf(w, "chunk server %d cannot use its write journal in %s: %s\n", r.Server, r.Journal, r.Damage)
 	default:
-		_, err = fmt.Fprintf(w, "chunk server %d has a write journal of %s in %s, with %d records to apply\n",
-			r.Server, size.Format(uint64(r.Size)), r.Journal, r.Records)
+		_, err = fmt.Fprintf(w, "chunk server %d has a write journal of %s in %s, with %s pending\n",
+			r.Server, size.Format(uint64(r.Size)), r.Journal, english.Count(r.Records, "record"))
 	}
 	if err == nil && r.Incomplete > 0 {
-		_, err = fmt.Fprintf(w, "%d replicas are incomplete: start the server, and they are rebuilt\n", r.Incomplete)
+		_, err = fmt.Fprintf(w, "start the chunk server to rebuild %s\n", english.Count(r.Incomplete, "incomplete replica"))
 	}
 	return err
 }

@@ -24,22 +24,25 @@ type dumpOptions struct {
 func DumpCommand(env *cmdutil.Env) *cobra.Command {
 	var o dumpOptions
 	cmd := &cobra.Command{
-		Use: "cs-dump DIR [CHUNK]", Short: "Show what a stopped chunk server holds",
-		Long: `Show a stopped chunk server's state and replicas, or the layers of one chunk. CHUNK is FILE.INDEX, as cs-check and logs name it.
-With --sums, one line per replica and layer with a sum of its table: replicas that are equal have equal sums.`,
+		Use: "cs-dump DIR [CHUNK]", Short: "Show the state and replicas of a stopped chunk server",
+		Long: `Show the state and replicas of a stopped chunk server, or the layers of one chunk. Specify CHUNK as
+FILE.INDEX, the form used by cs-check and in the logs.
+
+With --sums, print one checksum for each replica and layer. Replicas that are in sync have the same
+checksum on every server.`,
 		Example: "  pstorage cs-dump /pstorage/pcs1-cs\n  pstorage cs-dump /pstorage/pcs1-cs 7.0\n  pstorage cs-dump --sums /pstorage/pcs1-cs",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 || len(args) > 2 {
-				return cmdutil.Usagef("DIR and perhaps a CHUNK are needed")
+				return cmdutil.Usagef("expected DIR and an optional CHUNK")
 			}
 			if o.sums && len(args) > 1 {
-				return cmdutil.Usagef("--sums shows all chunks: leave CHUNK out")
+				return cmdutil.Usagef("--sums cannot be combined with a CHUNK argument")
 			}
 			return nil
 		},
 		RunE: env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&o.sums, "sums", false, "a sum of each replica's table, to compare replicas on several servers")
+	cmd.Flags().BoolVar(&o.sums, "sums", false, "print a checksum of each replica's table, for comparison across servers")
 	return cmd
 }
 
@@ -91,11 +94,11 @@ func csDump(env *cmdutil.Env, at string, identity cs.Identity, id *chunk.ID) err
 func parseChunk(text string) (id chunk.ID, err error) {
 	file, index, ok := strings.Cut(text, ".")
 	if id.File, err = strconv.ParseUint(file, 10, 64); err != nil || !ok {
-		return id, cmdutil.Usagef("%q is not a chunk: FILE.INDEX (example: 7.0)", text)
+		return id, cmdutil.Usagef("invalid chunk %q: expected FILE.INDEX, such as 7.0", text)
 	}
 	n, err := strconv.ParseUint(index, 10, 32)
 	if err != nil {
-		return id, cmdutil.Usagef("%q is not a chunk: FILE.INDEX (example: 7.0)", text)
+		return id, cmdutil.Usagef("invalid chunk %q: expected FILE.INDEX, such as 7.0", text)
 	}
 	id.Index = uint32(n)
 	return id, nil

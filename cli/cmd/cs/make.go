@@ -32,26 +32,34 @@ func MakeCommand(env *cmdutil.Env) *cobra.Command {
 	var o makeOptions
 	cmd := &cobra.Command{
 		Use: "make-cs -r DIR [-t TIER] [-j PATH -s MB]", Short: "Create a chunk server",
-		Long: `Create a chunk server in a folder, one per disk, and make it known to the cluster. Its metadata server must be running.
+		Long: `Create a chunk server in a directory and register it with the cluster, which must be running. Create
+one chunk server per disk. The command warns if the disk is misaligned, is shared with another
+server, or may ignore flushes.
 
-Where it stands, for failure domains, is read from /etc/pstorage/location (ROOM.ROW.RACK), and which machine it is on from /etc/pstorage/host_id; without
-that, the machine's name counts. It is read again as long as the server runs: one whose disk was put into another machine stands there. What is given with --location or --host stays, until csd is given
-something else. The tier cannot be changed later: remove the server and make a new one.`,
+The server's failure domain comes from /etc/pstorage/location (ROOM.ROW.RACK) and
+/etc/pstorage/host_id, or from the host name if there is no host_id file. The daemon keeps following
+these files, so a disk that is moved to another host joins that host's failure domain. Values set
+with --location or --host remain fixed until you pass different ones to csd.
+
+The tier cannot be changed later. To use a different tier, remove the server and create a new one.
+
+The command exits with code 5 if the directory belongs to a registered chunk server whose data is
+missing, because its disk may simply be unmounted. If the data is lost, run "rm-cs -f" first.`,
 		Example: "  pstorage -c pcs1 make-cs -r /pstorage/pcs1-cs\n  pstorage -c pcs1 make-cs -r /ssd/pcs1-cs -t 1\n  pstorage -c pcs1 csd -r /pstorage/pcs1-cs\n" +
 			"  pstorage -c pcs1 make-cs -r /pstorage/pcs1-cs -j /ssd/pcs1/cs1 -s 30720",
 		Args: cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&o.server.Dir, "repository", "r", "", "`DIR` for its data")
-	cmd.Flags().StringVarP(&o.tier, "tier", "t", "0", "storage tier, 0 to 3")
-	cmd.Flags().StringVar(&o.server.Location, "location", "", "`ROOM.ROW.RACK` instead of what /etc/pstorage/location says")
-	cmd.Flags().StringVar(&o.server.Host, "host", "", "identity of the machine instead of what /etc/pstorage/host_id says")
-	cmd.Flags().StringVarP(&o.server.Journal, "journal", "j", "", "`PATH` of a folder for a write journal, best on an SSD")
-	cmd.Flags().Int64VarP(&o.journalMB, "journal-size", "s", 0, "size of the journal in `MB` (32 at least)")
-	cmd.Flags().BoolVarP(&o.noChecksums, "no-checksums", "S", false, "has no effect: checksums are always on")
+	cmd.Flags().StringVarP(&o.server.Dir, "repository", "r", "", "`DIR` in which to store the server's data")
+	cmd.Flags().StringVarP(&o.tier, "tier", "t", "0", "storage `TIER`, from 0 to 3")
+	cmd.Flags().StringVar(&o.server.Location, "location", "", "location as `ROOM.ROW.RACK` (default: from /etc/pstorage/location)")
+	cmd.Flags().StringVar(&o.server.Host, "host", "", "host `ID` for failure domains (default: from /etc/pstorage/host_id)")
+	cmd.Flags().StringVarP(&o.server.Journal, "journal", "j", "", "create a write journal in the directory `PATH`, preferably on an SSD")
+	cmd.Flags().Int64VarP(&o.journalMB, "journal-size", "s", 0, "journal size, where `MB` is a number of MiB (minimum 32)")
+	cmd.Flags().BoolVarP(&o.noChecksums, "no-checksums", "S", false, "accepted for compatibility; checksums are always enabled")
 	cmd.Flags().StringVarP(&o.server.Address, "address", "a", "",
-		"`HOST:PORT` for clients and other chunk servers, remembered (default: "+
-			"in the cluster's back network, or else where it reaches the metadata servers from, any port)")
+		"`HOST:PORT` to listen on (default: any free port on this host's address in the back network, or on the address that "+
+			"reaches the metadata servers)")
 	env.DaemonFlags(cmd)
 	return cmd
 }
@@ -64,7 +72,7 @@ func (o *makeOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) (err
 		return err
 	}
 	if o.noChecksums {
-		fmt.Fprintln(env.Err, "warning: -S has no effect: checksums are always on, and need no space on an SSD")
+		fmt.Fprintln(env.Err, "warning: -S has no effect because checksums are always enabled; they need no SSD space")
 	}
 	place := host.CSPlace{Host: cmp.Or(o.server.Host, host.AsMachine), Location: cmp.Or(o.server.Location, host.AsMachine)}
 	if err := placeCS(env, &o.server, o.tier); err != nil {
@@ -115,11 +123,11 @@ func makeCS(env *cmdutil.Env, cmd *cobra.Command, o cs.CreateOptions, place host
 	}
 	id, err := cs.Create(cmd.Context(), o)
 	if err != nil {
-		return env.Admin().Explain("create chunk server in "+o.Dir, err)
+		return env.Admin().Explain("cannot create a chunk server in "+o.Dir, err)
 	}
 	if err := (disk.OS{}).CheckHoles(o.Dir); err != nil {
-		fmt.Fprintf(env.Err, "warning: the first writes after a snapshot, and to clones, will be slow: "+
-			"%v\nbetter remove the chunk server and make it on XFS or ext4 with blocks of 4 KiB\n", err)
+		fmt.Fprintf(env.Err, "warning: the first writes to a clone or after a snapshot will be slow: %v; consider recreating "+
+			"the chunk server on XFS or ext4 with 4 KiB blocks\n", err)
 	}
 	made := host.Service{Kind: "cs", ID: uint64(id), Dir: o.Dir}
 	if err := host.RecordService(env.Layout(), made); err != nil {

@@ -14,6 +14,7 @@ import (
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
+	"pstorage/meta/english"
 )
 
 // recoveredCS is the result of cs-recover.
@@ -36,22 +37,26 @@ type recoverOptions struct {
 func RecoverCommand(env *cmdutil.Env) *cobra.Command {
 	var o recoverOptions
 	cmd := &cobra.Command{
-		Use: "cs-recover -r DIR", Short: "Go on with an old copy of a chunk server's folder when the original is lost for good",
-		Long: `Have the cluster take an old copy of a chunk server's folder (a restored backup, a machine set back to a snapshot) for that chunk server. Without this it is
-refused: it lacks what was written since it was copied. This is for when the folder that was in use last is lost for good; else start the chunk server there.
+		Use: "cs-recover -r DIR", Short: "Recover a lost chunk server from an old copy of its directory",
+		Long: `Make the cluster accept an old copy of a chunk server's directory, such as a restored backup or a
+virtual machine that was rolled back. The cluster normally rejects such a copy because it lacks
+later writes. Use this command only if the current directory is permanently lost. It exits with code
+5 while the chunk server is running elsewhere.
 
-Nothing old is served. The copy is compared with the other copies in the cluster, and gets what it lacks, which is quicker than making a new chunk server. Chunks
-of which no other server has a copy stay offline.
+By default, stale data is never served. The cluster compares the old replicas with those on other
+servers and updates them, which is faster than filling a new chunk server. Chunks that have no other
+replica remain offline.
 
---believe-files serves these too, as they are in the copy: what was written to them since is lost, and blocks of different times may be
-beside each other. Check the file systems in these volumes. It can also be given later: stop the chunk server, and repeat the command with it.`,
+With --believe-files, those chunks are served from the old copy. Later writes to them are lost, and
+a chunk can contain blocks from different points in time, so check the file systems in the affected
+volumes. You can also decide later: stop the chunk server, and repeat the command with this flag.`,
 		Example: "  pstorage -c pcs1 cs-recover -r /pstorage/pcs1-cs\n  pstorage -c pcs1 cs-recover -r /pstorage/pcs1-cs --believe-files",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-cs (default: the only one made on this machine)")
-	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "serve what the copy has of chunks that no other server has")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "chunk server's `DIR` (default: the only one on this host)")
+	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "serve the old data of chunks that have no other replica")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -75,8 +80,8 @@ func (o *recoverOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) 
 
 func (r recoveredCS) text(cluster string) func(io.Writer) error {
 	return func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "chunk server %d goes on with its folder as of %s: %d copies will be compared with others\nstart it: pstorage -c %s csd -r %s\n",
-			r.ID, r.AsOf.Format(time.DateTime+" MST"), r.Replicas, cluster, r.Dir)
+		_, err := fmt.Fprintf(w, "recovered chunk server %d as of %s; the cluster will verify %s\nstart it: pstorage -c %s csd -r %s\n",
+			r.ID, r.AsOf.Format(time.DateTime+" MST"), english.Count(r.Replicas, "replica"), cluster, r.Dir)
 		return err
 	}
 }
@@ -85,7 +90,7 @@ func (r recoveredCS) text(cluster string) func(io.Writer) error {
 // asks for confirmation. The cluster must have lost the original: while that is up, the cluster
 // refuses the copy.
 func confirmCopy(ctx context.Context, env *cmdutil.Env, identity cs.Identity, dir string, believe, yes bool) error {
-	question := fmt.Sprintf("Chunk server %d: what was written since %s was copied is missing there.\n", identity.Server, dir)
+	question := fmt.Sprintf("Chunk server %d will lack everything that was written after %s was copied.\n", identity.Server, dir)
 	plan, err := env.Admin().PlanRelease(ctx, []uint32{identity.Server}, true)
 	if err != nil {
 		return err
@@ -93,18 +98,19 @@ func confirmCopy(ctx context.Context, env *cmdutil.Env, identity cs.Identity, di
 	s := plan.Servers[0]
 	if s.Active() {
 		return admin.Errorf(admin.Refused,
-			"chunk server %d is up, from another folder (stat says where): this copy is not needed, and can be removed", identity.Server)
+			"chunk server %d is running from another directory (see \"pstorage stat\"), so this copy is not needed and can be "+
+				"deleted", identity.Server)
 	}
-	question += fmt.Sprintf("%d chunks count on the server; %d of them have no other copy", s.Chunks, s.Lost)
+	question += fmt.Sprintf("It holds %s, including %d with no other replica", english.Count(s.Chunks, "chunk"), s.Lost)
 	switch {
 	case yes:
 		return nil
 	case s.Lost == 0:
 		question += ".\n"
 	case believe:
-		question += ", and will be served as they are here.\n"
+		question += ". Chunks with no other replica will be served from this old copy.\n"
 	default:
-		question += ", and stay offline (--believe-files serves them as they are here).\n"
+		question += ". Chunks with no other replica remain offline unless you use --believe-files.\n"
 	}
-	return env.Confirm(question+"Is the folder that was in use last lost for good?", "-y")
+	return env.Confirm(question+"Is the server's most recent directory permanently lost?", "-y")
 }

@@ -13,6 +13,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/meta/english"
 )
 
 type removeOptions struct {
@@ -23,27 +24,36 @@ type removeOptions struct {
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 	var o removeOptions
 	cmd := &cobra.Command{
-		Use: "rm-cs [--wait] [--cancel] [-f] ID [ID...]", Short: "Take chunk servers out of the cluster",
-		Long: `Take chunk servers out of the cluster. stat shows the ids. A server that is up is released: its data are copied to the others, and never fewer copies
-are kept than wanted; when nothing is left on it, it is dropped, and its daemon ends. That goes on without this command; --wait waits for the end, --cancel
-ends it, and what has been moved by then stays where it is. A dropped server never comes back: its folder can be removed, and make-cs makes a new one.
+		Use: "rm-cs [--wait] [--cancel] [-f] ID [ID...]", Short: "Drain chunk servers and remove them from the cluster",
+		Long: `Remove chunk servers from the cluster. Run "pstorage stat" to find their IDs.
 
-This is refused if the other servers could not hold everything. With -f it begins all the same, and waits for new servers.
+A running server is released: its replicas move to other servers without any loss of redundancy.
+When the server is empty, it is dropped and its daemon exits. The release continues in the
+background. Use --wait to follow it, or --cancel to stop it. Replicas that have already moved do not
+move back.
 
-A server that is not up, and whose data are lost for good, is dropped at once with -f: what it had is copied from other servers.
-One that has no data is dropped at once: on a terminal it asks before.
-Chunks of which nobody else has a copy are lost, and it says how many these are before it asks. Reading them fails then, until they are written again;
-the rest of their volumes goes on.`,
+The command refuses a release if the remaining servers cannot hold all the data. With -f, the
+release starts anyway and waits for you to add servers. A server that holds no data is dropped
+immediately, after a confirmation if you are at a terminal.
+
+If a server is offline and its data is permanently lost, -f drops it immediately, and the cluster
+rebuilds its replicas from other servers. Chunks that have no other replica are lost, and the
+command shows their number before it asks for confirmation. Reads from a lost chunk fail until it is
+overwritten, but the rest of the volume remains usable.
+
+A dropped server cannot rejoin the cluster. Delete its directory, and use make-cs to create a new
+one.`,
 		Example: `  pstorage -c pcs1 rm-cs --wait 1028
   pstorage -c pcs1 rm-cs --cancel 1028
   pstorage -c pcs1 rm-cs -f 1027`,
 		ValidArgsFunction: cmdutil.CompleteFrom(env, (*admin.Client).ChunkServers, describeID),
 		RunE:              env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until they are empty and dropped, and show how far that is")
-	cmd.Flags().BoolVar(&o.cancel, "cancel", false, "let servers that are being released stay")
-	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "drop those that are lost for good; release the others although there is no room")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "show progress and wait until the servers are dropped")
+	cmd.Flags().BoolVar(&o.cancel, "cancel", false, "cancel the release and keep the servers in the cluster")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "drop offline servers immediately, and release running ones even if "+
+		"free space is insufficient")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -55,7 +65,7 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, args []string
 	var servers []views.Removal
 	switch {
 	case o.cancel && (o.force || o.wait):
-		return cmdutil.Usagef("--cancel goes with neither -f nor --wait")
+		return cmdutil.Usagef("--cancel cannot be combined with -f or --wait")
 	case o.cancel:
 		servers, err = env.Admin().CancelRelease(ctx, ids)
 	default:
@@ -98,13 +108,13 @@ func (o *removeOptions) release(ctx context.Context, env *cmdutil.Env, ids []uin
 func (o *removeOptions) outcome(s views.Removal) string {
 	switch {
 	case o.cancel:
-		return "stays"
+		return "remains in the cluster"
 	case o.force && !s.Active():
-		return "is dropped"
+		return "was dropped"
 	case s.Chunks == 0:
-		return "is releasing: 0 chunks to be moved, so it is dropped at once"
+		return "holds no chunks and will be dropped immediately"
 	}
-	return fmt.Sprintf("is releasing: %d chunks to be moved", s.Chunks)
+	return fmt.Sprintf("is releasing: %s to move", english.Count(s.Chunks, "chunk"))
 }
 
 func awaitRelease(ctx context.Context, env *cmdutil.Env, ids []uint32) error {
@@ -117,7 +127,7 @@ func awaitRelease(ctx context.Context, env *cmdutil.Env, ids []uint32) error {
 		return err
 	}
 	for _, id := range ids {
-		env.Say("chunk server %d is dropped; its folder can be removed", id)
+		env.Say("chunk server %d was dropped; you can delete its directory", id)
 	}
 	return nil
 }
@@ -129,7 +139,7 @@ func serverIDs(args []string) (ids []uint32, err error) {
 	for _, arg := range args {
 		id, err := strconv.ParseUint(arg, 10, 32)
 		if err != nil || id == 0 {
-			return nil, cmdutil.Usagef("%q is not the id of a chunk server: stat shows them", arg)
+			return nil, cmdutil.Usagef("invalid chunk server ID %q; run \"pstorage stat\" to list the IDs", arg)
 		}
 		ids = append(ids, uint32(id))
 	}

@@ -32,16 +32,16 @@ func TestServersAreReleasedWaitedForAndCancelled(t *testing.T) {
 		code int
 		asks []metapb.RemoveServersRequest_Action
 	}{
-		"rm-cs 1025":                    {"chunk server 1025 is releasing: 40 chunks to be moved", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
-		"rm-cs --wait 1025 1026":        {"chunk server 1026 is dropped; its folder can be removed", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
-		"rm-cs --cancel 1025":           {"chunk server 1025 stays", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{cancel}},
-		"rm-cs -f -y 1026":              {"chunk server 1026 is dropped", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{force}},
+		"rm-cs 1025":                    {"chunk server 1025 is releasing: 40 chunks to move", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
+		"rm-cs --wait 1025 1026":        {"chunk server 1026 was dropped; you can delete its directory", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
+		"rm-cs --cancel 1025":           {"chunk server 1025 remains in the cluster", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{cancel}},
+		"rm-cs -f -y 1026":              {"chunk server 1026 was dropped", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{force}},
 		"rm-cs -f 1025":                 {"chunk server 1025 is releasing", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{check, check, force}},
 		"rm-cs --json 1025":             {`"lost": 1`, cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
 		"rm-cs 7":                       {"no such chunk server; run stat", cmdutil.ExitNotFound, []metapb.RemoveServersRequest_Action{release}},
 		"rm-cs":                         {"ID is missing", cmdutil.ExitUsage, nil},
-		"rm-cs x":                       {"not the id of a chunk server", cmdutil.ExitUsage, nil},
-		"rm-cs --cancel -f 1025":        {"--cancel goes with neither", cmdutil.ExitUsage, nil},
+		"rm-cs x":                       {"invalid chunk server ID", cmdutil.ExitUsage, nil},
+		"rm-cs --cancel -f 1025":        {"--cancel cannot be combined", cmdutil.ExitUsage, nil},
 		"make-cs -r d -t 4":             {`invalid tier "4": must be between 0 and 3`, cmdutil.ExitUsage, nil},
 		"make-cs -r d --location 1.2":   {"use ROOM.ROW.RACK", cmdutil.ExitUsage, nil},
 		"create v -s 1G --tier 9":       {`invalid tier "9"`, cmdutil.ExitUsage, nil},

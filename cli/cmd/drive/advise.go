@@ -35,16 +35,17 @@ type adviseOptions struct {
 func AdviseCommand(env *cmdutil.Env) *cobra.Command {
 	var o adviseOptions
 	cmd := &cobra.Command{
-		Use: "advise-configuration --cs DIR... [--ssd DIR...] [-m DIR]", Short: "Propose sizes of journals and the read cache for this machine's disks",
-		Long: "Divide this machine's SSDs among the write journals of its chunk servers and " +
-			"the read cache of its mount, and print the commands that set them up. Nothing is changed.",
+		Use: "advise-configuration --cs DIR... [--ssd DIR...] [-m DIR]", Short: "Recommend journal and read cache sizes for this host",
+		Long: `Recommend how to divide this host's SSDs between the write journals of its chunk servers and the
+read cache of its mount. The command prints the commands that set up this layout, but does not
+change anything itself.`,
 		Example: "  pstorage -c pcs1 advise-configuration --cs /hdd1 --cs /hdd2 --cs /hdd3 --ssd /ssd -m /mnt/pstorage",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringArrayVar(&o.disks, "cs", nil, "`DIR` of a chunk server; once for each disk")
-	cmd.Flags().StringArrayVar(&o.ssds, "ssd", nil, "`DIR` on an SSD; once for each SSD")
-	cmd.Flags().StringVarP(&o.mount, "mount", "m", "", "`DIR` at which this machine mounts the cluster: plan a read cache for it")
+	cmd.Flags().StringArrayVar(&o.disks, "cs", nil, "chunk server `DIR`; repeat for each disk")
+	cmd.Flags().StringArrayVar(&o.ssds, "ssd", nil, "`DIR` on an SSD; repeat for each SSD")
+	cmd.Flags().StringVarP(&o.mount, "mount", "m", "", "plan a read cache for the cluster mount at `DIR`")
 	return cmd
 }
 
@@ -74,7 +75,7 @@ func propose(env *cmdutil.Env, disks, ssds []string, mount string) (p Proposal, 
 		return p, cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
 	if len(disks) == 0 && mount == "" {
-		return p, cmdutil.Usagef("name the folder of each chunk server with --cs DIR, or a mount with -m DIR")
+		return p, cmdutil.Usagef("specify each chunk server directory with --cs DIR, or a mount point with -m DIR")
 	}
 	if p.Servers, err = spacesOf("--cs", disks); err != nil {
 		return p, err
@@ -108,10 +109,10 @@ func spacesOf(flag string, dirs []string) ([]advice.Space, error) {
 		var fs unix.Statfs_t
 		dir, err := filepath.Abs(dir)
 		if err = cmp.Or(err, unix.Stat(dir, &info), unix.Statfs(dir, &fs)); err != nil || !cmdutil.IsDir(dir) {
-			return nil, cmdutil.Usagef("%s %s: %w; name a folder on the mounted disk", flag, dir, cmp.Or(err, error(unix.ENOTDIR)))
+			return nil, cmdutil.Usagef("%s %s: %w; specify a directory on the mounted disk", flag, dir, cmp.Or(err, error(unix.ENOTDIR)))
 		}
 		if other, twice := seen[uint64(info.Dev)]; twice && (flag == "--ssd" || host.SameDir(other, dir)) {
-			return nil, cmdutil.Usagef("%s %s and %s are the same file system: name each once", flag, other, dir)
+			return nil, cmdutil.Usagef("%s %s and %s are on the same file system; specify each file system only once", flag, other, dir)
 		}
 		seen[uint64(info.Dev)] = dir
 		spaces = append(spaces, advice.Space{Dir: dir, Total: int64(fs.Blocks) * int64(fs.Bsize), Free: int64(fs.Bavail) * int64(fs.Bsize)})
@@ -134,7 +135,7 @@ func (p *Proposal) AddServers(cluster string) {
 		switch exists, dir := err == nil, action.Shell(server.Dir); {
 		case exists && journal != "":
 			p.Commands = append(p.Commands,
-				fmt.Sprintf("pstorage -c %s configure-cs -r %s -a %s    # while it is stopped, and after -d if it has a journal", cluster, dir, journal))
+				fmt.Sprintf("pstorage -c %s configure-cs -r %s -a %s    # first stop the server and remove any journal with -d", cluster, dir, journal))
 		case journal != "":
 			p.Commands = append(p.Commands, fmt.Sprintf("pstorage -c %s make-cs -r %s -j %s", cluster, dir, journal))
 		case !exists:
@@ -163,10 +164,10 @@ func (p *Proposal) AddMount(cluster, dir string) {
 		options += fmt.Sprintf(",cache=%s,cachesize=%d,x-systemd.requires-mounts-for=%s", drive.FstabField(file),
 			ssd.Cache/daemon.Megabyte, drive.FstabField(ssd.Dir))
 		if strings.Contains(file, ",") {
-			p.Warnings = append(p.Warnings, ssd.Dir+" has a comma, which an option of /etc/fstab cannot have: mount the SSD elsewhere")
+			p.Warnings = append(p.Warnings, ssd.Dir+" contains a comma, which is not allowed in an /etc/fstab option; mount the SSD elsewhere")
 		}
 	} else if len(p.SSDs) > 0 {
-		p.Warnings = append(p.Warnings, "no SSD has 1GB left for a read cache")
+		p.Warnings = append(p.Warnings, "no SSD has 1 GiB left for a read cache")
 	}
 	p.Commands = append(p.Commands, command)
 	p.Fstab = fmt.Sprintf("pstorage://%s %s fuse.pstorage %s 0 0", cluster, drive.FstabField(dir), options)
@@ -187,7 +188,8 @@ func (p *Proposal) addWarnings(host advice.Host) {
 		p.Warnings = append(p.Warnings, host.OfSSD(ssd.Dir, before)...)
 		if n := len(ssd.Journals); n > journalsPerSSD {
 			p.Warnings = append(p.Warnings,
-				fmt.Sprintf("%s gets %d journals: it limits all of these chunk servers, and they fail with it. Have an SSD for every %d disks or fewer",
+				fmt.Sprintf("%s would hold %d journals, making it a bottleneck and a single point of failure for their chunk "+
+					"servers; use at least one SSD per %d disks",
 					ssd.Dir, n, journalsPerSSD))
 		}
 	}
@@ -206,7 +208,7 @@ func (p Proposal) Text(w io.Writer) error {
 	}
 	out.WriteString("Proposed server configuration:\n")
 	if len(p.SSDs) == 0 {
-		out.WriteString("  - no journals and no read cache: these need an SSD (--ssd DIR)\n")
+		out.WriteString("  - no journals or read cache, because they require an SSD (--ssd DIR)\n")
 	}
 	for _, s := range p.SSDs {
 		part := func(bytes int64) string { return fmt.Sprintf("%s (%d%%)", amount(bytes), bytes*100/max(s.Total, 1)) }
@@ -223,7 +225,7 @@ func (p Proposal) Text(w io.Writer) error {
 		fmt.Fprintf(&out, "How to set up the node:\n  %s\n", strings.Join(p.Commands, "\n  "))
 	}
 	if p.Fstab != "" {
-		fmt.Fprintf(&out, "Line for /etc/fstab, to mount the cluster at boot:\n  %s\n", p.Fstab)
+		fmt.Fprintf(&out, "To mount the cluster at boot, add this line to /etc/fstab:\n  %s\n", p.Fstab)
 	}
 	_, err := io.WriteString(w, out.String())
 	return err

@@ -123,7 +123,7 @@ func (h *hotplugCluster) runner(ctx context.Context) hotplug.Runner {
 	if host.HasUnit(ctx, h.env, systemd.ChunkServers) {
 		return serverUnits{}
 	}
-	h.log.Info("systemd does not have pstorage's units here: chunk servers run as children of this daemon, and end with it")
+	h.log.Info("systemd units not installed; chunk servers run as child processes and stop with this daemon")
 	return &hotplug.Children{Log: h.log, Command: func(ctx context.Context, dir string) *exec.Cmd {
 		command := h.command(ctx, append([]string{"csd", "-r", dir}, h.serverOptions()...)...)
 		if h.env.JSON {

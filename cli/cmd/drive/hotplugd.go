@@ -29,17 +29,22 @@ type hotplugdOptions struct {
 func HotplugdCommand(env *cmdutil.Env) *cobra.Command {
 	var o hotplugdOptions
 	cmd := &cobra.Command{
-		Use: "hotplugd [--dry-run]", Short: "Make, start and stop chunk servers as disks are plugged in and pulled",
-		Long: `Watch this machine's disks until SIGTERM, as /etc/pstorage/hotplug.config says. Without ENABLE_HOTPLUG=yes there, nothing is touched.
+		Use: "hotplugd [--dry-run]", Short: "Manage chunk servers as disks are inserted and removed",
+		Long: `Monitor this host's disks and manage their chunk servers, as configured in
+/etc/pstorage/hotplug.config. The daemon does nothing unless that file sets ENABLE_HOTPLUG=yes. It
+must run as root.
 
-An empty disk that is plugged in is partitioned and formatted, and becomes a chunk server. A disk with the label pstorage-hotplug is mounted, and its chunk server is started. When a disk is pulled, its
-chunk server is stopped. A disk that is in use, has other data or belongs to another cluster is left alone.`,
-		Example: "  pstorage hotplugd --dry-run    # what it would do with each disk\n  systemctl enable --now pstorage-hotplugd",
+When an empty disk is inserted, the daemon partitions and formats it and creates a chunk server on
+it. When a disk labeled pstorage-hotplug is inserted, the daemon mounts it and starts its chunk
+server. When a disk is removed, the daemon stops its chunk server.
+
+Disks that are in use, contain other data or belong to another cluster are never modified.`,
+		Example: "  pstorage hotplugd --dry-run\n  systemctl enable --now pstorage-hotplugd",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVar(&o.config, "config", "", "`FILE` instead of /etc/pstorage/hotplug.config")
-	cmd.Flags().BoolVarP(&o.dryRun, "dry-run", "n", false, "say what would be done with each disk, and end")
+	cmd.Flags().StringVar(&o.config, "config", "", "configuration `FILE` (default: /etc/pstorage/hotplug.config)")
+	cmd.Flags().BoolVarP(&o.dryRun, "dry-run", "n", false, "show the planned action for each disk and exit")
 	env.DaemonFlags(cmd)
 	return cmd
 }
@@ -50,10 +55,10 @@ func (o *hotplugdOptions) run(ctx context.Context, env *cmdutil.Env, _ []string)
 	case err != nil:
 		return err
 	case !c.Enabled && !o.dryRun:
-		fmt.Fprintf(env.Err, "hot plugging is off: set ENABLE_HOTPLUG=yes and HOTPLUG_CLUSTER in %s\n", host.HotplugFile(env, o.config))
+		fmt.Fprintf(env.Err, "hot plugging is disabled; to enable it, set ENABLE_HOTPLUG=yes and HOTPLUG_CLUSTER in %s\n", host.HotplugFile(env, o.config))
 		return daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready) // or the unit would count as failed
 	case os.Geteuid() != 0:
-		return cmdutil.Coded(cmdutil.ExitRefused, errors.New("only root can read and mount disks"))
+		return cmdutil.Coded(cmdutil.ExitRefused, errors.New("this command must run as root to read and mount disks"))
 	}
 	if err := drive.CheckPrograms(c.Filesystem); err != nil {
 		return err
@@ -74,7 +79,7 @@ func hotplugConfig(env *cmdutil.Env, given string) (hotplug.Config, error) {
 		return c, cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
 	if env.Cluster != "" && c.Cluster != "" && env.Cluster != c.Cluster {
-		return c, cmdutil.Usagef("-c names cluster %s, and HOTPLUG_CLUSTER names %s", env.Cluster, c.Cluster)
+		return c, cmdutil.Usagef("-c specifies cluster %s, but HOTPLUG_CLUSTER is %s", env.Cluster, c.Cluster)
 	}
 	env.Cluster = cmp.Or(c.Cluster, env.Cluster)
 	c.Cluster = env.Cluster
@@ -93,7 +98,7 @@ func forecastHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) er
 	}
 	return env.Show(all, func(w io.Writer) error {
 		if len(all) == 0 {
-			_, err := fmt.Fprintln(w, "the configuration selects no disk that is present")
+			_, err := fmt.Fprintln(w, "no attached disk matches the configuration")
 			return err
 		}
 		return print.List(w, []string{"DISK", "ACTION", "REASON"}, all, func(f hotplug.Forecast) []string {
@@ -135,7 +140,7 @@ func runHotplug(ctx context.Context, env *cmdutil.Env, c hotplug.Config) error {
 	return d.Run(ctx, func() {
 		daemon.PrintURLs(env, nil)
 		if err := daemon.Notify(env.Getenv("NOTIFY_SOCKET"), daemon.Ready); err != nil {
-			logger.Warn("service manager", "error", err)
+			logger.Warn("cannot notify the service manager", "error", err)
 		}
 	})
 }

@@ -21,6 +21,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cs/flushcheck"
+	"pstorage/meta/english"
 	"pstorage/meta/smallfile"
 )
 
@@ -39,28 +40,30 @@ type flushCheckOptions struct {
 func FlushCheckCommand(env *cmdutil.Env) *cobra.Command {
 	var o flushCheckOptions
 	cmd := &cobra.Command{
-		Use: "hwflush-check -l | -s HOST -d DIR [-t THREADS]", Short: "Find out whether a disk keeps what it has flushed when the power fails",
-		Long: `Find out whether a disk keeps flushed data through a power cut. It takes two machines, and no cluster.
+		Use: "hwflush-check -l | -s HOST -d DIR [-t THREADS]", Short: "Test whether a disk keeps flushed data through a power failure",
+		Long: `Test whether a disk preserves flushed data when it loses power. The test needs two hosts but no
+cluster.
 
-1. Start the server (-l) on a machine that keeps its power. It shows a code.
-2. Start the client (-s, -d) on the machine with the disk. The first time, it asks for the code.
-3. After 15 seconds or more, pull that machine's plug. The reset button is not enough.
-4. Start the machine, and the client with the same command.
+1. On a host that stays powered, start the server with -l. It prints an access code.
+2. On the host with the disk, start the client with -s and -d. Enter the code when prompted.
+3. After at least 15 seconds, cut the power to the client's host. A reset is not sufficient.
+4. Boot that host and run the same client command again.
 
-The client tells the server of each block that the disk has flushed. If one of them is missing afterwards, both say "cache error detected!", and the client ends with
-exit code 6. Otherwise it begins the next round. Ctrl-C ends the check and removes its files.`,
+The client reports each flushed block to the server. If any of these blocks is missing after the
+power failure, both sides print "cache error detected!" and the client exits with code 6. Otherwise,
+the next round begins. Press Ctrl-C to end the test and delete its files.`,
 		Example: "  pstorage hwflush-check -l\n  pstorage hwflush-check -s pstorage1.example.com -d /mnt/test -t 10",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
 	flags := cmd.Flags()
-	flags.BoolVarP(&o.listen, "listen", "l", false, "be the server")
-	flags.StringVarP(&o.address, "address", "a", "", "`HOST[:PORT]` at which the server listens (default: all addresses, port 32000)")
-	flags.StringVarP(&o.server, "server", "s", "", "be the client of the server at `HOST[:PORT]`")
-	flags.StringVarP(&o.dir, "directory", "d", "", "`DIR` on the disk to check")
-	flags.IntVarP(&o.threads, "threads", "t", 10, "number of writers, each with a file of 4 MiB")
-	flags.StringVar(&o.codeFile, "code-file", "", "`FILE` with the server's code (default: /var/lib/pstorage/hwflush-check.code)")
-	flags.DurationVar(&o.duration, "time", 0, "end the check after writing for `TIME` (default: go on until the power fails)")
+	flags.BoolVarP(&o.listen, "listen", "l", false, "run as the server")
+	flags.StringVarP(&o.address, "address", "a", "", "`HOST[:PORT]` for the server to listen on (default: all addresses, port 32000)")
+	flags.StringVarP(&o.server, "server", "s", "", "run as a client of the server at `HOST[:PORT]`")
+	flags.StringVarP(&o.dir, "directory", "d", "", "`DIR` on the disk to test")
+	flags.IntVarP(&o.threads, "threads", "t", 10, "use `N` writers, each with its own 4 MiB file")
+	flags.StringVar(&o.codeFile, "code-file", "", "`FILE` that stores the access code (default: /var/lib/pstorage/hwflush-check.code)")
+	flags.DurationVar(&o.duration, "time", 0, "stop after writing for `TIME` (default: write until the power fails)")
 	return cmd
 }
 
@@ -77,19 +80,19 @@ func (o *flushCheckOptions) run(ctx context.Context, env *cmdutil.Env, _ []strin
 func (o flushCheckOptions) check() error {
 	switch {
 	case o.listen == (o.server != ""):
-		return cmdutil.Usagef("give -l on the machine that keeps its power, and -s HOST -d DIR on the one with the disk")
+		return cmdutil.Usagef("use -l on the host that stays powered, or -s HOST -d DIR on the host with the disk")
 	case o.listen && (o.dir != "" || o.duration != 0):
-		return cmdutil.Usagef("-d and --time are for the client (-s)")
+		return cmdutil.Usagef("-d and --time apply only to the client (-s)")
 	case o.listen:
 		return nil
 	case o.address != "":
-		return cmdutil.Usagef("-a is for the server (-l); the client takes -s HOST:PORT")
+		return cmdutil.Usagef("-a applies only to the server (-l); on the client, use -s HOST:PORT")
 	case o.dir == "":
-		return cmdutil.Usagef("which disk? Name a folder on it with -d DIR")
+		return cmdutil.Usagef("no disk specified; use -d DIR to select a directory on the disk to test")
 	case !cmdutil.IsDir(o.dir):
-		return cmdutil.Usagef("there is no folder %s: is the disk mounted?", o.dir)
+		return cmdutil.Usagef("directory %s does not exist; check that the disk is mounted", o.dir)
 	case o.threads < 1 || o.threads > flushcheck.MaxWriters:
-		return cmdutil.Usagef("-t %d: must be 1 to %d", o.threads, flushcheck.MaxWriters)
+		return cmdutil.Usagef("-t %d: must be between 1 and %d", o.threads, flushcheck.MaxWriters)
 	case o.duration < 0:
 		return cmdutil.Usagef("--time %v: must not be negative", o.duration)
 	}
@@ -112,7 +115,7 @@ func codePath(env *cmdutil.Env, o flushCheckOptions) string {
 func loadCode(path string) (flushcheck.Code, error) {
 	text, err := cmdutil.ReadPasswordFile(path)
 	if err != nil {
-		return flushcheck.Code{}, fmt.Errorf("the code: %w", err)
+		return flushcheck.Code{}, fmt.Errorf("cannot read the access code: %w", err)
 	}
 	code, err := flushcheck.ParseCode(text[0])
 	if err != nil {
@@ -129,7 +132,7 @@ func saveCode(env *cmdutil.Env, path string, code flushcheck.Code) {
 		err = smallfile.Replace(path, []byte(code.String()+"\n"), 0o600)
 	}
 	if err != nil {
-		fmt.Fprintf(env.Err, "warning: the code cannot be kept for the next start (--code-file names another place): %v\n", err)
+		fmt.Fprintf(env.Err, "warning: cannot save the access code for the next run (use --code-file to choose another location): %v\n", err)
 	}
 }
 
@@ -173,9 +176,9 @@ func dialFlushCheck(ctx context.Context, env *cmdutil.Env, o flushCheckOptions) 
 		}
 	}
 	if o.codeFile != "" && !errors.Is(err, fs.ErrNotExist) || !env.Interactive {
-		return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%w; put the code that the server shows into %s", err, codePath(env, o)))
+		return nil, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%w; save the code that the server printed in %s", err, codePath(env, o)))
 	}
-	fmt.Fprint(env.Terminal(), "The code that the server shows: ")
+	fmt.Fprint(env.Terminal(), "Enter the code that the server printed: ")
 	typed, _ := bufio.NewReader(io.LimitReader(env.In, cmdutil.MaxAnswer)).ReadString('\n') // what is cut off is no code
 	if code, err = flushcheck.ParseCode(typed); err != nil {
 		return nil, cmdutil.Coded(cmdutil.ExitUsage, err)
@@ -214,13 +217,14 @@ func judgeLastRound(ctx context.Context, env *cmdutil.Env, client *flushcheck.Cl
 	}
 	if verdict == nil {
 		if err == nil {
-			env.Say("this is the first round in this folder")
+			env.Say("starting the first round in this directory")
 		}
 		return err
 	}
 	err = errors.Join(err, env.Print(verdict, "%s", verdict))
 	if verdict.Files > 0 {
-		return cmdutil.Coded(cmdutil.ExitDamaged, errors.Join(errors.New("do not use this disk until its write cache is off or protected, and it has passed"), err))
+		return cmdutil.Coded(cmdutil.ExitDamaged, errors.Join(errors.New("do not use this disk until its write cache is "+
+			"disabled or power-protected and it passes this test"), err))
 	}
 	return err
 }
@@ -233,7 +237,7 @@ func writeRound(ctx context.Context, env *cmdutil.Env, client *flushcheck.Client
 		if began = time.Now(); o.duration > 0 {
 			time.AfterFunc(o.duration, cancel)
 		}
-		env.Say("writing with %d threads: after 15 s or more, cut this machine's power, and then repeat this command", o.threads)
+		env.Say("writing with %s; wait at least 15 s, cut the power to this host, and then run this command again", english.Count(o.threads, "thread"))
 	})
-	return env.Done(err, "ended without a power cut, after %d flushes (%.0f a second)", client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
+	return env.Done(err, "stopped without a power failure after %d flushes (%.0f per second)", client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
 }

@@ -28,22 +28,25 @@ type prepareOptions struct {
 func PrepareDriveCommand(env *cmdutil.Env) *cobra.Command {
 	var o prepareOptions
 	cmd := &cobra.Command{
-		Use: "prepare-drive DISK [--ssd] [--noboot] [-y] [--mount DIR]", Short: "Partition and format a disk for a chunk server, journals or a cache",
-		Long: `Give a whole disk one aligned partition, with a file system that suits a chunk server. All data on the disk are destroyed. The program is also called prepare_pstorage_drive.
+		Use: "prepare-drive DISK [--ssd] [--noboot] [-y] [--mount DIR]", Short: "Partition and format a disk for a chunk server, journal or cache",
+		Long: `Create one aligned partition on a whole disk, and format it with a file system tuned for a chunk
+server. This destroys all data on the disk. The command is also installed as prepare_pstorage_drive.
 
-A disk that is in use is refused. Of any other, the command says what is on it, and asks. -y answers for an empty disk; for a disk with data, only --force does.`,
+The command refuses a disk that is in use. For any other disk, it shows the current contents and
+asks for confirmation. The -y flag skips the prompt only if the disk is empty. To erase a disk that
+contains data without a prompt, use --force.`,
 		Example: "  pstorage prepare-drive /dev/sdb --mount /pstorage/pcs1-cs1\n  prepare_pstorage_drive /dev/sdc --ssd --noboot -y",
 		Args:    cmdutil.Exactly("DISK"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return prepareDrive(cmd.Context(), env, args[0], o) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&o.ssd, "ssd", false, "the disk is an SSD: discard all of its blocks first")
-	flags.BoolVar(&o.noBoot, "noboot", false, "leave no room for a boot loader")
-	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask if the disk is empty")
-	flags.BoolVar(&o.force, "force", false, "do not ask even if the disk has data")
-	flags.BoolVar(&o.hotplug, "hotplug", false, "label the disk for pstorage-hotplugd, which itself formats only empty disks")
-	flags.StringVar(&o.filesystem, "filesystem", "ext4", "`TYPE` of the file system: ext4 or xfs")
-	flags.StringVar(&o.mount, "mount", "", "add the file system to /etc/fstab by its UUID, and mount it at `DIR`")
+	flags.BoolVar(&o.ssd, "ssd", false, "treat the disk as an SSD and discard all of its blocks first")
+	flags.BoolVar(&o.noBoot, "noboot", false, "do not reserve space for a boot loader")
+	flags.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation if the disk is empty")
+	flags.BoolVar(&o.force, "force", false, "do not ask for confirmation, even if the disk contains data")
+	flags.BoolVar(&o.hotplug, "hotplug", false, "label the disk for pstorage-hotplugd, which does not format used disks itself")
+	flags.StringVar(&o.filesystem, "filesystem", "ext4", "file system `TYPE`: ext4 or xfs")
+	flags.StringVar(&o.mount, "mount", "", "mount the file system at `DIR` and add it to /etc/fstab by UUID")
 	return cmd
 }
 
@@ -66,7 +69,7 @@ func (o *prepareOptions) check() (err error) {
 		return cmdutil.Coded(cmdutil.ExitUsage, err)
 	}
 	if o.mount != "" && o.hotplug {
-		return cmdutil.Usagef("--hotplug goes without --mount: pstorage-hotplugd mounts the disk")
+		return cmdutil.Usagef("--hotplug cannot be combined with --mount because pstorage-hotplugd mounts the disk")
 	}
 	if o.mount != "" {
 		if o.mount, err = filepath.Abs(o.mount); err != nil {
@@ -84,7 +87,7 @@ func explainDrive(err error) error {
 	case errors.Is(err, drive.ErrInUse):
 		return cmdutil.Coded(cmdutil.ExitRefused, err)
 	case errors.Is(err, os.ErrPermission) && os.Geteuid() != 0:
-		return fmt.Errorf("%w: run this as root", err)
+		return fmt.Errorf("%w; run this command as root", err)
 	}
 	return err
 }
@@ -115,7 +118,7 @@ func prepareDrive(ctx context.Context, env *cmdutil.Env, path string, o prepareO
 	}
 	if o.mount != "" {
 		if err := mountDrive(ctx, env, claim, volume, o.mount); err != nil {
-			return fmt.Errorf("%s is prepared, but: %w\nits line for /etc/fstab: %s", device, err, done.Fstab)
+			return fmt.Errorf("%s was formatted, but its mount could not be set up: %w\nadd this line to /etc/fstab: %s", device, err, done.Fstab)
 		}
 	}
 	return env.Show(done, done.text)
@@ -157,7 +160,7 @@ func confirmDrive(env *cmdutil.Env, claim *drive.Claim, o prepareOptions) error 
 		return err
 	}
 	for _, line := range lines {
-		fmt.Fprintf(env.Err, "warning: %s names it; a line that no disk answers to can keep this machine from starting: %s\n", fstab(env), line)
+		fmt.Fprintf(env.Err, "warning: %s refers to this disk, and a stale entry can prevent the host from booting: %s\n", fstab(env), line)
 	}
 	if o.force || o.yes && !content.HasData() {
 		return nil
@@ -202,7 +205,7 @@ func mountDrive(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v dri
 		return err
 	}
 	for _, line := range replaced {
-		env.Say("This line of %s is a comment now: %s", fstab(env), line)
+		env.Say("Commented out this line in %s: %s", fstab(env), line)
 	}
 	return nil
 }
@@ -210,11 +213,11 @@ func mountDrive(ctx context.Context, env *cmdutil.Env, claim *drive.Claim, v dri
 func (p preparedDrive) text(w io.Writer) (err error) {
 	switch {
 	case p.Mounted != "":
-		_, err = fmt.Fprintf(w, "Done! %s is mounted at %s, and in /etc/fstab:\n%s\n", p.Partition, p.Mounted, p.Fstab)
+		_, err = fmt.Fprintf(w, "Done! %s is mounted at %s and was added to /etc/fstab:\n%s\n", p.Partition, p.Mounted, p.Fstab)
 	case p.Fstab != "":
-		_, err = fmt.Fprintf(w, "Done! Make a folder for it, add such a line to /etc/fstab, and mount it:\n%s\n", p.Fstab)
+		_, err = fmt.Fprintf(w, "Done! Create a mount point, add a line like this to /etc/fstab, and mount the disk:\n%s\n", p.Fstab)
 	default:
-		_, err = fmt.Fprintln(w, "Done! pstorage-hotplugd takes the disk when it is plugged in again, or when the daemon is restarted.")
+		_, err = fmt.Fprintln(w, "Done! Reinsert the disk or restart pstorage-hotplugd to start using it.")
 	}
 	return err
 }

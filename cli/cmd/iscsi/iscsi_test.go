@@ -92,7 +92,7 @@ Unable to stop target iqn.2014-04.com.pstorage:test1
 		t.Errorf("exit %d, %q, %q", r.Code, r.Out, r.Err)
 	}
 	if r := s.ISCSI("", "stop -t T1 --json"); r.Code != cmdutil.ExitRefused ||
-		!strings.Contains(r.Out, `"initiator": "iqn.1994-05.com.redhat:c678b9f6f0"`) || r.Err != "" {
+		!strings.Contains(r.Out, `"initiator": "iqn.1994-05.com.redhat:c678b9f6f0"`) || !strings.HasPrefix(r.Err, `{"level":"error","code":"refused",`) {
 		t.Errorf("JSON: exit %d, %q, %q", r.Code, r.Out, r.Err)
 	}
 	s.Play("stop -t T1 -f", "list -t T1")
@@ -161,7 +161,7 @@ func TestISCSIMistakesAreSaid(t *testing.T) {
 		code int
 		why  string
 	}{
-		"frobnicate":                          {cmdutil.ExitUsage, "no command"},
+		"frobnicate":                          {cmdutil.ExitUsage, "unknown command"},
 		"create -a 192.168.10.1":              {cmdutil.ExitUsage, "-n NAME"},
 		"create -n a":                         {cmdutil.ExitUsage, "-a IP"},
 		"create -n a -a somewhere":            {cmdutil.ExitUsage, "IP address"},
@@ -218,7 +218,7 @@ func TestPasswordsAreNoArguments(t *testing.T) {
 		t.Errorf("too long: exit %d, %q", r.Code, r.Err)
 	}
 	s.Tty = true
-	if r := s.ISCSI("secret-of-user1\nsecret-of-user2", "account-set -u user1"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "differ") {
+	if r := s.ISCSI("secret-of-user1\nsecret-of-user2", "account-set -u user1"); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, "do not match") {
 		t.Errorf("typed differently: exit %d, %q", r.Code, r.Err)
 	}
 }

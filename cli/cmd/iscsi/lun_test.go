@@ -50,7 +50,7 @@ func TestWhoRemovesALUNIsToldWhoUsesIt(t *testing.T) {
 		says        string
 	}{
 		{false, "", "lun-del -t T1 -l 1 -y", cmdutil.ExitRefused, "or force the deletion"},
-		{false, "", "lun-del -t T1 -l 1", cmdutil.ExitRefused, "no terminal to ask on: give --force if"},
+		{false, "", "lun-del -t T1 -l 1", cmdutil.ExitRefused, "no terminal to prompt on; use --force to"},
 		{true, "n\n", "lun-del -t T1 -l 1", cmdutil.ExitRefused,
 			"Connected initiators will lose the disk immediately. Delete LUN 1 (1GiB, 1MiB used) of " + clitest.Test1 + " and all its data? [y/N]"},
 		{true, "y\n", "lun-del -t T1 -l 1", cmdutil.ExitOK, "[y/N]"},

@@ -25,18 +25,21 @@ func LoadCommand(env *cmdutil.Env) *cobra.Command {
 	var o loadOptions
 	cmd := &cobra.Command{
 		Use: "load-license -p KEY | -f FILE", Short: "Install a license",
-		Long: `Install a license that a provider has signed. Licenses are optional: without one nothing is limited.
+		Long: `Install a license signed by a provider. Licenses are optional, and a cluster without one has no
+limits.
 
-KEY is the text of the license, or a short product key that is looked up on the provider's --server.
-A license that is in place is only replaced by a newer one of the same provider.`,
+KEY is either the full license text or a short product key, which is looked up on the provider's
+server (--server). Unless you pass --force, an installed license can be replaced only by a newer one
+from the same provider.`,
 		Example: "  pstorage -c pcs1 load-license -f /etc/pcsLicense\n  pstorage -c pcs1 load-license -p 7K2M4Q-X9B3TD-5HWN8C --server licenses.example.com",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&o.key, "key", "p", "", "the license, or a product `KEY`")
-	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`FILE` with the license")
-	cmd.Flags().StringVar(&o.server, "server", "", "the provider's `SERVER` for a product key: HOST[:PORT] or a URL")
-	cmd.Flags().BoolVar(&o.force, "force", false, "also if it is of another provider, older than the present one, or too small for the data")
+	cmd.Flags().StringVarP(&o.key, "key", "p", "", "license text or product `KEY`")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "read the license from `FILE`")
+	cmd.Flags().StringVar(&o.server, "server", "", "provider's `SERVER` for looking up a product key, as HOST[:PORT] or a URL")
+	cmd.Flags().BoolVar(&o.force, "force", false, "install the license even if it is from another provider, is older than the "+
+		"current one, or is too small for the stored data")
 	return cmd
 }
 
@@ -52,14 +55,14 @@ func (o *loadOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) err
 func (o *loadOptions) license(ctx context.Context) (*license.License, error) {
 	switch {
 	case (o.key == "") == (o.file == ""):
-		return nil, cmdutil.Usagef("give either -p KEY or -f FILE")
+		return nil, cmdutil.Usagef("specify either -p KEY or -f FILE")
 	case o.file != "":
 		return readLicense(o.file)
 	case license.IsText(o.key):
 		l, err := license.Parse(o.key)
 		return l, admin.LicenseError(err)
 	case o.server == "":
-		return nil, cmdutil.Usagef("-p: that is not the text of a license; for a product key, name the provider's --server")
+		return nil, cmdutil.Usagef("the value of -p is not a license text; to look up a product key, specify the provider's server with --server")
 	}
 	return admin.FetchLicense(ctx, o.server, o.key)
 }
@@ -72,13 +75,14 @@ type updateOptions struct {
 func UpdateCommand(env *cmdutil.Env) *cobra.Command {
 	var o updateOptions
 	cmd := &cobra.Command{
-		Use: "update-license [--server SERVER]", Short: "Get the renewed license from its provider, and install it",
-		Long:    "Get the license with the present one's key number from the provider's server, and install it.",
+		Use: "update-license [--server SERVER]", Short: "Download and install a renewed license",
+		Long: `Download the latest license with the installed license's key number from the provider's server, and
+install it. If the provider has no newer license, nothing changes.`,
 		Example: "  pstorage -c pcs1 update-license\n  pstorage -c pcs1 update-license --server licenses.example.com",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVar(&o.server, "server", "", "the provider's `SERVER`: HOST[:PORT] or a URL (default: the one that the license names)")
+	cmd.Flags().StringVar(&o.server, "server", "", "provider's `SERVER`, as HOST[:PORT] or a URL (default: the one named in the license)")
 	return cmd
 }
 
@@ -98,19 +102,20 @@ type viewOptions struct {
 func ViewCommand(env *cmdutil.Env) *cobra.Command {
 	var o viewOptions
 	cmd := &cobra.Command{
-		Use: "view-license [-f FILE]", Short: "Show the cluster's license, or one in a file",
-		Long: `Show the terms and the status of the cluster's license, or of one that is not installed yet.
+		Use: "view-license [-f FILE]", Short: "Show the installed license or a license file",
+		Long: `Show the terms and status of the installed license. With -f, check a license file against the
+cluster without installing it. The status is one of the following:
 
-  ACTIVE    it is installed, and within its terms
-  VALID     it can be installed
-  GRACED    it is in its grace period, or the data take more than its capacity
-  EXPIRED   the grace period is over: no new chunks are made
-  INVALID   it is for another cluster, or has not started`,
+  ACTIVE    The license is installed, and the cluster is within its terms.
+  VALID     The license can be installed.
+  GRACED    The license is in its grace period, or the stored data exceeds its capacity.
+  EXPIRED   The grace period has ended, so no new chunks can be allocated.
+  INVALID   The license is for another cluster or is not yet valid.`,
 		Example: "  pstorage -c pcs1 view-license\n  pstorage -c pcs1 view-license -f /etc/pcsLicense",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`FILE` with a license")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "show the license in `FILE`")
 	return cmd
 }
 
@@ -131,8 +136,9 @@ func (o *viewOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) err
 // RemoveCommand returns `pstorage rm-license`.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "rm-license", Short: "Remove the cluster's license",
-		Long:    "Remove the cluster's license. Nothing is limited afterwards. The log of events says who did it.",
+		Use: "rm-license", Short: "Remove the installed license",
+		Long: `Remove the installed license, which lifts all license limits. The removal and its origin are
+recorded in the event log.`,
 		Example: "  pstorage -c pcs1 rm-license", Args: cmdutil.Exactly(),
 		RunE: env.RunE(runRemove),
 	}
@@ -145,7 +151,7 @@ func runRemove(ctx context.Context, env *cmdutil.Env, _ []string) error {
 
 func showLine(env *cmdutil.Env, l admin.Licensing, err error) error {
 	if l.License == nil {
-		return env.Result(l, err, "the cluster has no license: nothing is limited")
+		return env.Result(l, err, "no license is installed, so no limits apply")
 	}
 	return env.Result(l, err, "%s", l.License.Line())
 }

@@ -31,29 +31,31 @@ type signOptions struct {
 func SignCommand(env *cmdutil.Env) *cobra.Command {
 	var o signOptions
 	cmd := &cobra.Command{
-		Use: "sign-license KEY_NUMBER --key FILE [--new-key] [TERMS]", Short: "Make a license, as a provider",
-		Long: `Print a license that is signed with the provider's key. What is not named is not limited. No cluster is needed.
+		Use: "sign-license KEY_NUMBER --key FILE [--new-key] [TERMS]", Short: "Issue a license as a provider",
+		Long: `Sign a license with the provider's key and print it. Any term that you do not specify is unlimited.
+This command does not need a cluster.
 
-For update-license, put it on a web server as the file licenses/KEY_NUMBER, and name that --server.`,
+To support update-license, publish the license on a web server as licenses/KEY_NUMBER, and specify
+that server with --server.`,
 		Example: `  pstorage sign-license PCSS.00000001.0000 --key provider.pem --new-key \
       --hwid 3F96.DFF2.EAF6.CE86.DD49.786C.DC01.3D53 --capacity 500T --expires 2027-12-31 > pcsLicense`,
 		Args: cmdutil.Exactly("KEY_NUMBER"),
 		RunE: env.RunE(o.run),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.keyFile, "key", "", "`FILE` with the provider's Ed25519 key")
-	flags.BoolVar(&o.newKey, "new-key", false, "make that key first, unless the file is there")
-	flags.StringVar(&o.f.HWID, "hwid", "", "only for the cluster with this `HWID` (stat --license-hwid)")
-	flags.StringVar(&o.f.Server, "server", "", "the `SERVER` that update-license asks: HOST[:PORT] or a URL")
-	flags.StringVar(&o.f.start, "start", "", "its first `DATE`, as 2027-01-31, in UTC")
-	flags.StringVar(&o.f.expires, "expires", "", "its last `DATE`")
-	flags.DurationVar(&o.f.grace, "grace-period", 7*24*time.Hour, "for how long it holds after that")
-	flags.StringVar(&o.f.capacity, "capacity", "", "the `SIZE` that chunks may take, each counted once")
-	flags.Uint32Var(&o.f.GraceCapacity, "grace-capacity", 5, "how many `PERCENT` more they may take")
-	flags.Uint32Var(&o.f.Replicas, "replicas", 0, "the most replicas that a volume may be given")
-	flags.BoolVar(&o.f.Snapshots, "snapshots", true, "snapshots may be taken")
-	flags.BoolVar(&o.f.AutoRecovery, "autorecovery", true, "chunk servers that are offline are replaced without an administrator")
-	flags.BoolVar(&o.f.AutoRebalance, "autorebalance", true, "replicas are moved to even out the chunk servers")
+	flags.StringVar(&o.keyFile, "key", "", "`FILE` that contains the provider's Ed25519 key")
+	flags.BoolVar(&o.newKey, "new-key", false, "generate the key if the file does not exist")
+	flags.StringVar(&o.f.HWID, "hwid", "", "restrict the license to the cluster with this `HWID` (see stat --license-hwid)")
+	flags.StringVar(&o.f.Server, "server", "", "`SERVER` that update-license contacts, as HOST[:PORT] or a URL")
+	flags.StringVar(&o.f.start, "start", "", "first valid `DATE` in UTC, such as 2027-01-31")
+	flags.StringVar(&o.f.expires, "expires", "", "last valid `DATE` in UTC")
+	flags.DurationVar(&o.f.grace, "grace-period", 7*24*time.Hour, "`TIME` for which the license remains usable after it expires")
+	flags.StringVar(&o.f.capacity, "capacity", "", "maximum total `SIZE` of all chunks, not counting additional replicas")
+	flags.Uint32Var(&o.f.GraceCapacity, "grace-capacity", 5, "`PERCENT` by which the capacity may be exceeded")
+	flags.Uint32Var(&o.f.Replicas, "replicas", 0, "allow a maximum of `N` replicas per volume")
+	flags.BoolVar(&o.f.Snapshots, "snapshots", true, "allow snapshots")
+	flags.BoolVar(&o.f.AutoRecovery, "autorecovery", true, "allow automatic rebuilds when a chunk server is offline")
+	flags.BoolVar(&o.f.AutoRebalance, "autorebalance", true, "allow automatic rebalancing")
 	return cmd
 }
 
@@ -73,7 +75,7 @@ func (f *licenseFlags) terms(keyNumber string, now time.Time) (t license.Terms, 
 	t = f.Terms
 	t.KeyNumber, t.HWID, t.Issued = keyNumber, strings.ToUpper(t.HWID), now.UTC()
 	if f.grace < 0 {
-		return t, cmdutil.Usagef("--grace-period %v: it cannot be negative", f.grace)
+		return t, cmdutil.Usagef("--grace-period %v: must not be negative", f.grace)
 	}
 	t.GracePeriod = uint64(f.grace / time.Second)
 	if t.Start, err = licenseDate("start", f.start, 0); err != nil {
@@ -84,7 +86,7 @@ func (f *licenseFlags) terms(keyNumber string, now time.Time) (t license.Terms, 
 	}
 	bytes, err := size.Parse(f.capacity)
 	if err != nil || bytes == 0 || bytes%license.GB != 0 {
-		return t, cmdutil.Usagef("--capacity %q: give whole gigabytes, as 500G or 2T", f.capacity)
+		return t, cmdutil.Usagef("--capacity %q: must be a whole number of GiB, such as 500G or 2T", f.capacity)
 	}
 	t.Capacity = bytes / license.GB
 	return t, nil
@@ -97,14 +99,14 @@ func licenseDate(flag, text string, timeOfDay time.Duration) (time.Time, error) 
 	}
 	day, err := time.Parse(time.DateOnly, text)
 	if err != nil {
-		return day, cmdutil.Usagef("--%s %q: give a date, as 2027-01-31", flag, text)
+		return day, cmdutil.Usagef("--%s %q: must be a date, such as 2027-01-31", flag, text)
 	}
 	return day.Add(timeOfDay), nil
 }
 
 func signLicense(terms license.Terms, keyFile string, newKey bool) (*license.License, error) {
 	if keyFile == "" {
-		return nil, cmdutil.Usagef("--key FILE is missing; with --new-key it is made")
+		return nil, cmdutil.Usagef("--key FILE is required; add --new-key to generate the key")
 	}
 	if newKey {
 		if err := license.CreateKey(keyFile); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -113,7 +115,7 @@ func signLicense(terms license.Terms, keyFile string, newKey bool) (*license.Lic
 	}
 	key, err := license.ReadKey(keyFile)
 	if err != nil {
-		return nil, cmdutil.Usagef("--key: %w (--new-key makes a key in a new file)", err)
+		return nil, cmdutil.Usagef("--key: %w (use --new-key to generate a key in a new file)", err)
 	}
 	l, err := license.Sign(terms, key)
 	if err != nil {

@@ -29,21 +29,24 @@ type configureOptions struct {
 func ConfigureCommand(env *cmdutil.Env) *cobra.Command {
 	var o configureOptions
 	cmd := &cobra.Command{
-		Use: "configure-mds -r DIR -n ID@IP[:PORT]... [--net-back CIDR]", Short: "Tell a stopped metadata server new addresses, when several move at once",
-		Long: `Tell the stopped metadata server in a folder where the cluster's metadata servers are from now on, itself among them. This is for a cluster that moves to another network:
-stop all metadata servers, run the same command with all new addresses on each of their machines, and start them again. bs.list of this machine is changed, too; on machines without a
-metadata server change it by hand: daemons that run there find the servers again by it.
+		Use: "configure-mds -r DIR -n ID@IP[:PORT]... [--net-back CIDR]", Short: "Change the addresses known to a stopped metadata server",
+		Long: `Give a stopped metadata server the new addresses of the cluster's metadata servers, including its
+own. Use this command when several servers move at once, for example to another network. If only one
+server moves while the others keep running, start it with "mdsd -a" instead.
 
-If the cluster has a back network, the new addresses have to be there. --net-back and --net-front change the networks, in a cluster that does not run; while it runs, use set-config.
+Stop all metadata servers, run the same command with all new addresses on each of their hosts, and
+start the servers again. The command also updates the local bs.list. On hosts without a metadata
+server, edit bs.list yourself so that their daemons can find the cluster again.
 
-If only one moves, and the others run, this is not needed: start it with mdsd -a.`,
-		Example: "  pstorage -c pcs1 configure-mds -r /pstorage/pcs1-mds -n 1@10.10.20.1 -n 2@10.10.20.2 -n 3@10.10.20.3\n" +
-			"  pstorage -c pcs1 list-services -M    # before: which server has which number",
+If the cluster has a back network, the new addresses must belong to it. The --net-back and
+--net-front flags change the networks of a stopped cluster. For a running cluster, use set-config.`,
+		Example: "  pstorage -c pcs1 list-services -M    # note the IDs before you stop the servers\n" +
+			"  pstorage -c pcs1 configure-mds -n 1@10.10.20.1 -n 2@10.10.20.2 -n 3@10.10.20.3",
 		Args: cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
-	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
-	cmd.Flags().StringArrayVarP(&o.moved, "new", "n", nil, "`ID@IP[:PORT]`: number and new address of a metadata server; repeated for each that moves")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "metadata server's `DIR` (default: the only one on this host)")
+	cmd.Flags().StringArrayVarP(&o.moved, "new", "n", nil, "server ID and new address as `ID@IP[:PORT]`; repeat for each server that moves")
 	host.NetFlags(cmd, &o.given)
 	return cmd
 }
@@ -66,17 +69,17 @@ func parseMoved(moved []string) (map[uint64]string, error) {
 		number, address, found := strings.Cut(text, "@")
 		id, err := strconv.ParseUint(number, 10, 64)
 		if !found || err != nil || id == 0 {
-			return nil, cmdutil.Usagef("-n %s: must be the number of a metadata server, @ and its address (example: 1@10.10.20.1)", text)
+			return nil, cmdutil.Usagef("-n %s: must be ID@IP[:PORT], such as 1@10.10.20.1", text)
 		}
 		if to[id] != "" {
-			return nil, cmdutil.Usagef("-n %s: metadata server %d has two addresses", text, id)
+			return nil, cmdutil.Usagef("-n %s: metadata server %d is specified more than once", text, id)
 		}
 		if to[id], err = cmdutil.WithPort(address, discovery.DefaultPort); err != nil {
 			return nil, err
 		}
 	}
 	if len(to) == 0 {
-		return nil, cmdutil.Usagef("which metadata servers move, and where to? -n ID@IP[:PORT] for each")
+		return nil, cmdutil.Usagef("no new addresses specified; use -n ID@IP[:PORT] for each metadata server that moves")
 	}
 	return to, nil
 }
@@ -99,7 +102,7 @@ func configureMDS(env *cmdutil.Env, dir string, to map[uint64]string, change fun
 	}
 	all, err := meta.Readdress(dir, to)
 	if errors.Is(err, meta.ErrUnknownNumber) {
-		err = cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf("%w (pstorage mds-dump %s shows them)", err, dir))
+		err = cmdutil.Coded(cmdutil.ExitNotFound, fmt.Errorf("%w (run \"pstorage mds-dump %s\" to list the IDs)", err, dir))
 	}
 	if err != nil {
 		return fmt.Errorf("metadata server in %s: %w", dir, err)
@@ -119,12 +122,12 @@ func configureMDS(env *cmdutil.Env, dir string, to map[uint64]string, change fun
 	return env.Show(movedView(all), func(w io.Writer) error {
 		for _, m := range movedView(all) {
 			if m.Address == m.Before {
-				fmt.Fprintf(w, "metadata server %d stays at %s\n", m.ID, m.Address)
+				fmt.Fprintf(w, "metadata server %d remains at %s\n", m.ID, m.Address)
 				continue
 			}
-			fmt.Fprintf(w, "metadata server %d: %s, before %s\n", m.ID, m.Address, m.Before)
+			fmt.Fprintf(w, "metadata server %d is now at %s (previously %s)\n", m.ID, m.Address, m.Before)
 		}
-		_, err := fmt.Fprintf(w, "tell the others the same, then start each: %s\n", host.StartLine(env, "mdsd", dir, now))
+		_, err := fmt.Fprintf(w, "run the same command for the other metadata servers, then start each one: %s\n", host.StartLine(env, "mdsd", dir, now))
 		return err
 	})
 }
@@ -137,7 +140,7 @@ func checkMoved(t networks.Texts, to map[uint64]string) error {
 	}
 	for _, n := range slices.Sorted(maps.Keys(to)) {
 		if err := here.CheckBack(to[n]); err != nil {
-			return cmdutil.Usagef("-n %d@%s: %w (--net-back changes the network)", n, to[n], err)
+			return cmdutil.Usagef("-n %d@%s: %w (use --net-back to change the network)", n, to[n], err)
 		}
 	}
 	return nil

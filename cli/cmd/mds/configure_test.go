@@ -12,12 +12,12 @@ import (
 func TestNewAddressesOfMetadataServersAreChecked(t *testing.T) {
 	s := clitest.NewSession(t)
 	for args, want := range map[string]string{
-		"":                               "which metadata servers move",
-		"-n 10.0.0.1":                    "must be the number of a metadata server",
-		"-n x@10.0.0.1":                  "must be the number of a metadata server",
-		"-n 1@somewhere":                 "is not an address",
-		"-n 1@10.0.0.1 -n 1@10.0.0.2":    "has two addresses",
-		"-n 1@10.0.0.1 -r /nowhere/else": "there is no such folder",
+		"":                               "no new addresses specified",
+		"-n 10.0.0.1":                    "must be ID@IP[:PORT]",
+		"-n x@10.0.0.1":                  "must be ID@IP[:PORT]",
+		"-n 1@somewhere":                 "invalid address",
+		"-n 1@10.0.0.1 -n 1@10.0.0.2":    "is specified more than once",
+		"-n 1@10.0.0.1 -r /nowhere/else": "directory does not exist",
 	} {
 		if r := s.Run("", append([]string{"configure-mds"}, strings.Fields(args)...)...); r.Code != cmdutil.ExitUsage || !strings.Contains(r.Err, want) {
 			t.Errorf("%q: exit %d, %s", args, r.Code, r.Err)

@@ -18,6 +18,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
 	"pstorage/meta"
+	"pstorage/meta/english"
 )
 
 type dumpOptions struct {
@@ -28,12 +29,15 @@ type dumpOptions struct {
 func DumpCommand(env *cmdutil.Env) *cobra.Command {
 	var o dumpOptions
 	cmd := &cobra.Command{
-		Use: "mds-dump DIR", Short: "Show what a metadata server has in its folder",
-		Long: `Show the state in a metadata server's folder, or in a copy of one: how far its log goes, servers, parameters and files; with
---chunks every chunk with its replicas. The server need not run and may run; nothing in the folder is changed (a copy is made below
-TMPDIR, of about the folder's size).
+		Use: "mds-dump DIR", Short: "Show the contents of a metadata server's directory",
+		Long: `Show the state stored in a metadata server's directory, or in a copy of it: the last log entry,
+servers, parameters and files. With --chunks, also list every chunk and its replicas.
 
-The last entries of the log are shown as if they had been committed, which only the other metadata servers know.`,
+The server can be running or stopped, and its directory is not modified. The command works on a
+temporary copy, so TMPDIR needs about as much free space as the directory uses.
+
+The newest log entries are shown as if they were committed, although only the other metadata servers
+can confirm that.`,
 		Example: "  pstorage mds-dump /pstorage/pcs1-mds\n  pstorage mds-dump /pstorage/pcs1-mds --chunks --json",
 		Args:    cmdutil.Exactly("DIR"),
 		RunE:    env.RunE(o.run),
@@ -60,14 +64,14 @@ func WriteMDSState(w io.Writer, s *meta.State) error {
 		header []string
 		rows   [][]string
 	}{
-		{"Raft's servers", []string{">MDSID", "VOTE", "ADDRESS"}, raftRows(s)},
+		{"Raft members", []string{">MDSID", "VOTE", "ADDRESS"}, raftRows(s)},
 		{"Metadata servers", []string{"MDSID", "RECORD"}, recordRows(s.Members, "id")},
 		{"Chunk servers", []string{"CSID", "RECORD"}, recordRows(s.Servers, "id")},
 		{"Parameters", []string{"NAME", "VALUE"}, configRows(s)},
 		{"Files", []string{">ID", ">SIZE", "REPLICAS", ">CHUNKS", ">DEGRADED", ">EPOCH", "STATE", "PATH"}, fileRows(s)},
 		{"Snapshots", []string{"ID", "RECORD"}, recordRows(s.Snapshots, "id")},
 		{"iSCSI targets", []string{"TARGET", "RECORD"}, recordRows(s.Targets, "name")},
-		{"Hosts of targets", []string{"HOST", "RECORD"}, recordRows(s.Hosts, "id")},
+		{"Target hosts", []string{"HOST", "RECORD"}, recordRows(s.Hosts, "id")},
 		{"CHAP accounts", []string{"USER", "RECORD"}, recordRows(s.Accounts, "user")},
 		{"Persistent reservations", []string{">FILE", ">REVISION", ">BYTES"}, reservedRows(s)},
 		{"Chunks", []string{">CHUNK", ">VERSION", "IN SYNC", "SYNCING", "FORMER"}, chunkRows(s)},
@@ -94,10 +98,10 @@ func writeMDSHead(w io.Writer, s *meta.State) error {
 		text.WriteString("This server was removed from the cluster.\n")
 	}
 	if s.Recoveries > 0 {
-		fmt.Fprintf(&text, "A lost majority was given up %d times (mds-recover).\n", s.Recoveries)
+		fmt.Fprintf(&text, "The cluster was recovered from quorum loss %s (mds-recover).\n", english.Count(s.Recoveries, "time"))
 	}
 	if s.Problem != "" {
-		fmt.Fprintf(&text, "NOT ALL COULD BE READ: %s\n", s.Problem)
+		fmt.Fprintf(&text, "THIS DUMP IS INCOMPLETE: %s\n", s.Problem)
 	}
 	_, err := io.WriteString(w, text.String())
 	return err

@@ -40,14 +40,22 @@ type makeOptions struct {
 func MakeCommand(env *cmdutil.Env) *cobra.Command {
 	var m makeOptions
 	cmd := &cobra.Command{
-		Use: "make-mds [-I] -a HOST[:PORT] -r DIR", Short: "Create a metadata server, of a new cluster or for an existing one",
-		Long: `Create a metadata server in a folder: with -I the first one of a new cluster, else a further one of a cluster that runs.
-A cluster goes on as long as more than half of its metadata servers do: have three or five of them.
+		Use: "make-mds [-I] -a HOST[:PORT] -r DIR", Short: "Create a metadata server or a new cluster",
+		Long: `Create a metadata server in a directory. With -I, create a new cluster with this server as its first
+member. Without -I, add a server to a running cluster, which it joins when you start it.
 
-A cluster with a password (-p) whose address others can reach talks to nobody but machines that have joined it (auth-node). With -I, this machine joins at once.
+A cluster needs a quorum of more than half of its metadata servers. Three servers tolerate one
+failure, and five tolerate two. Keep at least 10 GiB free on each server's disk.
 
-Without -a it gets this host's address in the cluster's back network (-I: --net-back). It uses two ports: the one given (2510 by default) between metadata servers, and the next one for everyone else.
-Its address is added to the cluster's bs.list on this machine. A further one becomes part of the cluster when it is started.`,
+If a new cluster has a password (-p) and an address other than loopback, it accepts only hosts that
+have joined it with auth-node, unless you pass --insecure-network. The host that runs -I joins
+automatically.
+
+The server uses two ports: the given one (2510 by default) for other metadata servers, and the next
+one for all other traffic. Its address is added to this host's bs.list.
+
+With -I, the command exits with code 5 if a metadata server already responds at the given address or
+under the cluster's name.`,
 		Example: `  pstorage -c pcs1 make-mds -I -a 10.30.100.101 -r /pstorage/pcs1-mds -p
   pstorage -c pcs1 make-mds -I --net-back 10.30.100.0/24 --net-front 192.168.10.0/24 -r /pstorage/pcs1-mds -p
   pstorage -c pcs1 make-mds -a 10.30.100.102:2510 -r /pstorage/pcs1-mds -b 10.30.100.101 -p
@@ -57,10 +65,10 @@ Its address is added to the cluster's bs.list on this machine. A further one bec
 	}
 	cmd.Flags().BoolVarP(&m.first, "init", "I", false, "create a new cluster")
 	cmd.Flags().StringVarP(&m.address, "address", "a", cmdutil.LocalMDS,
-		"`HOST[:PORT]` of the metadata server; in a cluster with a back network, this host's address there")
-	cmd.Flags().StringVarP(&m.dir, "repository", "r", "", "`DIR` for its data")
-	cmd.Flags().BoolVarP(&m.ask, "password", "p", false, "ask for the cluster's password")
-	cmd.Flags().StringVar(&m.passwordFile, "password-file", "", "read the cluster's password from `FILE`")
+		"`HOST[:PORT]` to listen on; if omitted in a cluster with a back network, this host's address in that network")
+	cmd.Flags().StringVarP(&m.dir, "repository", "r", "", "`DIR` in which to store the server's data")
+	cmd.Flags().BoolVarP(&m.ask, "password", "p", false, "prompt for the cluster password")
+	cmd.Flags().StringVar(&m.passwordFile, "password-file", "", "read the cluster password from `FILE`")
 	host.NetFlags(cmd, &m.networks)
 	env.DaemonFlags(cmd)
 	return cmd
@@ -100,7 +108,7 @@ func makeMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions) (err error) {
 		made.ID, err = joinMDS(env, cmd, m, password)
 	}
 	if err != nil {
-		return fmt.Errorf("create metadata server in %s: %w", m.dir, err)
+		return fmt.Errorf("cannot create a metadata server in %s: %w", m.dir, err)
 	}
 	if err := host.ListBootstrap(env, list); err != nil {
 		return err
@@ -148,7 +156,7 @@ func warnOfSmallDisk(env *cmdutil.Env, dir string) {
 		return
 	}
 	if free := disk.Bavail * uint64(disk.Bsize); free < metadataRoom {
-		fmt.Fprintf(env.Err, "warning: %s has only %s free: keep %s for a metadata server, which ends when its disk is full\n",
+		fmt.Fprintf(env.Err, "warning: %s has only %s free; reserve %s, because a metadata server stops when its disk is full\n",
 			dir, size.Format(free), size.Format(metadataRoom))
 	}
 }
@@ -166,11 +174,12 @@ func protects(env *cmdutil.Env, m makeOptions) (closed bool, err error) {
 		return true, nil
 	}
 	if m.first {
-		return false, cmdutil.Usagef("others can reach %s: give the cluster a password (-p), by which machines join it; "+
-			"or let everybody use it (--insecure-network)", m.address)
+		return false, cmdutil.Usagef("%s is reachable from other hosts; set a cluster password with -p, or allow "+
+			"unauthenticated access with --insecure-network", m.address)
 	}
 	if _, err := trust.NewFile(env.Layout(), slog.Default()).Credentials(); err != nil {
-		return false, cmdutil.Usagef("others can reach %s: %w (--insecure-network does without, unless the cluster wants it)", m.address, err)
+		return false, cmdutil.Usagef("%s is reachable from other hosts: %w (if the cluster does not require authentication, "+
+			"you can use --insecure-network)", m.address, err)
 	}
 	return true, nil
 }
@@ -200,8 +209,8 @@ func checkNoCluster(ctx context.Context, env *cmdutil.Env, address string) error
 	asking.Wait()
 	if i := slices.Index(there, true); i >= 0 {
 		return cmdutil.Coded(cmdutil.ExitRefused,
-			fmt.Errorf("a metadata server answers at %s already: leave out -I to add one to its cluster; "+
-				"a new cluster needs a name and an address of its own", known[i]))
+			fmt.Errorf("a metadata server is already running at %s; omit -I to add a server to its cluster, or choose a "+
+				"different name and address for the new cluster", known[i]))
 	}
 	return nil
 }
@@ -210,7 +219,7 @@ func checkNoCluster(ctx context.Context, env *cmdutil.Env, address string) error
 func joinMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions, password cmdutil.Passwords) (id uint64, err error) {
 	mds, err := env.Admin().Addresses()
 	if err != nil {
-		return 0, fmt.Errorf("%w (-I creates a new cluster)", err)
+		return 0, fmt.Errorf("%w (use -I to create a new cluster)", err)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), env.Timeout)
 	defer cancel()
@@ -220,10 +229,10 @@ func joinMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions, password cmdut
 		return err
 	}, func(err error) bool { return status.Code(err) == codes.PermissionDenied })
 	if status.Code(err) == codes.AlreadyExists {
-		return 0, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: rm-mds takes it out, if it is lost", status.Convert(err).Message()))
+		return 0, cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s; if that server is lost, remove it with rm-mds", status.Convert(err).Message()))
 	}
 	if _, answered := status.FromError(err); answered {
-		return id, env.Admin().Explain("join the cluster "+env.Cluster, err)
+		return id, env.Admin().Explain("cannot join cluster "+env.Cluster, err)
 	}
 	return id, err
 }
@@ -232,7 +241,8 @@ func joinMDS(env *cmdutil.Env, cmd *cobra.Command, m makeOptions, password cmdut
 // one, or this host's own in the back network, or one on loopback.
 func placeMDS(ctx context.Context, env *cmdutil.Env, m *makeOptions) error {
 	if !m.first && m.networks != (networks.Texts{}) {
-		return cmdutil.Usagef("a cluster that exists has its networks: change them with set-config %s=CIDR", config.Back)
+		return cmdutil.Usagef("--net-back and --net-front require -I; to change the networks of an existing cluster, use "+
+			"set-config %s=CIDR", config.Back)
 	}
 	here, err := admin.ParseNetworks(m.networks)
 	if !m.first {

@@ -21,21 +21,24 @@ type recoverOptions struct {
 func RecoverCommand(env *cmdutil.Env) *cobra.Command {
 	var o recoverOptions
 	cmd := &cobra.Command{
-		Use: "mds-recover -r DIR", Short: "Go on with one metadata server when most of them are lost for good",
-		Long: `Make the stopped metadata server in a folder the only one of its cluster, with what it has. This is for when more than half of the
-metadata servers are lost for good; if enough of them can be brought back, do that instead: nothing is lost then.
+		Use: "mds-recover -r DIR", Short: "Recover from a permanent loss of quorum",
+		Long: `Make a stopped metadata server the only member of its cluster. Use this command only if so many
+metadata servers are permanently lost that no quorum is possible. If you can bring enough of them
+back, do that instead, because it loses nothing.
 
-What may be lost: the newest changes of the metadata that this server had not received. So take the server that got furthest: mds-dump shows each
-one's last entry. Volumes can be opened when all chunk servers are up, which know what replicas lack the last writes; rm-cs -f drops those that are lost.
+Metadata changes that this server had not received are lost. Choose the server with the newest last
+entry, as shown by mds-dump. After the recovery, volumes can be opened once every chunk server has
+reported which of its replicas are current. Drop lost chunk servers with "rm-cs -f".
 
-The other metadata servers must never be started again in their old folders: two halves of one cluster would both serve it. Remove those
-folders first, then start this server with mdsd, and make new ones with make-mds. It is refused while any of them answers.`,
+Never start the other metadata servers from their old directories again, because that could split
+the cluster in two. Delete those directories first, then start this server with mdsd and add new
+servers with make-mds. The command exits with code 5 while any of the other servers responds.`,
 		Example: "  pstorage mds-dump /pstorage/pcs1-mds\n  pstorage -c pcs1 mds-recover -r /pstorage/pcs1-mds",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "`DIR` given to make-mds (default: the only one made on this machine)")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "metadata server's `DIR` (default: the only one on this host)")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -61,10 +64,12 @@ func mdsRecover(env *cmdutil.Env, dir string, yes bool) error {
 			others = append(others, fmt.Sprintf("%s (%s)", p.ID, p.Address))
 		}
 	}
-	fmt.Fprintf(env.Err, "Metadata server %d of cluster %s; last entry %d of term %d, %s.\nGiven up for good: %s.\n", state.Server.ID, state.Server.Cluster,
+	fmt.Fprintf(env.Err, "This is metadata server %d of cluster %s. Its last entry is %d of term %d, %s.\n"+
+		"Servers to be removed permanently: %s.\n", state.Server.ID, state.Server.Cluster,
 		state.Raft.Index, state.Raft.Term, written(state.Raft.Written), strings.Join(orNone(others), ", "))
 	if !yes {
-		question := "What only those had is lost, and they must never run again. Go on with this server alone?"
+		question := "Changes that only those servers received will be lost, and the servers must never be started again. " +
+			"Continue with this server alone?"
 		if err := env.Confirm(question, "-y"); err != nil {
 			return err
 		}
@@ -73,7 +78,8 @@ func mdsRecover(env *cmdutil.Env, dir string, yes bool) error {
 		return err
 	}
 	view := map[string]any{"id": state.Server.ID, "last_index": state.Raft.Index, "given_up": orNone(others)}
-	return env.Print(view, "metadata server %d is now the only one of cluster %s\nstart it: %s\nthen make others: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
+	return env.Print(view, "metadata server %d is now the only member of cluster %s\n"+
+		"start it: %s\nthen add more servers: pstorage -c %s make-mds -a IP:PORT -r DIR -b %s",
 		state.Server.ID, state.Server.Cluster, host.StartLine(env, "mdsd", dir, state.Server.Address), state.Server.Cluster, state.Server.Address)
 }
 
@@ -94,8 +100,8 @@ func checkAllStopped(env *cmdutil.Env, dir string) error {
 	}
 	if len(there) > 0 {
 		return cmdutil.Coded(cmdutil.ExitRefused,
-			fmt.Errorf("other metadata servers of the cluster run: %s; if enough of them for a majority can be started, nothing needs recovering; "+
-				"else stop them all, and go on with the one that got furthest (mds-dump)", strings.Join(there, ", ")))
+			fmt.Errorf("other metadata servers are still running: %s; start enough servers to restore the quorum, or stop "+
+				"them all and recover the one with the newest entry (see mds-dump)", strings.Join(there, ", ")))
 	}
 	return nil
 }

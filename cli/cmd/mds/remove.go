@@ -23,25 +23,27 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 		return fmt.Sprintf("%d\t%s, %s", m.ID, m.Status, m.Address)
 	})
 	cmd := &cobra.Command{
-		Use: "rm-mds ID", Short: "Take a metadata server out of the cluster",
-		Long: `Take a metadata server out of the cluster. list-services -M shows the ids. If it runs, its daemon ends and says why; it never comes
-back: its folder can be removed, and make-mds makes a new server. The one that leads hands over first.
+		Use: "rm-mds ID", Short: "Remove a metadata server from the cluster",
+		Long: `Permanently remove a metadata server from the cluster. Run "pstorage list-services -M" to find its
+ID. If the server is the leader, it hands over leadership first. Its daemon then exits, and you can
+delete its directory. To replace the server, create a new one with make-mds.
 
-This is refused for the last one, and if too few of the others are up: a cluster goes on only while more than half of its metadata
-servers do. -f removes it all the same: then nothing can be changed in the cluster until enough of the others are up.`,
+The last metadata server cannot be removed. The command also refuses a removal if too few of the
+remaining servers are running to form a quorum. The -f flag overrides this check, but the cluster
+then accepts no changes until the quorum is restored.`,
 		Example: "  pstorage -c pcs1 list-services -M\n  pstorage -c pcs1 rm-mds 3",
 		Args:    cmdutil.Exactly("ID"), ValidArgsFunction: cmdutil.First(ids),
 		RunE: env.RunE(o.run),
 	}
-	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although too few of the others are up")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "remove the server even if the cluster loses its quorum")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
 func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, args []string) error {
 	id, err := strconv.ParseUint(args[0], 10, 64)
 	if err != nil || id == 0 {
-		return cmdutil.Usagef("%q is not the id of a metadata server: list-services -M shows them", args[0])
+		return cmdutil.Usagef("invalid metadata server ID %q; run \"pstorage list-services -M\" to list the IDs", args[0])
 	}
 	if !o.yes {
 		plan, err := env.Admin().PlanRemoveMetadataServer(ctx, id)
@@ -53,5 +55,5 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, args []string
 		}
 	}
 	err = env.Admin().RemoveMetadataServer(ctx, id, o.force)
-	return env.Done(err, "metadata server %d is no longer part of the cluster; its folder can be removed", id)
+	return env.Done(err, "metadata server %d was removed from the cluster; you can delete its directory", id)
 }

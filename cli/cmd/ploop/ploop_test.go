@@ -18,7 +18,7 @@ func TestPloopHasOptionsOfItsOwn(t *testing.T) {
 	if r := s.Run("", "ploop", "info", "-s", disk); r.Code != cmdutil.ExitOK || !strings.Contains(r.Out, "blocksize:\t128\n") {
 		t.Errorf("exit %d: %s%s", r.Code, r.Out, r.Err)
 	}
-	if r := s.Run("", "ploop", "snapshot-list", disk, "--nosuch"); r.Code != 38 || strings.Contains(r.Err, "see above") {
+	if r := s.Run("", "ploop", "snapshot-list", disk, "--nosuch"); r.Code != 38 || strings.Contains(r.Err, cmdutil.ErrPrinted.Error()) {
 		t.Errorf("exit %d: %s", r.Code, r.Err)
 	}
 }

@@ -35,23 +35,26 @@ type authNodeOptions struct {
 func AuthNodeCommand(env *cmdutil.Env) *cobra.Command {
 	var n authNodeOptions
 	cmd := &cobra.Command{
-		Use: "auth-node", Short: "Let this machine join a cluster, with the cluster's password or a token",
-		Long: `Let this machine join a cluster: it gets a certificate, by which the cluster knows it from then on. Once on each machine; daemons renew the certificate.
-The servers that -b names are added to the cluster's bs.list on this machine, where all other commands find them.
+		Use: "auth-node", Short: "Join this host to a cluster with a password or token",
+		Long: `Join this host to a cluster. The host receives a certificate that identifies it from then on, and
+its daemons renew the certificate automatically. Run the command once on each host. Any servers
+given with -b are added to the host's bs.list, so later commands do not need that flag.
 
-The password is asked for. It does not leave this machine, nor anything by which it could be guessed. A token (make-token) is for machines that are installed unattended.
+The command prompts for the cluster password. Neither the password nor anything that could be used
+to guess it leaves this host. For unattended installations, use a token from make-token instead.
 
-Who can read /etc/pstorage/clusters/CLUSTER/auth_digest.key can do what the machine's roles allow: by default root, and the members of the group pstorage, if there is one.`,
+Any user who can read /etc/pstorage/clusters/CLUSTER/auth_digest.key can act with this host's roles.
+By default, the file is readable by root and by members of the pstorage group, if that group exists.`,
 		Example: `  pstorage -c pcs1 auth-node
   pstorage -c pcs1 auth-node --roles client --token-file /root/token`,
 		Args: cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return authNode(cmd.Context(), env, n) },
 	}
-	cmd.Flags().BoolVarP(&n.ask, "password", "p", false, "ask for the cluster's password (so it is, unless one of the files is given)")
-	cmd.Flags().StringVar(&n.passwordFile, "password-file", "", "read the cluster's password from `FILE`")
-	cmd.Flags().StringVar(&n.tokenFile, "token-file", "", "join with the token in `FILE`, which has the roles that it was made for")
-	cmd.Flags().StringVar(&n.roles, "roles", trust.Everything.String(), "what the machine may do: `ROLE`s, apart by commas")
-	cmd.Flags().BoolVar(&n.isNew, "new", false, "although it has joined: this machine is a copy of another, which keeps its certificate")
+	cmd.Flags().BoolVarP(&n.ask, "password", "p", false, "prompt for the cluster password (the default if no file is given)")
+	cmd.Flags().StringVar(&n.passwordFile, "password-file", "", "read the cluster password from `FILE`")
+	cmd.Flags().StringVar(&n.tokenFile, "token-file", "", "join with the token in `FILE`, which determines the host's roles")
+	cmd.Flags().StringVar(&n.roles, "roles", trust.Everything.String(), "comma-separated `ROLES` to grant to this host")
+	cmd.Flags().BoolVar(&n.isNew, "new", false, "join as a new host, because this one was cloned from a host that keeps its certificate")
 	cmd.MarkFlagsMutuallyExclusive("password-file", "token-file")
 	cmd.MarkFlagsMutuallyExclusive("password", "token-file")
 	return cmd
@@ -77,7 +80,7 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 		former = member(ctx, env)
 	}
 	if former != nil && former.Roles == roles && n.tokenFile == "" {
-		return showJoined(env, *former, "had already joined")
+		return showJoined(env, *former, "has already joined")
 	}
 	attempt, err := joining(env, n)
 	if err != nil {
@@ -102,7 +105,7 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	if err := showJoined(env, got.Identity, "has joined"); err != nil || former == nil {
 		return err
 	}
-	fmt.Fprintf(env.Err, "until you revoke it, the cluster also accepts what this machine was before: pstorage -c %s revoke-node %v\n", env.Cluster, former.Node)
+	fmt.Fprintf(env.Err, "this host's previous certificate remains valid until you revoke it: pstorage -c %s revoke-node %v\n", env.Cluster, former.Node)
 	return nil
 }
 
@@ -141,7 +144,7 @@ func member(ctx context.Context, env *cmdutil.Env) *trust.Identity {
 
 func showJoined(env *cmdutil.Env, id trust.Identity, how string) error {
 	return env.Print(map[string]string{"node": id.Node.String(), "machine": id.Machine, "roles": id.Roles.String()},
-		"machine %s %s cluster %s, as %v", id.Machine, how, env.Cluster, id.Roles)
+		"host %s %s cluster %s (roles: %v)", id.Machine, how, env.Cluster, id.Roles)
 }
 
 // joining returns the way in which the machine proves that it may join: by token or by password.
@@ -178,12 +181,12 @@ func joining(env *cmdutil.Env, n authNodeOptions) (joinPlan, error) {
 
 // notJoined returns the error with its exit code.
 func notJoined(cluster string, err error) error {
-	err = fmt.Errorf("join cluster %s: %w", cluster, err)
+	err = fmt.Errorf("cannot join cluster %s: %w", cluster, err)
 	switch {
 	case errors.Is(err, join.ErrToken), errors.Is(err, join.ErrServer):
-		err = fmt.Errorf("%w: make another with make-token, on a machine with the role admin", err)
+		err = fmt.Errorf("%w; create a new token with make-token on a host that has the admin role", err)
 	case errors.Is(err, join.ErrCluster):
-		err = fmt.Errorf("%w: check the name (-c) and the address (-b)", err)
+		err = fmt.Errorf("%w; check the cluster name (-c) and the address (-b)", err)
 	}
 	for _, refusal := range []error{join.ErrPassword, join.ErrNoPassword, join.ErrToken, join.ErrServer,
 		join.ErrCluster, join.ErrWait, transport.ErrRefused, trust.ErrClock} {
@@ -193,7 +196,7 @@ func notJoined(cluster string, err error) error {
 	}
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")
 	if unreached := (*net.OpError)(nil); errors.As(err, &unreached) {
-		text += " (is mdsd running, and is -b right?)"
+		text += " (check that mdsd is running and that -b is correct)"
 	}
 	return cmdutil.Coded(cmdutil.ExitUnreachable, errors.New(text))
 }

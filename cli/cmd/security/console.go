@@ -19,8 +19,11 @@ import (
 // ConsoleCommand returns `pstorage console`.
 func ConsoleCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "console", Short: "Sign in to the web console, and manage its accounts",
-		Long:    "Every metadata server serves a web console, by default on port 2580. Without an account, a link lets you in.",
+		Use: "console", Short: "Sign in to the web console and manage its accounts",
+		Long: `Manage access to the web console. Every metadata server serves the console, on port 2580 by default.
+You can sign in with an account or with a one-time link.
+
+All subcommands except authority require the admin role.`,
 		Example: "  pstorage -c pcs1 console link\n  pstorage -c pcs1 console account-create anna --role admin",
 		Args:    env.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -32,9 +35,12 @@ func ConsoleCommand(env *cmdutil.Env) *cobra.Command {
 
 func consoleLinkCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "link", Short: "Print a link that signs you in to the console",
-		Long: `Print a link that signs one browser in as an admin, within an hour. Hand it on like a password.
-It is for the console of one metadata server, and works even if that has no leader.`,
+		Use: "link", Short: "Print a one-time sign-in link for the console",
+		Long: `Print a link that signs one browser in as an administrator. The link expires after an hour. Protect
+it like a password.
+
+The link is valid for the console of one metadata server, and works even if the cluster has no
+leader.`,
 		Example: "  pstorage -c pcs1 console link",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runConsoleLink),
@@ -48,8 +54,10 @@ func runConsoleLink(ctx context.Context, env *cmdutil.Env, _ []string) error {
 
 func consoleAuthorityCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "authority", Short: "Print the certificate that browsers have to trust",
-		Long:    "Write the certificate of the cluster's authority to standard output, and its fingerprint to standard error.",
+		Use: "authority", Short: "Print the CA certificate for browsers to trust",
+		Long: `Write the cluster's CA certificate to standard output, and its SHA-256 fingerprint to standard
+error. Import the certificate into your browser to avoid certificate warnings when you open the
+console.`,
 		Example: "  pstorage -c pcs1 console authority >pcs1.crt",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runConsoleAuthority),
@@ -70,7 +78,7 @@ func runConsoleAuthority(ctx context.Context, env *cmdutil.Env, _ []string) erro
 	})
 }
 
-const passwordHelp = " The password is asked for; without a terminal it is a line of standard input."
+const passwordHelp = "\n\nThe command prompts for the password. Without a terminal, it reads one line from standard input."
 
 // accountOptions are the options of account-create and account-set.
 type accountOptions struct {
@@ -82,8 +90,8 @@ type accountOptions struct {
 func consoleCreateCommand(env *cmdutil.Env) *cobra.Command {
 	o := accountOptions{create: true}
 	cmd := &cobra.Command{
-		Use: "account-create NAME [--role ROLE]", Short: "Create an account for the console",
-		Long:    "Create an account for the consoles of all metadata servers." + passwordHelp,
+		Use: "account-create NAME [--role ROLE]", Short: "Create a console account",
+		Long:    "Create an account that can sign in to the console on any metadata server." + passwordHelp,
 		Example: "  pstorage -c pcs1 console account-create anna\n  pstorage -c pcs1 console account-create support --role viewer <password",
 		Args:    cmdutil.Exactly("NAME"),
 		RunE:    env.RunE(o.run),
@@ -95,8 +103,8 @@ func consoleCreateCommand(env *cmdutil.Env) *cobra.Command {
 func consoleSetCommand(env *cmdutil.Env) *cobra.Command {
 	var o accountOptions
 	cmd := &cobra.Command{
-		Use: "account-set NAME [--role ROLE]", Short: "Change the password or the role of an account",
-		Long:    "Change an account's password, which ends its sessions; or, with --role, only its role." + passwordHelp,
+		Use: "account-set NAME [--role ROLE]", Short: "Change the password or role of a console account",
+		Long:    "Change an account's password and end its sessions. With --role, change only its role." + passwordHelp,
 		Example: "  pstorage -c pcs1 console account-set anna\n  pstorage -c pcs1 console account-set anna --role viewer",
 		Args:    cmdutil.Exactly("NAME"),
 		RunE:    env.RunE(o.run),
@@ -106,7 +114,7 @@ func consoleSetCommand(env *cmdutil.Env) *cobra.Command {
 }
 
 func (o *accountOptions) addRole(cmd *cobra.Command, standard string) {
-	cmd.Flags().StringVar(&o.role, "role", standard, "`ROLE` of the account: admin, or viewer, who can only look")
+	cmd.Flags().StringVar(&o.role, "role", standard, "account `ROLE`: admin, or viewer for read-only access")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{signin.Admin, signin.Viewer}, cobra.ShellCompDirectiveNoFileComp))
 	o.roleGiven = func() bool { return cmd.Flags().Changed("role") }
 }
@@ -145,7 +153,7 @@ func consolePassword(env *cmdutil.Env) (string, error) {
 
 func consoleListCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "account-list", Short: "List the console's accounts", Example: "  pstorage -c pcs1 console account-list", Args: cmdutil.Exactly(),
+		Use: "account-list", Short: "List console accounts", Example: "  pstorage -c pcs1 console account-list", Args: cmdutil.Exactly(),
 		RunE: env.RunE(runListAccounts),
 	}
 }
@@ -164,7 +172,7 @@ func runListAccounts(ctx context.Context, env *cmdutil.Env, _ []string) error {
 
 func consoleDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "account-delete NAME", Short: "Delete an account, and end its sessions",
+		Use: "account-delete NAME", Short: "Delete a console account and end its sessions",
 		Example: "  pstorage -c pcs1 console account-delete anna", Args: cmdutil.Exactly("NAME"),
 		RunE: env.RunE(runDeleteAccount),
 	}

@@ -8,13 +8,15 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/meta/english"
 )
 
 // ListNodesCommand returns `pstorage list-nodes`.
 func ListNodesCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "list-nodes", Short: "List the machines that have joined the cluster",
-		Long:    "List the machines that have joined the cluster with auth-node, what each may do, and whether it was revoked.",
+		Use: "list-nodes", Short: "List the hosts that have joined the cluster",
+		Long: `List the hosts that have joined the cluster with auth-node. The list shows each host's roles and
+whether its certificate has been revoked.`,
 		Example: "  pstorage -c pcs1 list-nodes",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runListNodes),
@@ -34,18 +36,24 @@ type revokeNodeOptions struct {
 func RevokeNodeCommand(env *cmdutil.Env) *cobra.Command {
 	var o revokeNodeOptions
 	cmd := &cobra.Command{
-		Use: "revoke-node NODE", Short: "Shut a machine out of the cluster",
-		Long: `Shut a machine out of the cluster: its connections to the metadata servers end within seconds, and its certificate is worth nothing any more. NODE is its id, or its name
-if only one has that (list-nodes). It can join again with the password, or a new token.
-Its unused tokens, its console links and their sessions are revoked with it.
+		Use: "revoke-node NODE", Short: "Revoke a host's access to the cluster",
+		Long: `Revoke a host's certificate. Its connections to the metadata servers close within seconds. Its
+unused tokens, its console links and their sessions are also revoked. The host can rejoin with the
+cluster password or a new token.
 
-This is refused while a metadata server runs there, which would go on (rm-mds takes it out), or while chunks have their only good copies there (rm-cs moves them away).
-A machine that was a metadata server knows the cluster's keys: if it was stolen, make a new cluster.`,
+NODE is the ID shown by list-nodes, or the host name if it is unique.
+
+The command refuses a host that runs a metadata server, because that server would keep running.
+Remove it first with rm-mds. It also refuses a host that holds the only healthy replicas of any
+chunks. Move them first with rm-cs.
+
+A host that has run a metadata server holds the cluster's keys. If such a host is stolen, create a
+new cluster.`,
 		Example: "  pstorage -c pcs1 revoke-node host7",
 		Args:    cmdutil.Exactly("NODE"),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although a metadata server, or the only copies of chunks, are there")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "revoke the host even if it runs a metadata server or holds the only replicas of chunks")
 	return cmd
 }
 
@@ -54,12 +62,12 @@ func (o *revokeNodeOptions) run(ctx context.Context, env *cmdutil.Env, args []st
 	if err != nil {
 		return err
 	}
-	text := fmt.Sprintf("machine %s (%s) is shut out", r.Node.Machine, r.Node.ID)
+	text := fmt.Sprintf("revoked host %s (%s)", r.Node.Machine, r.Node.ID)
 	if r.Tokens > 0 {
-		text += fmt.Sprintf("\nunused tokens revoked with it: %d", r.Tokens)
+		text += fmt.Sprintf("\nalso revoked %s", english.Count(r.Tokens, "unused token"))
 	}
 	for _, s := range r.Servers {
-		text += fmt.Sprintf("\nits chunk server %d is offline from now on: the cluster copies its %d chunks from others", s.ID, s.Chunks)
+		text += fmt.Sprintf("\nchunk server %d on that host is now offline; the cluster will rebuild its %s from other replicas", s.ID, english.Count(s.Chunks, "chunk"))
 	}
 	return env.Print(r.Node, "%s", text)
 }

@@ -17,15 +17,18 @@ type requireAuthOptions struct {
 func RequireAuthCommand(env *cmdutil.Env) *cobra.Command {
 	var o requireAuthOptions
 	cmd := &cobra.Command{
-		Use: "require-auth on|off", Short: "Answer only machines that have joined the cluster, or everybody",
-		Long: `Have metadata servers and chunk servers answer only machines that have joined the cluster (auth-node), which prove who they are; off: anybody who reaches them.
+		Use: "require-auth on|off", Short: "Enable or disable host authentication",
+		Long: `With "on", metadata servers and chunk servers accept connections only from hosts that have joined
+the cluster with auth-node. With "off", they accept any client that can reach them. The cluster
+keeps running during the change.
 
-A cluster goes on while this changes. First let all of its machines join: this is refused while others use the cluster, as they would be cut off.`,
+Join all hosts before you enable authentication. The command refuses to enable it while
+unauthenticated hosts are using the cluster, because they would be disconnected.`,
 		Example: "  pstorage -c pcs1 require-auth on",
-		Args:    cmdutil.Exactly("on or off"), ValidArgs: []string{"on", "off"},
+		Args:    cmdutil.Exactly("the argument \"on\" or \"off\""), ValidArgs: []string{"on", "off"},
 		RunE: env.RunE(o.run),
 	}
-	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "although machines that have not joined are cut off")
+	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "enable authentication even if that disconnects hosts that have not joined")
 	return cmd
 }
 
@@ -37,13 +40,13 @@ func (o *requireAuthOptions) run(ctx context.Context, env *cmdutil.Env, args []s
 	if err != nil {
 		return err
 	}
-	answered := map[bool]string{false: "everybody", true: "only machines that have joined"}
-	return env.Print(map[string]bool{"auth_required": on}, "the cluster answers %s", answered[on])
+	answered := map[bool]string{false: "accepts unauthenticated hosts", true: "accepts only hosts that have joined"}
+	return env.Print(map[string]bool{"auth_required": on}, "the cluster now %s", answered[on])
 }
 
 func parseSwitch(text string) (on bool, err error) {
 	if text != "on" && text != "off" {
-		return false, cmdutil.Usagef("%q is neither on nor off", text)
+		return false, cmdutil.Usagef("invalid argument %q: must be on or off", text)
 	}
 	return text == "on", nil
 }
@@ -51,12 +54,15 @@ func parseSwitch(text string) (on bool, err error) {
 // EncryptDataCommand returns `pstorage encrypt-data`.
 func EncryptDataCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "encrypt-data on|off", Short: "Encrypt data between machines of the cluster, or only make sure who sends them",
-		Long: `Encrypt data on their way between machines of the cluster (on, the default). Off: both sides still prove who they are, then data go as they are, with checksums.
+		Use: "encrypt-data on|off", Short: "Enable or disable encryption of data between hosts",
+		Long: `Control whether volume data is encrypted in transit between the cluster's hosts. Encryption is on by
+default. Connections to metadata servers remain encrypted regardless of this setting.
 
-That is faster, and for a network that nobody else can reach: whoever is on it can read the data, and change them. Connections to metadata servers are encrypted in any case.`,
+With "off", both ends still authenticate, but data is then sent in the clear with checksums. This is
+faster, but anyone with access to the network can read and modify the data. Disable encryption only
+on an isolated network.`,
 		Example: "  pstorage -c pcs1 encrypt-data off",
-		Args:    cmdutil.Exactly("on or off"), ValidArgs: []string{"on", "off"},
+		Args:    cmdutil.Exactly("the argument \"on\" or \"off\""), ValidArgs: []string{"on", "off"},
 		RunE: env.RunE(runEncryptData),
 	}
 }
@@ -72,11 +78,15 @@ func runEncryptData(ctx context.Context, env *cmdutil.Env, args []string) error 
 // RotateCACommand returns `pstorage rotate-ca`.
 func RotateCACommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "rotate-ca", Short: "Give the cluster a new certificate authority, while it runs",
-		Long: `Give the cluster a new certificate authority, while it runs. An authority is valid for ten years; stat says when it is time.
+		Use: "rotate-ca", Short: "Replace the cluster's certificate authority without downtime",
+		Long: `Replace the cluster's certificate authority (CA) while the cluster is running. A CA is valid for ten
+years, and stat warns you before it expires.
 
-First all machines learn to accept the new one, then they get certificates of it, and at last they accept no others. Each step waits for all machines that are up, and for all
-metadata servers; that takes some minutes, and stat shows it. Machines that are off follow when they come back, unless the authority has changed twice meanwhile: those join again.`,
+The rotation has three steps: all hosts start trusting the new CA, they obtain certificates from it,
+and they stop trusting the old CA. Each step waits for all metadata servers and all running hosts.
+The rotation takes a few minutes, and stat shows its progress.
+
+Hosts that are offline catch up when they return. Only hosts that miss two rotations must rejoin.`,
 		Example: "  pstorage -c pcs1 rotate-ca",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runRotateCA),
@@ -85,5 +95,5 @@ metadata servers; that takes some minutes, and stat shows it. Machines that are 
 
 func runRotateCA(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	err := env.Admin().RotateAuthority(ctx)
-	return env.Result(map[string]bool{"begun": true}, err, "the cluster changes to a new certificate authority: stat shows how far it is")
+	return env.Result(map[string]bool{"begun": true}, err, "CA rotation started; run \"pstorage stat\" to follow its progress")
 }

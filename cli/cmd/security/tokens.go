@@ -19,15 +19,15 @@ type makeTokenOptions struct {
 func MakeTokenCommand(env *cmdutil.Env) *cobra.Command {
 	var o makeTokenOptions
 	cmd := &cobra.Command{
-		Use: "make-token", Short: "Make a token with which one machine can join the cluster",
-		Long: `Make a token with which one machine can join the cluster (auth-node --token-file), once, and write it to standard output.
-Whoever has it can join: hand it on like a password.`,
+		Use: "make-token", Short: "Create a one-time token for joining the cluster",
+		Long: `Create a token and write it to standard output. One host can use the token to join the cluster with
+"auth-node --token-file". Anyone who has the token can use it, so protect it like a password.`,
 		Example: "  pstorage -c pcs1 make-token --roles client --valid 2h >token",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().StringVar(&o.roles, "roles", "client", "comma-separated `ROLE`s of the machine (metadata, chunks, client, admin, viewer)")
-	cmd.Flags().DurationVar(&o.valid, "valid", 24*time.Hour, "for how long it can be used, at most 720h")
+	cmd.Flags().StringVar(&o.roles, "roles", "client", "comma-separated `ROLES` to grant: metadata, chunks, client, admin, viewer")
+	cmd.Flags().DurationVar(&o.valid, "valid", 24*time.Hour, "`TIME` until the token expires, up to 720h")
 	return cmd
 }
 
@@ -39,8 +39,9 @@ func (o *makeTokenOptions) run(ctx context.Context, env *cmdutil.Env, _ []string
 // ListTokensCommand returns `pstorage list-tokens`.
 func ListTokensCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "list-tokens", Short: "List the tokens with which a machine can still join",
-		Long:    "List the tokens that are unused and have not expired, with their roles and issuers.\nThe cluster does not store their secrets.",
+		Use: "list-tokens", Short: "List unused join tokens",
+		Long: `List the join tokens that are unused and have not expired, with their roles and issuers. The tokens
+themselves cannot be shown, because the cluster does not store their secrets.`,
 		Example: "  pstorage -c pcs1 list-tokens",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(runListTokens),
@@ -55,9 +56,11 @@ func runListTokens(ctx context.Context, env *cmdutil.Env, _ []string) error {
 // RevokeTokenCommand returns `pstorage revoke-token`.
 func RevokeTokenCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke-token ID", Short: "Revoke an unused token",
-		Long: "Revoke an unused token, given its ID (list-tokens) or the token itself.\n" +
-			"A machine that has already joined with it stays: revoke that with revoke-node.",
+		Use: "revoke-token ID", Short: "Revoke an unused join token",
+		Long: `Revoke an unused join token. Specify either the ID shown by list-tokens or the token itself.
+
+This does not affect a host that has already joined with the token. Use revoke-node to revoke such a
+host.`,
 		Example: "  pstorage -c pcs1 revoke-token 5f0c9a1e77d2b340",
 		Args:    cmdutil.Exactly("ID"),
 		RunE:    env.RunE(runRevokeToken),
@@ -66,5 +69,5 @@ func RevokeTokenCommand(env *cmdutil.Env) *cobra.Command {
 
 func runRevokeToken(ctx context.Context, env *cmdutil.Env, args []string) error {
 	id, err := env.Admin().RevokeToken(ctx, args[0])
-	return env.Result(map[string]string{"id": id}, err, "token %s is revoked", id)
+	return env.Result(map[string]string{"id": id}, err, "revoked token %s", id)
 }

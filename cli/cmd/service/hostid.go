@@ -18,16 +18,18 @@ type hostIDOptions struct {
 func HostIDCommand(env *cmdutil.Env) *cobra.Command {
 	var o hostIDOptions
 	cmd := &cobra.Command{
-		Use: "host-id", Short: "Show this machine's identity, or give a copied machine one of its own",
-		Long: `Show the identity by which clusters know this machine, whatever its name and addresses are. iSCSI targets are registered under it. It is made once, and kept below /var/lib/pstorage.
+		Use: "host-id", Short: "Show or regenerate this host's identity",
+		Long: `Show the identity by which clusters recognize this host, regardless of its name and addresses. iSCSI
+targets are registered under this identity. It is generated once and stored in /var/lib/pstorage.
 
-A machine that was cloned has the identity of the original. While both live, the second that starts its target daemon serves no targets. --new gives this machine an identity
-of its own; then restart its target daemon. Targets stay with the original.`,
-		Example: "  pstorage host-id\n  pstorage host-id --new && systemctl restart pstorage-targetd    # on the copy",
+A cloned host has the same identity as the original. While both are running, the one that starts
+targetd second serves no targets. Run this command with --new on the clone, and then restart its
+targetd. Existing targets remain with the original host.`,
+		Example: "  pstorage host-id\n  pstorage host-id --new && systemctl restart pstorage-targetd    # on the clone",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&o.renew, "new", false, "make another identity")
+	cmd.Flags().BoolVar(&o.renew, "new", false, "generate a new identity")
 	return cmd
 }
 
@@ -38,7 +40,7 @@ func (o *hostIDOptions) run(_ context.Context, env *cmdutil.Env, _ []string) err
 	}
 	id, err := get(env.Layout())
 	if err != nil {
-		return fmt.Errorf("this machine's identity: %w", err)
+		return fmt.Errorf("cannot get this host's identity: %w", err)
 	}
 	return env.Print(map[string]string{"host_id": id}, "%s", id)
 }

@@ -22,7 +22,7 @@ func InstallFilesCommand(env *cmdutil.Env, tree func() *cobra.Command) *cobra.Co
 	var root, prefix, helpers string
 	var remove, configure, identify bool
 	cmd := &cobra.Command{
-		Use: "install-files", Short: "Install the program's other names, its units, manual pages and completions", Hidden: true,
+		Use: "install-files", Short: "Install command links, units, manual pages and completions", Hidden: true,
 		Example: "  pstorage install-files --prefix /usr/local\n  pstorage install-files --configure",
 		Args:    cmdutil.Exactly(),
 		RunE: func(*cobra.Command, []string) error {
@@ -44,12 +44,12 @@ func InstallFilesCommand(env *cmdutil.Env, tree func() *cobra.Command) *cobra.Co
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&root, "destdir", "", "`DIR` to put before all paths")
-	flags.StringVar(&prefix, "prefix", "/usr/local", "`DIR` that has bin/pstorage")
-	flags.StringVar(&helpers, "helpers", "/sbin", "`DIR` for the helpers of mount(8)")
+	flags.StringVar(&root, "destdir", "", "prepend `DIR` to all paths")
+	flags.StringVar(&prefix, "prefix", "/usr/local", "`DIR` that contains bin/pstorage")
+	flags.StringVar(&helpers, "helpers", "/sbin", "`DIR` for mount(8) helpers")
 	flags.BoolVar(&remove, "remove", false, "remove the files")
-	flags.BoolVar(&configure, "configure", false, "only make those files in /etc/pstorage that are missing")
-	flags.BoolVar(&identify, "host-id", false, "with --configure: give a host that was never in a cluster a random host_id")
+	flags.BoolVar(&configure, "configure", false, "only create missing files in /etc/pstorage")
+	flags.BoolVar(&identify, "host-id", false, "with --configure, generate a random host_id if the host has never joined a cluster")
 	return cmd
 }
 
@@ -78,7 +78,7 @@ func program(env *cmdutil.Env, root *cobra.Command, prefix, helpers string) pack
 // GeneratorCommand is what systemd runs at boot and at each daemon-reload: systemd.generator(7).
 func GeneratorCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
-		Use: "generator DIR [EARLY-DIR LATE-DIR]", Short: "Tell systemd of this machine's chunk servers", Hidden: true,
+		Use: "generator DIR [EARLY-DIR LATE-DIR]", Short: "Generate systemd configuration for this host's chunk servers", Hidden: true,
 		Example: "  pstorage generator /run/systemd/generator",
 		Args:    cmdutil.AtLeast("DIR"),
 		RunE:    env.RunE(runGenerator),

@@ -27,14 +27,23 @@ type listServicesOptions struct {
 func ListServicesCommand(env *cmdutil.Env) *cobra.Command {
 	var o listServicesOptions
 	cmd := &cobra.Command{
-		Use: "list-services", Short: "List the servers made on this machine",
-		Long:    "List the cluster's servers that were made on this machine with make-mds and make-cs, their folders, and whether their daemons run.",
+		Use: "list-services", Short: "List the servers on this host",
+		Long: `List the metadata servers and chunk servers that were created on this host, with their directories
+and whether their daemons are running.
+
+With -M, list the metadata servers of the whole cluster instead. The table includes these columns:
+
+  M         Marks the leader.
+  STATUS    avail, joining (not yet a voting member) or unavail (unreachable for 3 s).
+  %CTIME    Percentage of time recently spent writing the log.
+  COMMITS   Log entries written per second.
+  %CPU      Recent CPU usage, as a percentage of one core.`,
 		Example: "  pstorage -c pcs1 list-services\n  pstorage -c pcs1 list-services -C\n  pstorage -c pcs1 list-services -M",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().BoolVarP(&o.onlyCS, "chunk-servers", "C", false, "chunk servers only, with what the cluster says of them")
-	cmd.Flags().BoolVarP(&o.onlyMDS, "metadata-servers", "M", false, "all metadata servers of the cluster, on whatever machine, with their state and load")
+	cmd.Flags().BoolVarP(&o.onlyCS, "chunk-servers", "C", false, "list only chunk servers, with their state in the cluster")
+	cmd.Flags().BoolVarP(&o.onlyMDS, "metadata-servers", "M", false, "list all metadata servers in the cluster, with their state and load")
 	return cmd
 }
 
@@ -82,9 +91,9 @@ func addStates(ctx context.Context, env *cmdutil.Env, services []host.Service) {
 }
 
 func serviceTable(w io.Writer, services []host.Service, states bool) error {
-	columns := []string{"TYPE", ">ID", "STATUS", "FOLDER"}
+	columns := []string{"TYPE", ">ID", "STATUS", "DIRECTORY"}
 	if states {
-		columns = []string{"TYPE", ">ID", "STATE", "STATUS", "FOLDER"}
+		columns = []string{"TYPE", ">ID", "STATE", "STATUS", "DIRECTORY"}
 	}
 	rows := make([][]string, 0, len(services))
 	for _, s := range services {

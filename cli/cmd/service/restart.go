@@ -31,25 +31,31 @@ type restarted struct {
 func RestartServicesCommand(env *cmdutil.Env) *cobra.Command {
 	var r restartOptions
 	cmd := &cobra.Command{
-		Use: "restart-services [--front-ends]", Short: "Restart this host's daemons after an upgrade, each when the cluster can spare it",
-		Long: `Restart the daemons that systemd runs on this host with a program that has been replaced. The packages do this by themselves, in the unit pstorage-upgrade.
+		Use: "restart-services [--front-ends]", Short: "Restart this host's daemons safely after an upgrade",
+		Long: `Restart the systemd-managed daemons on this host that still run a replaced binary. The packages do
+this automatically through the pstorage-upgrade unit. The command must run as root on a host that
+has the admin role.
 
-Each daemon waits until upgrade-check would say yes, and until all daemons of the kinds before it have the new version, on all hosts. One daemon in the whole cluster restarts at a time, so this may run on all hosts at once. It needs root, and a host with the role admin.
+Each restart waits until the conditions of upgrade-check are met, and until all daemons of the
+preceding types have been upgraded on every host. Only one daemon in the cluster restarts at a time,
+so you can run the command on all hosts at once.
 
-Front ends are restarted only with --front-ends: iSCSI initiators and disks made by "nbd map" connect again by themselves, but other NBD clients may not. Mounts keep their program until they are mounted again.
+Front ends are restarted only with --front-ends. iSCSI initiators and devices created by "nbd map"
+reconnect automatically, but other NBD clients might not. Mounts keep running the old version until
+they are remounted.
 
 Exit codes:
-  0  done
-  4  the time of --wait is up
-  5  a restart would make requests pause: see --allow-pause`,
+  0  The restarts are complete.
+  4  The --wait timeout expired.
+  5  A restart would pause I/O. See --allow-pause.`,
 		Example: "  pstorage -c pcs1 restart-services\n  pstorage -c pcs1 restart-services --front-ends --wait 10m",
 		Args:    cmdutil.Exactly(),
 		RunE:    func(cmd *cobra.Command, args []string) error { return r.run(cmd, env, args) },
 	}
-	cmd.Flags().BoolVar(&r.frontEnds, "front-ends", false, "restart targetd too; its clients have to connect again")
+	cmd.Flags().BoolVar(&r.frontEnds, "front-ends", false, "also restart targetd, which forces its clients to reconnect")
 	cmd.Flags().BoolVar(&r.allowPause, "allow-pause", false, allowPauseHelp)
-	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "only list the daemons that run an old program")
-	cmd.Flags().DurationVar(&r.wait, "wait", 0, "give up after `TIME` (default: never)")
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "only list the daemons that run an old version")
+	cmd.Flags().DurationVar(&r.wait, "wait", 0, "maximum `TIME` to wait (default: no limit)")
 	return cmd
 }
 
@@ -58,11 +64,11 @@ func (r *restartOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) e
 	case err != nil:
 		return err
 	case r.wait < 0:
-		return cmdutil.Usagef("--wait %v: a time cannot be negative", r.wait)
+		return cmdutil.Usagef("--wait %v: must not be negative", r.wait)
 	case env.Root() != "" || !systemd.Booted():
-		return errors.New("systemd does not run this host's daemons: restart each yourself when upgrade-check allows it")
+		return errors.New("this host's daemons are not managed by systemd; restart them manually, running upgrade-check before each one")
 	case os.Geteuid() != 0:
-		return cmdutil.Coded(cmdutil.ExitRefused, errors.New("only root can restart daemons"))
+		return cmdutil.Coded(cmdutil.ExitRefused, errors.New("this command must run as root to restart daemons"))
 	}
 	return cmdutil.WithSignals(cmd, func(ctx context.Context) error { return restartServices(ctx, env, *r) })
 }
@@ -93,7 +99,7 @@ func restartServices(ctx context.Context, env *cmdutil.Env, r restartOptions) er
 		for _, d := range daemons {
 			one := restarted{Unit: d.Unit, Why: r.spares(d, stage.kind, env.Cluster)}
 			if one.Restarted = one.Why == ""; !one.Restarted {
-				env.Say("%s keeps its old program: %s", d.Unit, one.Why)
+				env.Say("%s was not restarted: %s", d.Unit, one.Why)
 			} else if err := restartUnit(ctx, env, r, stage.kind, d.Unit); err != nil {
 				return err
 			}
@@ -101,7 +107,7 @@ func restartServices(ctx context.Context, env *cmdutil.Env, r restartOptions) er
 		}
 	}
 	if len(all) == 0 {
-		env.Say("no daemon on this host runs an old program")
+		env.Say("no daemon on this host runs an old version")
 	}
 	return env.ShowJSON(all, nil)
 }
@@ -114,7 +120,7 @@ func (r restartOptions) spares(d systemd.Daemon, kind upgrade.Kind, cluster stri
 	case d.Cluster != cluster && d.Unit != systemd.Hotplug: // that one serves no data, and is given no -c
 		return fmt.Sprintf("it was started with -c %q; run restart-services for that cluster", d.Cluster)
 	case kind == upgrade.FrontEnd && !r.frontEnds:
-		return fmt.Sprintf("when its clients can connect again, run: pstorage -c %s restart-services --front-ends", cluster)
+		return fmt.Sprintf("its clients would have to reconnect; when that is acceptable, run: pstorage -c %s restart-services --front-ends", cluster)
 	}
 	return ""
 }
@@ -126,7 +132,7 @@ func restartUnit(ctx context.Context, env *cmdutil.Env, r restartOptions, kind u
 	}
 	return withCluster(env, func(c upgrade.Cluster) error {
 		host := upgrade.Host{Cluster: c, Name: name, Version: cmdutil.Version, AllowPause: r.allowPause,
-			Waiting: func(reason string) { fmt.Fprintf(env.Err, "%s waits: %s\n", unit, reason) }}
+			Waiting: func(reason string) { fmt.Fprintf(env.Err, "waiting to restart %s: %s\n", unit, reason) }}
 		err := host.Restart(ctx, kind, func(ctx context.Context) error {
 			// It may have been restarted during the wait.
 			if still, err := systemd.Outdated(ctx, unit); err != nil || len(still) == 0 {
@@ -139,7 +145,7 @@ func restartUnit(ctx context.Context, env *cmdutil.Env, r restartOptions, kind u
 		case errors.Is(err, upgrade.ErrNotNow):
 			return cmdutil.Coded(cmdutil.ExitUnreachable, fmt.Errorf("%s: %w", unit, err))
 		case errors.Is(err, upgrade.ErrWouldPause):
-			return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: %w (--allow-pause accepts that)", unit, err))
+			return cmdutil.Coded(cmdutil.ExitRefused, fmt.Errorf("%s: %w (use --allow-pause to proceed anyway)", unit, err))
 		}
 		return env.Admin().Explain(unit, err)
 	})

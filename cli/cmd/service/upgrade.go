@@ -20,7 +20,7 @@ import (
 	"pstorage/meta/retry"
 )
 
-const allowPauseHelp = "accept that requests wait while a server restarts, if the cluster has too few metadata servers or replicas to go on without it"
+const allowPauseHelp = "allow I/O to pause during a restart if the cluster has too few metadata servers or replicas to avoid it"
 
 // upgradeVerdict is what upgrade-check prints.
 type upgradeVerdict struct {
@@ -41,32 +41,37 @@ type upgradeCheckOptions struct {
 func UpgradeCheckCommand(env *cmdutil.Env) *cobra.Command {
 	var o upgradeCheckOptions
 	cmd := &cobra.Command{
-		Use: "upgrade-check [--wait TIME]", Short: "Say whether the cluster can spare a daemon now, and in which order to upgrade",
-		Long: `Say whether one daemon can be stopped now: a majority of the metadata servers would stay up, every chunk has all of its replicas, and no host is restarting a daemon. List the daemons that do not have this program's version, in the order of an upgrade: metadata servers with the leader last, chunk servers, front ends.
+		Use: "upgrade-check [--wait TIME]", Short: "Check whether a daemon can be stopped safely for an upgrade",
+		Long: `Check whether one daemon can be stopped now. This is safe if the metadata servers would keep their
+quorum, every chunk has all its replicas, and no host is restarting a daemon.
 
-It changes nothing, so two hosts can get a yes at the same time. restart-services takes a lock, and restarts a host's daemons by the same rules.
+The command also lists the daemons whose version differs from its own, in upgrade order: metadata
+servers (the leader last), chunk servers, and then front ends.
+
+The check reserves nothing, so it can succeed on two hosts at the same time. In contrast,
+restart-services takes a cluster-wide lock and then applies the same rules.
 
 Exit codes:
-  0  a daemon can be stopped
-  4  not now, or no metadata server answers
-  5  not without a pause, however long you wait: see --allow-pause`,
+  0  A daemon can be stopped.
+  4  No daemon can be stopped yet, or the metadata servers are unreachable.
+  5  Stopping a daemon would pause I/O, and waiting will not help. See --allow-pause.`,
 		Example: "  pstorage -c pcs1 upgrade-check\n  pstorage -c pcs1 upgrade-check --wait 10m && systemctl restart pstorage-mdsd",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.run),
 	}
-	cmd.Flags().DurationVar(&o.wait, "wait", 0, "wait at most `TIME` until a daemon can be stopped")
+	cmd.Flags().DurationVar(&o.wait, "wait", 0, "wait up to `TIME` until a daemon can be stopped")
 	cmd.Flags().BoolVar(&o.allowPause, "allow-pause", false, allowPauseHelp)
 	return cmd
 }
 
 func (o *upgradeCheckOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) error {
 	if o.wait < 0 {
-		return cmdutil.Usagef("--wait %v: a time cannot be negative", o.wait)
+		return cmdutil.Usagef("--wait %v: must not be negative", o.wait)
 	}
 	return withCluster(env, func(c upgrade.Cluster) error {
 		v, err := awaitVerdict(ctx, env, c, o.allowPause, o.wait)
 		if err != nil {
-			return env.Admin().Explain("state of the cluster", err)
+			return env.Admin().Explain("cannot get the cluster status", err)
 		}
 		return errors.Join(v.err(), env.Show(v, v.write))
 	})
@@ -150,9 +155,9 @@ const maxListed = 20
 
 func (v upgradeVerdict) write(w io.Writer) error {
 	if v.Upgraded {
-		fmt.Fprintf(w, "All daemons have version %s. The order for the next upgrade:\n", v.Version)
+		fmt.Fprintf(w, "All daemons run version %s. Use this order for the next upgrade:\n", v.Version)
 	} else {
-		fmt.Fprintf(w, "To be upgraded to version %s, in this order:\n", v.Version)
+		fmt.Fprintf(w, "Upgrade these daemons to version %s in this order:\n", v.Version)
 	}
 	var rows [][]string
 	for i, d := range v.Order[:min(len(v.Order), maxListed)] {
@@ -166,12 +171,12 @@ func (v upgradeVerdict) write(w io.Writer) error {
 		return err
 	}
 	if more := len(v.Order) - maxListed; more > 0 {
-		fmt.Fprintf(w, "and %d more (--json lists all)\n", more)
+		fmt.Fprintf(w, "and %d more (use --json for the full list)\n", more)
 	}
 	lines := []string{map[int]string{
 		cmdutil.ExitOK:          "One daemon can be stopped now.",
-		cmdutil.ExitUnreachable: "Stop no daemon now:",
-		cmdutil.ExitRefused:     "The cluster cannot be upgraded without a pause (--allow-pause accepts that):",
+		cmdutil.ExitUnreachable: "Do not stop any daemon now:",
+		cmdutil.ExitRefused:     "The cluster cannot be upgraded without pausing I/O (use --allow-pause to proceed anyway):",
 	}[cmdutil.ExitCode(v.err())]}
 	for _, o := range v.Obstacles {
 		lines = append(lines, "  "+o.What)

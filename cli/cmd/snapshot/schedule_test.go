@@ -22,10 +22,10 @@ func TestSchedulesInTheTerminal(t *testing.T) {
 		{"snapshot schedule demo daily=7", "snapshot schedule of demo: daily=7\n", 0},
 		{"snapshot schedule demo --json", `"daily": 7`, 0},
 		{"snapshot schedule demo none", "snapshot schedule of demo: none\n", 0},
-		{"snapshot schedule demo monthly=7", "a schedule is", cmdutil.ExitUsage},
-		{"snapshot schedule demo daily", "a schedule is", cmdutil.ExitUsage},
-		{"snapshot schedule demo none daily=1", "a schedule is", cmdutil.ExitUsage},
-		{"snapshot schedule demo daily=-1", "a schedule is", cmdutil.ExitUsage},
+		{"snapshot schedule demo monthly=7", "invalid schedule", cmdutil.ExitUsage},
+		{"snapshot schedule demo daily", "invalid schedule", cmdutil.ExitUsage},
+		{"snapshot schedule demo none daily=1", "invalid schedule", cmdutil.ExitUsage},
+		{"snapshot schedule demo daily=-1", "invalid schedule", cmdutil.ExitUsage},
 		{"snapshot schedule nowhere daily=1", "no such volume", cmdutil.ExitNotFound},
 		{"snapshot schedule", "VOLUME is missing", cmdutil.ExitUsage},
 	} {
@@ -51,7 +51,7 @@ func TestSchedulesOfLUNs(t *testing.T) {
 		{"snapshot-schedule -t T1 -l 7 none", "snapshot schedule of LUN 7: none\n", 0},
 		{"snapshot-schedule -t T1", "snapshot schedule of LUN 0: hourly=24 weekly=4\nsnapshot schedule of LUN 7: none\n", 0},
 		{"snapshot-schedule -t T1 -l 1 daily=1", "LUN 1", cmdutil.ExitNotFound},
-		{"snapshot-schedule -t T1 yearly=1", "a schedule is", cmdutil.ExitUsage},
+		{"snapshot-schedule -t T1 yearly=1", "invalid schedule", cmdutil.ExitUsage},
 		{"snapshot-schedule daily=1", "-t", cmdutil.ExitUsage},
 	} {
 		if r := s.ISCSI("", c.line); r.Code != c.code || !strings.Contains(r.Out+r.Err, c.says) {

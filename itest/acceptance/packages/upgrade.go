@@ -65,7 +65,7 @@ func (s *Site) upgrade(ctx context.Context, servers func(context.Context) error)
 		err = inTurn(restarts)
 	}
 	if err == nil {
-		err = s.on(ctx, 1, `p upgrade-check --wait 1m | grep 'All daemons have version `+next+`'
+		err = s.on(ctx, 1, `p upgrade-check --wait 1m | grep 'All daemons run version `+next+`'
 			p ls | exits 1 grep upgrade
 			p get-event | exits 1 grep 'was refused'`)
 	}

@@ -279,7 +279,7 @@ func TestAConsoleThatCannotListenStopsNothing(t *testing.T) {
 	transfer(t, up.NBD("demo"), true, make([]byte, 4096))
 	out, _ := up.Run(t.Context(), "", "console", "link")
 	log, _ := os.ReadFile(up.Log())
-	has(t, out+string(log), "no metadata server is serving the console", "there is no web console", "address already in use")
+	has(t, out+string(log), "no metadata server is serving the console", "cannot start the web console", "address already in use")
 }
 
 func TestPagesAreLiveAndWorkByKeyboardInChromium(t *testing.T) {

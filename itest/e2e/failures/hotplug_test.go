@@ -343,14 +343,14 @@ func TestPreparingAsksAsMuchAsThereIsToLose(t *testing.T) {
 	h := newPlugHost(t, c, "one", "0.0.1")
 	disk, dir := loopdisk.New(t).Plug(""), h.root+"/hdd1"
 	prepare, empty := "prepare-drive "+disk.Device, disk.Fingerprint()
-	h.expect(prepare, 5, "has nothing", "ALL data on "+disk.Device+" will be completely destroyed", "give -y")
+	h.expect(prepare, 5, "has nothing", "ALL data on "+disk.Device+" will be completely destroyed", "use -y")
 	h.expect(prepare+" -y --filesystem vfat", 2)
 	h.expect(prepare+" -y --mount "+h.root, 5, "not empty")
 	if disk.Fingerprint() != empty {
 		t.Error("a disk was changed, and refused")
 	}
 	h.expect(prepare+" -y --ssd --noboot", 0, "Zeroing out", "Formatting "+disk.Device+"p1", "Done!", "UUID=")
-	h.expect(prepare+" -y", 5, `partition 1 "pstorage": ext4`, "give --force")
+	h.expect(prepare+" -y", 5, `partition 1 "pstorage": ext4`, "use --force")
 	h.expect(prepare+"p1 --force", 2, "a partition of "+disk.Device)
 	h.expect(prepare+" --force --mount "+dir, 0)
 	disk.Shell(`grep -q "^UUID=$(blkid -p -o value -s UUID "$DISK"p1) ` + dir + ` ext4 " ` + h.root + "/etc/fstab")
@@ -371,5 +371,5 @@ func TestPreparingAsksAsMuchAsThereIsToLose(t *testing.T) {
 	h.expect("-c "+cluster.Name+" make-cs -S -r "+dir+"/second", 0, "is on the same disk as "+dir, "checksums")
 	disk.Shell("fsfreeze -f " + dir + "; fsfreeze -u " + dir) // empties the journal, even if another namespace keeps the mount
 	disk.Plug("")
-	h.expect("prepare-drive -y "+disk.Device, 5, `with chunk server 1026 of cluster "test"`, "chunk server 1027", "fstab names it")
+	h.expect("prepare-drive -y "+disk.Device, 5, `with chunk server 1026 of cluster "test"`, "chunk server 1027", "fstab refers to this disk")
 }
