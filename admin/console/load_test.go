@@ -18,7 +18,8 @@ func TestVolumeGraphsAreBounded(t *testing.T) {
 	for end := now.Add(loadRetention + time.Minute); now.Before(end); now = now.Add(loadInterval / 3) {
 		load.record(now, []views.Client{client})
 	}
-	if n := len(load.history("0", time.Time{}).Samples); n != int(loadRetention/loadInterval) || len(load.samples) != maxLoadVolumes || load.samples["idle"] != nil {
+	if n := len(load.history("0", time.Time{}).Samples); n != int(loadRetention/loadInterval) ||
+		len(load.samples) != maxLoadVolumes || load.samples["idle"] != nil {
 		t.Errorf("%d samples, %d volumes", n, len(load.samples))
 	}
 	if n := len(load.history("0", now.Add(-time.Minute)).Samples); n != 2 {

@@ -29,15 +29,17 @@ type column struct {
 
 type volumesData struct {
 	listing[*view.Volume]
-	Columns []column
+	Columns   []column
+	Unhealthy int // among all volumes, since they may be on any page
 }
 
 func (c *Console) volumes(p *page) {
 	order := cmp.Or(p.Query.Get("sort"), "name")
-	data := volumesData{paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), []column{
+	data := volumesData{listing: paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), Columns: []column{
 		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Used", Class: "wide"},
 		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "user", Title: "Used by", Class: "wide"},
 		{ID: "speed", Title: "Throughput", Class: "figure wide"}}}
+	data.Unhealthy = view.Unhealthy(p.Picture.Volumes)
 	for i := range data.Columns {
 		col := &data.Columns[i]
 		col.Link = p.With("sort", col.ID)

@@ -184,6 +184,27 @@ func TestAHangingMailServerIsAbandoned(t *testing.T) {
 	}
 }
 
+func TestAMailServerThatNeverGreetsIsAbandoned(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for scheme := range defaultPorts {
+		ctx, expire := context.WithCancel(t.Context())
+		go func() {
+			c, err := l.Accept()
+			if expire(); err == nil {
+				context.AfterFunc(t.Context(), func() { c.Close() })
+			}
+		}()
+		err := send(ctx, t, fmt.Sprintf("email info %s://%s from=a@example.com to=b@example.com", scheme, l.Addr()))
+		if err == nil || !strings.Contains(err.Error(), "timed out") {
+			t.Errorf("%s: %v", scheme, err)
+		}
+	}
+}
+
 func TestInvalidEmailLinesAreRefused(t *testing.T) {
 	const ok = " from=a@example.com to=b@example.com"
 	for _, words := range []string{"", "http://h" + ok, "smtp://anna:token@h" + ok, "smtp://h/token" + ok, "smtp://h from=a@example.com",

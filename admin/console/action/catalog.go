@@ -23,7 +23,7 @@ var (
 	snapshot  = Field{Name: "snapshot", Kind: Given}
 	target    = Field{Name: "target", Kind: Given, Flag: "-t"}
 	server    = Field{Name: "server", Kind: Given}
-	sizeField = Field{Name: "size", Label: "Size", Flag: "-s", Default: "10G", Hint: "For example 512M, 10G or 1.5T. Space is allocated as data is written."}
+	sizeField = Field{Name: "size", Label: "Size", Flag: "-s", Default: "10G", Hint: "For example, 512M, 10G, or 1.5T. Space is allocated as data is written."}
 
 	placement = placementFields(true)
 )

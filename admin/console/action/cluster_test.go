@@ -128,10 +128,10 @@ var serverSteps = []step{
 	{form: "keep?server=1025", says: "canceled the release of chunk server 1025"},
 	{form: "release?server=7", code: admin.NotFound},
 	{form: "release?server=1026", asks: "dropped immediately", refuse: true, code: admin.Refused, says: "no changes were made"},
-	{form: "release?server=1026", asks: "dropped immediately", says: "chunk server 1026 is dropped"},
+	{form: "release?server=1026", asks: "dropped immediately", says: "dropped chunk server 1026"},
 	{form: "drop?server=1027", says: "chunk server 1027 is releasing"},
 	{form: "drop?server=1028", asks: "Drop permanently?", refuse: true, code: admin.Refused, says: "no changes were made"},
-	{form: "drop?server=1028", asks: "Drop permanently?", says: "chunk server 1028 is dropped"},
+	{form: "drop?server=1028", asks: "Drop permanently?", says: "dropped chunk server 1028"},
 	{form: "remove-mds?server=1", asks: "remove metadata server 1", code: admin.Refused},
 }
 

@@ -94,11 +94,11 @@ func releaseServer(ctx context.Context, t *task) error {
 		return err
 	case !force:
 		err = t.admin.AwaitRelease(ctx, ids, func(p admin.ReleaseProgress) { t.progress("%s", p) })
-		return t.result(err, "chunk server %d is dropped; its directory can be deleted", ids[0])
+		return t.result(err, "dropped chunk server %d; its directory can be deleted", ids[0])
 	case len(servers) > 0 && servers[0].Active():
 		t.say("chunk server %d is releasing: %s to move", ids[0], english.Count(servers[0].Chunks, "chunk"))
 	default:
-		t.say("chunk server %d is dropped", ids[0])
+		t.say("dropped chunk server %d", ids[0])
 	}
 	return nil
 }

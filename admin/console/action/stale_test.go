@@ -34,6 +34,7 @@ func TestConfirmationsCoverOnlyWhatWasShown(t *testing.T) {
 
 	before, err := s.cluster.Admin.Target(t.Context(), "t")
 	s.must(err)
+	s.do(step{form: "delete-volumes?volumes=" + url.QueryEscape(before.LUNs[0].Volume), asks: "Delete 1 volume", code: admin.Failed, says: "target"})
 	form := strings.TrimPrefix(EditTargetPage(before), "/do/")
 	s.do(step{form: strings.Replace(form, "comment=", "comment=new", 1), says: "updated"})
 	s.do(step{form: form, code: admin.Refused, says: "modified after this form was opened"})

@@ -21,7 +21,7 @@ var volumeActions = []*Action{
 	{ID: "resize", run: resizeVolume, Title: "Resize {volume}", Button: "Resize",
 		Words: words("resize"), Next: volumePage,
 		About:  "A volume can grow while it is in use. It cannot shrink.",
-		Fields: []Field{volume, {Name: "size", Label: "New size", Flag: "-s", Example: "20G", Hint: "For example 512M, 10G or 1.5T."}}},
+		Fields: []Field{volume, {Name: "size", Label: "New size", Flag: "-s", Example: "20G", Hint: "For example, 512M, 10G, or 1.5T."}}},
 	{ID: "rename", run: renameVolume, Title: "Rename {volume}", Button: "Rename",
 		Words: words("rename"), Next: "/volume?name={name}",
 		About:  "Snapshots, clones, and NBD exports follow the new name. The volume must not be in use.",

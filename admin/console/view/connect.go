@@ -92,7 +92,8 @@ func linuxNBD(w Way) []Instruction {
 	return []Instruction{
 		{"As root, map the volume to a block device. The command prints the device name, and the device reconnects automatically.",
 			"pstorage nbd map --server " + action.Shell(append([]string{server}, name...)...)},
-		{"On a host without pstorage, use nbd-client instead:", "modprobe nbd\nnbd-client " + action.Shell(append(plain, "/dev/nbd0", "-N", w.Name)...) + " -persist -timeout 30"},
+		{"On a host without pstorage, use nbd-client instead:",
+			"modprobe nbd\nnbd-client " + action.Shell(append(plain, "/dev/nbd0", "-N", w.Name)...) + " -persist -timeout 30"},
 	}
 }
 
@@ -188,5 +189,6 @@ func windows(w Way) (steps []Instruction) {
 		at := " -TargetPortalAddress " + powerShell(host) + " -TargetPortalPortNumber " + powerShell(port)
 		lines = append(lines, "New-IscsiTargetPortal"+at+chap, "Connect-IscsiTarget -NodeAddress "+powerShell(w.Name)+at+" -IsPersistent $true"+paths+chap)
 	}
-	return append(steps, Instruction{"Run these commands in PowerShell as an administrator, and then bring the disk online in Disk Management.", strings.Join(lines, "\n")})
+	return append(steps, Instruction{"Run these commands in PowerShell as an administrator, and then bring the disk online in Disk Management.",
+		strings.Join(lines, "\n")})
 }

@@ -100,7 +100,7 @@ func allWell(s *views.Status) string {
 // Forecast says when the cluster will be full.
 func Forecast(h *views.History, c Clock) string {
 	if h == nil || h.Forecast == nil {
-		return "A capacity forecast requires an hour of steady activity."
+		return "A forecast needs an hour of activity."
 	}
 	switch f := h.Forecast; {
 	case f.PerDay < 0:

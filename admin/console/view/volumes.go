@@ -41,7 +41,7 @@ func (v Volume) Growth(c Clock) string {
 	case v.Chunks == 0:
 		return "No data has been written to this volume."
 	case age < 24*time.Hour:
-		return "This data was written in the last " + Span(age) + "."
+		return "The volume was created " + Span(age) + " ago."
 	}
 	perDay := float64(v.Taken()) / age.Hours() * 24
 	text := "Usage has grown by " + Bytes(uint64(perDay)) + " per day on average."
@@ -93,6 +93,16 @@ func NewVolumes(files []views.Volume, s *views.Status) (all []*Volume) {
 }
 
 var severity = map[string]int{"importing": 1, "degraded": 2, "blocked": 3, "offline": 4}
+
+// Unhealthy counts the volumes that are degraded or worse.
+func Unhealthy(all []*Volume) (n int) {
+	for _, v := range all {
+		if severity[v.State()] >= severity["degraded"] {
+			n++
+		}
+	}
+	return n
+}
 
 // volumeOrders have first what one looks for: the largest, the busiest, the worst.
 var volumeOrders = map[string]func(a, b *Volume) int{

@@ -254,6 +254,7 @@ func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
 		return nil
 	})
 	v.sees("/volume?name=demo", "2 of 3 replicas available", "down")
+	v.sees("/volumes", "1 volume needs attention.")
 	late := s.anonymous()
 	c.MDS[1].Kill()
 	c.MDS[2].Kill()
