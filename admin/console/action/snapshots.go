@@ -24,7 +24,7 @@ var snapshotActions = []*Action{
 		Fields: []Field{volume, keep("hourly", "Hourly snapshots to keep", "24"),
 			keep("daily", "Daily snapshots to keep", "7"), keep("weekly", "Weekly snapshots to keep", "4")}},
 	{ID: "switch", run: rollBack, Title: "Roll back to {snapshot}", Button: "Roll back",
-		Words: words("snapshot switch"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
+		Words: words("snapshot rollback"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
 		About: "The volume immediately reverts to the contents of the snapshot. " +
 			"All snapshots are kept. The volume must not be in use, so shut down its guest first."},
 	{ID: "clone", run: cloneSnapshot, Title: "Clone {snapshot}", Button: "Clone",

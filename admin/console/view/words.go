@@ -23,10 +23,7 @@ import (
 func Bytes(n uint64) string {
 	text := size.Format(n)
 	unit := strings.IndexFunc(text, unicode.IsLetter)
-	if n < 1024 {
-		return strings.TrimSpace(text[:unit]) + " B"
-	}
-	return strings.TrimSpace(text[:unit]) + " " + text[unit:unit+1] + "iB"
+	return text[:unit] + " " + text[unit:]
 }
 
 // Speed formats bytes per second.
