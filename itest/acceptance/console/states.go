@@ -171,7 +171,7 @@ func (t tour) majorityLost() {
 	t.w.Open(t.console)
 	t.MDS[1].Kill()
 	t.MDS[2].Kill()
-	t.w.SeeIn(".headline", "2 of 3 metadata servers do not answer")
+	t.w.SeeIn(".headline", "2 of 3 metadata servers are unreachable")
 	t.w.look("majority-lost")
 	t.w.Click("Sign out")
 	t.w.See("The metadata servers have no leader.")

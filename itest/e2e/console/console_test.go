@@ -258,13 +258,13 @@ func TestTheConsoleSaysWhatStatSaysEvenWithoutAMajority(t *testing.T) {
 	late := s.anonymous()
 	c.MDS[1].Kill()
 	c.MDS[2].Kill()
-	v.sees("/", "2 of 3 metadata servers do not answer", "Recommended action")
+	v.sees("/", "2 of 3 metadata servers are unreachable", "Recommended action")
 	for _, address := range pages[1:] {
 		v.sees(address, "The metadata servers have no leader")
 	}
-	has(t, late.post(strings.TrimSpace(s.command("console", "link"))).Text(), "lost quorum")
+	has(t, late.post(strings.TrimSpace(s.command("console", "link"))).Text(), "The metadata service is unavailable")
 	late.post("/signout")
-	has(t, late.post("/signin", "name", "admin", "password", password).Text(), "lost quorum")
+	has(t, late.post("/signin", "name", "admin", "password", password).Text(), "The metadata service is unavailable")
 	must(t, c.StartMDS(s.ctx, 1))
 	v.sees("/", "Metadata server 3")
 }
