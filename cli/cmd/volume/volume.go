@@ -90,8 +90,8 @@ func ListCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `List the volumes and subdirectories of a directory, or of the root directory.
 
 SIZE is the provisioned size. ALLOCATED is the used space before replication, counted in whole
-chunks: a chunk counts in full once any part of it has been written. For exact figures, including
-the space used by snapshots, run "pstorage stat VOLUME".
+chunks: a chunk counts in full once any part of it has been written. It excludes data that a clone
+or a rolled-back volume still reads from a snapshot. For exact figures, run "pstorage stat VOLUME".
 
 REPLICAS is the configured number of replicas and the minimum that writes require. USED BY is the
 host that has the volume open. CLONE OF appears if any volume is a clone, and REASON appears if any
