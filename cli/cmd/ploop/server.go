@@ -50,7 +50,7 @@ type record struct {
 func (c *command) serveCommand() *cobra.Command {
 	var overNBD bool
 	cmd := &cobra.Command{
-		Use: "serve DISK FOLDER", Hidden: true, Args: arguments("DISK", "FOLDER"),
+		Use: "serve DISK DIR", Hidden: true, Args: arguments("DISK", "DIR"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var s source
 			if err := json.Unmarshal([]byte(args[0]), &s); err != nil {
