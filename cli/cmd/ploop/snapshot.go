@@ -112,7 +112,9 @@ does not ask for confirmation. The disk must not be mounted.`
 
 func (c *command) deleteCommand() *cobra.Command {
 	cmd := c.onSnapshot("snapshot-delete", "Delete a snapshot", "deleted", c.delete)
-	cmd.Long = "Delete a snapshot without changing the current contents of the disk. The disk can be mounted."
+	cmd.Long = `Delete a snapshot without changing the current contents of the disk. While the disk is mounted, only
+the most recent snapshot can be deleted. A deleted snapshot with several children is retained until
+only one child remains.`
 	return cmd
 }
 
