@@ -80,8 +80,8 @@ func Resolve(ctx context.Context, explicit []string, paths Layout) ([]string, er
 	return out, err
 }
 
-// LocalCluster is the name of the cluster that `pstorage up` runs. Resolve looks for it on loopback,
-// but only as a last resort, so that a configured cluster of that name takes precedence.
+// LocalCluster is the name of the cluster that `pstorage up` runs. Resolve looks for it on
+// loopback, but only as a last resort, so that a configured cluster of that name takes precedence.
 const LocalCluster = "local"
 
 // Known returns the client addresses of the cluster's metadata servers that this machine has on
