@@ -62,6 +62,7 @@ func TestWithJSONAnErrorIsOneObjectOnStandardError(t *testing.T) {
 	}
 	s.Meta.Err = status.Error(codes.Unavailable, "no leader")
 	check("ls --json", admin.Unavailable)
+	check("stat --check --json there", admin.Invalid) // its exit code 3 does not mean not_found
 }
 
 func TestWithJSONWarningsAreObjectsToo(t *testing.T) {

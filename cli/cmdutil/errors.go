@@ -50,6 +50,14 @@ func (e *codedError) Unwrap() error { return e.err }
 // with --json.
 var ErrPrinted = errors.New("see the command's output for details")
 
+// printedError is ErrPrinted with a message for --json.
+type printedError struct{ error }
+
+func (e printedError) Unwrap() []error { return []error{e.error, ErrPrinted} }
+
+// Printed gives an exit code to an error that the command's text output has already explained.
+func Printed(code int, err error) error { return Coded(code, printedError{err}) }
+
 // Coded gives an error an exit code. Nil stays nil.
 func Coded(code int, err error) error {
 	if err == nil {
@@ -73,11 +81,11 @@ var errorCodes = map[int]admin.Code{
 	ExitRefused: admin.Refused, ExitDamaged: admin.Damaged, ExitMarked: admin.Damaged,
 }
 
-// errorCode returns the code that --json reports for an error. It follows from the exit code, unless
-// the error has one that is more specific, or that is independent of the exit code.
+// errorCode returns the code that --json reports for an error: its own, or else the one that its
+// exit code implies. Commands with exit codes of their own give their errors a code.
 func errorCode(err error) admin.Code {
 	exit := ExitCode(err)
-	if e, ok := errors.AsType[*admin.Error](err); ok && (exitCodes[e.Code] == exit || e.Code == admin.Failed) {
+	if e, ok := errors.AsType[*admin.Error](err); ok && (exit != ExitUsage || e.Code == admin.Failed) {
 		return e.Code
 	}
 	if exit == ExitRefused && errors.Is(err, cs.ErrExists) {

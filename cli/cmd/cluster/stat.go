@@ -4,11 +4,11 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
@@ -114,7 +114,8 @@ func checkCode(s views.Status) int {
 // checkHealth reports the health in the exit code.
 func (o *statOptions) checkHealth(ctx context.Context, env *cmdutil.Env, names []string) error {
 	if o.hwid || len(names) > 0 {
-		return cmdutil.Coded(checkUnknown, errors.New("--check applies to the whole cluster and cannot be combined with volume names or --license-hwid"))
+		return cmdutil.Coded(checkUnknown,
+			admin.Errorf(admin.Invalid, "--check applies to the whole cluster and cannot be combined with volume names or --license-hwid"))
 	}
 	status, err := env.Admin().Status(ctx, 0)
 	if err != nil {
@@ -125,7 +126,7 @@ func (o *statOptions) checkHealth(ctx context.Context, env *cmdutil.Env, names [
 	if err := env.Print(status, "%s", print.CheckLine(verdicts[code], status)); err != nil || code == checkOK {
 		return cmdutil.Coded(checkUnknown, err)
 	}
-	return cmdutil.Coded(code, cmdutil.ErrPrinted)
+	return cmdutil.Printed(code, admin.Errorf(admin.Failed, "%s", print.CheckLine(verdicts[code], status)))
 }
 
 func showHWID(ctx context.Context, env *cmdutil.Env) error {

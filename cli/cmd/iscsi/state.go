@@ -75,7 +75,7 @@ func (o *stateOptions) stop(ctx context.Context, env *cmdutil.Env, _ []string) e
 	}
 	err = env.Show(map[string]any{"stopped": false, "connected": connected.Target.Sessions},
 		func(io.Writer) error { return print.Connected(env.Err, connected.Target) })
-	return cmp.Or(err, cmdutil.Coded(cmdutil.ExitRefused, cmdutil.ErrPrinted))
+	return cmp.Or(err, cmdutil.Printed(cmdutil.ExitRefused, connected))
 }
 
 func targetMoveCommand(env *cmdutil.Env) *cobra.Command {

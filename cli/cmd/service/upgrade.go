@@ -145,9 +145,9 @@ func (v upgradeVerdict) err() error {
 	case v.Safe:
 		return nil
 	case len(upgrade.Passing(v.Obstacles)) == len(v.Obstacles):
-		return cmdutil.Coded(cmdutil.ExitUnreachable, cmdutil.ErrPrinted)
+		return cmdutil.Printed(cmdutil.ExitUnreachable, errors.New(upgrade.Describe(v.Obstacles)))
 	}
-	return cmdutil.Coded(cmdutil.ExitRefused, cmdutil.ErrPrinted)
+	return cmdutil.Printed(cmdutil.ExitRefused, errors.New(upgrade.Describe(v.Obstacles)))
 }
 
 // maxListed is how many daemons upgrade-check lists for people.
