@@ -37,8 +37,12 @@ type attributeFlag struct {
 }
 
 func (f attributeFlag) String() string        { return f.values[f.name] }
-func (f attributeFlag) Type() string          { return "string" }
 func (f attributeFlag) Set(text string) error { f.values[f.name] = text; return nil }
+
+// Type names the value in the help, after the last word of the attribute: --chunk-size SIZE.
+func (f attributeFlag) Type() string {
+	return strings.ToUpper(f.name[strings.LastIndex(f.name, "-")+1:])
+}
 
 // CompleteAttributes completes the names of attributes, and their values if these are few.
 func CompleteAttributes(_ *cobra.Command, _ []string, typed string) (words []string, _ cobra.ShellCompDirective) {

@@ -46,10 +46,10 @@ func (env *Env) CompleteParameters(cmd *cobra.Command, _ []string, _ string) (na
 
 // CompleteClusters completes the names of the clusters for which this machine has configuration.
 func (env *Env) CompleteClusters(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
-	folders, _ := filepath.Glob(filepath.Join(env.Layout().Etc, "*")) // no cluster is named here, so Etc has the folders of all clusters
-	for _, folder := range folders {
-		if IsDir(folder) {
-			names = append(names, filepath.Base(folder))
+	dirs, _ := filepath.Glob(filepath.Join(env.Layout().Etc, "*")) // no cluster is named here, so Etc has the directories of all clusters
+	for _, dir := range dirs {
+		if IsDir(dir) {
+			names = append(names, filepath.Base(dir))
 		}
 	}
 	return names, cobra.ShellCompDirectiveNoFileComp

@@ -59,7 +59,7 @@ and errors appear on standard error, unless you specify --log-level.`,
 	f.StringVar(&flags.data, "data", "", "data `DIR`, created if necessary (default: ~/.local/share/pstorage, or pstorage in $XDG_DATA_HOME)")
 	f.IntVar(&flags.servers, "cs", 3, "run `N` chunk servers; existing ones are never removed")
 	f.StringVar(&flags.replicas, "replicas", "", "default number of replicas as `NORM[:MIN]` (default for a new cluster: 3:2, "+
-		"or less with fewer chunk servers)")
+		"limited by the number of chunk servers)")
 	f.StringArrayVar(&flags.volumes, "volume", nil, "create the volume `NAME=SIZE` unless it exists; can be repeated (default "+
 		"for a new cluster: demo=10G)")
 	f.StringVar(&flags.chunkSize, "chunk-size", "", "chunk `SIZE` for new volumes, from 1M to 256M (default 64M)")

@@ -187,7 +187,7 @@ func ChunkServerUnits(env *cmdutil.Env) (servers []systemd.Server, err error) {
 	}
 	main, errs := settings.Get("CLUSTER"), []error{}
 	clusters := []string{main}
-	entries, _ := os.ReadDir(discovery.Paths(env.Root(), "").Etc) // a new host has no such folder
+	entries, _ := os.ReadDir(discovery.Paths(env.Root(), "").Etc) // a new host has no such directory
 	for _, e := range entries {
 		clusters = append(clusters, e.Name())
 	}

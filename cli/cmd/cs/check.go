@@ -73,7 +73,7 @@ Exit codes:
 	cmd.Flags().BoolVar(&o.repair, "repair", false, "make the repairs that do not need the cluster")
 	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "with --repair after losing the database, serve recovered "+
 		"replicas if no better ones exist")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

@@ -62,7 +62,7 @@ are marked incomplete and rebuilt from other replicas.`,
 	flags.Int64VarP(&f.sizeMB, "size", "s", 0, "journal size, where `MB` is a number of MiB (minimum 32)")
 	flags.BoolVarP(&f.destroy, "destroy-journal", "d", false, "remove the journal")
 	flags.BoolVar(&f.lost, "force", false, "with -d, discard a journal that can no longer be read")
-	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	flags.BoolVarP(&f.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

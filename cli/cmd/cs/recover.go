@@ -56,7 +56,7 @@ volumes. You can also decide later: stop the chunk server, and repeat the comman
 	}
 	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "chunk server's `DIR` (default: the only one on this host)")
 	cmd.Flags().BoolVar(&o.believe, "believe-files", false, "serve the old data of chunks that have no other replica")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

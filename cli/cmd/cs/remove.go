@@ -53,7 +53,7 @@ one.`,
 	cmd.Flags().BoolVar(&o.cancel, "cancel", false, "cancel the release and keep the servers in the cluster")
 	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "drop offline servers immediately, and release running ones even if "+
 		"free space is insufficient")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

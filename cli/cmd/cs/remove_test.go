@@ -32,8 +32,9 @@ func TestServersAreReleasedWaitedForAndCancelled(t *testing.T) {
 		code int
 		asks []metapb.RemoveServersRequest_Action
 	}{
-		"rm-cs 1025":                    {"chunk server 1025 is releasing: 40 chunks to move", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
-		"rm-cs --wait 1025 1026":        {"chunk server 1026 was dropped; you can delete its directory", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
+		"rm-cs 1025": {"chunk server 1025 is releasing: 40 chunks to move", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
+		"rm-cs --wait 1025 1026": {"chunk server 1026 was dropped; you can delete its directory",
+			cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{release}},
 		"rm-cs --cancel 1025":           {"chunk server 1025 remains in the cluster", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{cancel}},
 		"rm-cs -f -y 1026":              {"chunk server 1026 was dropped", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{force}},
 		"rm-cs -f 1025":                 {"chunk server 1025 is releasing", cmdutil.ExitOK, []metapb.RemoveServersRequest_Action{check, check, force}},

@@ -239,5 +239,6 @@ func writeRound(ctx context.Context, env *cmdutil.Env, client *flushcheck.Client
 		}
 		env.Say("writing with %s; wait at least 15 s, cut the power to this host, and then run this command again", english.Count(o.threads, "thread"))
 	})
-	return env.Done(err, "stopped without a power failure after %d flushes (%.0f per second)", client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
+	return env.Done(err, "stopped without a power failure after %d flushes (%.0f per second)",
+		client.Flushed(), float64(client.Flushed())/time.Since(began).Seconds())
 }

@@ -38,7 +38,8 @@ This command does not need a cluster.
 To support update-license, publish the license on a web server as licenses/KEY_NUMBER, and specify
 that server with --server.`,
 		Example: `  pstorage sign-license PCSS.00000001.0000 --key provider.pem --new-key \
-      --hwid 3F96.DFF2.EAF6.CE86.DD49.786C.DC01.3D53 --capacity 500T --expires 2027-12-31 > pcsLicense`,
+      --hwid 3F96.DFF2.EAF6.CE86.DD49.786C.DC01.3D53 --capacity 500T \
+      --expires 2027-12-31 > pcsLicense`,
 		Args: cmdutil.Exactly("KEY_NUMBER"),
 		RunE: env.RunE(o.run),
 	}

@@ -98,7 +98,7 @@ func writeMDSHead(w io.Writer, s *meta.State) error {
 		text.WriteString("This server was removed from the cluster.\n")
 	}
 	if s.Recoveries > 0 {
-		fmt.Fprintf(&text, "The cluster was recovered from quorum loss %s (mds-recover).\n", english.Count(s.Recoveries, "time"))
+		fmt.Fprintf(&text, "The cluster has recovered from %s of quorum (mds-recover).\n", english.Agree(s.Recoveries, fmt.Sprintf("%d {loss|losses}", s.Recoveries)))
 	}
 	if s.Problem != "" {
 		fmt.Fprintf(&text, "THIS DUMP IS INCOMPLETE: %s\n", s.Problem)

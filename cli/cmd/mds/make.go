@@ -57,7 +57,8 @@ one for all other traffic. Its address is added to this host's bs.list.
 With -I, the command exits with code 5 if a metadata server already responds at the given address or
 under the cluster's name.`,
 		Example: `  pstorage -c pcs1 make-mds -I -a 10.30.100.101 -r /pstorage/pcs1-mds -p
-  pstorage -c pcs1 make-mds -I --net-back 10.30.100.0/24 --net-front 192.168.10.0/24 -r /pstorage/pcs1-mds -p
+  pstorage -c pcs1 make-mds -I --net-back 10.30.100.0/24 --net-front 192.168.10.0/24 \
+      -r /pstorage/pcs1-mds -p
   pstorage -c pcs1 make-mds -a 10.30.100.102:2510 -r /pstorage/pcs1-mds -b 10.30.100.101 -p
   pstorage -c pcs1 mdsd -r /pstorage/pcs1-mds`,
 		Args: cmdutil.Exactly(),

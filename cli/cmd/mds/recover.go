@@ -38,7 +38,7 @@ servers with make-mds. The command exits with code 5 while any of the other serv
 		RunE:    env.RunE(o.run),
 	}
 	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "metadata server's `DIR` (default: the only one on this host)")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

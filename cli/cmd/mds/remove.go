@@ -36,7 +36,7 @@ then accepts no changes until the quorum is restored.`,
 		RunE: env.RunE(o.run),
 	}
 	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "remove the server even if the cluster loses its quorum")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 

@@ -67,7 +67,8 @@ func (o *revokeNodeOptions) run(ctx context.Context, env *cmdutil.Env, args []st
 		text += fmt.Sprintf("\nalso revoked %s", english.Count(r.Tokens, "unused token"))
 	}
 	for _, s := range r.Servers {
-		text += fmt.Sprintf("\nchunk server %d on that host is now offline; the cluster will rebuild its %s from other replicas", s.ID, english.Count(s.Chunks, "chunk"))
+		text += fmt.Sprintf("\nchunk server %d on that host is now offline; the cluster will rebuild its %s from other replicas",
+			s.ID, english.Count(s.Chunks, "chunk"))
 	}
 	return env.Print(r.Node, "%s", text)
 }
