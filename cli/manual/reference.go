@@ -38,7 +38,7 @@ func describe(w *strings.Builder, c, tree *cobra.Command, heading string) {
 	if c.IsAdditionalHelpTopicCommand() {
 		return
 	}
-	w.WriteString(codeBlock(synopsis(c)))
+	w.WriteString("Usage:\n\n" + codeBlock(synopsis(c)))
 	if len(c.Aliases) > 0 {
 		fmt.Fprintf(w, "Aliases: `%s`\n\n", strings.Join(c.Aliases, "`, `"))
 	}
@@ -114,14 +114,19 @@ func codeBlock(lines string) string {
 }
 
 var (
-	flagName     = regexp.MustCompile(`(^|[ (])(--?[a-zA-Z][\w=-]*)`)
-	inlineMarkup = regexp.MustCompile("[\\\\`*<]|\\b_")
-	listItem     = regexp.MustCompile(`^(?:\d+\.|-) `)
+	// token matches a quoted command line that has a flag, a flag, or a character of markup.
+	token    = regexp.MustCompile(`"(?:[\w-]+ )*--?\w[\w =-]*"|\B(?:--[a-z][\w=-]*|-[a-zA-Z]\b)|[\\*<` + "`" + `]|\b_`)
+	listItem = regexp.MustCompile(`^(?:\d+\.|-) `)
 )
 
-// inline escapes prose, and sets the names of flags as code.
+// inline escapes prose, and sets flags as code.
 func inline(text string) string {
-	return flagName.ReplaceAllString(inlineMarkup.ReplaceAllString(text, `\$0`), "$1`$2`")
+	return token.ReplaceAllStringFunc(text, func(s string) string {
+		if len(s) == 1 {
+			return `\` + s
+		}
+		return "`" + strings.Trim(s, `"`) + "`"
+	})
 }
 
 // markdown converts a description. Indented lines become code blocks, and prose is refilled.

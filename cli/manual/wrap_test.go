@@ -24,8 +24,8 @@ func TestDescriptionsKeepTheirStructureWhenWrapped(t *testing.T) {
 }
 
 func TestDescriptionsBecomeMarkdown(t *testing.T) {
-	got := markdown("Use --all or <x>\nfor _a.\n\nCodes:\n  0  done\n\n1. One\n   more.\n2. Two.")
-	if want := "Use `--all` or \\<x> for \\_a.\n\nCodes:\n\n```text\n0  done\n```\n\n1. One more.\n\n2. Two."; got != want {
+	got := markdown("Use --all, \"rm -f\", a-b or <x>\nfor _a.\n\nCodes:\n  0  done\n\n1. One\n   more.\n2. Two.")
+	if want := "Use `--all`, `rm -f`, a-b or \\<x> for \\_a.\n\nCodes:\n\n```text\n0  done\n```\n\n1. One more.\n\n2. Two."; got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
