@@ -53,6 +53,10 @@ func auditPages(t *testing.T, s *site, b *browser.Browser, base string) {
 	b.Click("Change password")
 	b.See("Current password")
 	audit("/password")
+	b.Run("document.querySelector('h1').style.opacity = 0.1", nil)
+	if findings := b.Audit(string(axe)); len(findings) != 1 {
+		t.Errorf("a planted lack of contrast gives the findings %q", findings)
+	}
 }
 
 // furnish creates a target, a snapshot with a clone, and enough volumes for a second page.
