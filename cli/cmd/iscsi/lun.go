@@ -25,6 +25,7 @@ type lunOptions struct {
 func (o *lunOptions) flags(env *cmdutil.Env, cmd *cobra.Command, size string) {
 	targetFlag(env, cmd, &o.target)
 	cmd.Flags().IntVarP(&o.number, "lun", "l", -1, "LUN `NUMBER`")
+	cmd.Flags().Lookup("lun").DefValue = "0" // keeps -1, which means "not given", out of the help
 	if size != "" {
 		cmd.Flags().StringVarP(&o.size, "size", "s", "", size+": 512M, 100G, 16T")
 	}

@@ -252,7 +252,7 @@ func (c *command) snapshotListCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringSliceVarP(&o.fields, "output", "o", []string{"parent_uuid", "current", "uuid", "fname"}, "`FIELD`s")
+	cmd.Flags().StringSliceVarP(&o.fields, "output", "o", []string{"parent_uuid", "current", "uuid", "fname"}, "comma-separated `FIELDS` to show")
 	cmd.Flags().StringVarP(&o.id, "uuid", "u", "", "include only the snapshot `UUID` and its ancestors")
 	cmd.Flags().StringVar(&o.id, "id", "", "same as -u `UUID`")
 	cmd.Flags().BoolVarP(&o.bare, "no-header", "H", false, "omit the header")
