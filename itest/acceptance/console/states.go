@@ -124,7 +124,7 @@ func (t tour) healthy() {
 
 func (t tour) serverAway() {
 	t.CS[4].Kill()
-	t.becomes("server-away", "on host b3")
+	t.becomes("server-away", "Chunk server 1029 on host")
 	t.page("hosts", "hosts", "down")
 	t.page("host", "host?name=b3", "inactive")
 	t.w.Open(t.console)
