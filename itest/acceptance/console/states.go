@@ -71,9 +71,9 @@ func (t tour) agrees() {
 			same := strings.TrimSpace(t.w.Text(".health .state")) == state.State()
 			for _, c := range state.Conditions {
 				same = same && strings.Contains(shown, strings.ToLower(c.Text()))
-			}
-			for _, p := range state.Problems() {
-				same = same && strings.Contains(shown, strings.ToLower(p.Advice))
+				if c.CausedBy == "" { // the advice for an effect is omitted
+					same = same && strings.Contains(shown, strings.ToLower(c.Advice))
+				}
 			}
 			if same {
 				return nil
