@@ -139,6 +139,9 @@ func (c *Client) eachFile(ctx context.Context, path string, o ListOptions, use f
 		}
 		reply, err := callMeta(ctx, c, metapb.MetaClient.List, request)
 		if err != nil {
+			if path == "/" {
+				return c.Explain("list volumes", err)
+			}
 			return c.Explain(path, err)
 		}
 		for _, f := range reply.Files {
