@@ -58,8 +58,8 @@ var Table = []Attribute{{
 	},
 	text: func(v View) string { return v.Replicas },
 }, {
-	Name: "failure-domain", Usage: "place each replica in a different disk, host, rack, row or room",
-	Syntax: "LEVEL", Help: "place each replica in a different disk, host, rack, row or room",
+	Name: "failure-domain", Usage: "level at which replicas are kept apart: disk, host, rack, row or room",
+	Syntax: "LEVEL", Help: "level at which replicas are kept apart: disk, host, rack, row or room",
 	Label: "Failure domain", Hint: "The level at which the replicas of a chunk are kept apart.", Choices: topology.Domains,
 	parse: parseDomain,
 	view:  func(a *metapb.Attributes, v *View) { v.FailureDomain = a.GetFailureDomain() },
@@ -100,7 +100,7 @@ var Table = []Attribute{{
 
 // Limits of values, to report errors early and clearly. The metadata servers check them too.
 const (
-	maxReplicas  = 64
+	maxReplicas  = 16
 	maxTier      = 3
 	minChunkSize = 1 << 20
 	maxChunkSize = 256 << 20

@@ -28,7 +28,7 @@ func TestEachAttributeIsShownAsItIsParsed(t *testing.T) {
 }
 
 func TestInvalidValuesAreRefused(t *testing.T) {
-	for _, v := range []Values{{"colour": ""}, {"replicas": "2:3"}, {"tier": "4"}, {"chunk-size": "3M"}, {"failure-domain": "hut"}} {
+	for _, v := range []Values{{"colour": ""}, {"replicas": "2:3"}, {"replicas": "17"}, {"tier": "4"}, {"chunk-size": "3M"}, {"failure-domain": "hut"}} {
 		if _, err := v.Proto(); err == nil {
 			t.Errorf("%v is accepted", v)
 		}
