@@ -78,7 +78,7 @@ func (t *conversion) inspect(ctx context.Context, file string, format image.Form
 		t.warnOfPartitions(file, has)
 	}
 	for _, name := range names {
-		t.notify(Info, "%s has the backing file %s, which is also read", file, name)
+		t.notify(Info, "%s has the backing file %s, which will also be read", file, name)
 	}
 	return has, nil
 }

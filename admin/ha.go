@@ -107,7 +107,7 @@ func (c *Client) HAStatus(ctx context.Context, only HANodeRef) (view views.HA, e
 	}
 	view.Nodes = slices.DeleteFunc(view.Nodes, func(n views.HANode) bool { return !only.matches(n) })
 	if len(view.Nodes) == 0 {
-		return view, Errorf(NotFound, "no high availability member matches; run \"shaman stat\" to list the members")
+		return view, Errorf(NotFound, "the host is not a high availability member; run \"shaman stat\" to list the members")
 	}
 	view.Resources = slices.DeleteFunc(view.Resources, func(r views.HAResource) bool { return r.Node != view.Nodes[0].Name })
 	return view, nil

@@ -15,7 +15,7 @@ import (
 func (v *Volume) Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 	length = min(length, v.Size()-offset)
 	if offset < 0 || length <= 0 || limit < 1 {
-		return nil, v.named(fmt.Errorf("extents of %d bytes at %d: %w", length, offset, block.ErrRange))
+		return nil, v.named(fmt.Errorf("cannot get the extents of %d bytes at offset %d: %w", length, offset, block.ErrRange))
 	}
 	if v.closed.Load() {
 		return nil, v.named(block.ErrClosed)

@@ -79,12 +79,12 @@ var (
 	descErrors  = prometheus.NewDesc("pstorage_volume_errors_total", "Requests that failed.", []string{"volume"}, nil)
 	descDropped = prometheus.NewDesc("pstorage_volume_replicas_dropped_total", "Chunk replicas dropped by this client.", []string{"volume"}, nil)
 	descFailed  = prometheus.NewDesc("pstorage_volume_replica_errors_total", "Errors returned by individual replicas.", []string{"volume"}, nil)
-	descRetries = prometheus.NewDesc("pstorage_volume_waits_total", "Number of times that part of a request waited for a "+
-		"repair.", []string{"volume"}, nil)
+	descRetries = prometheus.NewDesc("pstorage_volume_waits_total", "Number of times that a request waited for a chunk to be "+
+		"repaired.", []string{"volume"}, nil)
 	descLosses = prometheus.NewDesc("pstorage_volume_losses_total",
 		"Chunks that lost unflushed writes because all replicas lost power.", []string{"volume"}, nil)
 	descPauses = prometheus.NewDesc("pstorage_volume_snapshot_pause_seconds",
-		"Time in seconds for which writes were paused for snapshots.", []string{"volume"}, nil)
+		"Duration of write pauses for snapshots, in seconds.", []string{"volume"}, nil)
 	descLayers = prometheus.NewDesc("pstorage_volume_snapshots_total", "Snapshots taken while the volume was open in "+
 		"this process.", []string{"volume"}, nil)
 	descWaitingForSpace = prometheus.NewDesc("pstorage_volume_requests_waiting_for_room",

@@ -29,7 +29,7 @@ func (s *Snapshot) Changed(ctx context.Context, since *Snapshot, offset, length 
 	f := diffOf(s, since)
 	switch {
 	case offset < 0 || length <= 0 || limit < 1:
-		return nil, s.named(fmt.Errorf("changes of %d bytes at %d: %w", length, offset, block.ErrRange))
+		return nil, s.named(fmt.Errorf("cannot get the changes in %d bytes at offset %d: %w", length, offset, block.ErrRange))
 	case f == nil:
 		return nil, s.named(fmt.Errorf("%s is %w", since.name, ErrNotComparable))
 	case since.deleted.Load():

@@ -201,7 +201,7 @@ func (s *Snapshot) call(l *link, ch *snapshotChunk, index uint32, w *wire.Call) 
 func (s *Snapshot) Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 	length = min(length, s.size-offset)
 	if offset < 0 || length <= 0 || limit < 1 {
-		return nil, s.named(fmt.Errorf("extents of %d bytes at %d: %w", length, offset, block.ErrRange))
+		return nil, s.named(fmt.Errorf("cannot get the extents of %d bytes at offset %d: %w", length, offset, block.ErrRange))
 	}
 	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
 	defer cancel()

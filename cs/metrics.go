@@ -53,7 +53,7 @@ func newCollector(s *Server) *collector {
 			replicas: desc("verified_replicas_total", "Number of replicas scrubbed."),
 			bytes:    desc("verified_bytes_total", "Bytes read by scrubbing."),
 			bad:      desc("bad_blocks_total", "Corrupt or unreadable blocks found by scrubbing."),
-			repaired: desc("mended_blocks_total", "Bad blocks repaired from other replicas."),
+			repaired: desc("mended_blocks_total", "Corrupt blocks repaired from other replicas."),
 			disk:     desc("disk_errors_total", "Replicas that failed because of a disk read, write, or sync error."),
 		},
 		journal:       desc("journal_bytes", "Write journal space in bytes. Absent if there is no write journal.", "kind"),

@@ -28,7 +28,7 @@ var (
 type notWhole uint64
 
 func (n notWhole) Error() string {
-	return fmt.Sprintf("no other replica can repair the remaining bad blocks (%d)", uint64(n))
+	return fmt.Sprintf("no other replica can repair the remaining corrupt blocks (%d)", uint64(n))
 }
 
 // scrubs runs the verifications of an attachment, one at a time.
@@ -137,7 +137,7 @@ func (a *attachment) verify(id chunk.ID, pace func(int) error, how *store.Mendin
 		a.s.count.scrubbed.add(v)
 	}
 	if v.Bad > 0 {
-		a.s.log.Warn("replica has bad blocks", "chunk", id, "bad", v.Bad, "repaired", v.Mended)
+		a.s.log.Warn("replica has corrupt blocks", "chunk", id, "bad", v.Bad, "repaired", v.Mended)
 	}
 	return v, err
 }

@@ -111,7 +111,8 @@ func (m *membership) checkClaim(peer trust.Identity, c claim) error {
 	}
 	yields := func(owner uuid.UUID) bool { return m.yields(owner, peer) }
 	if owner := m.claims.take(claimKey{client: uuid.UUID(c.client)}, peer.Node, yields); owner != peer.Node {
-		return status.Errorf(codes.PermissionDenied, "%v may not act as client %v, which runs on node %v (list-nodes)", peer, uuid.UUID(c.client), owner)
+		return status.Errorf(codes.PermissionDenied, "%v is not allowed to act as client %v, which runs on node %v (see "+
+			"list-nodes)", peer, uuid.UUID(c.client), owner)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
@@ -36,8 +37,8 @@ func (m *membership) RevokeNode(ctx context.Context, in *metapb.RevokeNodeReques
 	for _, s := range servers {
 		if s.Lost > 0 && !in.Force {
 			return nil, status.Errorf(codes.FailedPrecondition,
-				"%d chunks have their only valid replicas on chunk server %[2]d of that host; drain it first (rm-cs --wait "+
-					"%[2]d), or use -f to revoke the host anyway", s.Lost, s.Id)
+				"chunk server %d on that host holds the only valid replicas of %s; drain it first (rm-cs --wait %[1]d), or "+
+					"use -f to revoke the host anyway", s.Id, english.Count(s.Lost, "chunk"))
 		}
 	}
 	c, reply := &fsmpb.RevokeNode{Id: in.Id, Now: time.Now().Unix()}, &metapb.RevokeNodeReply{Servers: servers}

@@ -105,14 +105,14 @@ func (m *membership) authorityConditions(_ *fsm.View, add func(health.Condition)
 	step := ""
 	switch {
 	case j.Next != nil:
-		step = "a new certificate authority is being distributed and will start signing"
+		step = "a new certificate authority is being distributed and will start issuing certificates"
 	case j.Leaving:
 		step = "the new certificate authority is active, and the old one will be retired"
 	}
 	if step != "" {
 		when := "shortly"
 		if err := m.allFollow(); err != nil {
-			when = "when all metadata servers are up and have received it"
+			when = "when all metadata servers are up and have received the change"
 		} else if late := m.late(); len(late) > 0 {
 			when = "when these hosts have renewed their certificates or are shut down: " + strings.Join(late[:min(len(late), maxLate)], ", ")
 			if more := len(late) - maxLate; more > 0 {

@@ -151,7 +151,7 @@ func (c *Console) credentials() (*trust.Credentials, error) {
 // request was made; empty if it was not.
 func consoleUser(ctx context.Context) string {
 	if names := metadata.ValueFromIncomingContext(ctx, client.UserHeader); len(names) > 0 {
-		return fmt.Sprintf(", in the console by %.64s", names[0])
+		return fmt.Sprintf(", by console user %.64s", names[0])
 	}
 	return ""
 }

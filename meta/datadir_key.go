@@ -55,7 +55,7 @@ func makeKey(dir string) ([]byte, error) {
 
 func writeKey(dir string, key []byte) error {
 	if len(key) != keySize {
-		return fmt.Errorf("a key of %d bytes: %w", len(key), ErrKey)
+		return fmt.Errorf("invalid key of %d bytes: %w", len(key), ErrKey)
 	}
 	return writeWhole(dir, keyFile, []byte(hex.EncodeToString(key)))
 }

@@ -266,7 +266,7 @@ func (m *membership) admissible(ctx context.Context, in *metapb.JoinMdsRequest) 
 		return leader.Status(fmt.Errorf("%w: %w", err, fsm.ErrInvalid))
 	}
 	if err := checkFixed(m.t.config.Address); err != nil {
-		return status.Errorf(codes.FailedPrecondition, "no server can join metadata server %s: %v", m.t.node.id, err)
+		return status.Errorf(codes.FailedPrecondition, "metadata server %s cannot accept new members: %v", m.t.node.id, err)
 	}
 	return nil
 }

@@ -202,7 +202,7 @@ func (s State) replicas() []Obstacle {
 	case n > 0:
 		return passing("replicas-missing", "replicas are missing for %d of %d chunks", n, s.Status.GetChunks())
 	case s.Status.GetAwaiting() > 0:
-		return passing("blocks-bad", "bad blocks in %s are awaiting repair", english.Count(s.Status.GetAwaiting(), "chunk"))
+		return passing("blocks-bad", "corrupt blocks in %s are awaiting repair", english.Count(s.Status.GetAwaiting(), "chunk"))
 	}
 	return nil
 }

@@ -228,7 +228,7 @@ func Mismatch(a, b []byte) int {
 func (m *Memory) Extents(ctx context.Context, offset, length int64, limit int) ([]Extent, error) {
 	length = min(length, m.Size()-offset)
 	if offset < 0 || length <= 0 || limit < 1 {
-		return nil, fmt.Errorf("extents of %d bytes at %d: %w", length, offset, ErrRange)
+		return nil, fmt.Errorf("cannot get the extents of %d bytes at offset %d: %w", length, offset, ErrRange)
 	}
 	var out []Extent
 	for end := offset + length; offset < end; {

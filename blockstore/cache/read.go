@@ -168,6 +168,6 @@ func (c *Cache) readFailed(err error) {
 	case 1:
 		c.log.Warn("checksum mismatch in the read cache; reading the block from the cluster")
 	case maxCorrupt:
-		c.fail(fmt.Errorf("%d times: %w", maxCorrupt, err))
+		c.fail(fmt.Errorf("%d reads failed: %w", maxCorrupt, err))
 	}
 }

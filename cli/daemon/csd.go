@@ -38,8 +38,8 @@ unambiguous. Otherwise, it exits with an error, and you must specify the address
 		RunE:    func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
 	cmd.Flags().StringVarP(&o.dir, "repository", "r", "", "chunk server's `DIR` (default: the only one on this host)")
-	cmd.Flags().StringVarP(&o.address, "address", "a", "", "listen on `HOST:PORT` from now on")
-	cmd.Flags().StringVar(&o.given.Host, "host", "", "host `NAME` for failure domains, or \"auto\" to follow this host's own")
+	cmd.Flags().StringVarP(&o.address, "address", "a", "", "listen on `HOST:PORT`, and save the address for later starts")
+	cmd.Flags().StringVar(&o.given.Host, "host", "", "host `NAME` for failure domains, or \"auto\" to use this host's identity")
 	cmd.Flags().StringVar(&o.given.Location, "location", "", "location as `ROOM.ROW.RACK`, or \"auto\" to follow /etc/pstorage/location")
 	o.removed.add(cmd)
 	cmdutil.MetricsFlag(cmd, &o.metrics)

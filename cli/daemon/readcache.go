@@ -41,7 +41,7 @@ func (o *CacheOptions) Add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVarP(&o.Path, "cache", "C", "", "cache frequently read data in `FILE` on a local SSD")
 	flags.StringVarP(&o.Megabytes, "cache-size", "R", "",
-		"cache size, where `MB` is a number of MiB (default: the current size; for a new cache, the free space minus 10 GiB and 10% of the SSD)")
+		"cache `SIZE` in MiB (default: the current size; for a new cache, the free space minus 10 GiB and 10% of the SSD)")
 	flags.BoolVarP(&o.NoChecksums, "no-cache-checksums", "S", false, "do not verify checksums when reading from the cache")
 }
 

@@ -151,7 +151,7 @@ func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
 // replica goes on serving its other blocks, which may be last copies.
 func (v *verifying) written(l *layer, err error) error {
 	if err != nil {
-		v.s.logger.Warn("cannot repair a bad block", "chunk", v.r.id.String(), "layer", l.num, "error", err)
+		v.s.logger.Warn("cannot repair a corrupt block", "chunk", v.r.id.String(), "layer", l.num, "error", err)
 		return errNotRepaired
 	}
 	v.s.markDirty(l)

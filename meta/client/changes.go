@@ -32,7 +32,8 @@ func (c *Client) change(ctx context.Context, method string, args, reply any, opt
 			}
 		case request.InDoubt() && !requestid.Checked(trailer) && !requestid.Converges(method):
 			return status.Errorf(codes.Unknown, "the outcome is unknown: a reply was lost, and the metadata servers cannot "+
-				"recognize a repeated request until all are upgraded; check whether the change took effect (the repeat failed with: %s)",
+				"recognize a repeated request until all are upgraded; check whether the change took effect (the retry "+
+				"failed with: %s)",
 				status.Convert(err).Message())
 		}
 		return err

@@ -117,7 +117,8 @@ func (r *Registry) slowTrips(all []*host, warn warner) {
 	slow := slices.DeleteFunc(slices.Clone(all), func(h *host) bool { return h.trip == 0 || h.name == r.here })
 	if others := len(all) - 1; len(slow) > 1 && 2*len(slow) > others {
 		warn("network-slow", r.here,
-			fmt.Sprintf("{has|have} a slow network: %d of %d other hosts are slow to answer the metadata leader on this host", len(slow), others), linkAdvice)
+			fmt.Sprintf("{has|have} a slow network: %d of %d other hosts respond slowly to the metadata leader, which runs on "+
+				"this host", len(slow), others), linkAdvice)
 		return
 	}
 	for _, h := range slow {

@@ -133,7 +133,7 @@ func TestIfMostAreSlowItIsTheLeadersNetwork(t *testing.T) {
 		for _, m := range s.hosts[1:] {
 			m.set(func(m *machine) { m.trip = 100 * time.Millisecond })
 		}
-		s.within(5*time.Second, "host h0 has a slow network: 4 of 4 other hosts are slow to answer the metadata leader on this host")
+		s.within(5*time.Second, "host h0 has a slow network: 4 of 4 other hosts respond slowly to the metadata leader, which runs on this host")
 	})
 }
 

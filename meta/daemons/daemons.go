@@ -218,7 +218,7 @@ func (r *Registry) enter(ctx context.Context, d *metapb.Daemon) (*daemonSession,
 		r.known[k] = a
 		return a, nil
 	}
-	return nil, status.Errorf(codes.ResourceExhausted, "the maximum of %d daemons is already connected", maxDaemons)
+	return nil, status.Errorf(codes.ResourceExhausted, "the maximum of %d connected daemons has been reached", maxDaemons)
 }
 
 func keyOf(d *metapb.Daemon) key { return key{d.GetKind(), d.GetHost(), d.GetName()} }

@@ -73,7 +73,7 @@ type place struct{ host, name string }
 func (r *Registry) Report(in *metapb.ReportDisksRequest) error {
 	tooLarge := func(d *metapb.Disk) bool { return proto.Size(d) > maxDiskBytes }
 	if len(in.Disks) > MaxPerReport || len(in.Host)+len(in.Daemon) > maxNameBytes || slices.ContainsFunc(in.Disks, tooLarge) {
-		return fmt.Errorf("a report may have at most %d disks of %d bytes each: %w", MaxPerReport, maxDiskBytes, ErrLimit)
+		return fmt.Errorf("a report can contain at most %d disks of %d bytes each: %w", MaxPerReport, maxDiskBytes, ErrLimit)
 	}
 	for _, d := range in.Disks {
 		d.Host, d.Slow = in.Host, false

@@ -47,7 +47,7 @@ func (tx *txn) setAccount(c *fsmpb.SetAccount) (*fsmpb.Account, error) {
 		return nil, fmt.Errorf("account %s: %w", c.User, ErrUnknownAccount)
 	}
 	if n := len(keysWith(tx.accounts, nil)); c.Create && n >= maxAccounts {
-		return nil, fmt.Errorf("the maximum of %d accounts is reached: %w", maxAccounts, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d accounts has been reached: %w", maxAccounts, ErrInvalid)
 	}
 	a := &fsmpb.Account{User: c.User, Sealed: c.Sealed, Changed: c.Changed, Revision: tx.count(lastTargetKey)}
 	tx.putMessage(tx.accounts, []byte(c.User), a)
@@ -124,7 +124,7 @@ func (tx *txn) saveReservations(c *fsmpb.SaveReservations) (*fsmpb.Reservations,
 // returns the stored mark.
 func (tx *txn) setKey(c *fsmpb.SetKey) ([]byte, error) {
 	if len(c.Mark) != KeyMarkSize {
-		return nil, fmt.Errorf("key mark of %d bytes: %w", len(c.Mark), ErrInvalid)
+		return nil, fmt.Errorf("invalid key fingerprint of %d bytes: %w", len(c.Mark), ErrInvalid)
 	}
 	if have := tx.cluster.Get(keyKey); have != nil {
 		return slices.Clone(have), nil

@@ -63,7 +63,7 @@ func (b *Block) encode() []byte {
 
 func decodeBits(v []byte, b *Block) error {
 	if len(v) != blockBytes {
-		return fmt.Errorf("set of chunks has %d bytes: %w", len(v), ErrCorrupt)
+		return fmt.Errorf("invalid chunk set of %d bytes: %w", len(v), ErrCorrupt)
 	}
 	for i := range b.Bits {
 		b.Bits[i] = binary.LittleEndian.Uint64(v[8*i:])

@@ -90,7 +90,7 @@ func (tx *txn) setAuthority(c *fsmpb.SetAuthority) error {
 func checkAuthority(a *fsmpb.Authority) error {
 	for _, part := range [][]byte{a.GetCertificate(), a.GetSealed()} {
 		if len(part) == 0 || len(part) > maxAuthority {
-			return fmt.Errorf("a certificate authority of %d bytes: %w", len(part), ErrInvalid)
+			return fmt.Errorf("invalid certificate authority of %d bytes: %w", len(part), ErrInvalid)
 		}
 	}
 	return nil
@@ -142,7 +142,7 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 		return err
 	}
 	if have == nil && !tx.roomForNode(c.Now) {
-		return fmt.Errorf("the maximum of %d hosts with certificates is reached: %w", tx.certifiedLimit(), ErrInvalid)
+		return fmt.Errorf("the maximum of %d hosts with certificates has been reached: %w", tx.certifiedLimit(), ErrInvalid)
 	}
 	if len(c.Token) > 0 {
 		tx.delete(tx.tokens, c.Token)

@@ -46,7 +46,7 @@ func (d *derived) chunk(v *View, k ChunkKey, c *Chunk) error {
 		return fmt.Errorf("chunk %d.%d belongs to no file: %w", k.File, k.Index, ErrCorrupt)
 	}
 	if len(c.Insync) == 0 || c.Version == 0 {
-		return fmt.Errorf("chunk %d.%d has no replica in sync, or no version: %w", k.File, k.Index, ErrCorrupt)
+		return fmt.Errorf("chunk %d.%d has no in-sync replica or no version: %w", k.File, k.Index, ErrCorrupt)
 	}
 	total := d.counts[k.File]
 	is, watch := weigh(c, v.policy(k.File, n))
@@ -61,7 +61,7 @@ func (d *derived) chunk(v *View, k ChunkKey, c *Chunk) error {
 			d.replicas[key] = &Block{}
 		}
 		if d.replicas[key].Has(k.Index) {
-			return fmt.Errorf("chunk %d.%d: server %d is a member twice: %w", k.File, k.Index, s, ErrCorrupt)
+			return fmt.Errorf("chunk %d.%d: server %d is listed twice: %w", k.File, k.Index, s, ErrCorrupt)
 		}
 		d.replicas[key].Set(k.Index)
 	}
@@ -98,12 +98,12 @@ func compareBucket(name string, b *bucket, want map[string][]byte) error {
 		have++
 		w, ok := want[string(k)]
 		if !ok || !bytes.Equal(v, w) {
-			return fmt.Errorf("%s %x is %x, should be %x: %w", name, k, v, w, ErrCorrupt)
+			return fmt.Errorf("%s %x is %x, expected %x: %w", name, k, v, w, ErrCorrupt)
 		}
 		return nil
 	})
 	if err == nil && have != len(want) {
-		err = fmt.Errorf("%s has %d entries, should have %d: %w", name, have, len(want), ErrCorrupt)
+		err = fmt.Errorf("%s has %d entries, expected %d: %w", name, have, len(want), ErrCorrupt)
 	}
 	return err
 }

@@ -52,7 +52,7 @@ func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAcco
 	case !c.Create && have == nil:
 		return nil, fmt.Errorf("account %s: %w", want.Name, ErrUnknownAccount)
 	case have == nil && len(keysWith(tx.cluster, []byte(consolePrefix))) >= maxConsoleAccounts:
-		return nil, fmt.Errorf("the maximum of %d console accounts is reached: %w", maxConsoleAccounts, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d console accounts has been reached: %w", maxConsoleAccounts, ErrInvalid)
 	}
 	next := &fsmpb.ConsoleAccount{Name: want.Name, Role: cmp.Or(want.Role, have.GetRole()), Hash: want.Hash, Changed: want.Changed}
 	if len(next.Hash) == 0 {
@@ -62,7 +62,7 @@ func (tx *txn) setConsoleAccount(c *fsmpb.SetConsoleAccount) (*fsmpb.ConsoleAcco
 		return nil, fmt.Errorf("role %q: must be admin or viewer: %w", shorten(next.Role), ErrInvalid)
 	}
 	if len(next.Hash) == 0 || len(next.Hash) > maxConsoleHash {
-		return nil, fmt.Errorf("a password hash of %d bytes: %w", len(next.Hash), ErrInvalid)
+		return nil, fmt.Errorf("invalid password hash of %d bytes: %w", len(next.Hash), ErrInvalid)
 	}
 	tx.putMessage(tx.cluster, []byte(consolePrefix+next.Name), next)
 	return next, nil

@@ -70,7 +70,7 @@ func (v *View) checkContents() error {
 		have := uint64(len(v.contents.Get(nodeKey(id))))
 		small := n.Small != 0
 		if small && have != n.Size || !small && have != 0 || n.Directory && (small || n.Link != "") || small && n.Size > MaxSmall {
-			err = fmt.Errorf("file %d of %d bytes, small %v, has a content of %d: %w", id, n.Size, small, have, ErrCorrupt)
+			err = fmt.Errorf("file %d (%d bytes, small: %v) has %d bytes of content: %w", id, n.Size, small, have, ErrCorrupt)
 		}
 		if all += have; have > 0 {
 			with++
@@ -78,7 +78,7 @@ func (v *View) checkContents() error {
 		return err == nil
 	})
 	if sum := number(v.cluster.Get(contentsKey)); err == nil && (sum != all || len(keysWith(v.contents, nil)) != with) {
-		err = fmt.Errorf("contents of %d files have %d bytes, and not %d: %w", with, all, sum, ErrCorrupt)
+		err = fmt.Errorf("the contents of %d files total %d bytes, expected %d: %w", with, all, sum, ErrCorrupt)
 	}
 	return err
 }

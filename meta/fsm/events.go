@@ -121,7 +121,7 @@ func conditionKey(s *fsmpb.StandingCondition) []byte {
 func checkEventsIn(c *fsmpb.RecordEvents) error {
 	for _, e := range c.Events {
 		if n := proto.Size(e); n > MaxEventBytes || !printable(e.Code) {
-			return fmt.Errorf("event %q of %d bytes: it needs a code and at most %d bytes: %w", shorten(e.Code), n, MaxEventBytes, ErrInvalid)
+			return fmt.Errorf("event %q (%d bytes) must have a code and must not exceed %d bytes: %w", shorten(e.Code), n, MaxEventBytes, ErrInvalid)
 		}
 	}
 	return nil
@@ -130,7 +130,7 @@ func checkEventsIn(c *fsmpb.RecordEvents) error {
 func (tx *txn) checkConditionsIn(c *fsmpb.RecordEvents) error {
 	for _, s := range c.Began {
 		if n := proto.Size(s); n > MaxEventBytes || !printable(s.Code) || s.Event > uint64(len(c.Events)) {
-			return fmt.Errorf("condition %q of %d bytes, with event %d of %d: %w", shorten(s.Code), n, s.Event, len(c.Events), ErrInvalid)
+			return fmt.Errorf("invalid condition %q (%d bytes, event %d of %d): %w", shorten(s.Code), n, s.Event, len(c.Events), ErrInvalid)
 		}
 	}
 	if len(c.Began) > 0 && len(keysWith(tx.conditions, nil))+len(c.Began) > MaxStanding {
@@ -142,7 +142,7 @@ func (tx *txn) checkConditionsIn(c *fsmpb.RecordEvents) error {
 func (tx *txn) checkDeliveredIn(c *fsmpb.RecordEvents) error {
 	for _, d := range c.Delivered {
 		if !printable(d.To) || tx.delivered.Get([]byte(d.To)) == nil && len(keysWith(tx.delivered, nil)) >= maxReceivers {
-			return fmt.Errorf("receiver %q, of at most %d: %w", shorten(d.To), maxReceivers, ErrInvalid)
+			return fmt.Errorf("receiver %q is invalid or exceeds the maximum of %d receivers: %w", shorten(d.To), maxReceivers, ErrInvalid)
 		}
 	}
 	return nil
@@ -156,11 +156,11 @@ func (v *View) checkEvents() error {
 		return e.Number <= last
 	})
 	if counted := number(v.cluster.Get(eventsKey)); kept != counted || kept > MaxEvents {
-		return fmt.Errorf("%d events up to number %d, counted are %d: %w", kept, last, counted, ErrCorrupt)
+		return fmt.Errorf("found %d events up to number %d, but the recorded count is %d: %w", kept, last, counted, ErrCorrupt)
 	}
 	for _, s := range v.StandingConditions() {
 		if v.conditions.Get(conditionKey(s)) == nil || s.Event > last {
-			return fmt.Errorf("condition %q of event %d, the last is %d: %w", s.Code, s.Event, last, ErrCorrupt)
+			return fmt.Errorf("condition %q refers to event %d, but the last event is %d: %w", s.Code, s.Event, last, ErrCorrupt)
 		}
 	}
 	return nil

@@ -56,7 +56,7 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 	case have != nil:
 		e.Created = have.Created
 	case len(keysWith(tx.exports, nil)) >= maxExports:
-		return nil, fmt.Errorf("the maximum of %d exports is reached: %w", maxExports, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d exports has been reached: %w", maxExports, ErrInvalid)
 	}
 	tx.putMessage(tx.exports, []byte(e.Name), e)
 	return e, nil
@@ -93,7 +93,7 @@ func checkExport(e *fsmpb.Export) error {
 		bad = bad || len(list) > maxExportFor || slices.ContainsFunc(list, func(s string) bool { return !printable(s) })
 	}
 	if bad {
-		return fmt.Errorf("export %q: names must be 1 to %d bytes of printable text, and at most %d hosts and clients may be listed: %w",
+		return fmt.Errorf("export %q: names must be 1 to %d bytes of printable text, and at most %d hosts and clients can be listed: %w",
 			shorten(e.GetName()), maxExportName, maxExportFor, ErrInvalid)
 	}
 	return nil

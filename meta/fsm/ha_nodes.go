@@ -46,7 +46,7 @@ func (tx *txn) setServingNode(c *fsmpb.SetServingNode) error {
 	case n == nil && c.Settings == nil:
 		return fmt.Errorf("node %s: %w", shorten(c.Id), ErrUnknownNode)
 	case n == nil && len(keysWith(tx.serving, nil)) >= maxServingNodes:
-		return fmt.Errorf("the maximum of %d HA nodes is reached: %w", maxServingNodes, ErrInvalid)
+		return fmt.Errorf("the maximum of %d HA nodes has been reached: %w", maxServingNodes, ErrInvalid)
 	case n == nil:
 		n = &fsmpb.ServingNode{Id: c.Id}
 	}

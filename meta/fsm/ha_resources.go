@@ -163,7 +163,7 @@ func (tx *txn) setResource(c *fsmpb.SetResource) (*fsmpb.Resource, error) {
 		r = &fsmpb.Resource{Name: c.Name}
 	}
 	if tx.resourceRecord(c.Name) == nil && len(keysWith(tx.resources, nil)) >= maxResources {
-		return nil, fmt.Errorf("the maximum of %d resources is reached: %w", maxResources, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d resources has been reached: %w", maxResources, ErrInvalid)
 	}
 	if err := tx.claimVolumes(r, s); err != nil {
 		return nil, err
@@ -289,7 +289,7 @@ func (tx *txn) placeResource(c *fsmpb.PlaceResource) (*fsmpb.Resource, error) {
 	case r == nil:
 		return nil, fmt.Errorf("%s: %w", shorten(c.Name), ErrUnknownResource)
 	case e == nil || len(e.Why) > maxComment || len(c.Broken) > maxComment || e.Kind > lastEvent:
-		return nil, fmt.Errorf("resource %s: an event of kind %d: %w", r.Name, e.GetKind(), ErrInvalid)
+		return nil, fmt.Errorf("resource %s: invalid event type %d: %w", r.Name, e.GetKind(), ErrInvalid)
 	case r.Generation != c.Generation || r.Node != e.From:
 		return nil, fmt.Errorf("resource %s: generation %d on %q, now %d on %q: %w", r.Name, c.Generation, shorten(e.From), r.Generation, r.Node, ErrConflict)
 	case e.To != e.From && tx.servingNode(e.To) == nil:

@@ -98,7 +98,7 @@ func (tx *txn) roomForHost() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the maximum of %d hosts with targets is reached: %w", maxHosts, ErrInvalid)
+	return fmt.Errorf("the maximum of %d hosts with targets has been reached: %w", maxHosts, ErrInvalid)
 }
 
 func (v *View) checkHosts() error {

@@ -42,7 +42,7 @@ func checkNewIncoming(c *fsmpb.CreateNode) error {
 		return nil
 	}
 	if c.Directory || len(i.Base) > 0 || i.Upto != 0 || i.Size != c.Size {
-		return fmt.Errorf("%s: a file of %d bytes for an import of %d, since %x: %w", c.Path, c.Size, i.Size, i.Base, ErrInvalid)
+		return fmt.Errorf("%s: a file of %d bytes does not match an import of %d bytes based on %x: %w", c.Path, c.Size, i.Size, i.Base, ErrInvalid)
 	}
 	return checkIncoming(i)
 }

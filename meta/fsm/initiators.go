@@ -44,7 +44,7 @@ func (v *View) KnowsAllInitiators(file uint64) bool {
 // checkPorts checks a list of initiator ports.
 func checkPorts(ports []string, limit int) error {
 	if len(ports) > limit || slices.ContainsFunc(ports, func(port string) bool { return len(port) > MaxHost }) {
-		return fmt.Errorf("%d initiator ports, at most %d of %d bytes: %w", len(ports), limit, MaxHost, ErrInvalid)
+		return fmt.Errorf("found %d initiator ports, but the limit is %d ports of %d bytes each: %w", len(ports), limit, MaxHost, ErrInvalid)
 	}
 	return nil
 }

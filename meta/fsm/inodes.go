@@ -90,7 +90,7 @@ func (tx *txn) makeInode(c *fsmpb.MakeInode) (*File, error) {
 		return nil, fmt.Errorf("%s: %w", path, ErrExists)
 	}
 	if len(c.Link) > MaxLink || c.Link != "" && c.Directory || c.Posix.GetMode()&^permissions != 0 || len(c.Posix.GetAttributes()) > 0 {
-		return nil, fmt.Errorf("%s: a link of %d bytes, mode %o: %w", path, len(c.Link), c.Posix.GetMode(), ErrInvalid)
+		return nil, fmt.Errorf("%s: invalid symbolic link (%d bytes, mode %o): %w", path, len(c.Link), c.Posix.GetMode(), ErrInvalid)
 	}
 	n := &fsmpb.Node{Parent: c.Folder, Name: c.Name, Directory: c.Directory, Own: &fsmpb.Attributes{}, Created: c.Posix.GetChanged() / 1e9,
 		Posix: c.Posix, Link: c.Link, Token: c.Token}

@@ -52,7 +52,7 @@ func modified(n *fsmpb.Node, now int64) {
 func (v *View) checkLengths() (err error) {
 	v.Files(func(id uint64, n *fsmpb.Node) bool {
 		if n.Capacity != 0 && (n.Capacity <= n.Size || n.Directory || n.Link != "") || n.Removed && n.ReplacedBy != 0 {
-			err = fmt.Errorf("file %d of %d bytes has a capacity of %d, removed %v: %w", id, n.Size, n.Capacity, n.Removed, ErrCorrupt)
+			err = fmt.Errorf("file %d has an inconsistent size (%d bytes, capacity %d, removed: %v): %w", id, n.Size, n.Capacity, n.Removed, ErrCorrupt)
 		}
 		return err == nil
 	})

@@ -85,7 +85,7 @@ func checkLun(t *fsmpb.Target, l *fsmpb.Lun, size uint64) error {
 	case lunOf(t, l.Number) != nil:
 		return fmt.Errorf("LUN %d: %w", l.Number, ErrExists)
 	case len(t.Luns) >= maxLuns:
-		return fmt.Errorf("the maximum of %d LUNs is reached: %w", maxLuns, ErrInvalid)
+		return fmt.Errorf("the maximum of %d LUNs has been reached: %w", maxLuns, ErrInvalid)
 	case l.BlockSize != sector && l.BlockSize != block:
 		return fmt.Errorf("LUN %d: block size %d: must be %d or %d: %w", l.Number, l.BlockSize, sector, block, ErrInvalid)
 	}

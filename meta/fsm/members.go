@@ -124,7 +124,7 @@ func (tx *txn) joinMember(c *fsmpb.JoinMember) (*fsmpb.Member, error) {
 		}
 	}
 	if len(all) >= MaxMembers {
-		return nil, fmt.Errorf("the maximum of %d metadata servers is reached: %w", MaxMembers, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d metadata servers has been reached: %w", MaxMembers, ErrInvalid)
 	}
 	if c.Replaces != 0 {
 		tx.delete(tx.members, memberKey(c.Replaces))

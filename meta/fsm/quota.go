@@ -167,7 +167,7 @@ func (v *View) checkQuotas() (err error) {
 	})
 	v.Files(func(id uint64, n *fsmpb.Node) bool {
 		if q := n.Quota; q != nil && (!n.Directory || q.Limit == 0 || q.Used != used[id]) {
-			err = fmt.Errorf("node %d, directory %v: quota %v, used are %d: %w", id, n.Directory, q, used[id], ErrCorrupt)
+			err = fmt.Errorf("node %d (directory: %v) has an inconsistent quota (%v, %d bytes used): %w", id, n.Directory, q, used[id], ErrCorrupt)
 		}
 		return err == nil
 	})

@@ -88,12 +88,12 @@ func decodeChunk(v []byte, c *Chunk) error {
 	}
 	if err == nil && len(v) > 0 {
 		if c.Losses, n = binary.Uvarint(v); n <= 0 || c.Losses == 0 {
-			return fmt.Errorf("losses of a chunk: %w", ErrCorrupt)
+			return fmt.Errorf("invalid loss record of a chunk: %w", ErrCorrupt)
 		}
 		v = v[n:]
 	}
 	if err == nil && len(v) > 0 {
-		err = fmt.Errorf("%d bytes after a chunk's record: %w", len(v), ErrCorrupt)
+		err = fmt.Errorf("%d unexpected bytes after a chunk record: %w", len(v), ErrCorrupt)
 	}
 	return err
 }
@@ -101,13 +101,13 @@ func decodeChunk(v []byte, c *Chunk) error {
 // takeServers reads one list: ascending numbers up to most.
 func takeServers(v []byte, limit uint64, add func(uint64)) (rest []byte, err error) {
 	if len(v) == 0 || v[0] > MaxReplicas {
-		return nil, fmt.Errorf("list of servers: %w", ErrCorrupt)
+		return nil, fmt.Errorf("invalid server list: %w", ErrCorrupt)
 	}
 	count, last, v := int(v[0]), uint64(0), v[1:]
 	for range count {
 		s, n := binary.Uvarint(v)
 		if n <= 0 || s > limit || s <= last {
-			return nil, fmt.Errorf("server in a list: %w", ErrCorrupt)
+			return nil, fmt.Errorf("invalid entry in a server list: %w", ErrCorrupt)
 		}
 		add(s)
 		v, last = v[n:], s
@@ -149,7 +149,7 @@ func decodeCounts(v []byte) (n Counts, err error) {
 	for _, to := range []*uint64{&n.Chunks, &n.Degraded, &n.Unwritable, &n.Syncing} {
 		x, used := binary.Uvarint(v)
 		if used <= 0 {
-			return Counts{}, fmt.Errorf("counts of a file: %w", ErrCorrupt)
+			return Counts{}, fmt.Errorf("invalid file counters: %w", ErrCorrupt)
 		}
 		*to, v = x, v[used:]
 	}

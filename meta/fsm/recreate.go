@@ -16,7 +16,7 @@ import (
 func (tx *txn) recreateLost(k ChunkKey, old *Chunk, ch *fsmpb.Change, p Policy) (Chunk, error) {
 	for _, s := range old.Insync {
 		if _, err := tx.liveServer(s); !errors.Is(err, ErrDropped) {
-			return old.clone(), fmt.Errorf("chunk %d.%d: server %d may come back: %w", k.File, k.Index, s, ErrLastReplica)
+			return old.clone(), fmt.Errorf("chunk %d.%d: server %d might still return: %w", k.File, k.Index, s, ErrLastReplica)
 		}
 	}
 	next := old.clone()

@@ -31,7 +31,7 @@ func (v *View) Samples(f func(sample []byte)) {
 // can get new figures without a new level.
 func (tx *txn) recordSample(c *fsmpb.RecordSample) error {
 	if c.Slot >= SampleSlots || len(c.Sample) == 0 || len(c.Sample) > MaxSampleBytes {
-		return fmt.Errorf("a sample of %d bytes for slot %d: %w", len(c.Sample), c.Slot, ErrInvalid)
+		return fmt.Errorf("invalid sample of %d bytes for slot %d: %w", len(c.Sample), c.Slot, ErrInvalid)
 	}
 	tx.put(tx.samples, binary.BigEndian.AppendUint32(nil, c.Slot), c.Sample)
 	return nil

@@ -151,7 +151,7 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	case f.Pending && (f.Idle || len(f.Snapshot.GetOrigin()) > 0):
 		return nil, fmt.Errorf("%s: a snapshot of a closed volume or of an import must already be flushed: %w", tx.pathOf(f.File), ErrInvalid)
 	case n.Small != 0 || f.GetLength() > charged(n):
-		return nil, fmt.Errorf("%s: a snapshot of %d bytes, small: %v: %w", tx.pathOf(f.File), f.GetLength(), n.Small != 0, ErrConflict)
+		return nil, fmt.Errorf("%s: invalid snapshot size (%d bytes, small: %v): %w", tx.pathOf(f.File), f.GetLength(), n.Small != 0, ErrConflict)
 	case n.Flattening:
 		return nil, fmt.Errorf("%s: %w", tx.pathOf(f.File), ErrFlattening)
 	case n.ReconciledEpoch != n.Epoch:

@@ -191,10 +191,10 @@ func (v *View) checkSnapshots() error {
 		return err == nil
 	})
 	if have := v.snapshots.open().Stats().KeyN; err == nil && have != records {
-		err = fmt.Errorf("%d snapshots, of files %d: %w", have, records, ErrCorrupt)
+		err = fmt.Errorf("found %d snapshots, but the files refer to %d: %w", have, records, ErrCorrupt)
 	}
 	if have := v.layers.open().Stats().KeyN; err == nil && have != records {
-		err = fmt.Errorf("%d layers of snapshots, of files %d: %w", have, records, ErrCorrupt)
+		err = fmt.Errorf("found %d snapshot layers, but the files refer to %d: %w", have, records, ErrCorrupt)
 	}
 	return err
 }
@@ -213,12 +213,13 @@ func (v *View) checkLayers(file uint64, n *fsmpb.Node, all []*fsmpb.Snapshot) er
 		}
 		if s.Deleting {
 			if s.Protected || v.needed(s) && !bytes.Equal(s.Parent, parent) {
-				return fmt.Errorf("snapshot %s is being deleted, and protected, or comes after %x, and says after %x: %w", snapshotName(s.Id), parent, s.Parent, ErrCorrupt)
+				return fmt.Errorf("snapshot %s is being deleted and is either protected or out of order (follows %x, recorded "+
+					"as following %x): %w", snapshotName(s.Id), parent, s.Parent, ErrCorrupt)
 			}
 			continue
 		}
 		if !bytes.Equal(s.Parent, parent) {
-			return fmt.Errorf("snapshot %s comes after %x, and says after %x: %w", snapshotName(s.Id), parent, s.Parent, ErrCorrupt)
+			return fmt.Errorf("snapshot %s follows %x but is recorded as following %x: %w", snapshotName(s.Id), parent, s.Parent, ErrCorrupt)
 		}
 		parent = s.Id
 	}

@@ -75,7 +75,7 @@ func (tx *txn) createTarget(c *fsmpb.CreateTarget) (*fsmpb.Target, error) {
 		return nil, fmt.Errorf("target %s: %w", t.Name, ErrExists)
 	}
 	if n := len(keysWith(tx.targets, nil)); n >= MaxTargets {
-		return nil, fmt.Errorf("the maximum of %d targets is reached: %w", MaxTargets, ErrInvalid)
+		return nil, fmt.Errorf("the maximum of %d targets has been reached: %w", MaxTargets, ErrInvalid)
 	}
 	if err := tx.checkTargetName(t.Name); err != nil {
 		return nil, err
@@ -196,7 +196,7 @@ func (tx *txn) checkAccounts(t *fsmpb.Target) error {
 func checkPlace(t *fsmpb.Target) error {
 	switch {
 	case t.Enabled && t.Host == "":
-		return fmt.Errorf("the target is not registered on a node and cannot be started: %w", ErrInvalid)
+		return fmt.Errorf("the target is not registered on a host and cannot be started: %w", ErrInvalid)
 	case len(t.Host) > MaxHost || !utf8.ValidString(t.Host):
 		return fmt.Errorf("node %q: %w", shorten(t.Host), ErrInvalid)
 	case len(t.Comment) > maxComment || !utf8.ValidString(t.Comment):

@@ -53,7 +53,7 @@ func (tx *txn) addToken(c *fsmpb.AddToken) error {
 		}
 	}
 	if left := len(all) - len(expired); left >= maxTokens {
-		return fmt.Errorf("the maximum of %d unused tokens is reached: %w", left, ErrInvalid)
+		return fmt.Errorf("the maximum of %d unused tokens has been reached: %w", left, ErrInvalid)
 	}
 	for _, key := range expired {
 		tx.delete(tx.tokens, key)

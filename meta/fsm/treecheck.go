@@ -46,7 +46,7 @@ func (v *View) checkParent(id uint64, n *fsmpb.Node) error {
 	file := v.node(s.File)
 	switch {
 	case file == nil || file.ChunkSize != n.ChunkSize || n.Directory:
-		return fmt.Errorf("file %d, chunks of %d bytes, has file %d as its parent, %v: %w", id, n.ChunkSize, s.File, file, ErrCorrupt)
+		return fmt.Errorf("file %d (chunk size %d) has an invalid parent, file %d (%v): %w", id, n.ChunkSize, s.File, file, ErrCorrupt)
 	case v.depth(id) > MaxParents:
 		return fmt.Errorf("file %d has more than %d parents: %w", id, MaxParents, ErrCorrupt)
 	case s.Deleting && v.volumeOf(id) != v.volumeOf(s.File):
@@ -76,7 +76,7 @@ func (v *View) checkVolume(id uint64) error {
 	names := map[string]bool{"": true}
 	for _, s := range seen(v.volumeSnapshots(id)) {
 		if s.Name != "" && names[s.Name] {
-			return fmt.Errorf("file %d has two snapshots %s: %w", id, s.Name, ErrCorrupt)
+			return fmt.Errorf("file %d has two snapshots named %s: %w", id, s.Name, ErrCorrupt)
 		}
 		names[s.Name] = true
 	}

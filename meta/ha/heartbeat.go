@@ -111,7 +111,7 @@ func (s *Service) mayConnect(h *hapb.Hello) error {
 	old := s.sessions[h.HostId]
 	switch {
 	case old == nil && len(s.sessions) >= maxSessions:
-		return status.Errorf(codes.ResourceExhausted, "the maximum of %d nodes is already connected", maxSessions)
+		return status.Errorf(codes.ResourceExhausted, "the maximum of %d connected nodes has been reached", maxSessions)
 	case old == nil:
 		return nil
 	case old.hello.Place == h.Place && old.hello.Incarnation > h.Incarnation:

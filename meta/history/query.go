@@ -28,7 +28,7 @@ func CheckStep(step time.Duration) error {
 func (r *Recorder) Get(in *metapb.GetHistoryRequest) (*metapb.GetHistoryReply, error) {
 	step := int64(in.StepSeconds)
 	if err := CheckStep(time.Duration(step) * time.Second); step != 0 && err != nil {
-		return nil, fmt.Errorf("a step of %d s: %w", step, err)
+		return nil, fmt.Errorf("invalid step of %d s: %w", step, err)
 	}
 	now := time.Now()
 	day, err := r.day(now)

@@ -102,7 +102,7 @@ func (l *Leader) unreachableServers(v *fsm.View, add func(health.Condition)) {
 	for _, s := range v.Servers() {
 		if !s.Dropped && l.sessions.MayComeBack(s.Id) {
 			add(health.Condition{Code: "leader-changed", Severity: health.Unknown, Kind: health.ChunkServer, Object: number(s.Id), Since: l.sessions.DownSince(s.Id),
-				What: "{has|have} not yet reconnected after a change of the metadata leader. The health will be known in a few seconds"})
+				What: "{has|have} not yet reconnected after a change of the metadata leader. The cluster's health will be known in a few seconds"})
 		}
 	}
 }

@@ -128,7 +128,7 @@ func (l *Leader) MakeInode(ctx context.Context, in *metapb.MakeInodeRequest) (*m
 		}
 	}
 	if (in.Kind == metapb.InodeKind_SYMLINK) != (in.Target != "") {
-		return nil, posixStatus(invalid("%s: a link to %q", in.Name, in.Target))
+		return nil, posixStatus(invalid("%s: invalid symbolic link to %q", in.Name, in.Target))
 	}
 	now := time.Now().UnixNano()
 	made, err := l.proposeInode(ctx, &fsmpb.Command{Command: &fsmpb.Command_MakeInode{MakeInode: &fsmpb.MakeInode{

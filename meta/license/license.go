@@ -132,7 +132,7 @@ func Decode(text string) (*License, error) {
 	encoded, _, signed := strings.Cut(rest, ".")
 	terms, err := encoding.DecodeString(encoded)
 	if err != nil || !signed {
-		return nil, fmt.Errorf("%w: it is damaged; check that it was copied completely", ErrMalformed)
+		return nil, fmt.Errorf("%w: it is corrupt; check that it was copied completely", ErrMalformed)
 	}
 	l := &License{Text: text}
 	if err := json.Unmarshal(terms, &l.Terms); err != nil {
@@ -150,7 +150,7 @@ func IsText(text string) bool { return strings.HasPrefix(strings.TrimSpace(text)
 func (t *Terms) check() error {
 	switch {
 	case len(t.Provider) != ed25519.PublicKeySize:
-		return errors.New("it names no provider")
+		return errors.New("it does not specify a provider")
 	case !keyNumber.MatchString(t.KeyNumber):
 		return errors.New("the key number must have 1 to 64 letters, digits or . _ -")
 	case t.HWID != "" && !hwid.MatchString(t.HWID):

@@ -216,7 +216,7 @@ func (s *Session) confirm(question uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.send(&metapb.ToServer{Confirmed: question}); err != nil {
-		s.log.Debug("confirmation request not answered", "error", err)
+		s.log.Debug("no response to the confirmation request", "error", err)
 	}
 }
 

@@ -184,7 +184,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, kinds uint32) (c *fsmpb.TakeSn
 	err = e.state.View(func(v *fsm.View) error {
 		var free []string
 		if len(in.Origin) > 0 && len(in.Paths) > 1 {
-			return fmt.Errorf("an origin for %d files: %w", len(in.Paths), fsm.ErrInvalid)
+			return fmt.Errorf("an origin cannot be specified for %d files: %w", len(in.Paths), fsm.ErrInvalid)
 		}
 		if err := v.License().AllowSnapshots(); err != nil && len(in.Origin) == 0 {
 			return err

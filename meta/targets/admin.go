@@ -115,7 +115,7 @@ func (s *Service) RegisterTarget(ctx context.Context, in *targetpb.RegisterTarge
 func (s *Service) StartTarget(ctx context.Context, in *targetpb.StartTargetRequest) (*targetpb.Target, error) {
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		if now.Host == "" {
-			return nil, refused("target %s is not registered on a node", now.Name)
+			return nil, refused("target %s is not registered on a host", now.Name)
 		}
 		if err := s.own(ctx, now, in); err != nil {
 			return nil, err
@@ -134,7 +134,7 @@ func (s *Service) own(ctx context.Context, now *current, by caller) error {
 	}
 	host, err := s.registers(ctx, by)
 	if err == nil && host != now.Host {
-		err = refused("target %s is registered on node %s", now.Name, now.node)
+		err = refused("target %s is registered on host %s", now.Name, now.node)
 	}
 	return err
 }

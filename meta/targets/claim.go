@@ -55,7 +55,7 @@ func (c Claim) checkRecord(v *fsm.View, peer trust.Identity, h *fsmpb.Host) erro
 		return nil
 	case len(h.Node) > 0 && peer.Machine != h.Name:
 		return status.Errorf(codes.PermissionDenied,
-			"%v may not act as host %q, which was revoked; to replace that host, join under its name (auth-node --new)", peer, h.Name)
+			"%v is not allowed to act as host %q, which was revoked; to replace that host, join under its name (auth-node --new)", peer, h.Name)
 	}
 	return CheckName(v, peer, h.Name)
 }
@@ -75,7 +75,8 @@ func CheckName(v *fsm.View, peer trust.Identity, name string) error {
 }
 
 func belongsTo(owner *fsmpb.CertifiedNode, host string, peer trust.Identity) error {
-	return status.Errorf(codes.PermissionDenied, "%v may not act as host %q, which belongs to machine %q (%v). "+
-		"If it replaces that machine, revoke the old one (revoke-node). If it is a copy, rename it and run pstorage host-id --new",
+	return status.Errorf(codes.PermissionDenied, "%v is not allowed to act as host %q, because that identity belongs to host "+
+		"%q (%v). If this host is a replacement, revoke the old one (revoke-node). If it is a clone, rename it "+
+		"and run pstorage host-id --new",
 		peer, host, owner.Machine, uuid.UUID(owner.Id))
 }

@@ -82,7 +82,7 @@ func (s *Service) stopped(now *current) error {
 	}
 	served, how := s.report(now.Host, now.Name)
 	if is, _ := state(now.Target, served, how, held); is == targetpb.Target_STOPPING {
-		return notYet("target %s is being stopped on node %s", now.Name, now.node)
+		return notYet("target %s is being stopped on host %s", now.Name, now.node)
 	}
 	return nil
 }
@@ -92,9 +92,9 @@ func (s *Service) connected(now *current) (bool, error) {
 	served, how := s.report(now.Host, now.Name)
 	switch how {
 	case unknown:
-		return false, notYet("target %s: node %s has not reported its initiators yet", now.Name, now.node)
+		return false, notYet("target %s: host %s has not reported its initiators yet", now.Name, now.node)
 	case silent:
-		return false, refused("target %s: node %s is unreachable, so its connected initiators are unknown; force the "+
+		return false, refused("target %s: host %s is unreachable, so its connected initiators are unknown; force the "+
 			"operation to proceed", now.Name, now.node)
 	}
 	return len(served.GetSessions()) > 0, nil

@@ -83,7 +83,7 @@ func parseAuthorityCertificate(der []byte) (*x509.Certificate, uuid.UUID, error)
 	}
 	cluster, err := parseID(c.URIs[0].Host)
 	if err != nil {
-		return nil, uuid.Nil, fmt.Errorf("%w: the certificate of %q names no cluster", ErrAuthority, c.Subject)
+		return nil, uuid.Nil, fmt.Errorf("%w: the certificate of %q does not identify a cluster", ErrAuthority, c.Subject)
 	}
 	return c, cluster, nil
 }

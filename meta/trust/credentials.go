@@ -123,7 +123,7 @@ func (c *Credentials) Encode() ([]byte, error) {
 		return nil, err
 	}
 	out := &bytes.Buffer{}
-	fmt.Fprintf(out, "Cluster %q, %v.\nWho can read this file can act for the machine: %v.\n", c.Identity.ClusterName, c.Identity, c.Identity.Roles)
+	fmt.Fprintf(out, "Cluster %q, %v.\nAnyone who can read this file can act as this host, with the roles %v.\n", c.Identity.ClusterName, c.Identity, c.Identity.Roles)
 	err = pem.Encode(out, &pem.Block{Type: keyBlock, Bytes: key})
 	for _, certificate := range append([]*x509.Certificate{c.Certificate}, c.Authorities...) {
 		err = errors.Join(err, pem.Encode(out, &pem.Block{Type: certificateBlock, Bytes: certificate.Raw}))
@@ -147,7 +147,7 @@ func ParseCredentials(text []byte) (*Credentials, error) {
 	var certificates [][]byte
 	for block, rest := pem.Decode(rest); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type != certificateBlock {
-			return nil, fmt.Errorf("%w: %q among the certificates", ErrCredentials, block.Type)
+			return nil, fmt.Errorf("%w: unexpected %q block among the certificates", ErrCredentials, block.Type)
 		}
 		certificates = append(certificates, block.Bytes)
 	}

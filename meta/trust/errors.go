@@ -18,7 +18,7 @@ var (
 	ErrNoCredentials = errors.New("this host has no credentials")
 	ErrCredentials   = errors.New("invalid credentials")
 	ErrPermissions   = errors.New("this host's credentials are accessible to other users")
-	ErrNoRight       = errors.New("this user may not use the host's credentials")
+	ErrNoRight       = errors.New("this user is not allowed to use the host's credentials")
 )
 
 // Of an authority:

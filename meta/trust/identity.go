@@ -27,7 +27,7 @@ type Identity struct {
 }
 
 // String names the node for people.
-func (id Identity) String() string { return fmt.Sprintf("machine %q (%v)", id.Machine, id.Node) }
+func (id Identity) String() string { return fmt.Sprintf("host %q (%v)", id.Machine, id.Node) }
 
 // MetadataServerNode returns the node identity of a metadata server. Part of the format.
 func MetadataServerNode(cluster uuid.UUID, number uint64) uuid.UUID {
@@ -53,13 +53,13 @@ func (id Identity) subject() pkix.Name {
 // IdentityOf reads who a certificate is for; not whether that is to be believed.
 func IdentityOf(c *x509.Certificate) (id Identity, err error) {
 	if c.IsCA || len(c.URIs) != 1 || c.URIs[0].Scheme != scheme {
-		return id, fmt.Errorf("the certificate of %q names no node: %w", c.Subject, ErrForeign)
+		return id, fmt.Errorf("the certificate of %q does not identify a node: %w", c.Subject, ErrForeign)
 	}
 	uri := c.URIs[0]
 	cluster, clusterErr := parseID(uri.Host)
 	node, nodeErr := parseID(strings.TrimPrefix(uri.Path, "/"))
 	if clusterErr != nil || nodeErr != nil {
-		return id, fmt.Errorf("the certificate of %q names no node: %w", c.Subject, ErrForeign)
+		return id, fmt.Errorf("the certificate of %q does not identify a node: %w", c.Subject, ErrForeign)
 	}
 	id = Identity{Cluster: cluster, Node: node, Machine: c.Subject.CommonName}
 	if len(c.Subject.Organization) > 0 {

@@ -37,7 +37,7 @@ func (b *Bitmap) mark(offset, length int64) {
 func (b *Bitmap) resize(size int64) error {
 	length := bitmapLength(size, b.Granularity)
 	if length > maxBitmap {
-		return fmt.Errorf("%w: a bitmap of %d bytes", ErrLimit, length)
+		return fmt.Errorf("%w: invalid bitmap of %d bytes", ErrLimit, length)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -208,7 +208,7 @@ func closeAll(files []File) (err error) {
 func (d *Disk) Extents(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 	length = min(length, d.Size()-offset)
 	if offset < 0 || length <= 0 || limit < 1 {
-		return nil, fmt.Errorf("extents of %d bytes at %d: %w", length, offset, block.ErrRange)
+		return nil, fmt.Errorf("cannot get the extents of %d bytes at offset %d: %w", length, offset, block.ErrRange)
 	}
 	var out []block.Extent
 	for end := offset + length; offset < end; {

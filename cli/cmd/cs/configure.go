@@ -40,14 +40,14 @@ type journalReport struct {
 func ConfigureCommand(env *cmdutil.Env) *cobra.Command {
 	var f journalFlags
 	cmd := &cobra.Command{
-		Use: "configure-cs -r DIR [-a PATH -s MB | -s MB | -d [--force]]", Short: "Add, resize or remove a chunk server's write journal",
+		Use: "configure-cs -r DIR [-a PATH -s SIZE | -s SIZE | -d [--force]]", Short: "Add, resize or remove a chunk server's write journal",
 		Long: `Show or change the write journal of a stopped chunk server. Before any change, pending journal
 records are applied to the chunk files, so no data is lost.
 
-  -a PATH -s MB   Create a journal in the directory PATH, preferably on an SSD.
-  -s MB           Resize the journal.
-  -d              Remove the journal. To move a journal, remove it and add a new one.
-  (no flags)      Show the journal.
+  -a PATH -s SIZE   Create a journal in the directory PATH, preferably on an SSD.
+  -s SIZE           Resize the journal.
+  -d                Remove the journal. To move a journal, remove it and add a new one.
+  (no flags)        Show the journal.
 
 A chunk server does not start if its journal is lost, for example after an SSD failure. In that
 case, discard the journal with -d --force. Replicas that were being written when the server stopped
@@ -59,7 +59,7 @@ are marked incomplete and rebuilt from other replicas.`,
 	flags := cmd.Flags()
 	flags.StringVarP(&f.dir, "repository", "r", "", "chunk server's `DIR` (default: the only one on this host)")
 	flags.StringVarP(&f.add, "add-journal", "a", "", "create a journal in the directory `PATH`")
-	flags.Int64VarP(&f.sizeMB, "size", "s", 0, "journal size, where `MB` is a number of MiB (minimum 32)")
+	flags.Int64VarP(&f.sizeMB, "size", "s", 0, "journal `SIZE` in MiB (minimum 32)")
 	flags.BoolVarP(&f.destroy, "destroy-journal", "d", false, "remove the journal")
 	flags.BoolVar(&f.lost, "force", false, "with -d, discard a journal that can no longer be read")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "skip confirmation")
@@ -98,7 +98,7 @@ func (f journalFlags) check(sized bool) error {
 	case f.lost && !f.destroy:
 		return cmdutil.Usagef("--force requires -d")
 	case f.add != "" && !sized:
-		return cmdutil.Usagef("-a requires a journal size; specify it with -s MB")
+		return cmdutil.Usagef("-a requires a journal size; specify it in MiB with -s SIZE")
 	case sized:
 		return checkJournalSize(f.sizeMB)
 	}
@@ -108,7 +108,7 @@ func (f journalFlags) check(sized bool) error {
 // checkJournal checks the journal's options for a new chunk server, and completes them.
 func checkJournal(o *cs.CreateOptions, mb int64, sized bool) error {
 	if (o.Journal != "") != sized {
-		return cmdutil.Usagef("a write journal requires both -j PATH and -s MB")
+		return cmdutil.Usagef("a write journal requires both -j PATH and -s SIZE")
 	}
 	if !sized {
 		return nil

@@ -31,7 +31,7 @@ type makeOptions struct {
 func MakeCommand(env *cmdutil.Env) *cobra.Command {
 	var o makeOptions
 	cmd := &cobra.Command{
-		Use: "make-cs -r DIR [-t TIER] [-j PATH -s MB]", Short: "Create a chunk server",
+		Use: "make-cs -r DIR [-t TIER] [-j PATH -s SIZE]", Short: "Create a chunk server",
 		Long: `Create a chunk server in a directory and register it with the cluster, which must be running. Create
 one chunk server per disk. The command warns if the disk is misaligned, is shared with another
 server, or may ignore flushes.
@@ -55,7 +55,7 @@ missing, because its disk may simply be unmounted. If the data is lost, run "rm-
 	cmd.Flags().StringVar(&o.server.Location, "location", "", "location as `ROOM.ROW.RACK` (default: from /etc/pstorage/location)")
 	cmd.Flags().StringVar(&o.server.Host, "host", "", "host `ID` for failure domains (default: from /etc/pstorage/host_id)")
 	cmd.Flags().StringVarP(&o.server.Journal, "journal", "j", "", "create a write journal in the directory `PATH`, preferably on an SSD")
-	cmd.Flags().Int64VarP(&o.journalMB, "journal-size", "s", 0, "journal size, where `MB` is a number of MiB (minimum 32)")
+	cmd.Flags().Int64VarP(&o.journalMB, "journal-size", "s", 0, "journal `SIZE` in MiB (minimum 32)")
 	cmd.Flags().BoolVarP(&o.noChecksums, "no-checksums", "S", false, "accepted for compatibility; checksums are always enabled")
 	cmd.Flags().StringVarP(&o.server.Address, "address", "a", "",
 		"`HOST:PORT` to listen on (default: any free port on this host's address in the back network, or on the address that "+

@@ -32,9 +32,9 @@ func PrepareDriveCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Create one aligned partition on a whole disk, and format it with a file system tuned for a chunk
 server. This destroys all data on the disk. The command is also installed as prepare_pstorage_drive.
 
-The command refuses a disk that is in use. For any other disk, it shows the current contents and
-asks for confirmation. The -y flag skips the prompt only if the disk is empty. To erase a disk that
-contains data without a prompt, use --force.`,
+The command refuses to format a disk that is in use. For any other disk, it shows the current
+contents and asks for confirmation. The -y flag skips the prompt only if the disk is empty. To erase
+a disk that contains data without being prompted, use --force.`,
 		Example: "  pstorage prepare-drive /dev/sdb --mount /pstorage/pcs1-cs1\n  prepare_pstorage_drive /dev/sdc --ssd --noboot -y",
 		Args:    cmdutil.Exactly("DISK"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return prepareDrive(cmd.Context(), env, args[0], o) },
@@ -44,7 +44,7 @@ contains data without a prompt, use --force.`,
 	flags.BoolVar(&o.noBoot, "noboot", false, "do not reserve space for a boot loader")
 	flags.BoolVarP(&o.yes, "yes", "y", false, "skip confirmation if the disk is empty")
 	flags.BoolVar(&o.force, "force", false, "skip confirmation, even if the disk contains data")
-	flags.BoolVar(&o.hotplug, "hotplug", false, "label the disk for pstorage-hotplugd, which does not format used disks itself")
+	flags.BoolVar(&o.hotplug, "hotplug", false, "label the disk for pstorage-hotplugd, which formats only empty disks")
 	flags.StringVar(&o.filesystem, "filesystem", "ext4", "file system `TYPE`: ext4 or xfs")
 	flags.StringVar(&o.mount, "mount", "", "mount the file system at `DIR` and add it to /etc/fstab by UUID")
 	return cmd
@@ -169,7 +169,7 @@ func confirmDrive(env *cmdutil.Env, claim *drive.Claim, o prepareOptions) error 
 	if content.HasData() {
 		flag = "--force"
 	}
-	return env.Confirm(fmt.Sprintf("ALL data on %s will be completely destroyed. Are you sure to continue?", disk.Path()), flag)
+	return env.Confirm(fmt.Sprintf("ALL data on %s will be destroyed. Do you want to continue?", disk.Path()), flag)
 }
 
 // serversOn names the chunk servers in the root of a volume and in its directories, if it can be

@@ -50,7 +50,7 @@ func (o *moveOptions) moveTo(ctx context.Context, env *cmdutil.Env, args []strin
 func moveFromCommand(env *cmdutil.Env) *cobra.Command {
 	var o moveOptions
 	cmd := &cobra.Command{
-		Use: "move-from [NODE]", Short: "Move all resources off a host once",
+		Use: "move-from [NODE]", Short: "Move all resources off a host without draining it",
 		Long: `Move the resources of this host, or of NODE, to the most suitable other hosts, one at a time. Broken
 and stopped resources are not moved.
 

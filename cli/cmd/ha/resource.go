@@ -30,7 +30,7 @@ func (o *resourceOptions) flags(cmd *cobra.Command) {
 			return err
 		})
 	}
-	part("volume", "`VOLUME` that the active host holds the lease on")
+	part("volume", "`VOLUME` whose lease the active host holds")
 	part("mount", "volume to mount, as `VOLUME:DIRECTORY[:TYPE[:OPTIONS]]`")
 	part("address", "floating IP `ADDRESS[/PREFIX][%INTERFACE]` (default interface: the one in its subnet)")
 	part("unit", "systemd `UNIT` to run; the unit must not be enabled")

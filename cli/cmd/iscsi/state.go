@@ -34,8 +34,8 @@ func targetStartCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
 		Use: "start -t IQN", Short: "Start a target on this host",
-		Long: "Start a target that is registered on this host, and wait until initiators can log in. Until you stop\n" +
-			"the target, it starts automatically with the host's target daemon.",
+		Long: "Start a target that is registered on this host, and wait until initiators can log in. The target\n" +
+			"then starts automatically with the host's target daemon until you stop it.",
 		Example: "  pstorage-iscsi -c pcs1 start -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.start),
@@ -126,8 +126,8 @@ func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
 	var o stateOptions
 	cmd := &cobra.Command{
 		Use: "unregister -t IQN", Short: "Unregister a stopped target from its host",
-		Long: "Unregister a stopped target from this host so that another host can register it. With --force, the\n" +
-			"target can be registered on another host, including one that is down.",
+		Long: "Unregister a stopped target from this host so that another host can register it. With --force, you\n" +
+			"can unregister a target that belongs to another host, even if that host is down.",
 		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.unregister),

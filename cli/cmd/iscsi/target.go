@@ -68,7 +68,7 @@ The target must be stopped to change its addresses, CHAP accounts or allowed ini
 value for -u or -m removes the account, and an empty value for -i allows all initiators.
 
 You can change the comment and the states of portal groups at any time. Initiators are notified of a
-state change immediately. The group must be one that a portal of the target belongs to.`,
+state change immediately. GROUP must contain at least one of the target's portals.`,
 		Example: "  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 -a 192.168.10.110\n" +
 			"  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 -u ''\n" +
 			"  pstorage-iscsi -c pcs1 set -t test1 -a 192.168.10.110,1 -a 192.168.20.110,2\n" +

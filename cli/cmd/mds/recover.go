@@ -23,12 +23,12 @@ func RecoverCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "mds-recover -r DIR", Short: "Recover from a permanent loss of quorum",
 		Long: `Make a stopped metadata server the only member of its cluster. Use this command only if so many
-metadata servers are permanently lost that no quorum is possible. If you can bring enough of them
-back, do that instead, because it loses nothing.
+metadata servers are permanently lost that no quorum is possible. If you can restart enough of them,
+do that instead, because no data is lost that way.
 
-Metadata changes that this server had not received are lost. Choose the server with the newest last
-entry, as shown by mds-dump. After the recovery, volumes can be opened once every chunk server has
-reported which of its replicas are current. Drop lost chunk servers with "rm-cs -f".
+Metadata changes that this server had not received are lost. Choose the server with the most recent
+log entry, as shown by mds-dump. After the recovery, volumes can be opened once every chunk server
+has reported which of its replicas are current. Drop lost chunk servers with "rm-cs -f".
 
 Never start the other metadata servers from their old directories again, because that could split
 the cluster in two. Delete those directories first, then start this server with mdsd and add new

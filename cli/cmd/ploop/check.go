@@ -23,8 +23,8 @@ func (c *command) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check {DiskDescriptor.xml | FILE}", Short: "Check a disk for corruption and repair it",
 		Example: "  ploop check /srv/disk/DiskDescriptor.xml",
-		Long: `Check the images of a disk, or a single image, and make the repairs that do not lose data. Use -F to
-allow repairs that do.
+		Long: `Check the images of a disk, or a single image, and make any repairs that do not lose data. Use -F to
+also allow repairs that discard data.
 
 Images of a disk that were not closed cleanly, for example after a crash, are marked as closed. For
 a single image, this requires -d.`,

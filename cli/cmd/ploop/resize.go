@@ -21,8 +21,8 @@ func (c *command) resizeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "resize -s SIZE DiskDescriptor.xml", Short: "Resize a disk and its file system",
 		Example: "  ploop resize -s 20G /srv/disk/DiskDescriptor.xml",
-		Long: "Resize a disk together with its partition and file system. A disk can grow while it is mounted. To\n" +
-			"shrink, it must be unmounted and contain an ext4 file system.",
+		Long: "Resize a disk together with its partition and file system. A disk can grow while it is mounted. It\n" +
+			"can shrink only if it is unmounted and contains an ext4 file system.",
 		Args: arguments("DiskDescriptor.xml"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if text == "" {

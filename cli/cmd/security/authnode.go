@@ -54,7 +54,7 @@ By default, the file is readable by root and by members of the pstorage group, i
 	cmd.Flags().StringVar(&n.passwordFile, "password-file", "", "read the cluster password from `FILE`")
 	cmd.Flags().StringVar(&n.tokenFile, "token-file", "", "join with the token in `FILE`, which determines the host's roles")
 	cmd.Flags().StringVar(&n.roles, "roles", trust.Everything.String(), "comma-separated `ROLES` to grant to this host")
-	cmd.Flags().BoolVar(&n.isNew, "new", false, "join as a new host, because this one was cloned from a host that keeps its certificate")
+	cmd.Flags().BoolVar(&n.isNew, "new", false, "join as a new host, if this host is a clone of one that has already joined")
 	cmd.MarkFlagsMutuallyExclusive("password-file", "token-file")
 	cmd.MarkFlagsMutuallyExclusive("password", "token-file")
 	return cmd

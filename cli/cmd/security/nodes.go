@@ -43,9 +43,9 @@ cluster password or a new token.
 
 NODE is the ID shown by list-nodes, or the host name if it is unique.
 
-The command refuses a host that runs a metadata server, because that server would keep running.
-Remove it first with rm-mds. It also refuses a host that holds the only healthy replicas of any
-chunks. Move them first with rm-cs.
+The command refuses to revoke a host that runs a metadata server, because that server would keep
+running. Remove the server first with rm-mds. It also refuses if the host holds the only healthy
+replica of any chunk. Drain the host's chunk servers first with rm-cs.
 
 A host that has run a metadata server holds the cluster's keys. If such a host is stolen, create a
 new cluster.`,

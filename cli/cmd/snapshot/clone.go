@@ -26,8 +26,8 @@ clone reads unmodified blocks from the snapshot and uses space only for its own 
 While a clone depends on a snapshot, neither the snapshot nor its volume can be deleted, even with
 --force. Use "flatten" to remove the dependency. Clones of clones can be nested 32 levels deep.
 
-A clone has the chunk size of its snapshot. It inherits any other attribute that you omit from its
-directory.`,
+A clone has the chunk size of its snapshot. Other attributes that you omit are inherited from the
+clone's directory.`,
 		Example: `  pstorage -c pcs1 snapshot create golden --name v1
   pstorage -c pcs1 clone golden@v1 vm1
   pstorage -c pcs1 clone golden@v1 test/vm2 --replicas 2:1    # after: mkdir test
@@ -76,7 +76,7 @@ flattening completes.`,
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
 		RunE: func(cmd *cobra.Command, args []string) error { return runFlatten(cmd.Context(), env, args[0], cancel) },
 	}
-	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop flattening and leave the volume a clone")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop flattening; the volume remains a clone")
 	return cmd
 }
 

@@ -199,12 +199,12 @@ func scheduleCommand(env *cmdutil.Env) *cobra.Command {
 schedule replaces the old one, so omitted periods are disabled. Specify "none" to remove the
 schedule and keep the existing snapshots. With only VOLUME, the command shows the current schedule.
 
-Periods start on the hour, at midnight and on Monday, in UTC. A missed snapshot is created once,
-later in its period. A snapshot that is due for several periods counts toward each. Scheduled
-snapshots are named scheduled-DATE-TIME.
+Periods start on the hour, at midnight and on Monday, in UTC. A missed snapshot is created later if
+its period has not ended. One snapshot can count toward several periods. Scheduled snapshots are
+named scheduled-DATE-TIME.
 
-A volume that has not been opened since its last snapshot is skipped. A volume that is not open is
-fenced first. Protected snapshots and snapshots with clones never expire.`,
+A volume that has not been opened since its last snapshot is skipped. If a volume is not open, its
+previous client is fenced first. Protected snapshots and snapshots with clones never expire.`,
 		Example: `  pstorage -c pcs1 snapshot schedule demo hourly=24 daily=7 weekly=4
   pstorage -c pcs1 snapshot schedule demo
   pstorage -c pcs1 snapshot schedule demo none`,

@@ -25,8 +25,8 @@ func CreateCommand(env *cmdutil.Env) *cobra.Command {
 	var o createOptions
 	cmd := &cobra.Command{
 		Use: "create NAME -s SIZE", Short: "Create a thin volume",
-		Long: "Create a thin-provisioned volume, which uses no space until it is written to. The volume inherits\n" +
-			"any attribute that you omit from its directory. The command warns you if there are too few chunk\n" +
+		Long: "Create a thin-provisioned volume, which uses no space until it is written to. Attributes that you\n" +
+			"omit are inherited from the volume's directory. The command warns you if there are too few chunk\n" +
 			"servers to accept writes.\n\n" +
 			"The name cannot contain @, and its directory must already exist (see \"mkdir\"). NBD serves a volume\n" +
 			"under its full path, such as logs/web. iSCSI names cannot contain slashes, so only volumes in the\n" +

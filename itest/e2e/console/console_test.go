@@ -144,8 +144,8 @@ func TestAVolumesLifeAtTheConsoleOfAClosedCluster(t *testing.T) {
 	}
 	v.sees("/volume?name=imported", "64 MiB used", "1025", "1 chunk")
 	v.done("remove", "volume", "imported")
-	s.prints("Volume imported was deleted; requested from metadata server 1, in the console by admin", "get-event")
-	v.sees("/events", "Volume imported was deleted; requested from metadata server 1, in the console by admin")
+	s.prints("Volume imported was deleted; requested from metadata server 1, by console user admin", "get-event")
+	v.sees("/events", "Volume imported was deleted; requested from metadata server 1, by console user admin")
 	v.sees("/do/add-cs", "auth-node", "make-cs")
 }
 

@@ -343,7 +343,7 @@ func TestPreparingAsksAsMuchAsThereIsToLose(t *testing.T) {
 	h := newPlugHost(t, c, "one", "0.0.1")
 	disk, dir := loopdisk.New(t).Plug(""), h.root+"/hdd1"
 	prepare, empty := "prepare-drive "+disk.Device, disk.Fingerprint()
-	h.expect(prepare, 5, "has nothing", "ALL data on "+disk.Device+" will be completely destroyed", "use -y")
+	h.expect(prepare, 5, "has nothing", "ALL data on "+disk.Device+" will be destroyed", "use -y")
 	h.expect(prepare+" -y --filesystem vfat", 2)
 	h.expect(prepare+" -y --mount "+h.root, 5, "not empty")
 	if disk.Fingerprint() != empty {

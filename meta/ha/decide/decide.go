@@ -193,7 +193,7 @@ func (d *decider) resource(r *Resource) {
 	}
 	if kind == Isolated && len(fit) > 0 {
 		fit = slices.DeleteFunc(connected(fit, r), func(n Node) bool { return n.Changing })
-		excuse = "no other node is in a better state"
+		excuse = "no other node has better network connectivity"
 	}
 	if kind == Unstable {
 		if fit = stable(connected(fit, r)); len(fit) == 0 || r.Moves >= d.MostMoves {

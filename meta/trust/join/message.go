@@ -188,7 +188,7 @@ func Encode(m Message) ([]byte, error) {
 // Decode reads what follows the length of a message.
 func Decode(p []byte) (Message, error) {
 	if len(p) == 0 || len(p) > maxMessage {
-		return nil, fmt.Errorf("a message of %d bytes: %w", len(p), ErrProtocol)
+		return nil, fmt.Errorf("invalid message of %d bytes: %w", len(p), ErrProtocol)
 	}
 	m := messageOf(p[0])
 	if m == nil {
@@ -217,7 +217,7 @@ func receive(r io.Reader) (Message, error) {
 	}
 	size := binary.LittleEndian.Uint32(head[:])
 	if size > maxMessage {
-		return nil, fmt.Errorf("a message of %d bytes: %w", size, ErrProtocol)
+		return nil, fmt.Errorf("invalid message of %d bytes: %w", size, ErrProtocol)
 	}
 	p := make([]byte, size)
 	if _, err := io.ReadFull(r, p); err != nil {

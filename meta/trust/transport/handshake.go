@@ -99,7 +99,7 @@ func (e *Endpoint) explain(r refusal) error {
 		return e.explainDates(r)
 	}
 	if errors.Is(r, trust.ErrRole) {
-		return fmt.Errorf("this host was %w: it has the roles %v", r, own.Identity.Roles)
+		return fmt.Errorf("this host was %w (it has the roles %v)", r, own.Identity.Roles)
 	}
 	return fmt.Errorf("this host was %w; to join the cluster again, run pstorage -c %s auth-node", r, own.Identity.ClusterName)
 }
@@ -110,7 +110,8 @@ func (e *Endpoint) explainDates(r refusal) error {
 	if e.Node.HasValidCertificate() {
 		return fmt.Errorf("the server's clock differs from this host's (%w); check the date on both (timedatectl)", r.reason())
 	}
-	return fmt.Errorf("this host was %w; it is renewed automatically once the cluster has a quorum and the clocks agree (timedatectl)", r)
+	return fmt.Errorf("this host was %w; its certificate is renewed automatically once the cluster has a quorum and the "+
+		"clocks agree (timedatectl)", r)
 }
 
 // answer is the server's side of a handshake. take may refuse a connection that would be good;

@@ -55,8 +55,9 @@ func (h *Host) has(index uint32, volume string, noted *Record) (bool, error) {
 	case !h.NoBackendName || noted.Volume != volume || noted.Index != index:
 		return false, nil // most devices have no backend name
 	case noted.Instance == "":
-		return false, fmt.Errorf("%s: %w, and it was mapped by an earlier version that did not record it; if %s is still this "+
-			"volume, unmount it, disconnect it with \"nbd-client -d %[3]s\", and map the volume again",
+		return false, fmt.Errorf("%s: %w, and the device was mapped by an earlier version that did not record the volume "+
+			"either; if %s is still this volume, unmount it, disconnect it with \"nbd-client -d %[3]s\", and map the "+
+			"volume again",
 			volume, ErrUnknown, h.devicePath(index))
 	}
 	instance, err := h.instance(index)
