@@ -123,7 +123,8 @@ func (c *Credentials) Encode() ([]byte, error) {
 		return nil, err
 	}
 	out := &bytes.Buffer{}
-	fmt.Fprintf(out, "Cluster %q, %v.\nAnyone who can read this file can act as this host, with the roles %v.\n", c.Identity.ClusterName, c.Identity, c.Identity.Roles)
+	fmt.Fprintf(out, "Cluster %q, %v.\nAnyone who can read this file can act as this host, with the roles %v.\n",
+		c.Identity.ClusterName, c.Identity, c.Identity.Roles)
 	err = pem.Encode(out, &pem.Block{Type: keyBlock, Bytes: key})
 	for _, certificate := range append([]*x509.Certificate{c.Certificate}, c.Authorities...) {
 		err = errors.Join(err, pem.Encode(out, &pem.Block{Type: certificateBlock, Bytes: certificate.Raw}))
