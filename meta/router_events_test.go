@@ -22,7 +22,7 @@ func TestEventsOutliveTheirLeader(t *testing.T) {
 	const setting = "mds.wd.max_offline_cs was changed from 2 to 7; requested from 127.0.0.1"
 	await(t, "the setting is in the log", has(setting))
 	c.stop(c.leader())
-	await(t, "the next leader goes on with the log", has("metadata server "))
+	await(t, "the next leader goes on with the log", has("Metadata server "))
 	if !has(setting)() {
 		t.Error("the setting is not in the log any more")
 	}
