@@ -159,7 +159,7 @@ func (s *Server) permitted(ctx context.Context, method string) error {
 
 func (s *Server) logRefusal(ctx context.Context, err error) error {
 	if caller, known := grpcpeer.FromContext(ctx); status.Code(err) == codes.PermissionDenied && known {
-		s.refusals.Say("request denied", caller.Addr, err)
+		s.refusals.Say("request refused", caller.Addr, err)
 	}
 	return err
 }

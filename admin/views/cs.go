@@ -156,7 +156,7 @@ func (r Recovery) Text() string {
 	case r.Stopped:
 		return fmt.Sprintf("suspended because too many chunk servers or hosts are offline; chunks waiting: %d", r.Queued)
 	case r.Queued+r.Releasing+r.Rebuilding+r.Moving > 0:
-		parts = append(parts, fmt.Sprintf("%s to rebuild (%d in progress), %d to release, %d being moved%s",
+		parts = append(parts, fmt.Sprintf("%s queued for rebuild (%d in progress), %d to release, %d being moved%s",
 			english.Count(r.Queued, "chunk"), r.Rebuilding, r.Releasing, r.Moving, pace))
 	}
 	if r.Merging > 0 {

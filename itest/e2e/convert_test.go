@@ -42,7 +42,7 @@ func TestVolumesAreConvertedToImagesAndBack(t *testing.T) {
 	l.refused(nil, 5, "convert", l.file("v.img"), "volume:v-img")
 	l.refused(nil, 5, "convert", "volume:v", l.file("v.img"))
 	must(t, os.Rename(l.file("v.qcow2"), l.file("cloud.img")))
-	if said := l.refused(nil, 2, "convert", l.file("cloud.img"), "volume:broken"); !strings.Contains(said, "is a qcow2 image: --format qcow2") {
+	if said := l.refused(nil, 2, "convert", l.file("cloud.img"), "volume:broken"); !strings.Contains(said, "is a qcow2 image; use --format qcow2") {
 		t.Error(said)
 	}
 	command(t, l.c, "convert", l.file("cloud.img"), "volume:cloud", "--format", "QCOW2")

@@ -41,18 +41,19 @@ func TestEventsReachTheAdministratorsReceivers(t *testing.T) {
 	}
 
 	// One receiver fails, and the other gets its events all the same.
-	says(func() string { command(t, c, "set-attr", "/", "tier=0"); return command(t, c, "stat") }, "receiver webhook: gets no events: it answers with status 502")
+	says(func() string { command(t, c, "set-attr", "/", "tier=0"); return command(t, c, "stat") },
+		"Receiver webhook is not receiving events: the webhook returned HTTP status 502")
 	if _, err := c.RunFrom(newContext(t), t.TempDir(), "stat"); err == nil {
 		t.Fatal("a stranger is served")
 	}
-	const refused = "SEC WRN host 127.0.0.1: was refused"
+	const refused = "SEC WRN Host 127.0.0.1 was refused"
 	says(func() string { text, _ := os.ReadFile(got); return string(text) }, cluster.Name+": "+refused)
 	says(func() string {
 		return command(t, c, "get-event", "--since", "1h", "--severity", "warning", "--system", "sec")
 	}, refused)
 
 	files := reportOf(t, c, []string{"hidden-token"})
-	if posts.Load() == 0 || !strings.Contains(fmt.Sprint(files), "chunk server 1025: was started") {
+	if posts.Load() == 0 || !strings.Contains(fmt.Sprint(files), "Chunk server 1025 was started") {
 		t.Errorf("%d posts; the report has no events", posts.Load())
 	}
 }

@@ -65,7 +65,7 @@ func TestALicenseFromItsSigningToItsRemoval(t *testing.T) {
 		says(0, "no limits apply", "rm-license")
 	}
 	eventually.Succeeds(t, time.Minute, func() error {
-		if out := command(t, c, "get-event"); !strings.Contains(out, "the license was removed") {
+		if out := command(t, c, "get-event"); !strings.Contains(out, "The license was removed") {
 			return errors.New(out)
 		}
 		return nil

@@ -96,7 +96,7 @@ func TestReleasedServerIsEmptiedUnderLoad(t *testing.T) {
 	if _, err := c.Run(ctx, "rm-cs", "1025"); err == nil || !strings.Contains(err.Error(), "removed from the cluster") {
 		t.Errorf("removed twice: %v", err)
 	}
-	if _, err := c.Run(ctx, "rm-cs", "1026", "1027"); err == nil || !strings.Contains(err.Error(), "wants 3 replicas") {
+	if _, err := c.Run(ctx, "rm-cs", "1026", "1027"); err == nil || !strings.Contains(err.Error(), "needs 3 replicas") {
 		t.Errorf("two of four were released: %v", err)
 	}
 }

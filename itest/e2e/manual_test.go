@@ -24,7 +24,7 @@ var (
 	harmless = regexp.MustCompile(`^(qemu-i(o|mg) |nbdinfo |uuid=|mkdir -p \w+$|export PATH=)`)
 	// beyondUp matches commands that need more than a one-process cluster: other hosts, disks,
 	// system directories, kernel drivers, a terminal, or 100 GiB.
-	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|hwflush|hotplugd|restart-services|shaman|nbd (map|list$|unmap)|` +
+	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|nbd (map|list$|unmap)|` +
 		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |vm1\.raw`)
 )
 
@@ -64,9 +64,11 @@ func exampleScript(blocks [][]string) (script string, run, checked int) {
 	return script, run, checked
 }
 
-// scriptPrelude defines check. An unknown subcommand shows its parent's help, which lists commands.
+// scriptPrelude defines check, and proves that it can fail. An unknown subcommand shows the help of
+// its parent.
 const scriptPrelude = `set -exo pipefail
-check() { "$@" --help >help.txt; if grep -F '[command]' help.txt; then return 1; fi; }
+check() { "$@" --help >help.txt && ! grep -F 'COMMAND --help' help.txt; }
+if check pstorage snapshot unknown || check pstorage stat --unknown; then exit 1; fi
 `
 
 func TestTheManualsExamplesWork(t *testing.T) {

@@ -240,7 +240,7 @@ func checkCloneIsNamed(t *testing.T, ctx context.Context, original, clone *recip
 	clone.paste(t, ctx, "cat >/etc/pstorage/clusters/pcs1/auth_digest.key <<'END'\n"+credentials+`END
 echo 00000000-0000-4000-8000-000000000001 >/run/boot; mount --bind /run/boot /proc/sys/kernel/random/boot_id; pstorage -c pcs1 stat`)
 	original.paste(t, ctx, "pstorage -c pcs1 stat")
-	if out := clone.paste(t, ctx, "pstorage -c pcs1 stat"); !strings.Contains(out,
+	if out := clone.paste(t, ctx, "pstorage -c pcs1 stat --wide"); !strings.Contains(out,
 		"host2 shares a certificate with a clone: 2 hosts use it (10.30.100.102, 10.30.100.103)") {
 		t.Errorf("a clone is not named:\n%s", out)
 	}

@@ -41,8 +41,9 @@ func TestStatOfVolumesIsExact(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []views.Survey{
-		{Name: "v", Size: 64 * mib, Data: 8 * mib, Unique: 3 * mib, Shared: 5 * mib, Snapshots: 8 * mib, Replicas: 3, Space: 33 * mib},
-		{Name: "w", Size: 64 * mib, Data: 8 * mib, Unique: mib, Shared: 7 * mib, Replicas: 3, Space: 3 * mib},
+		{Name: "v", Size: 64 * mib, Data: 8 * mib, Unique: 3 * mib, Shared: 5 * mib, Snapshots: 8 * mib, Replicas: 3, Space: 33 * mib,
+			SnapshotBytes: 8 * mib, ReplicasNorm: 3},
+		{Name: "w", Size: 64 * mib, Data: 8 * mib, Unique: mib, Shared: 7 * mib, Replicas: 3, Space: 3 * mib, ReplicasNorm: 3},
 	}
 	if !slices.Equal(all, want) {
 		t.Errorf("%+v, want %+v", all, want)

@@ -131,7 +131,7 @@ func (h happened) event() *fsmpb.Event {
 	kind := KindOf(h.Code)
 	text := eventText(kind.Object, h.Objects, "", h.What)
 	if h.What == tooMany {
-		text = "Further " + h.Code + " events are " + tooMany
+		text = "Further " + h.Code + " events were suppressed because there are " + tooMany
 	}
 	e := &fsmpb.Event{Time: h.at.UnixMilli(), Code: h.Code, Severity: uint32(max(h.Severity, kind.Severity)), System: kind.System, Kind: kind.Object,
 		Objects: fitting(h.Objects), Message: shorten(text, maxText), Count: h.count}

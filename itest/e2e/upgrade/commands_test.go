@@ -11,14 +11,28 @@ import (
 
 // Scripts written for the release find its commands and flags.
 func TestCommandsAndFlagsOfTheReleaseAreThere(t *testing.T) {
-	has := surfaceOf(t, today)
+	helps := map[string]string{}
 	eachRelease(t, func(t *testing.T, r *release) {
 		for _, line := range golden(t, r.testdata("commands.txt"), func() []string { return surfaceOf(t, r.program(t)) }) {
-			if !slices.Contains(has, line) {
+			command, flag, _ := strings.Cut(" "+line, " -")
+			if _, known := helps[command]; !known {
+				out, _ := exec.Command(today, append(strings.Fields(command), "--help")...).Output() // no help is reported below
+				helps[command] = string(out)
+			}
+			if !accepts(helps[command], strings.Fields(command), flag) {
 				t.Errorf("pstorage %s is not there any more", line)
 			}
 		}
 	})
+}
+
+// accepts reports whether a help text is that of the command, possibly under an alias, and lists
+// the flag, which is given without its first hyphen. An unknown command shows its parent's help.
+func accepts(help string, command []string, flag string) bool {
+	if flag != "" {
+		return regexp.MustCompile(`(?m)^ +(-\w, )?-` + flag + `(,| |$)`).MatchString(help)
+	}
+	return regexp.MustCompile(`(?m)^(Usage|Aliases):\n  .*\b` + command[len(command)-1] + `(,| |$)`).MatchString(help)
 }
 
 // golden returns the lines of a file in testdata. With -make it first writes them.
@@ -41,7 +55,7 @@ var (
 	flagLine   = regexp.MustCompile(`^ +(?:(-\w), )?(--[a-z0-9-]+)`)
 )
 
-// surfaceOf lists every command with its flags, from the program's help.
+// surfaceOf lists every command with its flags, from the help of a release.
 func surfaceOf(t *testing.T, program string) (lines []string) {
 	t.Helper()
 	var walk func(command []string)
