@@ -27,7 +27,7 @@ func checkAttributes(a *fsmpb.Attributes) error {
 	case a.GetNorm() > MaxReplicas || a.GetMin() > MaxReplicas,
 		a.GetNorm() != 0 && a.GetMin() > a.GetNorm(),
 		(a.GetNorm() == 0) != (a.GetMin() == 0):
-		return fmt.Errorf("replicas %d:%d: norm and min must be between 1 and %d, and norm must be at least min: %w",
+		return fmt.Errorf("replicas %d:%d: the replica count must be between 1 and %d, and the minimum must not exceed it: %w",
 			a.GetNorm(), a.GetMin(), MaxReplicas, ErrInvalid)
 	case a.GetFailureDomain() != "" && !slices.Contains(topology.Domains, a.GetFailureDomain()):
 		return fmt.Errorf("failure-domain %q: must be one of %s: %w", shorten(a.GetFailureDomain()), strings.Join(topology.Domains, ", "), ErrInvalid)

@@ -38,7 +38,7 @@ func ageCertificate(ctx context.Context, s *Site) (string, func() error, error) 
 	s.undo = append(s.undo, func() error { _, err := p.Stop(); return err })
 	time.Sleep(time.Second) // it has found its certificate good
 	repair := func() error { _, err := s.RunFrom(ctx, s.lateRoot(), "stat"); return err }
-	return "host late: its certificate expires", repair, s.shorten(trust.NewFile(discovery.Paths(s.lateRoot(), cluster.Name), slog.New(slog.DiscardHandler)))
+	return "Host late has a certificate that expires", repair, s.shorten(trust.NewFile(discovery.Paths(s.lateRoot(), cluster.Name), slog.New(slog.DiscardHandler)))
 }
 
 // shorten signs a machine's certificate again, with an earlier end.

@@ -89,7 +89,7 @@ func fillDisk(_ context.Context, s *Site) (string, func() error, error) {
 	if err := os.WriteFile(ballast, make([]byte, 192<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
 		return "", nil, fmt.Errorf("the disk is to be full: %v", err)
 	}
-	return "chunk server 1028: the disk is full", func() error { return os.Remove(ballast) }, nil
+	return "Chunk server 1028 is full", func() error { return os.Remove(ballast) }, nil
 }
 
 func reachQuota(ctx context.Context, s *Site) (string, func() error, error) {
@@ -129,7 +129,7 @@ func stallWrites(ctx context.Context, s *Site) (string, func() error, error) {
 	repair, err := s.underLoad("strict", 4<<10, s.CS[3].Pause, func() error {
 		return errors.Join(s.CS[3].Signal(syscall.SIGCONT), s.commands(ctx, "set-attr strict replicas=4:2"))
 	})
-	return "volume strict: requests wait", repair, err
+	return "Volume strict has stalled requests", repair, err
 }
 
 func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
@@ -137,7 +137,7 @@ func cutInward(ctx context.Context, s *Site) (string, func() error, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	return "host " + name + " is down or unreachable", s.net.Heal, s.host(name).Cut(hosts.In)
+	return "Host " + name + " is down or unreachable", s.net.Heal, s.host(name).Cut(hosts.In)
 }
 
 // cutData drops what the front end sends to one chunk server. The metadata servers hear both.
@@ -154,7 +154,7 @@ func (s *Site) kill(ctx context.Context, i int, err error) (string, func() error
 	err = s.host(hostNames[i]).Cut(hosts.Both)
 	s.MDS[i].Kill()
 	s.CS[i].Kill()
-	return "host " + hostNames[i] + ": is down", func() error { return errors.Join(s.net.Heal(), s.StartMDS(ctx, i), s.StartCS(ctx, i)) }, err
+	return "Host " + hostNames[i] + " is down", func() error { return errors.Join(s.net.Heal(), s.StartMDS(ctx, i), s.StartCS(ctx, i)) }, err
 }
 
 // shiftClock has a daemon attend whose clock is five minutes ahead. Linux has one time of day for
@@ -179,5 +179,5 @@ func shiftClock(ctx context.Context, s *Site) (string, func() error, error) {
 	p.Daemon.Host, p.Clock = "early", func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	p.Attend(meta, slog.New(slog.DiscardHandler))
 	s.undo = append(s.undo, func() error { p.Leave(true); return meta.Close() })
-	return "host early: its clock is 5m0s ahead", func() error { ahead.Store(0); return nil }, nil
+	return "Host early has a clock that is 5m0s ahead", func() error { ahead.Store(0); return nil }, nil
 }
