@@ -69,7 +69,7 @@ func (r *record) conditions(holding health.List, certain bool) {
 	facts := r.facts(append(holding[:len(holding):len(holding)], r.clusterHealth(holding)...), stands)
 	r.begin(facts, stands)
 	if certain {
-		r.end(facts, stands)
+		r.end(holding, facts, stands)
 	}
 }
 
@@ -216,13 +216,17 @@ func (r *record) stand(f *fact, event uint64) {
 }
 
 // end adds the conditions that hold no more. Those of one name are one event.
-func (r *record) end(facts map[key]*fact, stands map[key]*fsmpb.StandingCondition) {
+func (r *record) end(holding health.List, facts map[key]*fact, stands map[key]*fsmpb.StandingCondition) {
 	type name struct{ code, of string }
 	groups := map[name][]*fsmpb.StandingCondition{}
+	holds := map[string]bool{}
+	for _, c := range holding {
+		holds[c.Code] = true
+	}
 	for k, s := range stands {
 		next := KindOf(k.code).Becomes
 		switch {
-		case facts[k] != nil:
+		case facts[k] != nil, slices.ContainsFunc(KindOf(k.code).HiddenBy, func(code string) bool { return holds[code] }):
 		case next != "" && facts[key{next, k.of, k.object}] != nil, k.object != "" && facts[key{k.code, k.of, ""}] != nil:
 			r.entry.Ended = append(r.entry.Ended, s) // something else stands in its place
 		default:

@@ -35,6 +35,7 @@ type Kind struct {
 	Settles  time.Duration // how long it has to hold before it is an event: a restart is none
 	Together bool          // all objects share an event
 	Becomes  string        // the condition that takes its place when it lasts
+	HiddenBy []string      // conditions that replace it in the status: it has not ended while one of them holds
 	Ended    string        // what is said when it ends
 }
 
@@ -106,11 +107,12 @@ var Kinds = []Kind{
 
 	{Code: "chunks-offline", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering, Together: true, Ended: "all chunks are readable again"},
 	{Code: "chunks-blocked", System: Volumes, Severity: Error, Object: health.Volume, Settles: recovering,
-		Together: true, Ended: "all chunks are writable again"},
+		Together: true, HiddenBy: []string{"chunks-offline"}, Ended: "all chunks are writable again"},
 	{Code: "chunks-degraded", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
-		Together: true, Ended: "all chunks are fully replicated again"},
+		Together: true, HiddenBy: []string{"chunks-blocked", "chunks-offline"}, Ended: "all chunks are fully replicated again"},
 	{Code: "placement", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering,
-		Together: true, Ended: "new data is fully replicated again"},
+		Together: true, HiddenBy: []string{"placement", "chunks-degraded", "chunks-blocked", "chunks-offline"},
+		Ended: "new data is fully replicated again"},
 	{Code: "no-room", System: Volumes, Severity: Error, Object: health.Volume, Ended: "writes are no longer waiting for free space"},
 	{Code: "requests-wait", System: Volumes, Severity: Error, Object: health.Volume, Ended: "requests are no longer stalled"},
 	{Code: "quota-reached", System: Volumes, Severity: Warning, Object: health.Folder, Ended: "{is|are} no longer limited by the quota"},

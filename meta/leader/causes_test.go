@@ -65,3 +65,32 @@ func TestARebuildIsPredictedOnlyIfItIsPossible(t *testing.T) {
 		}
 	})
 }
+
+func TestASecondFailureIsNoAllClear(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		ended := func() (codes []string) {
+			time.Sleep(time.Minute)
+			list, err := c.Leader().ListEvents(t.Context(), &metapb.ListEventsRequest{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, e := range list.Events {
+				if e.Ended {
+					codes = append(codes, e.Code)
+				}
+			}
+			return codes
+		}
+		stopOne(t, c, s)
+		time.Sleep(time.Minute)
+		s[1].Stop()
+		if codes := ended(); len(codes) > 0 {
+			t.Errorf("with two servers down, %v are reported as cleared", codes)
+		}
+		s[0].Start()
+		s[1].Start()
+		if codes := ended(); !slices.Contains(codes, "chunks-degraded") || !slices.Contains(codes, "placement") {
+			t.Errorf("with all servers up, only %v are reported as cleared", codes)
+		}
+	})
+}
