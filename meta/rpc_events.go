@@ -219,6 +219,12 @@ func targetEvent(req any) (none events.Event) {
 		return event(code, "{was|were} created", in.Name)
 	case *targetpb.DeleteTargetRequest:
 		return event(code, "{was|were} deleted, with all LUNs", in.Name)
+	case *targetpb.SetTargetRequest:
+		return event(code, "{was|were} reconfigured", in.Name)
+	case *targetpb.AccountRequest:
+		return event(code, "the password of CHAP account "+in.User+" was set")
+	case *targetpb.DeleteAccountRequest:
+		return event(code, "CHAP account "+in.User+" was deleted")
 	case *targetpb.AddLunRequest:
 		return event(code, fmt.Sprintf("LUN %d was added", in.Number), in.Name)
 	case *targetpb.RemoveLunRequest:
