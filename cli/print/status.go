@@ -97,12 +97,15 @@ func CheckLine(verdict string, s views.Status) string {
 		text = fmt.Sprintf("%s: the health of cluster '%s' is not known yet.", verdict, views.Printable(s.Cluster))
 	}
 	if problems := s.Problems(); len(problems) > 0 {
-		text += " " + strings.ReplaceAll(problems[0].Text(), "|", "/") // "|" would start the performance data
+		p := problems[0]
+		if text += " " + p.Text(); p.Worst != p.Severity {
+			text += " " + p.Effects[0].Text()
+		}
 		if len(problems) > 1 {
 			text += " (" + english.Count(len(problems)-1, "more problem") + ")"
 		}
 	}
-	return text
+	return strings.ReplaceAll(text, "|", "/") // "|" would start the performance data
 }
 
 // verification explains why volumes cannot be opened.

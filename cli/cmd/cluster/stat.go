@@ -5,6 +5,7 @@ package cluster
 import (
 	"context"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -55,6 +56,12 @@ With volume names, stat shows how much data each volume holds, excluding blocks 
 		ValidArgsFunction: env.CompleteVolumes,
 		RunE:              func(cmd *cobra.Command, args []string) error { return o.run(cmd, env, args) },
 	}
+	cmd.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		if err = env.WrongFlag(cmd, err); slices.Contains(env.Args, "--check") {
+			return cmdutil.Coded(checkUnknown, err) // the usual code would mean CRITICAL
+		}
+		return err
+	})
 	cmd.Flags().BoolVar(&o.hwid, "license-hwid", false, "show only the cluster's hardware ID for licenses")
 	cmd.Flags().BoolVar(&o.check, "check", false, "print one line, and report the health in the exit code")
 	cmd.Flags().BoolVarP(&o.wide, "wide", "w", false, "show all columns, and do not wrap lines")

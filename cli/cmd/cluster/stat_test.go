@@ -35,3 +35,10 @@ func TestCheckHasTheExitCodesOfAMonitoringPlugin(t *testing.T) {
 		}
 	}
 }
+
+func TestAMistypedCheckIsNotCritical(t *testing.T) {
+	s := clitest.NewSession(t)
+	if check, plain := s.Run("", "stat", "--wdie", "--check"), s.Run("", "stat", "--wdie"); check.Code != 3 || plain.Code != 2 {
+		t.Errorf("with --check: %+v, without: %+v", check, plain)
+	}
+}
