@@ -1,6 +1,7 @@
 package action
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -50,10 +51,9 @@ func (a *Action) bulkLines(site Site, values url.Values) string {
 	}), "\n")
 }
 
-// forEachVolume reports the result of do for each selected volume. A failure does not stop the
-// others.
-func (t *task) forEachVolume(ctx context.Context, do func(name string) (result string, err error)) error {
-	names, failed := selected(t.Values), 0
+// forEachVolume reports the result of do for each volume. A failure does not stop the others.
+func (t *task) forEachVolume(ctx context.Context, names []string, do func(name string) (result string, err error)) error {
+	failed := 0
 	for i, name := range names {
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped after %d of %s", i, english.Count(len(names), "volume"))
@@ -72,7 +72,7 @@ func (t *task) forEachVolume(ctx context.Context, do func(name string) (result s
 }
 
 func snapshotVolumes(ctx context.Context, t *task) error {
-	return t.forEachVolume(ctx, func(name string) (string, error) {
+	return t.forEachVolume(ctx, selected(t.Values), func(name string) (string, error) {
 		taken, err := t.admin.TakeSnapshots(ctx, []string{name}, admin.SnapshotOptions{Name: t.text("name")})
 		return "created " + strings.Join(views.Map(taken, views.Snapshot.At), ", "), err
 	})
@@ -81,10 +81,14 @@ func snapshotVolumes(ctx context.Context, t *task) error {
 // deleteVolumes plans all deletions first, so that one confirmation covers exactly those volumes.
 func deleteVolumes(ctx context.Context, t *task) error {
 	plans, failures := map[string]*admin.RemoveVolumePlan{}, map[string]error{}
+	cloneIDs := map[string]uint64{}
 	var lines []string
 	for _, name := range selected(t.Values) {
 		if plans[name], failures[name] = t.admin.PlanRemoveVolume(ctx, name); failures[name] == nil {
 			v := plans[name].Volume
+			if v.CloneOf != "" {
+				cloneIDs[name] = v.ID
+			}
 			lines = append(lines, fmt.Sprintf("%s (%s, %s)", views.Printable(v.Name), size.Format(v.Size), english.Count(v.Snapshots, "snapshot")))
 		}
 	}
@@ -94,7 +98,9 @@ func deleteVolumes(ctx context.Context, t *task) error {
 			return err
 		}
 	}
-	return t.forEachVolume(ctx, func(name string) (string, error) {
+	// A clone is newer than its parent, and must be deleted first.
+	names := slices.SortedStableFunc(slices.Values(selected(t.Values)), func(a, b string) int { return cmp.Compare(cloneIDs[b], cloneIDs[a]) })
+	return t.forEachVolume(ctx, names, func(name string) (string, error) {
 		if err := failures[name]; err != nil {
 			return "", err
 		}

@@ -50,3 +50,11 @@ func TestASelectionIsLimited(t *testing.T) {
 		}
 	}
 }
+
+func TestClonesAreDeletedBeforeTheirParents(t *testing.T) {
+	s := newSession(t)
+	for _, form := range []string{"create?name=a&size=1G", "snapshot?volume=a&name=s", "clone?snapshot=a@s&name=b"} {
+		s.do(step{form: form})
+	}
+	s.do(step{form: "delete-volumes?volumes=a&volumes=b", asks: "Delete 2 volumes", says: "b: deleted\na: deleted"})
+}
