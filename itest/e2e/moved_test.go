@@ -25,7 +25,8 @@ func TestCopiesMoveWhenAChunkServerStandsElsewhere(t *testing.T) {
 	if err := os.WriteFile(id, []byte("alpha\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for i, host := range map[int]string{1: "beta", 2: "gamma"} {
+	// The first server restarts too. Otherwise it would reconnect at some point during the writes.
+	for i, host := range []string{"auto", "beta", "gamma"} {
 		if _, err := c.CS[i].Stop(); err != nil {
 			t.Fatal(err)
 		}
