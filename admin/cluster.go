@@ -19,7 +19,7 @@ const followInterval = 500 * time.Millisecond
 
 // Status returns the state of the cluster, with its clients and its last events.
 func (c *Client) Status(ctx context.Context, events uint32) (views.Status, error) {
-	reply, err := c.status(ctx, "stat", &metapb.StatusRequest{Clients: true, Events: events})
+	reply, err := c.status(ctx, "get the cluster status", &metapb.StatusRequest{Clients: true, Events: events})
 	if err != nil {
 		return views.Status{}, err
 	}

@@ -74,7 +74,7 @@ func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target,
 	return c.onTarget(p.Name, func(iqn string, _ Host) (*targetpb.Target, error) {
 		t, err := callTargets(ctx, c, fmt.Sprintf("delete LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
 			&targetpb.RemoveLunRequest{Name: iqn, Number: p.Number, Revision: p.Revision, Force: p.Force})
-		if err == nil || p.Force {
+		if err == nil || p.Force || CodeOf(err) == NotFound {
 			return t, err
 		}
 		if t, _, _ = c.findTarget(ctx, "target", iqn, true); len(t.GetSessions()) == 0 {

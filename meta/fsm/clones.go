@@ -94,7 +94,7 @@ func (tx *txn) cloned(s *fsmpb.Snapshot, going ...uint64) error {
 	if more := len(clones) - maxNamed; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
-	return fmt.Errorf("snapshot %s: %w: %s", snapshotName(s.Id), ErrCloned, text)
+	return fmt.Errorf("snapshot %s: %w: %s", SnapshotLabel(s), ErrCloned, text)
 }
 
 // userOf returns a volume's name for users: that of a LUN is its number and target.

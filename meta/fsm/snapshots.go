@@ -249,7 +249,7 @@ func (tx *txn) deleteSnapshot(c *fsmpb.DeleteSnapshot) (*fsmpb.Snapshot, error) 
 	case s == nil:
 		return nil, fmt.Errorf("snapshot %s: %w", snapshotName(c.Id), ErrUnknownSnapshot)
 	case s.Protected:
-		return nil, fmt.Errorf("snapshot %s: %w", snapshotName(c.Id), ErrProtected)
+		return nil, fmt.Errorf("snapshot %s: %w", SnapshotLabel(s), ErrProtected)
 	case s.Deleting:
 		return s, nil
 	}
@@ -300,7 +300,7 @@ func (tx *txn) merged(c *fsmpb.Merged) (*File, error) {
 func (tx *txn) unprotected(volume uint64) error {
 	for _, s := range tx.volumeSnapshots(volume) {
 		if s.Protected {
-			return fmt.Errorf("snapshot %s: %w", snapshotName(s.Id), ErrProtected)
+			return fmt.Errorf("snapshot %s: %w", SnapshotLabel(s), ErrProtected)
 		}
 	}
 	return nil

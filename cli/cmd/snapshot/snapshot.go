@@ -83,7 +83,7 @@ func splitNames(ctx context.Context, env *cmdutil.Env, args []string, flag strin
 			}
 		}
 		if name != common && (i > 0 || flag != "") {
-			return nil, "", cmdutil.Usagef("snapshots that are created together must have the same name, but got %q and %q", common, name)
+			return nil, "", cmdutil.Usagef("snapshots that are created together must have the same name; use the same @NAME on all volumes, or --name")
 		}
 		volumes, common = append(volumes, volume), name
 	}
