@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gofrs/flock"
+
 	"pstorage/itest/harness/cluster"
 	"pstorage/meta/discovery"
 	"pstorage/meta/sealed"
@@ -23,7 +25,8 @@ import (
 func (s *Site) lateRoot() string { return filepath.Join(s.dir, "late") }
 
 // ageCertificate lets a machine join and run a front end, and then gives it a certificate that
-// expires in two hours. Any command there renews it.
+// expires in two hours. The daemon would renew it at once, so the renewal lock is held until
+// the repair.
 func ageCertificate(ctx context.Context, s *Site) (string, func() error, error) {
 	if err := os.Mkdir(s.lateRoot(), 0o700); err != nil {
 		return "", nil, err
@@ -36,9 +39,17 @@ func ageCertificate(ctx context.Context, s *Site) (string, func() error, error) 
 		return "", nil, err
 	}
 	s.undo = append(s.undo, func() error { _, err := p.Stop(); return err })
-	time.Sleep(time.Second) // it has found its certificate good
-	repair := func() error { _, err := s.RunFrom(ctx, s.lateRoot(), "stat"); return err }
-	return "Host late has a certificate that expires", repair, s.shorten(trust.NewFile(discovery.Paths(s.lateRoot(), cluster.Name), slog.New(slog.DiscardHandler)))
+	paths := discovery.Paths(s.lateRoot(), cluster.Name)
+	renewal := flock.New(filepath.Join(paths.Etc, trust.FileName+".lock"))
+	if err := renewal.Lock(); err != nil {
+		return "", nil, err
+	}
+	repair := func() error {
+		unlockErr := renewal.Unlock()
+		_, err := s.RunFrom(ctx, s.lateRoot(), "stat")
+		return errors.Join(unlockErr, err)
+	}
+	return "Host late has a certificate that expires", repair, s.shorten(trust.NewFile(paths, slog.New(slog.DiscardHandler)))
 }
 
 // shorten signs a machine's certificate again, with an earlier end.
