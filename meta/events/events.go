@@ -111,7 +111,7 @@ type Log struct {
 	began    time.Time
 	observed chan struct{} // holds one: Observe was called
 
-	writing sync.Mutex // one entry is written at a time
+	writing chan struct{} // held during a commit; not a mutex, so that a waiter can give up
 
 	mu      sync.Mutex
 	queue   []happened
@@ -130,7 +130,7 @@ type happened struct {
 
 // New returns the log of a leader whose term begins now.
 func New(state State, log *slog.Logger) *Log {
-	return &Log{state: state, log: log, began: time.Now(), observed: make(chan struct{}, 1)}
+	return &Log{state: state, log: log, began: time.Now(), writing: make(chan struct{}, 1), observed: make(chan struct{}, 1)}
 }
 
 // Report has an event written within a second or so. It never blocks.
@@ -207,8 +207,12 @@ func (l *Log) Run(ctx context.Context) {
 // Write commits what is new. A leader that is about to stop calls it, so that its last events are
 // not lost.
 func (l *Log) Write(ctx context.Context) {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+	select {
+	case l.writing <- struct{}{}:
+		defer func() { <-l.writing }()
+	case <-ctx.Done():
+		return
+	}
 	l.mu.Lock()
 	queue, holding, servers, looked, lost := l.queue, l.holding, l.servers, l.looked, l.lost
 	l.queue, l.lost = nil, 0

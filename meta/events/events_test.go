@@ -76,7 +76,7 @@ func (c *cluster) pass(d time.Duration) {
 	for range d / time.Second {
 		time.Sleep(time.Second)
 		c.log.Observe(c.holding, Servers{Active: 3})
-		c.log.Write(c.t.Context())
+		c.log.Write(context.Background())
 	}
 }
 
@@ -324,4 +324,31 @@ func TestABurstOfOneKindDisplacesNoOtherEvent(t *testing.T) {
 	if l.lost != 0 || total != 2*maxQueued+1 || len(l.queue) > 2*many {
 		t.Errorf("%d lines count %d events, and %d are lost", len(l.queue), total, l.lost)
 	}
+}
+
+// stalled is a state whose commits wait until they are released.
+type stalled struct {
+	State
+	release chan struct{}
+}
+
+func (s stalled) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
+	<-s.release
+	return s.State.Propose(ctx, c)
+}
+
+func TestAFlushGivesUpBehindAStalledCommit(t *testing.T) {
+	run(t, fsm.Level, func(c *cluster) {
+		state := stalled{c, make(chan struct{})}
+		log := New(state, slog.New(slog.DiscardHandler))
+		log.Report(Event{Code: "setting-changed", What: "a"})
+		go log.Write(context.Background())
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		log.Write(ctx)
+		close(state.release)
+		synctest.Wait()
+		c.says("setting-changed", "A")
+	})
 }
