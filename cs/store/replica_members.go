@@ -200,12 +200,12 @@ func (s *Store) Inventory(yield func(Replica) bool) {
 
 // Ready tells whether a write to the chunk can go ahead without waiting for the activity log, or
 // for the disk to open the layer.
-func (s *Store) Ready(id chunk.ID, layer uint32) bool {
+func (s *Store) Ready(id chunk.ID, layer, off, length uint32) bool {
 	r := s.lookup(id)
 	if r == nil || !r.mu.TryRLock() {
 		return r == nil // without a replica, the write is refused at once
 	}
 	defer r.mu.RUnlock()
 	l := r.taking(layer)
-	return r.log.open.Load() && l != nil && l.ready()
+	return r.log.open.Load() && l != nil && l.ready() && s.chainReady(r, layer, span{off, length})
 }

@@ -35,7 +35,7 @@ func replySpace(r *request) int {
 // inPlace reports whether the connection's goroutine does the request itself. It is not called for
 // reads, which are gathered first.
 func (sc *serverConn) inPlace(r *request) bool {
-	return r.op == OpPing && r.flags == 0 || r.op == OpWrite && r.flags&FlagSync == 0 && (sc.srv.ready == nil || sc.srv.ready.Ready(r.chunk, r.layer))
+	return r.op == OpPing && r.flags == 0 || r.op == OpWrite && r.flags&FlagSync == 0 && (sc.srv.ready == nil || sc.srv.ready.Ready(r.chunk, r.layer, r.offset, r.length))
 }
 
 // execute executes the request and appends its reply. It measures the time if the request stands

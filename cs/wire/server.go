@@ -54,7 +54,7 @@ type ServerConfig struct {
 // readier is an Engine that knows whether a write would have to wait for the disk. Such writes go
 // to workers.
 type readier interface {
-	Ready(id chunk.ID, layer uint32) bool
+	Ready(id chunk.ID, layer, off, length uint32) bool
 }
 
 // Server serves the data path of one engine on any number of listeners. Until Admit(true), or a

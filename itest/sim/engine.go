@@ -31,8 +31,8 @@ type slowEngine struct {
 }
 
 // Ready makes the server hand writes to workers while the disk is slow.
-func (e *slowEngine) Ready(id chunk.ID, layer uint32) bool {
-	return e.slow.limit.Load() == 0 && e.Store.Ready(id, layer)
+func (e *slowEngine) Ready(id chunk.ID, layer, off, length uint32) bool {
+	return e.slow.limit.Load() == 0 && e.Store.Ready(id, layer, off, length)
 }
 
 func (e *slowEngine) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, sums []uint32, sync bool) error {
