@@ -27,11 +27,12 @@ type Conn struct {
 	closed chan struct{}
 	base   time.Time
 
-	mu     sync.Mutex
-	slots  []slot // the id of a call has the index of its slot, and how often the slot was used
-	free   []uint32
-	err    error
-	inline inlineReads
+	mu      sync.Mutex
+	slots   []slot // the id of a call has the index of its slot, and how often the slot was used
+	free    []uint32
+	err     error
+	inline  inlineReads
+	windows laneTable[window]
 
 	// Used only by the goroutine that reads.
 	in     reader
@@ -43,15 +44,18 @@ type Conn struct {
 	errno  syscall.Errno
 	done   []*Call
 	group  []*Call
+	due    []*window // windows that have queued calls and have received a reply
 }
 
 // slot holds an outstanding call.
 type slot struct {
-	call *Call
-	uses uint32
-	end  uint64        // position in the stream where the request ends
-	sent time.Duration // since base
-	head []byte        // header and sums being sent
+	call   *Call
+	uses   uint32
+	end    uint64        // position in the stream where the request ends
+	sent   time.Duration // since base
+	window *window
+	cost   int    // its share of the window
+	head   []byte // header and sums being sent
 }
 
 func newConn(whole net.Conn, addr string) (*Conn, error) {
@@ -99,7 +103,8 @@ func (c *Conn) Close(err error) {
 	}
 }
 
-// Oldest returns the age of the oldest unanswered call, or 0.
+// Oldest returns how long ago the oldest unanswered request was sent, or 0. The time that a call
+// waits for its window does not count.
 func (c *Conn) Oldest() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,14 +140,23 @@ func (c *Conn) run() {
 			left = append(left, call)
 		}
 	}
-	c.slots, c.free = nil, nil
+	for _, w := range c.windows.active {
+		for w.queued.len() > 0 {
+			call := w.queued.pop()
+			call.Err = err
+			left = append(left, call)
+		}
+	}
+	c.slots, c.free, c.due = nil, nil, nil
 	c.mu.Unlock()
 	c.done = append(c.done, left...)
 	c.deliver()
 }
 
-// deliver hands completed calls back, one batch per Completer.
+// deliver sends the calls that waited for the completed ones, and hands those back, one batch per
+// Completer.
 func (c *Conn) deliver() {
+	c.sendQueued()
 	for len(c.done) > 0 {
 		to := c.done[0].Done
 		c.group = c.group[:0]

@@ -32,12 +32,6 @@ func replySpace(r *request) int {
 	return ReplySize
 }
 
-// inPlace reports whether the connection's goroutine does the request itself. It is not called for
-// reads, which are gathered first.
-func (sc *serverConn) inPlace(r *request) bool {
-	return r.op == OpPing && r.flags == 0 || r.op == OpWrite && r.flags&FlagSync == 0 && (sc.srv.ready == nil || sc.srv.ready.Ready(r.chunk, r.layer, r.offset, r.length))
-}
-
 // execute executes the request and appends its reply. It measures the time if the request stands
 // for any.
 func (w *work) execute(sc *serverConn, r *request, payload []byte, standsFor int) {
@@ -147,7 +141,7 @@ func (r *request) fits() bool {
 // access returns the part of the request that the engine checks.
 func (r *request) access() storeapi.Access {
 	a := storeapi.Access{Epoch: r.epoch, Version: r.version, Layer: r.layer, Peer: r.flags&FlagPeer != 0, Unverified: r.flags&FlagUnverified != 0,
-		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0, Summed: r.data != nil}
+		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0, Summed: r.summed}
 	if r.op == OpReadLayer || r.op == OpTableLayer {
 		a.Epoch, a.Below = 0, uint32(min(r.epoch, uint64(r.layer)))
 	}

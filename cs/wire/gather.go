@@ -80,7 +80,7 @@ func (w *work) answerReads(sc *serverConn, g *gathered) (late []request) {
 		if read.Err != nil {
 			rep.status, rep.aux0 = statusOf(read.Err)
 		} else {
-			rep.sums = uint16(len(read.Codes))
+			rep.sums, rep.aux1 = uint16(len(read.Codes)), Cached
 			w.out = appendInPlace(appendSums(w.out, read.Codes), read.Dst)
 		}
 		w.finish(sc, &r, &rep, start)

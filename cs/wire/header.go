@@ -25,7 +25,8 @@ type request struct {
 	offset  uint32
 	length  uint32
 	payload uint32
-	data    []byte // data of a write from this process (writeQueue), whose sums were made from these very bytes; nil: the data are in the payload
+	data    []byte // data of a write; nil: they follow the sums in the payload
+	summed  bool   // this process has made the sums from these very data (writeQueue)
 }
 
 // reply is a decoded reply header.

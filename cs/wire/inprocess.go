@@ -78,7 +78,7 @@ func (s *Server) readNow(calls []*Call, question uint64) (done int) {
 			continue
 		}
 		call := calls[i]
-		call.Err, call.Status, call.Aux0, call.Aux1 = nil, OK, 0, 0
+		call.Err, call.Status, call.Aux0, call.Aux1 = nil, OK, 0, Cached
 		scatterInPlace(call)
 		s.stats.count(&request{op: OpRead, length: call.Length}, OK)
 		if k%sampleInterval == 0 {

@@ -18,6 +18,7 @@ type intake struct {
 	sealed *sealed         // nil: what comes is not encrypted
 	try    func(fd uintptr) bool
 	wait   func(fd uintptr) bool
+	peek   func(fd uintptr) bool
 	p      []byte
 	n      int
 	errno  syscall.Errno
@@ -31,6 +32,7 @@ type intake struct {
 func (in *intake) init(nc net.Conn, out *outbox, soon func() bool) {
 	in.nc, in.raw, in.sealed, in.try, in.expectsMore = nc, out.raw, out.seal, in.once, soon
 	in.wait = func(fd uintptr) bool { in.receiveBlocking(fd); return true }
+	in.peek = func(fd uintptr) bool { in.receiveNow(fd); return true }
 }
 
 // read waits for data and reads as much as is there into p.
@@ -44,6 +46,15 @@ func (in *intake) read(p []byte) (int, error) {
 // await reads what is there, or arrives within a moment, into p. If nothing does, it returns
 // EAGAIN.
 func (in *intake) await(p []byte) (int, error) { return in.use(p, in.wait) }
+
+// poll reads what has already arrived into p. If nothing has, or if the connection cannot tell, it
+// returns EAGAIN.
+func (in *intake) poll(p []byte) (int, error) {
+	if in.raw == nil || len(p) == 0 {
+		return 0, syscall.EAGAIN
+	}
+	return in.use(p, in.peek)
+}
 
 func (in *intake) use(p []byte, f func(fd uintptr) bool) (int, error) {
 	in.p = p
@@ -67,15 +78,7 @@ func (in *intake) once(fd uintptr) bool {
 		return true
 	}
 	for {
-		if in.sealed == nil {
-			in.n, in.errno = polling.Receive(fd, in.p)
-		} else {
-			in.n, in.errno = in.sealed.receive(fd, in.p, nil)
-		}
-		switch in.errno {
-		case syscall.EINTR:
-			continue
-		case syscall.EAGAIN:
+		if in.receiveNow(fd); in.errno == syscall.EAGAIN {
 			if in.expectsMore() && in.polling.Again() {
 				continue
 			}
@@ -83,6 +86,17 @@ func (in *intake) once(fd uintptr) bool {
 		}
 		in.polling.Came()
 		return true
+	}
+}
+
+// receiveNow receives without waiting.
+func (in *intake) receiveNow(fd uintptr) {
+	for in.errno = syscall.EINTR; in.errno == syscall.EINTR; {
+		if in.sealed == nil {
+			in.n, in.errno = polling.Receive(fd, in.p)
+		} else {
+			in.n, in.errno = in.sealed.receive(fd, in.p, nil)
+		}
 	}
 }
 

@@ -28,6 +28,12 @@ func (in *reader) received(n int) {
 	}
 }
 
+// replace moves the unparsed bytes to a new buffer, and leaves the old one to its present user.
+func (in *reader) replace() {
+	to := make([]byte, len(in.buf))
+	in.r, in.w, in.buf = 0, copy(to, in.buf[in.r:in.w]), to
+}
+
 // makeRoom makes room in the buffer for a frame of n bytes that begins at r, and for more data
 // behind those received.
 func (in *reader) makeRoom(n int) {

@@ -106,7 +106,9 @@ func (c *Conn) expect(r *reply) (*Call, error) {
 // release frees the call's slot, and adds the call to those that are done.
 func (c *Conn) release(r *reply, call *Call) {
 	c.mu.Lock()
-	c.slots[uint32(r.id)].call = nil
+	s := &c.slots[uint32(r.id)]
+	c.vacate(s.window, s.cost)
+	s.call, s.window = nil, nil
 	c.free = append(c.free, uint32(r.id))
 	if c.inline.call == call {
 		c.inline.call = nil

@@ -47,21 +47,37 @@ func (c *Conn) refuse(calls []*Call) {
 	HandBack(calls)
 }
 
-// admit gives the call a slot and queues its frame. out.mu and mu are held, and the outbox is
-// alive, so the reader has not completed the outstanding calls yet.
+// admit transmits the call, or queues it until its window opens. out.mu and mu are held, and the
+// outbox is alive, so the reader has not completed the outstanding calls yet.
 func (c *Conn) admit(call *Call, now time.Duration) bool {
 	call.Err, call.Status, call.Aux0, call.Aux1 = nil, OK, 0, 0
 	if !call.valid() {
 		call.Status = BadRequest
 		return false
 	}
+	r := call.request(0)
+	key := r.lane()
+	w := c.windows.get(key)
+	w.key = key
+	if w.queued.len() > 0 || !c.isOpen(w) {
+		w.queued.push(call)
+		return true
+	}
+	sent := c.transmit(call, w, r.cost(), now)
+	c.forgetIdle(w)
+	return sent
+}
+
+// transmit gives the call a slot and queues its frame. The conditions of admit apply.
+func (c *Conn) transmit(call *Call, w *window, cost int, now time.Duration) bool {
 	i, ok := c.takeSlot()
 	if !ok {
 		call.Err = fmt.Errorf("%w: %s: %w", ErrConn, c.addr, ErrTooManyCalls)
 		return false
 	}
 	s := &c.slots[i]
-	s.call, s.sent = call, now
+	s.call, s.sent, s.window, s.cost = call, now, w, cost
+	w.used += cost
 	s.uses++
 	s.encode(uint64(s.uses)<<32 | uint64(i))
 	end := c.out.push(s.head, nil)

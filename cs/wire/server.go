@@ -24,8 +24,9 @@ const (
 	// FilesPerConn is how many files a connection keeps open: its socket, and two that tell when
 	// that is ready (package polling).
 	FilesPerConn = 3
-	// DefaultMaxWorkers is the most requests of a server that workers execute at once.
-	DefaultMaxWorkers = 32
+	// DefaultMaxWorkers is the number of workers that busy volumes share. As many more are reserved
+	// for volumes that have none.
+	DefaultMaxWorkers = 128
 	// acceptPause is the pause after a failed accept (too many open files).
 	acceptPause = 50 * time.Millisecond
 )
@@ -67,9 +68,12 @@ type Server struct {
 	stats        Stats
 	confirmation confirmation
 	sessions     sessions
-	turningAway  chan struct{}              // holds one element for each connection that is told that there are too many
-	complained   atomic.Int64               // when the log had a line about that (Unix time, ns)
-	working      chan struct{}              // holds one element for each running worker, a goroutine for one request
+	turningAway  chan struct{} // holds one element for each connection that is told that there are too many
+	complained   atomic.Int64  // when the log had a line about that (Unix time, ns)
+	workers      workers
+	pace         pace
+	born         time.Time                  // base for reading only the monotonic clock
+	heldBytes    atomic.Int64               // sum of serverConn.heldBytes
 	lastReader   atomic.Pointer[serverConn] // the connection that has read last
 	directReads  sync.RWMutex               // held shared while a sender reads from the engine itself (InProcessConn), and exclusively by Close, for good
 
@@ -78,7 +82,7 @@ type Server struct {
 	listeners map[net.Listener]struct{}
 	conns     map[*serverConn]struct{}
 	stop      chan struct{}
-	all       sync.WaitGroup // connections and workers
+	all       sync.WaitGroup // connections, each of which waits for its jobs
 }
 
 // NewServer makes a server.
@@ -88,7 +92,7 @@ func NewServer(cfg ServerConfig) *Server {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{cfg: cfg, log: cfg.Logger, working: make(chan struct{}, cfg.MaxWorkers), listeners: make(map[net.Listener]struct{}),
+	s := &Server{cfg: cfg, log: cfg.Logger, workers: workers{limit: cfg.MaxWorkers}, born: time.Now(), listeners: make(map[net.Listener]struct{}),
 		turningAway: make(chan struct{}, maxTurnedAway), conns: make(map[*serverConn]struct{}), stop: make(chan struct{})}
 	s.ready, _ = cfg.Engine.(readier)
 	s.batchWriter, _ = cfg.Engine.(storeapi.BatchWriter)
@@ -195,17 +199,4 @@ func (s *Server) Close() {
 	}
 	s.mu.Unlock()
 	s.all.Wait()
-}
-
-// startWorker starts a worker for a job. If the most workers are running, it waits for one to end.
-func (s *Server) startWorker(j *job) {
-	select {
-	case s.working <- struct{}{}:
-		s.all.Go(func() {
-			j.run()
-			<-s.working
-		})
-	case <-s.stop:
-		j.finish()
-	}
 }

@@ -236,8 +236,8 @@ func TestRepliesOfWorkersDoNotPileUp(t *testing.T) {
 	f.server.mu.Lock()
 	for sc := range f.server.conns {
 		sc.mu.Lock()
-		if sc.heldBytes > maxHeld+MaxPayload || sc.jobs > maxJobs {
-			t.Errorf("%d bytes, %d jobs in hand", sc.heldBytes, sc.jobs)
+		if sc.heldBytes.Load() > maxHeld {
+			t.Errorf("%d bytes, %d jobs in hand", sc.heldBytes.Load(), sc.jobs)
 		}
 		sc.mu.Unlock()
 	}
@@ -303,14 +303,14 @@ func TestNothingIsAppliedAfterClose(t *testing.T) {
 	f.engine.SetSlow(g.slow)
 	c := f.dial(Hello{})
 	var calls []*Call
-	back := make(collector, 2*DefaultMaxWorkers)
-	for range 2 * DefaultMaxWorkers { // more than there are workers
+	back := make(collector, 2*laneWorkers)
+	for range 2 * laneWorkers { // more than there are workers
 		call := newCall(OpFlush, 0, 0)
 		call.Done = back
 		calls = append(calls, call)
 	}
 	c.Send(calls)
-	for range DefaultMaxWorkers {
+	for range laneWorkers {
 		<-g.entered
 	}
 	closed := make(chan struct{})
@@ -347,18 +347,18 @@ func TestWorkersEndWithTheirWork(t *testing.T) {
 		idle := bubbleGoroutines()
 		g := newGate()
 		b.engine.SetSlow(g.slow)
-		back := make(collector, DefaultMaxWorkers)
-		for range DefaultMaxWorkers {
+		back := make(collector, laneWorkers)
+		for range laneWorkers {
 			call := newCall(OpFlush, 0, 0)
 			call.Done = back
 			c.Send([]*Call{call})
 		}
 		synctest.Wait()
-		if n := bubbleGoroutines() - idle; n < DefaultMaxWorkers {
-			t.Errorf("%d goroutines for %d requests that wait", n, DefaultMaxWorkers)
+		if n := bubbleGoroutines() - idle; n < laneWorkers {
+			t.Errorf("%d goroutines for %d requests that wait", n, laneWorkers)
 		}
 		close(g.open)
-		for range DefaultMaxWorkers {
+		for range laneWorkers {
 			<-back
 		}
 		synctest.Wait()

@@ -13,16 +13,9 @@ import (
 	"pstorage/meta/rules"
 )
 
-const (
-	// replyBatch is how many bytes of replies are gathered before they are sent, even if more requests
-	// have arrived.
-	replyBatch = 128 << 10
-	// maxJobs is the most requests of one connection that workers may have.
-	maxJobs = 64
-	// maxHeld bounds the bytes of requests that workers have, and of their replies that the client has
-	// not taken yet. One request is always allowed.
-	maxHeld = 8 << 20
-)
+// replyBatch is how many bytes of replies are gathered before they are sent, even if more requests
+// have arrived.
+const replyBatch = 128 << 10
 
 var errOver = errors.New("the session has ended")
 
@@ -51,18 +44,20 @@ type serverConn struct {
 	intake  intake
 	reads   gathered
 	inline  work
-	writes  writeBatch
+	writing *inlineWrite
+	pending *job // batch of plain writes that is being collected for a worker
+	filling *job // large write whose data are being received
 	counter uint32
 	habit   habit
 	// soleReader: since this connection read last, no other connection of the server has read.
 	soleReader bool
+	afterLarge bool // the last request was a large write
 
 	mu        sync.Mutex
-	shrunk    sync.Cond // signals that jobs or heldBytes has become smaller
-	jobs      int       // requests that workers have
-	preceding int       // of these, those that a newer session of the client waits for
-	heldBytes int       // bytes of jobs, and of replies that were not sent yet
-	free      []*job
+	shrunk    sync.Cond    // signals that jobs or heldBytes has become smaller
+	jobs      int          // requests that workers have
+	preceding int          // of these, those that a newer session of the client waits for
+	heldBytes atomic.Int64 // cost of jobs, until their replies were sent; changed with mu held
 }
 
 // end has the session end soon. It does not wait for requests.
@@ -101,6 +96,10 @@ func (sc *serverConn) leave() {
 func (sc *serverConn) finish(err error) {
 	sc.end()
 	sc.out.stop(ErrClosed)
+	sc.submitPending() // the worker will find that the session has ended
+	if sc.filling != nil {
+		sc.filling.finish()
+	}
 	sc.waitJobs(&sc.preceding)
 	close(sc.writesDone)
 	sc.waitJobs(&sc.jobs)
@@ -204,7 +203,8 @@ func (sc *serverConn) answerHello(id uint64, status Status) error {
 func (sc *serverConn) serve() error {
 	sc.in.buf = make([]byte, firstBuffer)
 	sc.intake.init(sc.nc, sc.out, sc.idle)
-	sc.pool.Relieved = func() { sc.srv.stats.Relieved.Add(1) }
+	sc.writing = newInlineWrite(sc)
+	sc.pool.Relieved = sc.relieved
 	return sc.pool.Run(sc.serveOnce)
 }
 
@@ -224,7 +224,14 @@ func (sc *serverConn) serveOnce() error {
 		return err
 	}
 	sc.intake.mayBlock = sc.soleReader && sc.habit.lone == loneEnough // otherwise the processors have other work
-	n, err := sc.intake.read(sc.in.buf[sc.in.w:])
+	if sc.filling != nil {
+		return sc.receiveLarge()
+	}
+	space := sc.in.buf[sc.in.w:]
+	if sc.afterLarge {
+		space, sc.afterLarge = space[:min(len(space), largeLookahead)], false
+	}
+	n, err := sc.receive(space)
 	sc.soleReader = sc.srv.lastReader.Swap(sc) == sc
 	sc.in.received(n)
 	sc.habit.inRead = 0
@@ -246,14 +253,26 @@ func (sc *serverConn) executeReceived() error {
 		}
 		size := RequestSize + int(r.payload)
 		if len(have) < size {
-			sc.in.makeRoom(size)
-			return nil
+			return sc.expect(&r, have[RequestSize:])
 		}
 		sc.in.r += size // before the request is executed: if this goroutine is relieved during it, it does not own the connection any more
 		if err := sc.request(&r, have[RequestSize:size]); err != nil {
 			return err
 		}
 	}
+}
+
+// expect prepares to receive the rest of a request, of whose payload only a part has arrived.
+func (sc *serverConn) expect(r *request, part []byte) error {
+	switch sums := 4 * int(r.sums); {
+	case !r.isLargeWrite():
+		sc.in.makeRoom(RequestSize + int(r.payload))
+	case len(part) < sums:
+		sc.in.makeRoom(RequestSize + sums)
+	default:
+		return sc.beginLarge(r, part)
+	}
+	return nil
 }
 
 // request executes a request in place, or gives it to a worker.
@@ -274,13 +293,11 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 	if err := sc.answerReads(); err != nil {
 		return err
 	}
-	if sc.inPlace(r) {
-		standsFor := sc.sample()
-		if sc.takeBatch(r, payload) {
-			sc.writes.execute(sc, standsFor)
-		} else {
-			sc.inline.execute(sc, r, payload, standsFor)
-		}
+	switch {
+	case r.isPlainWrite():
+		return sc.write(r, payload)
+	case r.op == OpPing && r.flags == 0:
+		sc.inline.execute(sc, r, payload, sc.sample())
 		return nil
 	}
 	return sc.delegate(r, payload, alone && (r.op == OpFlush || r.flags&FlagSync != 0))
@@ -294,27 +311,6 @@ func (sc *serverConn) sample() int {
 	return 0
 }
 
-// takeBatch adds r to the batch, with the writes in the buffer that follow it. It returns false,
-// with an empty batch, if none does.
-func (sc *serverConn) takeBatch(r *request, payload []byte) bool {
-	for last := r; ; last = &sc.writes.list[len(sc.writes.list)-1].req {
-		var next request
-		have := sc.in.buf[sc.in.r:sc.in.w]
-		if len(have) < RequestSize || !mayFollow(have, last) || next.get(have) != nil || len(have) < RequestSize+int(next.payload) {
-			return len(sc.writes.list) > 0
-		}
-		if last == r {
-			sc.writes.take(sc, r, payload, &sc.inline)
-		}
-		size := RequestSize + int(next.payload)
-		if !sc.writes.take(sc, &next, have[RequestSize:size], &sc.inline) {
-			return true
-		}
-		sc.in.r += size
-		sc.habit.note(false)
-	}
-}
-
 // send does the gathered reads, sends the replies, and waits until the socket has taken them. So a
 // client that does not read its replies is not served.
 func (sc *serverConn) send() error {
@@ -325,6 +321,7 @@ func (sc *serverConn) send() error {
 	if len(w.out) == 0 {
 		return nil
 	}
+	sc.submitPending()
 	o := sc.out
 	o.mu.Lock()
 	if o.dead {

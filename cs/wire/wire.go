@@ -56,7 +56,9 @@
 //  2. The reader goroutine parses the replies, verifies them and completes the calls.
 //  3. If the sender has nothing to do but wait for the reply, it reads the reply itself (an inline
 //     read, inline_read.go), which saves waking a thread.
-//  4. When the connection fails, the reader waits until no goroutine writes any more, and completes
+//  4. The reads, the writes and the other requests of each volume form three lanes (lane.go). Each
+//     lane has a window of unanswered requests. Further calls wait in the client (window.go).
+//  5. When the connection fails, the reader waits until no goroutine writes any more, and completes
 //     all outstanding calls with the error. From then on, Send itself fails all new calls.
 //
 // # The server
@@ -65,9 +67,15 @@
 //     call.
 //  2. It executes them in place and sends all replies with one write. Writes that arrive together
 //     and continue each other in a chunk go to the engine as one batch (write_batch.go).
-//  3. A request that would wait for a disk goes to a worker, a goroutine for this one request. The
-//     number of workers is bounded. Their replies take the same outbox.
-//  4. The connection is over when its goroutine has returned and no worker has a request of it.
+//  3. A request that would wait for a disk becomes a job for a worker. So does a large write, which
+//     is received directly into the job's memory. The number of workers is bounded, and they are
+//     divided among the lanes (workers.go). A job without a worker waits in its lane's queue while
+//     the connection reads on. The replies take the same outbox.
+//  4. The connection is over when its goroutine has returned and it has no job.
+//
+// A small write that the engine expects not to wait may still do so. Then another goroutine takes
+// over the connection with a new receive buffer (plain_write.go), and the volume's writes go to
+// workers until they are fast again (pace.go).
 //
 // Handing a request to a worker wakes a thread, and a client that waits for each of its requests
 // pays for that every time. So if a client has one request in flight at a time, the goroutine that
@@ -93,7 +101,8 @@
 //  1. The sender itself reads data that are in the page cache, before Send returns.
 //  2. Writes go to the goroutine that reads the connection on which the user's request came, if it
 //     accepts work (package handoff). Otherwise, large writes go to a goroutine for such writes
-//     (write_queue.go). They count as jobs of the client's session, like those of workers.
+//     (write_queue.go). They count as jobs of the client's session. Large and slow ones go on to
+//     the workers.
 //  3. All other requests take a connection in memory (pipe.go).
 //
 // # Invariants
@@ -111,12 +120,15 @@
 //   - The fields that belong to the reader of a server's connection (see serverConn) may only be
 //     used by the goroutine that owns the connection (package handoff).
 //   - Memory is bounded: the client's by the calls that it was given, the server's by its limits on
-//     connections, on requests in hand, and on replies that the peer has not taken yet. At the
-//     limit it stops reading.
+//     connections and on the cost of jobs, which includes replies that the peer has not taken yet.
+//     At the limit it stops reading. The windows keep a client below the limit unless more than
+//     about 20 of its volumes saturate the disk at once, or the whole server is short of memory.
+//     Older clients have no windows.
 //
 // # Locks
 //
-// queue.mu and outbox.mu come before Conn.mu and before serverConn.mu. sessions.mu is taken alone.
+// queue.mu and outbox.mu come before Conn.mu and before serverConn.mu. sessions.mu and workers.mu
+// are taken alone.
 package wire
 
 import (
@@ -250,6 +262,10 @@ const (
 
 // Busy in aux0 of a good reply to OpReadLayer: clients use the server heavily.
 const Busy = 1
+
+// Cached in aux1 of a good reply to OpRead: the read did not need the disk, so the reply does not
+// show that the disk works. Older servers never set it.
+const Cached = 1
 
 // ErrProtocol marks a frame that is not of this protocol; the connection is closed.
 var ErrProtocol = errors.New("wire: protocol violation")

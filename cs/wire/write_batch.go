@@ -70,6 +70,19 @@ func (b *writeBatch) execute(sc *serverConn, standsFor int) {
 	default:
 		b.executeTogether(sc, standsFor)
 	}
+	b.reset()
+}
+
+// executePaced is execute for writes that the engine expects not to wait. It records whether they
+// did.
+func (b *writeBatch) executePaced(sc *serverConn, standsFor int) {
+	s, file, length := sc.srv, b.list[0].req.chunk.File, b.bytes
+	begin := time.Since(s.born)
+	b.execute(sc, standsFor)
+	s.pace.observe(file, length, time.Since(s.born)-begin)
+}
+
+func (b *writeBatch) reset() {
 	clear(b.list)
 	b.list, b.bytes = b.list[:0], 0
 }

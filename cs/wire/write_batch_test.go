@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"testing"
 
 	"pstorage/cs/chunk"
@@ -16,11 +17,14 @@ import (
 // countingEngine is an engine with batches that records how many writes each had.
 type countingEngine struct {
 	store.Engine
+	mu      sync.Mutex
 	batches []int
 }
 
 func (e *countingEngine) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
+	e.mu.Lock()
 	e.batches = append(e.batches, len(batch))
+	e.mu.Unlock()
 	for i := range batch {
 		w := &batch[i]
 		w.Err = e.Write(id, a, w.Off, w.Data, w.Sums, false)
@@ -61,6 +65,9 @@ func followers(large bool) (calls []*Call, batches []int) {
 
 func checkFollowers(t *testing.T, c *Conn, calls []*Call, e *countingEngine, batches []int) {
 	t.Helper()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	slices.SortFunc(e.batches, func(a, b int) int { return b - a }) // workers do them in any order
 	if !slices.Equal(e.batches, batches) {
 		t.Errorf("batches of %v writes, want %v", e.batches, batches)
 	}

@@ -14,6 +14,10 @@ import (
 // frames and copies cost.
 const queueLeast = 32 << 10
 
+// queueHeld is the cost of the session's jobs up to which the queue accepts writes. Further ones
+// take the connection, whose windows keep one volume from using up the session's memory.
+const queueHeld = 8 << 20
+
 // writeQueue does writes of a client in the server's own process that need not wait for a disk,
 // without frames. The writes of one call of Send are a batch (writeTask). The goroutine that reads
 // the user's connection does it (handoff.Team), or else the queue's own goroutine.
@@ -37,7 +41,8 @@ type writeQueue struct {
 // writeTask is a batch of writes in progress.
 type writeTask struct {
 	queue  *writeQueue
-	list   []passing     // its calls are guarded by queue.mu once the task has begun
+	list   []passing     // guarded by queue.mu against queue.end once the task has begun
+	paced  bool          // the duration of a task on a worker is reported to Server.pace
 	first  uint32        // number of the first write
 	sent   time.Duration // since queue.base
 	writes writeBatch
@@ -46,7 +51,7 @@ type writeTask struct {
 
 // passing is a write in progress.
 type passing struct {
-	job  *job
+	job  *job  // nil: the write has moved to another task
 	call *Call // nil: it was handed back
 }
 
@@ -85,11 +90,11 @@ func (l *writeQueue) job(call *Call) *job {
 		return nil
 	}
 	r := call.request(0)
-	if !l.sc.inPlace(&r) {
+	if !r.isPlainWrite() || !l.sc.srv.isReady(&r, r.length) || l.sc.srv.pace.slow(r.chunk.File) {
 		return nil
 	}
-	r.data = call.Data
-	j := l.sc.newJob(&r, false)
+	r.data, r.summed = call.Data, true
+	j := l.sc.newJob(&r, queueHeld, false)
 	if j == nil {
 		return nil
 	}
@@ -98,8 +103,8 @@ func (l *writeQueue) job(call *Call) *job {
 		j.retained = call.Buffer
 		j.retained.Retain()
 	} else {
-		j.copied = append(bufferFor(j.copied, len(call.Data)), call.Data...)
-		j.req.data = j.copied
+		j.data = append(bufferFor(j.data, len(call.Data)), call.Data...)
+		j.req.data = j.data
 	}
 	return j
 }
@@ -168,30 +173,28 @@ func (e *writeTask) Pass() {
 	l.wake.Signal()
 }
 
-// Do implements handoff.Work: it does the writes, and hands their calls back.
+// Do implements handoff.Work: it does the writes, and hands their calls back. Batches that may wait
+// for the disk go to workers instead.
 func (e *writeTask) Do() {
+	sc := e.queue.sc
 	for i := 0; i < len(e.list); {
 		standsFor := 0
 		if (e.first+uint32(i))%sampleInterval == 0 {
 			standsFor = sampleInterval
 		}
-		if n := e.takeBatch(i); n > 0 {
-			e.writes.execute(e.queue.sc, standsFor)
-			i += n
+		n := e.takeBatch(i)
+		if e.writes.bytes >= largeWrite || sc.srv.pace.slow(e.list[i].job.req.chunk.File) {
+			e.delegate(e.list[i : i+n])
 		} else {
-			e.list[i].job.execute(standsFor)
-			i++
+			e.writes.executePaced(sc, standsFor)
 		}
+		i += n
 	}
 	e.finish()
 }
 
-// takeBatch adds a write to the batch, with those that follow it, and returns their number. It
-// returns 0 if none follows.
+// takeBatch adds a write to the batch, with those that follow it, and returns their number.
 func (e *writeTask) takeBatch(i int) (n int) {
-	if i+1 == len(e.list) || !e.list[i+1].job.req.follows(&e.list[i].job.req) {
-		return 0
-	}
 	for ; i+n < len(e.list); n++ {
 		if j := e.list[i+n].job; !e.writes.take(e.queue.sc, &j.req, j.payload, &j.w) {
 			break
@@ -200,8 +203,35 @@ func (e *writeTask) takeBatch(i int) (n int) {
 	return n
 }
 
+// delegate moves the batch, which consists of the given writes, to a new task for a worker.
+func (e *writeTask) delegate(writes []passing) {
+	l, lane := e.queue, writes[0].job.req.lane()
+	to := l.task()
+	to.writes, e.writes = e.writes, to.writes
+	to.sent, to.paced = e.sent, to.writes.bytes < largeWrite
+	l.mu.Lock()
+	to.list = append(to.list, writes...)
+	clear(writes)
+	l.under = slices.Insert(l.under, slices.Index(l.under, e), to)
+	l.mu.Unlock()
+	l.sc.srv.workers.submit(lane, to)
+}
+
+// run implements task for a batch that was delegated.
+func (e *writeTask) run() {
+	if e.paced {
+		e.writes.executePaced(e.queue.sc, 1)
+	} else {
+		e.writes.execute(e.queue.sc, 1)
+	}
+	e.finish()
+}
+
 func (e *writeTask) finish() {
 	l := e.queue
+	l.mu.Lock()
+	e.list = slices.DeleteFunc(e.list, func(p passing) bool { return p.job == nil })
+	l.mu.Unlock()
 	for i := range e.list {
 		e.list[i].job.applied()
 	}

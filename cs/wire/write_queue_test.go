@@ -176,9 +176,10 @@ func TestInProcessSessionsEndWhileTheyWrite(t *testing.T) {
 func TestMoreInProcessWritesThanOneConnectionMayHaveGoToo(t *testing.T) {
 	f, engine := newClogged(t)
 	n := f.inProcess(Hello{})
-	back := make(collector, 2*maxJobs)
+	const writes = 2 * queueHeld / queueLeast
+	back := make(collector, writes)
 	var calls []*Call
-	for i := range uint32(2 * maxJobs) {
+	for i := range uint32(writes) {
 		at := i * queueLeast % (testBlocks * 4096)
 		call := writeCall(at, random(uint64(at), queueLeast))
 		call.Done = back
