@@ -240,4 +240,5 @@ func (c *call) end() {
 	if c.slow {
 		c.vs.link.slow.Add(-1)
 	}
+	c.vs.link.noteProgress(&c.Call)
 }

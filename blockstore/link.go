@@ -28,6 +28,7 @@ type link struct {
 	conn          atomic.Pointer[session]
 	bytes         atomic.Int64 // of data in flight: the measure of the server's load
 	slow          atomic.Int32 // calls in flight that may wait for a disk
+	progressed    atomic.Bool  // a reply has shown, since the last check, that the server's disk works
 	unresponsive  atomic.Bool  // dead because it left calls without an answer in several sessions
 	local         bool
 	redial        chan struct{} // asks for a dial now
@@ -43,6 +44,10 @@ type session struct {
 	since  time.Time
 	ping   wire.Call
 	pinged atomic.Int64 // when the unanswered ping was sent, on the client's clock; 0: none is unanswered
+
+	// Used only by link.late, on the client's clock.
+	checked  int64 // time of the last check
+	progress int64 // the server's disk has completed a request since this time
 
 	replaced bool        // the session has ended only to make room for a better one
 	givenUp  atomic.Bool // it has ended as the metadata servers say that the server is down
@@ -152,7 +157,7 @@ func (l *link) dial(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &session{Conn: conn, since: time.Now()}, nil
+	return &session{Conn: conn, since: time.Now(), checked: l.c.now()}, nil
 }
 
 // use runs a session until it ends, and returns how long to wait before the next.
@@ -223,22 +228,34 @@ func (l *link) watch(ctx context.Context, s *session) (silence time.Duration) {
 	}
 }
 
+// noteProgress records a reply that shows that the server's disk works.
+func (l *link) noteProgress(c *wire.Call) {
+	if c.Err == nil && c.Status == wire.OK && (c.Op != wire.OpRead || c.Aux1 != wire.Cached) && !l.progressed.Load() {
+		l.progressed.Store(true)
+	}
+}
+
 // late reports whether the server has failed to answer in time. When a call has waited for a while,
-// the client pings the server: as long as that answers, calls that may wait for a disk get more
-// time.
+// the client pings the server. As long as the server answers pings, calls get up to slowDeadline if
+// one of them waits for a sync, or if the disk keeps completing other requests of this client.
 func (l *link) late(s *session) (time.Duration, bool) {
+	now := l.c.now()
+	if l.progressed.Swap(false) {
+		s.progress = s.checked
+	}
+	s.checked = now
 	age := s.Oldest()
 	if age < callDeadline/3 {
 		return age, false
 	}
-	now, sent := l.c.now(), s.pinged.Load()
+	sent := s.pinged.Load()
 	if sent == 0 {
 		sent = now
 		s.pinged.Store(now)
 		s.ping = wire.Call{Op: wire.OpPing, Done: s}
 		s.Send([]*wire.Call{&s.ping})
 	}
-	if l.slow.Load() == 0 {
+	if l.slow.Load() == 0 && time.Duration(now-s.progress) >= callDeadline {
 		return age, age >= callDeadline
 	}
 	return age, time.Duration(now-sent) >= callDeadline || age >= slowDeadline

@@ -81,6 +81,62 @@ func TestAServerThatAnswersNoReadIsDropped(t *testing.T) {
 	})
 }
 
+// A write may wait in the queue of a slow disk for longer than callDeadline. The server keeps its
+// replicas while the disk completes other writes, and loses them if it completes none.
+func TestASlowDiskIsGivenUpOnlyIfItCompletesNothing(t *testing.T) {
+	for name, others := range map[string]time.Duration{"slow": time.Second, "hung": time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				k := newCluster(3, testSize, 3, 2)
+				v := k.written(t, OpenOptions{})
+				defer k.end(v)
+				s := k.servers[1]
+				s.set(func() {
+					s.delay = func(w *wire.Call) time.Duration {
+						switch {
+						case w.Op != wire.OpWrite:
+							return 0
+						case w.Offset == 0:
+							return 4 * callDeadline
+						}
+						return others
+					}
+				})
+				w := submit(v, blocktest.Write(0, make([]byte, 4096)))
+				for i := range int64(13) {
+					submit(v, blocktest.Write((i+1)*4096, make([]byte, 4096)))
+					time.Sleep(time.Second)
+					if dropped := !slices.Contains(k.insync(0), s.id); dropped != (name == "hung") && i >= 8 {
+						t.Fatalf("after %d s, the replica is dropped: %v", i+1, dropped)
+					}
+				}
+				if !w.within(time.Second) || w.Err != nil {
+					t.Errorf("the write has not succeeded: %v", w.Err)
+				}
+				time.Sleep(others) // lets the delayed requests end
+			})
+		})
+	}
+}
+
+func TestOnlyRepliesThatNeededTheDiskShowProgress(t *testing.T) {
+	for _, c := range []struct {
+		call wire.Call
+		want bool
+	}{
+		{wire.Call{Op: wire.OpWrite}, true},
+		{wire.Call{Op: wire.OpRead}, true},
+		{wire.Call{Op: wire.OpRead, Aux1: wire.Cached}, false},
+		{wire.Call{Op: wire.OpWrite, Status: wire.StaleVersion}, false},
+		{wire.Call{Op: wire.OpWrite, Err: errLinkDown}, false},
+	} {
+		var l link
+		if l.noteProgress(&c.call); l.progressed.Load() != c.want {
+			t.Errorf("%+v shows progress: %v", c.call, !c.want)
+		}
+	}
+}
+
 // A flush may wait for a disk, and so longer than a write. But if it comes when a write has waited
 // long already, the server does not get all that time again.
 func TestALateFlushDoesNotProlongASilence(t *testing.T) {
