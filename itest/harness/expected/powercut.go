@@ -27,6 +27,7 @@ func (v *Volume) replace(sector int64) {
 // flushed: the first upTo acknowledged writes are durable, and what they have overwritten cannot
 // come back.
 func (v *Volume) flushed(upTo int) {
+	v.durable = max(v.durable, upTo)
 	for sector, list := range v.older {
 		list = slices.DeleteFunc(list, func(r replaced) bool { return r.by <= upTo })
 		if v.older[sector] = list; len(list) == 0 {

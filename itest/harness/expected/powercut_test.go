@@ -14,6 +14,8 @@ type cached struct {
 	saved   []byte
 	flushes int
 	obeyed  int // how many flushes it obeys
+
+	ignoresFUA bool
 }
 
 func (c *cached) Close() error { return nil }
@@ -34,6 +36,9 @@ func (c *cached) Submit(batch []*block.Request) {
 			if c.flushes++; c.flushes <= c.obeyed {
 				c.whole(block.Read, c.saved)
 			}
+		}
+		if r.Op == block.Write && r.Flags&block.FUA != 0 && !c.ignoresFUA {
+			copy(c.saved[r.Offset:], r.Data)
 		}
 		c.Memory.Submit([]*block.Request{r})
 	}
@@ -88,5 +93,29 @@ func TestACutThatTakesWhatWasFlushedIsFound(t *testing.T) {
 	device.cut()
 	if err := v.VerifyCut(client); !errors.Is(err, ErrWrong) {
 		t.Errorf("flushes were not obeyed, and the checker says %v", err)
+	}
+}
+
+func TestSmallAndLargeWritesOverwriteEachOther(t *testing.T) {
+	for _, ignoresFUA := range []bool{false, true} {
+		device := newCached(1 << 30)
+		device.ignoresFUA = ignoresFUA
+		client := serve(t, device)
+		v := New(volumeSize, 1)
+		v.Depth, v.Cuts, v.Overlaps = 1, true, &Overlaps{}
+		var err error
+		for round := 0; round < 10 && err == nil; round++ {
+			if err := v.Run(client, 40, nil); err != nil {
+				t.Fatal(err)
+			}
+			device.cut()
+			err = v.VerifyCut(client)
+		}
+		if ignoresFUA && !errors.Is(err, ErrWrong) {
+			t.Errorf("the loss of FUA writes was not found: %v", err)
+		}
+		if !ignoresFUA && (err != nil || v.Overlaps.LargeOverSmall < 10 || v.Overlaps.SmallOverLarge < 10) {
+			t.Errorf("%+v, want at least 10 of each: %v", *v.Overlaps, err)
+		}
 	}
 }

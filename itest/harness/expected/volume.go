@@ -40,6 +40,9 @@ type Volume struct {
 	Trims bool
 	// Cuts: the power may fail, and then unflushed writes may be lost.
 	Cuts bool
+	// Overlaps, unless nil, makes small and large writes overwrite each other, with frequent flushes
+	// and FUA writes. These requests may exceed MaxSize.
+	Overlaps *Overlaps
 
 	random *rand.Rand
 	now    []uint32 // last acknowledged write of each sector
@@ -51,6 +54,8 @@ type Volume struct {
 
 	older    map[int64][]replaced // with Cuts: the writes that each sector may fall back to
 	sequence int                  // counts acknowledgements
+	durable  int                  // the last acknowledgement that a flush has covered
+	recent   []pastWrite          // with Overlaps: the latest writes
 }
 
 // New returns a model of a volume's first bytes. They must be zeros.
@@ -96,7 +101,8 @@ func fill(sector []byte, index int64, write uint32) {
 // request is what the model knows of a request in flight.
 type request struct {
 	first, count int64
-	flushes      int // of a flush: how many writes were acknowledged before it was sent
+	flushes      int  // of a flush: how many writes were acknowledged before it was sent
+	fua          bool // The write is durable when it is acknowledged.
 }
 
 // Run sends requests until it has sent the given number or stop is closed, and then waits for all
@@ -141,6 +147,10 @@ func (v *Volume) draw() *nbd.Op {
 		if v.random.IntN(2) == 0 {
 			first &^= 7
 		}
+		if len(v.recent) > 0 && v.random.IntN(4) > 0 {
+			r := v.overlapping()
+			first, count = r.first, r.count
+		}
 		if count = min(count, int64(len(v.now))-first); v.free(first, count) {
 			return v.choose(request{first: first, count: count})
 		}
@@ -163,7 +173,7 @@ func (v *Volume) choose(r request) *nbd.Op {
 	case dice < 30:
 		op.Command, op.Data = nbd.CmdRead, make([]byte, op.Length)
 		v.claim(r, none)
-	case dice < 34:
+	case dice < 34, dice >= 90 && v.Overlaps != nil:
 		*op, r.count, r.flushes = nbd.Op{Command: nbd.CmdFlush}, 0, v.sequence
 	case dice < 44 && v.Trims:
 		op.Command = nbd.CmdTrim
@@ -176,6 +186,9 @@ func (v *Volume) choose(r request) *nbd.Op {
 		op.Command, op.Data = nbd.CmdWrite, make([]byte, op.Length)
 		for i := range r.count {
 			fill(op.Data[i*Sector:(i+1)*Sector], r.first+i, v.write)
+		}
+		if r.fua = v.Overlaps != nil && dice < 54; r.fua {
+			op.Flags = nbd.FlagFUA
 		}
 		v.claim(r, v.write)
 	}
@@ -211,6 +224,12 @@ func (v *Volume) finish(op *nbd.Op) error {
 	for i := r.first; i < r.first+r.count; i++ {
 		v.replace(i)
 		v.now[i], v.next[i] = v.next[i], none
+		if r.fua {
+			delete(v.older, i)
+		}
+	}
+	if v.Overlaps != nil && op.Command == nbd.CmdWrite {
+		v.remember(r)
 	}
 	v.Writes++
 	v.Bytes += r.count * Sector

@@ -20,13 +20,15 @@ const CrashBytes = 64 << 20
 // called with a line for each round.
 func CrashUp(ctx context.Context, u *cluster.Up, volume string, rounds int, seed uint64, report func(string)) error {
 	model := expected.New(CrashBytes, seed)
+	model.Overlaps = &expected.Overlaps{}
 	random := rand.New(rand.NewPCG(seed, 2))
 	for round := range rounds {
 		pause := time.Duration(50+random.IntN(1500)) * time.Millisecond
 		if err := crashOnce(ctx, u, volume, model, pause); err != nil {
 			return fmt.Errorf("round %d, killed after %v: %w", round+1, pause, err)
 		}
-		report(fmt.Sprintf("round %d: killed after %v, %d writes (%d MiB) so far, all there", round+1, pause, model.Writes, model.Bytes>>20))
+		report(fmt.Sprintf("round %d: killed after %v, %d writes (%d MiB; %v) so far, all there",
+			round+1, pause, model.Writes, model.Bytes>>20, model.Overlaps))
 	}
 	return nil
 }

@@ -39,15 +39,15 @@ func PowerCut(ctx context.Context, binary, scripts, dir string, rounds int, seed
 		return found, err
 	}
 	model := expected.New(powerBytes, seed)
-	model.Cuts, model.MaxSize = true, 64<<10
+	model.Cuts, model.MaxSize, model.Overlaps = true, 64<<10, &expected.Overlaps{}
 	random := rand.New(rand.NewPCG(seed, 5))
 	for round := range rounds {
 		pause := time.Duration(1000+random.IntN(5000)) * time.Millisecond
 		if err := cutOnce(ctx, guest, "nbd://"+address+"/v", model, pause, report); err != nil {
 			return found, fmt.Errorf("round %d, cut after %v: %w", round+1, pause, err)
 		}
-		report(fmt.Sprintf("round %d: power cut after %v, %d writes (%d MiB) so far, %d sectors not flushed",
-			round+1, pause, model.Writes, model.Bytes>>20, model.Unflushed()))
+		report(fmt.Sprintf("round %d: power cut after %v, %d writes (%d MiB; %v) so far, %d sectors not flushed",
+			round+1, pause, model.Writes, model.Bytes>>20, model.Overlaps, model.Unflushed()))
 	}
 	return afterCuts(ctx, binary, dir, guest.Disk, model)
 }
