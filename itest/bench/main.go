@@ -2,7 +2,8 @@
 // in turns within one run, and reports medians over several rounds, with the processor time and
 // memory that the servers used.
 //
-//	go run ./itest/bench [-time 3s] [-rounds 3] [-only REGEX] [-suite front,fio,copy,cluster,iscsi,protection] [-binary bin/pstorage]
+//	go run ./itest/bench [-time 3s] [-rounds 3] [-only REGEX] [-suite front,fio,copy,cluster,iscsi,protection,disk]
+//		[-binary bin/pstorage] [-baseline PATH] [-size 2G] [-long 45s]
 //
 // Suites:
 //
@@ -12,11 +13,15 @@
 //	cluster  three replicas on three chunk servers, each a process of its own; memory idle and under load
 //	iscsi    one replica over iSCSI, through libiscsi, against Debian's tgt on a file; and how a slow volume scales with depth
 //	protection  one replica over plain, authenticated and encrypted connections
+//	disk     three replicas through fio: flushed writes, cold reads and new chunks, against a baseline and a raw file
 //
 // and, only on request, as they take some minutes:
 //
 //	ceph     writes that are flushed one by one, and what snapshots cost writers, against Ceph RBD
 //	mount    a file of a mount through fio, against the same volume over NBD and a mount of GlusterFS
+//	slowdisk   the main cases of disk on three rotating disks, and a light reader beside a heavy writer
+//	slowdisk1  the same with one rotating disk of three
+//	delay      the main cases of disk with a network delay between the front end and the chunk servers
 //
 // # DESIGN
 //
@@ -40,7 +45,9 @@ import (
 	"syscall"
 	"time"
 
+	"pstorage/admin/size"
 	"pstorage/itest/harness/nbd"
+	"pstorage/itest/harness/slowdisk"
 )
 
 // config has the flags of the command line.
@@ -51,9 +58,16 @@ type config struct {
 	only   *regexp.Regexp
 	suites string
 	dir    string
+
+	// These apply to the suites disk, slowdisk, slowdisk1 and delay.
+	baseline string
+	size     int64
+	long     time.Duration
+	given    map[string]bool // the flags on the command line
 }
 
 func main() {
+	slowdisk.Main()
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
@@ -66,8 +80,18 @@ func run() (err error) {
 	flag.StringVar(&c.binary, "binary", "bin/pstorage", "the program to measure")
 	flag.DurationVar(&c.time, "time", 3*time.Second, "length of each measurement")
 	flag.IntVar(&c.rounds, "rounds", 3, "measurements of each benchmark")
-	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection", "what to measure; also: ceph, mount")
+	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk", "what to measure; also: ceph, mount, slowdisk, slowdisk1, delay")
+	flag.StringVar(&c.baseline, "baseline", "", "`PATH` of a second binary to compare with in the suites disk, slowdisk, slowdisk1 and delay")
+	flag.DurationVar(&c.long, "long", 45*time.Second, "length of the long runs of writes in those suites")
+	volume := flag.String("size", "2G", "size of the volume in those suites")
 	flag.Parse()
+	c.given = map[string]bool{}
+	flag.Visit(func(f *flag.Flag) { c.given[f.Name] = true })
+	bytes, err := size.Parse(*volume)
+	if err != nil {
+		return err
+	}
+	c.size = int64(bytes)
 	if c.only, err = regexp.Compile(*only); err != nil {
 		return err
 	}
@@ -83,7 +107,8 @@ func run() (err error) {
 	var errs []error
 	for _, suite := range strings.Split(c.suites, ",") {
 		f := map[string]func(context.Context, config) error{"front": front, "fio": throughFio, "copy": throughCopy,
-			"cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite}[suite]
+			"cluster": clusterSuite, "iscsi": iscsiSuite, "protection": protection, "ceph": againstCeph, "mount": mountSuite,
+			"disk": diskSuite, "slowdisk": slowDiskSuite, "slowdisk1": oneSlowDiskSuite, "delay": delaySuite}[suite]
 		if f == nil {
 			return fmt.Errorf("there is no suite %q", suite)
 		}

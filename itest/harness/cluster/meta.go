@@ -38,18 +38,26 @@ func (c *Cluster) SwitchSnapshot(ctx context.Context, path, name string) error {
 	})
 }
 
-func (c *Cluster) ask(question func(*client.Client) error) (err error) {
-	var addresses []string
+// MetaAddresses returns the addresses at which the metadata servers serve clients.
+func (c *Cluster) MetaAddresses() (addresses []string, err error) {
 	for _, raft := range c.mdsAddresses { // the port for clients is the next one
 		host, port, err := net.SplitHostPort(raft)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		n, err := strconv.Atoi(port)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		addresses = append(addresses, net.JoinHostPort(host, strconv.Itoa(n+1)))
+	}
+	return addresses, nil
+}
+
+func (c *Cluster) ask(question func(*client.Client) error) (err error) {
+	addresses, err := c.MetaAddresses()
+	if err != nil {
+		return err
 	}
 	meta, err := client.New(addresses, client.WithNode(discovery.Paths(c.Dir, Name)))
 	if err != nil {

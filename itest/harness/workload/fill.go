@@ -22,6 +22,14 @@ func FillVolume(ctx context.Context, uri string, bytes int64) error {
 		return err
 	}
 	defer client.Close()
+	if err := Fill(ctx, client, bytes); err != nil {
+		return err
+	}
+	return client.Flush()
+}
+
+// Fill is FillVolume without the flush.
+func Fill(ctx context.Context, client *nbd.Client, bytes int64) error {
 	done := make(chan *nbd.Op, fillDepth)
 	random := rand.NewPCG(uint64(bytes), 6)
 	free := make([][]byte, fillDepth)
@@ -50,7 +58,7 @@ func FillVolume(ctx context.Context, uri string, bytes int64) error {
 		}
 		free = append(free, op.Data)
 	}
-	return client.Flush()
+	return nil
 }
 
 // Scatter writes one block at each of many random offsets within the first bytes of a volume, and

@@ -19,6 +19,8 @@ type FioResult struct {
 	WriteRate     float64
 	Trims         int64
 	Median, P99   time.Duration // of the last job with reads or writes
+	Runtime       time.Duration // of the longest job, including the flush of end_fsync
+	LongestFlush  time.Duration // fio does not time the flush of end_fsync
 }
 
 // FioVerify writes bytes to a volume with fio, in requests of 512 B to 1 MiB mixed with trims, and
@@ -70,8 +72,9 @@ type fioDirection struct {
 func parseFio(text []byte) (result FioResult, err error) {
 	var report struct {
 		Jobs []struct {
-			Error             int
-			Read, Write, Trim fioDirection
+			Error                   int
+			Runtime                 int64 `json:"job_runtime"` // milliseconds
+			Read, Write, Trim, Sync fioDirection
 		}
 	}
 	// Error messages of jobs are in the same file, before the report.
@@ -89,6 +92,8 @@ func parseFio(text []byte) (result FioResult, err error) {
 		result.Written += job.Write.IOBytes
 		result.ReadRate += job.Read.IOPS
 		result.WriteRate += job.Write.IOPS
+		result.Runtime = max(result.Runtime, time.Duration(job.Runtime)*time.Millisecond)
+		result.LongestFlush = max(result.LongestFlush, time.Duration(job.Sync.Lat.Max))
 		result.Trims += job.Trim.Total
 		for _, direction := range []fioDirection{job.Read, job.Write} {
 			if direction.Total > 0 {

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The loads of the suites disk, slowdisk, slowdisk1 and delay.
+var (
+	fsync32     = job{rw: "randwrite", block: 4 << 10, depth: 32, fsync: 32}
+	fsync1      = job{rw: "randwrite", block: 4 << 10, depth: 1, fsync: 1}
+	write1      = job{rw: "randwrite", block: 4 << 10, depth: 1}
+	write32     = job{rw: "randwrite", block: 4 << 10, depth: 32}
+	longWrite   = job{rw: "randwrite", block: 4 << 10, depth: 32, long: true}
+	largeWrite  = job{rw: "write", block: 128 << 10, depth: 16}
+	longLarge   = job{rw: "write", block: 128 << 10, depth: 16, long: true}
+	coldRead    = job{rw: "randread", block: 4 << 10, depth: 32}
+	warmRead1   = job{rw: "randread", block: 4 << 10, depth: 1, warm: true}
+	warmRead32  = job{rw: "randread", block: 4 << 10, depth: 32, warm: true}
+	largeCold   = job{rw: "read", block: 128 << 10, depth: 16}
+	largeWarm   = job{rw: "read", block: 128 << 10, depth: 16, warm: true}
+	emptyWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, volume: emptyVolume}
+	cloneWrite  = job{rw: "randwrite", block: 4 << 10, depth: 32, volume: cloneVolume}
+	lightCached = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume, warm: true}
+	lightCold   = job{rw: "randread", block: 4 << 10, depth: 1, volume: lightVolume}
+)
+
+// row is a line of the report. Rows with equal jobs share their measurements.
+type row struct {
+	name      string
+	job       job
+	withFlush bool // The rate includes the final flush.
+
+	// The row meets its target if it reaches any of these ratios. With none, it must be no slower
+	// than the baseline.
+	timesBaseline float64
+	timesRaw      float64
+	// A row with a reference is compared with that job on the same binary.
+	reference      job
+	timesReference float64 // a minimum for rates, a maximum for latencies
+}
+
+// The clone comes last, because its snapshot changes the cost of later writes to the volume.
+var diskRows = []row{
+	{name: "4k write QD32 fsync=32", job: fsync32, timesBaseline: 3},
+	{name: "4k write QD1 fsync=1", job: fsync1, timesBaseline: 1.3},
+	{name: "4k write QD1", job: write1},
+	{name: "4k write QD32", job: write32},
+	{name: "4k write QD32 long+flush", job: longWrite, withFlush: true},
+	{name: "128k write QD16", job: largeWrite},
+	{name: "128k write QD16 +flush", job: largeWrite, withFlush: true, timesBaseline: 1.3, timesRaw: .3},
+	{name: "4k read QD32 cold", job: coldRead, timesBaseline: 2.2},
+	{name: "128k read QD16 cold", job: largeCold},
+	{name: "4k read QD1 warm", job: warmRead1},
+	{name: "4k read QD32 warm", job: warmRead32, timesBaseline: 1.3},
+	{name: "128k read QD16 warm", job: largeWarm},
+	{name: "4k write QD32 empty 1 TiB", job: emptyWrite, reference: write32, timesReference: .5},
+	{name: "4k write QD32 fresh clone", job: cloneWrite, reference: write32, timesReference: .5},
+}
+
+func diskSuite(ctx context.Context, c config) error {
+	return compare(ctx, c, "Three replicas on one disk (raw: one O_DIRECT file)", layout{raw: true}, diskRows)
+}
+
+var slowRows = []row{
+	{name: "4k write QD32 fsync=32", job: fsync32},
+	{name: "4k write QD1 fsync=1", job: fsync1},
+	{name: "4k write QD32 long+flush", job: longWrite, withFlush: true},
+	{name: "128k write QD16 long+flush", job: longLarge, withFlush: true},
+	{name: "4k read QD32 cold", job: coldRead},
+	{name: "light reader cached, p99", job: lightCached.besideWriter(), reference: lightCached, timesReference: 3},
+	{name: "light reader cold, p99", job: lightCold.besideWriter(), reference: lightCold, timesReference: 3},
+}
+
+func slowDiskSuite(ctx context.Context, c config) error {
+	return compare(ctx, c.shortened(), "Three replicas on three rotating disks", layout{slowDisks: 3}, slowRows)
+}
+
+func oneSlowDiskSuite(ctx context.Context, c config) error {
+	return compare(ctx, c.shortened(), "Three replicas, one of them on a rotating disk", layout{slowDisks: 1}, slowRows)
+}
+
+func delaySuite(ctx context.Context, c config) error {
+	var rows []row
+	for _, r := range diskRows {
+		if !slices.Contains([]job{fsync32, fsync1, write32, warmRead32}, r.job) && !(r.job == largeWrite && r.withFlush) {
+			continue
+		}
+		for _, delay := range []time.Duration{200 * time.Microsecond, time.Millisecond} {
+			delayed := row{name: fmt.Sprintf("%s, %v ms", r.name, delay.Seconds()*1000), job: r.job, withFlush: r.withFlush, reference: r.job}
+			delayed.job.delay = delay
+			rows = append(rows, delayed)
+		}
+	}
+	return compare(ctx, c.shortened(), "Three replicas behind a relay that delays each round trip (reference: no delay)", layout{relayed: true}, rows)
+}
+
+// shortened returns the defaults with which a round on slow hardware takes less than two minutes.
+func (c config) shortened() config {
+	if !c.given["size"] {
+		c.size = 512 << 20
+	}
+	if !c.given["time"] {
+		c.time = 2 * time.Second
+	}
+	if !c.given["long"] {
+		c.long = 5 * time.Second
+	}
+	return c
+}

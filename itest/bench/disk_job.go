@@ -1,0 +1,204 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
+
+	"pstorage/itest/harness/nbd"
+	"pstorage/itest/harness/workload"
+	"pstorage/meta/retry"
+)
+
+// job is one run of fio, together with the conditions under which it runs.
+type job struct {
+	rw                  string // fio's name for the access pattern
+	block, depth, fsync int
+	volume              volume
+	long                bool          // It runs once, for the time of -long.
+	warm                bool          // It reads cached data. Other reads begin with an empty cache.
+	neighbor            bool          // Flushed writes to the main volume saturate the disks meanwhile.
+	delay               time.Duration // of the network
+}
+
+const (
+	lightIOPS = 100
+	// neighborLead is how long the neighbor writes before the light reader starts.
+	neighborLead = time.Second
+	// slowTimeout is how long after its planned end a job may wait for slow disks. Then the disks
+	// become fast, so that a collapse does not take minutes.
+	slowTimeout = 10 * time.Second
+)
+
+func (j job) writes() bool { return strings.HasSuffix(j.rw, "write") }
+
+func (j job) besideWriter() job {
+	j.neighbor = true
+	return j
+}
+
+func (j job) undisturbed() job {
+	j.neighbor, j.delay = false, 0
+	return j
+}
+
+func (j job) String() string {
+	text := fmt.Sprintf("%dk %s QD%d", j.block>>10, j.rw, j.depth)
+	add := func(applies bool, word any) {
+		if applies {
+			text += fmt.Sprint(" ", word)
+		}
+	}
+	add(j.fsync > 0, fmt.Sprint("fsync=", j.fsync))
+	add(j.volume != mainVolume, j.volume.name())
+	add(j.long, "long")
+	add(j.warm, "warm")
+	add(j.neighbor, "beside writer")
+	add(j.delay > 0, j.delay)
+	return text
+}
+
+// outcome is the result of one run of a job.
+type outcome struct {
+	iops        float64 // without the final flush
+	flushedIOPS float64 // with the final flush
+	p99         time.Duration
+	flush       time.Duration // the longest one
+	diskReads   float64       // bytes that the chunk servers read from disk for each byte requested
+	cpu         time.Duration // of the daemons, for each request
+	cutShort    bool          // The job ran into slowTimeout.
+	observed
+}
+
+func (o outcome) String() string {
+	text := fmt.Sprintf("%7.0f IOPS  p99 %7.2f ms  flush %5.2f s  CPU %4d us  disk reads %.2f",
+		o.iops, o.p99.Seconds()*1000, o.flush.Seconds(), o.cpu.Microseconds(), o.diskReads)
+	return strings.Join(append([]string{text}, o.remarks()...), "  ")
+}
+
+func (o outcome) remarks() (list []string) {
+	if o.blocked {
+		list = append(list, "blocked")
+	}
+	if o.dropped > 0 {
+		list = append(list, fmt.Sprintf("dropped %.0f", o.dropped))
+	}
+	if o.cutShort {
+		list = append(list, "cut short")
+	}
+	return list
+}
+
+// measure prepares the site for a job, runs it, and cleans up after it.
+func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err error) {
+	remove, err := s.provide(ctx, j.volume)
+	if err != nil {
+		return o, err
+	}
+	unix.Sync() // Dirty pages of the previous contender must not burden this one.
+	if err := s.prepareCache(j); err != nil {
+		return o, err
+	}
+	duration := c.time
+	if j.long {
+		duration = c.long
+	}
+	if o, err = s.runSlowly(ctx, c, j, duration); err != nil || s.cluster == nil {
+		return o, err
+	}
+	return o, errors.Join(remove(), s.cluster.WaitWhole(ctx, settleTimeout))
+}
+
+// runSlowly runs a job with the delays of the disks and the network enabled, and watches the
+// cluster meanwhile.
+func (s *site) runSlowly(ctx context.Context, c config, j job, duration time.Duration) (o outcome, err error) {
+	if len(s.disks) > 0 { // The counter of dropped replicas exists only while a volume is open.
+		client, err := nbd.Connect(s.uri(mainVolume))
+		if err != nil {
+			return o, err
+		}
+		defer client.Close()
+	}
+	s.relay.SetDelay(j.delay)
+	defer s.relay.SetDelay(0)
+	if err := s.setSlow(true); err != nil {
+		return o, err
+	}
+	restored := make(chan error, 1)
+	restore := func() { restored <- s.setSlow(false) }
+	timeout := time.AfterFunc(duration+slowTimeout, restore)
+	stop := s.watch(ctx)
+	o, err = s.runWithNeighbor(ctx, c, j, duration)
+	seen, watchErr := stop()
+	if timeout.Stop() {
+		restore()
+	} else {
+		o.cutShort = len(s.disks) > 0
+	}
+	o.observed = seen
+	return o, errors.Join(err, watchErr, <-restored)
+}
+
+func (s *site) runWithNeighbor(ctx context.Context, c config, j job, duration time.Duration) (o outcome, err error) {
+	var neighbor errgroup.Group
+	if j.neighbor {
+		neighbor.Go(func() error {
+			_, err := s.run(ctx, c, fsync32, duration+neighborLead*3/2)
+			return err
+		})
+		err = retry.Sleep(ctx, neighborLead)
+	}
+	if err == nil {
+		o, err = s.run(ctx, c, j, duration)
+	}
+	return o, errors.Join(err, neighbor.Wait())
+}
+
+// run runs fio. With end_fsync, fio sends one flush after the last write has completed. It includes
+// that flush in the runtime but does not time it, so the flush is taken to be the time beyond the
+// planned duration. That overstates it by the latency of the last writes.
+func (s *site) run(ctx context.Context, c config, j job, duration time.Duration) (o outcome, err error) {
+	dir, err := os.MkdirTemp(s.dir, "fio")
+	if err != nil {
+		return o, err
+	}
+	before, err := s.counters()
+	if err != nil {
+		return o, err
+	}
+	r, err := workload.Fio(ctx, dir, append((&contender{uri: s.uri(j.volume)}).fioEngine(), j.arguments(c, duration)...)...)
+	if err != nil {
+		return o, err
+	}
+	after, err := s.counters()
+	bytes := max(r.Read+r.Written, int64(j.block))
+	requests := bytes / int64(j.block)
+	o = outcome{flushedIOPS: float64(requests) / r.Runtime.Seconds(), p99: r.P99, flush: r.LongestFlush,
+		diskReads: float64(after.diskReads-before.diskReads) / float64(bytes), cpu: (after.cpu - before.cpu) / time.Duration(requests)}
+	o.iops = o.flushedIOPS
+	if j.writes() && j.fsync == 0 {
+		o.iops, o.flush = float64(requests)/duration.Seconds(), max(0, r.Runtime-duration)
+	}
+	return o, err
+}
+
+func (j job) arguments(c config, duration time.Duration) []string {
+	args := []string{"--name=j", "--rw=" + j.rw, fmt.Sprint("--bs=", j.block), fmt.Sprint("--iodepth=", j.depth), fmt.Sprint("--fsync=", j.fsync),
+		fmt.Sprint("--size=", j.volume.size(c)), fmt.Sprintf("--runtime=%dms", duration.Milliseconds()), "--norandommap", "--randrepeat=0"}
+	if j.writes() {
+		args = append(args, "--end_fsync=1")
+	}
+	if j.writes() || j.warm { // Cold reads stop after one pass, because a second one would be warm.
+		args = append(args, "--time_based")
+	}
+	if j.volume == lightVolume {
+		args = append(args, fmt.Sprint("--rate_iops=", lightIOPS))
+	}
+	return args
+}
