@@ -11,13 +11,17 @@ import (
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/faults"
 	"pstorage/itest/harness/hosts"
+	"pstorage/itest/harness/slowdisk"
 	"pstorage/itest/harness/workload"
 )
 
 // program is the program under test, built once.
 var program string
 
-func TestMain(m *testing.M) { os.Exit(cluster.WithProgram(&program, m.Run)) }
+func TestMain(m *testing.M) {
+	slowdisk.Main()
+	os.Exit(cluster.WithProgram(&program, m.Run))
+}
 
 // newLab starts a lab that ends with the test. It skips the test if this machine cannot run one.
 func newLab(t *testing.T, o cluster.Options) (*faults.Lab, context.Context) {
