@@ -70,8 +70,10 @@ var slowRows = []row{
 	{name: "4k write QD32 long+flush", job: longWrite, withFlush: true},
 	{name: "128k write QD16 long+flush", job: longLarge, withFlush: true},
 	{name: "4k read QD32 cold", job: coldRead},
-	{name: "light reader cached, p99", job: lightCached.besideWriter(), reference: lightCached, timesReference: 3},
-	{name: "light reader cold, p99", job: lightCold.besideWriter(), reference: lightCold, timesReference: 3},
+	{name: "cached reader p99 beside 4k fsync=32", job: lightCached.beside(&fsync32), reference: lightCached, timesReference: 3},
+	{name: "cached reader p99 beside 128k writes", job: lightCached.beside(&largeWrite), reference: lightCached, timesReference: 3},
+	{name: "cold reader p99 beside 4k fsync=32", job: lightCold.beside(&fsync32), reference: lightCold, timesReference: 3},
+	{name: "cold reader p99 beside 128k writes", job: lightCold.beside(&largeWrite), reference: lightCold, timesReference: 3},
 }
 
 func slowDiskSuite(ctx context.Context, c config) error {
@@ -106,7 +108,7 @@ func (c config) shortened() config {
 		c.time = 2 * time.Second
 	}
 	if !c.given["long"] {
-		c.long = 5 * time.Second
+		c.long = 4 * time.Second
 	}
 	return c
 }

@@ -23,7 +23,7 @@ type job struct {
 	volume              volume
 	long                bool          // It runs once, for the time of -long.
 	warm                bool          // It reads cached data. Other reads begin with an empty cache.
-	neighbor            bool          // Flushed writes to the main volume saturate the disks meanwhile.
+	neighbor            *job          // It saturates the disks meanwhile.
 	delay               time.Duration // of the network
 }
 
@@ -33,18 +33,18 @@ const (
 	neighborLead = time.Second
 	// slowTimeout is how long after its planned end a job may wait for slow disks. Then the disks
 	// become fast, so that a collapse does not take minutes.
-	slowTimeout = 10 * time.Second
+	slowTimeout = 6 * time.Second
 )
 
 func (j job) writes() bool { return strings.HasSuffix(j.rw, "write") }
 
-func (j job) besideWriter() job {
-	j.neighbor = true
+func (j job) beside(neighbor *job) job {
+	j.neighbor = neighbor
 	return j
 }
 
 func (j job) undisturbed() job {
-	j.neighbor, j.delay = false, 0
+	j.neighbor, j.delay = nil, 0
 	return j
 }
 
@@ -59,8 +59,8 @@ func (j job) String() string {
 	add(j.volume != mainVolume, j.volume.name())
 	add(j.long, "long")
 	add(j.warm, "warm")
-	add(j.neighbor, "beside writer")
 	add(j.delay > 0, j.delay)
+	add(j.neighbor != nil, fmt.Sprint("beside ", j.neighbor))
 	return text
 }
 
@@ -102,7 +102,7 @@ func (s *site) measure(ctx context.Context, c config, j job) (o outcome, err err
 		return o, err
 	}
 	unix.Sync() // Dirty pages of the previous contender must not burden this one.
-	if err := s.prepareCache(j); err != nil {
+	if err := errors.Join(s.awaitUnblocked(ctx), s.prepareCache(j)); err != nil {
 		return o, err
 	}
 	duration := c.time
@@ -147,15 +147,18 @@ func (s *site) runSlowly(ctx context.Context, c config, j job, duration time.Dur
 
 func (s *site) runWithNeighbor(ctx context.Context, c config, j job, duration time.Duration) (o outcome, err error) {
 	var neighbor errgroup.Group
-	if j.neighbor {
+	if j.neighbor != nil {
 		neighbor.Go(func() error {
-			_, err := s.run(ctx, c, fsync32, duration+neighborLead*3/2)
+			_, err := s.run(ctx, c, *j.neighbor, duration+neighborLead*3/2)
 			return err
 		})
 		err = retry.Sleep(ctx, neighborLead)
 	}
 	if err == nil {
 		o, err = s.run(ctx, c, j, duration)
+	}
+	if j.neighbor != nil { // The neighbor's final flush is of no interest.
+		err = errors.Join(err, s.setSlow(false))
 	}
 	return o, errors.Join(err, neighbor.Wait())
 }

@@ -105,7 +105,7 @@ func judged(target string, met bool) string {
 func (r row) verdict(ours *site, ratios map[string]float64) string {
 	own, times := ours.median(r.job, r.value)/ours.median(r.reference, r.value), cmp.Or(r.timesBaseline, 1)
 	switch {
-	case r.job.neighbor:
+	case r.job.neighbor != nil:
 		return judged(fmt.Sprintf("within %vx, none dropped", r.timesReference), own <= r.timesReference && worstOf(ours.outcomes[r.job]).dropped == 0)
 	case r.timesReference > 0:
 		return judged(fmt.Sprintf("%vx overwrites", r.timesReference), own >= r.timesReference)
@@ -124,6 +124,8 @@ func (r row) notes(sites []*site) string {
 	for _, s := range sites {
 		switch {
 		case s.cluster == nil:
+		case worstOf(s.outcomes[r.job]).cutShort:
+			figures = append(figures, s.name+" cut short")
 		case r.reference != job{}:
 			reference := s.median(r.reference, r.value)
 			label, figures = "", append(figures, fmt.Sprintf("%.2fx the reference of %s", s.median(r.job, r.value)/reference, number(reference)))
@@ -162,7 +164,9 @@ func flushTable(rows []row, clusters []*site) error {
 			lines = append(lines, append(line, judged(fmt.Sprintf("under %v, not blocked", maxFlush), ours.flush < maxFlush && len(ours.remarks()) == 0)))
 		}
 	}
-	add("fill", true, func(s *site) outcome { return s.fill })
+	if len(clusters[0].disks) == 0 { // Slow disks are filled without their delay.
+		add("fill", true, func(s *site) outcome { return s.fill })
+	}
 	for i, r := range rows {
 		if i == 0 || rows[i-1].job != r.job {
 			add(r.name, r.job.writes(), func(s *site) outcome { return worstOf(s.outcomes[r.job]) })

@@ -81,7 +81,7 @@ func measureGroup(ctx context.Context, c config, group []job, sites []*site) err
 					return fmt.Errorf("%v on %s: %w", j, s.name, err)
 				}
 				s.outcomes[j] = append(s.outcomes[j], o)
-				fmt.Fprintf(os.Stderr, "round %d  %-42v %-9s %v\n", round+1, j, s.name, o)
+				fmt.Fprintf(os.Stderr, "round %d  %-9s %-36v %v\n", round+1, s.name, j, o)
 			}
 		}
 	}

@@ -39,6 +39,7 @@ type site struct {
 	dir          string
 	cluster      *cluster.Cluster // nil for the raw file
 	disks        []*slowdisk.Disk
+	switching    sync.Mutex // serializes setSlow
 	relay        relay.Relay
 	cleanups     []func() error
 
@@ -73,7 +74,7 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 		}
 	}
 	if s.fill, err = s.createFilled(ctx, c, mainVolume); err == nil {
-		fmt.Fprintf(os.Stderr, "%-51s %-9s %7.0f MiB/s, flush %.2f s\n", "fill", s.name, s.fill.iops, s.fill.flush.Seconds())
+		fmt.Fprintf(os.Stderr, "fill     %-9s %.0f MiB/s, flush %.2f s\n", s.name, s.fill.iops, s.fill.flush.Seconds())
 	}
 	return err
 }
@@ -148,6 +149,8 @@ func (s *site) moveFrontEnd(ctx context.Context, remote *hosts.Host) error {
 }
 
 func (s *site) setSlow(slow bool) (err error) {
+	s.switching.Lock()
+	defer s.switching.Unlock()
 	for _, disk := range s.disks {
 		err = errors.Join(err, disk.SetSlow(slow))
 	}

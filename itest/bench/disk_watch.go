@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 // watchInterval is long enough for the polling not to disturb the measurement.
@@ -46,6 +48,21 @@ func (s *site) watch(ctx context.Context) (stop func() (observed, error)) {
 		<-stopped
 		return worst, err
 	}
+}
+
+// awaitUnblocked waits until the cluster no longer reports a stall of the previous run.
+func (s *site) awaitUnblocked(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	for s.cluster != nil {
+		if o, err := s.observe(ctx); err != nil || !o.blocked {
+			return err
+		}
+		if err := retry.Sleep(ctx, watchInterval); err != nil {
+			return fmt.Errorf("the cluster remains blocked: %w", err)
+		}
+	}
+	return nil
 }
 
 func (o observed) worse(other observed) observed {
