@@ -19,6 +19,7 @@ type meters struct {
 	requests  activity.Meter
 	unaligned activity.Window[[2]uint64]
 	disk      activity.DiskMeter
+	saved     savedSpeed
 	stat      string // file with the disk's counters; empty: the system has none
 }
 

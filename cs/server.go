@@ -243,6 +243,7 @@ func (s *Server) openEngine(ctx context.Context) error {
 	if s.cfg.Disk == nil {
 		s.fs = fileSystem(folder, boot)
 		s.meters.watchDisk(folder)
+		s.meters.loadSpeed(s.cfg.Dir)
 		s.watchHealth(folder, st.JournalDir())
 		if disk.Unjournaled(folder) {
 			s.log.Warn("the file system has no journal; a power failure can destroy entire replica files",

@@ -8,7 +8,10 @@ import (
 )
 
 // DiskMeter measures the load of a disk by the kernel's counters. The zero value is ready for use.
-type DiskMeter struct{ window Window[diskCounters] }
+type DiskMeter struct {
+	Speed  SpeedMeter // Load updates it
+	window Window[diskCounters]
+}
 
 // diskCounters are those in a disk's file stat in sysfs, in the kernel's order and units
 // (Documentation/block/stat.rst).
@@ -46,9 +49,11 @@ func (m *DiskMeter) Load(now time.Time, stat string) *metapb.DiskLoad {
 	if seconds <= 0 {
 		return &metapb.DiskLoad{}
 	}
-	return &metapb.DiskLoad{Busy: c.busy(seconds), Queue: float32(float64(c.queueMs) / 1000 / seconds),
+	load := &metapb.DiskLoad{Busy: c.busy(seconds), Queue: float32(float64(c.queueMs) / 1000 / seconds),
 		ReadUs: microsEach(c.readMs, c.reads), WriteUs: microsEach(c.writeMs, c.writes),
 		ReadBytes: uint64(float64(c.readSectors) * sector / seconds), WriteBytes: uint64(float64(c.writeSectors) * sector / seconds)}
+	m.Speed.add(now, load, float64(c.reads+c.writes)/seconds)
+	return load
 }
 
 // Traffic is Load with reads and writes together. It returns nil at the first look.

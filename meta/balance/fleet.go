@@ -18,7 +18,8 @@
 // begins when a server is off by more than Begin of its share, and ends when none is off by more
 // than End. A move is made only if it leaves both servers nearer to their shares, and the target no
 // fuller than the source was. The Ledger counts a move at once, since heartbeats tell its effect
-// only later.
+// only later. A server with a slow disk gets fewer new replicas, so it may stay below its share
+// (speed.go).
 //
 // Plain functions over what the caller collected; no goroutines, no locks.
 package balance
@@ -27,6 +28,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"pstorage/meta/placement"
 	"pstorage/meta/topology"
@@ -45,6 +47,9 @@ type Server struct {
 	Replicas uint64
 	Load     float64 // now; 0 idle, a server with load 1 gets half as much
 	Steady   float64 // over the last half hour or so; a server with load 1 has half the share
+
+	Service  time.Duration // how long one transfer keeps its disk busy; 0: not known
+	Handicap float64       // fraction of its weight that it loses for a slow disk (RateDisks)
 }
 
 // Fleet is all chunk servers by number.
@@ -59,7 +64,7 @@ func (f Fleet) Reserve() []placement.Candidate { return f.candidates(true) }
 func (f Fleet) candidates(held bool) (all []placement.Candidate) {
 	for _, id := range slices.Sorted(maps.Keys(f)) {
 		if s := f[id]; s.Active && !s.Leaving && s.Held == held {
-			all = append(all, placement.Candidate{Place: s.Place, Tier: s.Tier, Free: s.Free, Load: s.Load})
+			all = append(all, placement.Candidate{Place: s.Place, Tier: s.Tier, Free: s.Free, Load: s.Load, Handicap: s.Handicap})
 		}
 	}
 	return all

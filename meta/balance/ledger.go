@@ -29,7 +29,6 @@ type Ledger struct {
 // NewLedger counts the data of a fleet. Servers that are not active, or leave, take no part.
 func NewLedger(f Fleet) *Ledger {
 	l := &Ledger{fleet: f, accounts: map[uint32]*account{}}
-	var used, weight [4]float64
 	for id, s := range f {
 		if !s.Active || s.Leaving {
 			continue
@@ -39,8 +38,12 @@ func NewLedger(f Fleet) *Ledger {
 			a.replica = a.used / float64(s.Replicas)
 		}
 		l.accounts[id] = a
-		used[tierOf(s)] += a.used
-		weight[tierOf(s)] += a.share
+	}
+	l.tolerateHandicaps()
+	var used, weight [4]float64
+	for id, a := range l.accounts {
+		used[tierOf(f[id])] += a.used
+		weight[tierOf(f[id])] += a.share
 	}
 	for id, a := range l.accounts {
 		t := tierOf(f[id])

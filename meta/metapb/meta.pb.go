@@ -3270,6 +3270,7 @@ type AllocateRequest struct {
 	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Indices       []uint32               `protobuf:"varint,4,rep,packed,name=indices,proto3" json:"indices,omitempty"`
+	Ahead         []uint32               `protobuf:"varint,5,rep,packed,name=ahead,proto3" json:"ahead,omitempty"` // further chunks that the client expects to write soon; the leader may leave them out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3328,6 +3329,13 @@ func (x *AllocateRequest) GetEpoch() uint64 {
 func (x *AllocateRequest) GetIndices() []uint32 {
 	if x != nil {
 		return x.Indices
+	}
+	return nil
+}
+
+func (x *AllocateRequest) GetAhead() []uint32 {
+	if x != nil {
+		return x.Ahead
 	}
 	return nil
 }
@@ -9563,6 +9571,7 @@ type Heartbeat struct {
 	Protection    uint64                 `protobuf:"varint,70,opt,name=protection,proto3" json:"protection,omitempty"`                      // the revision of the Protection that it goes by; 0: it cannot prove its identity
 	Strangers     []string               `protobuf:"bytes,71,rep,name=strangers,proto3" json:"strangers,omitempty"`                         // addresses of clients that are connected and have not proved theirs; not all, if there are many
 	Activity      *Activity              `protobuf:"bytes,90,opt,name=activity,proto3" json:"activity,omitempty"`
+	DiskServiceUs uint32                 `protobuf:"varint,91,opt,name=disk_service_us,json=diskServiceUs,proto3" json:"disk_service_us,omitempty"` // long-term average of the time that one transfer keeps its disk busy; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9735,6 +9744,13 @@ func (x *Heartbeat) GetActivity() *Activity {
 		return x.Activity
 	}
 	return nil
+}
+
+func (x *Heartbeat) GetDiskServiceUs() uint32 {
+	if x != nil {
+		return x.DiskServiceUs
+	}
+	return 0
 }
 
 // The results of scrubbing so far; files has those whose dates have changed since the last message.
@@ -11828,12 +11844,13 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aunheard\x18\x05 \x01(\x04R\aunheard\x12<\n" +
 	"\n" +
 	"protection\x18F \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
-	"protection\"\x87\x01\n" +
+	"protection\"\x9d\x01\n" +
 	"\x0fAllocateRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\aindices\x18\x04 \x03(\rR\aindices\"t\n" +
+	"\aindices\x18\x04 \x03(\rR\aindices\x12\x14\n" +
+	"\x05ahead\x18\x05 \x03(\rR\x05ahead\"t\n" +
 	"\rAllocateReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x122\n" +
 	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xdf\x01\n" +
@@ -12363,7 +12380,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06unused\x18\x1a \x01(\bR\x06unused\x12\x16\n" +
 	"\x06blocks\x18\x1b \x01(\rR\x06blocks\x12\x14\n" +
 	"\x05epoch\x18\x1c \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05layer\x18\x1d \x01(\rR\x05layer\"\xf9\x04\n" +
+	"\x05layer\x18\x1d \x01(\rR\x05layer\"\xa1\x05\n" +
 	"\tHeartbeat\x12\x1f\n" +
 	"\vspace_total\x18\x01 \x01(\x04R\n" +
 	"spaceTotal\x12\x1d\n" +
@@ -12393,7 +12410,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"protection\x18F \x01(\x04R\n" +
 	"protection\x12\x1c\n" +
 	"\tstrangers\x18G \x03(\tR\tstrangers\x126\n" +
-	"\bactivity\x18Z \x01(\v2\x1a.pstorage.meta.v1.ActivityR\bactivity\"p\n" +
+	"\bactivity\x18Z \x01(\v2\x1a.pstorage.meta.v1.ActivityR\bactivity\x12&\n" +
+	"\x0fdisk_service_us\x18[ \x01(\rR\rdiskServiceUs\"p\n" +
 	"\bScrubbed\x121\n" +
 	"\x05total\x18\x01 \x01(\v2\x1b.pstorage.meta.v1.ScrubbingR\x05total\x121\n" +
 	"\x05files\x18\x02 \x03(\v2\x1b.pstorage.meta.v1.FileDatesR\x05files\"V\n" +

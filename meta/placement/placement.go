@@ -7,7 +7,8 @@
 // replica goes to the policy's tier. If that has no free space, it goes to the next lower one and
 // so on down to 0, and then to the higher ones, upwards. Among the servers of a tier the choice is
 // random, weighted by free space over load. So servers fill up evenly in proportion to their size,
-// and a burst of allocations is spread before the next heartbeats report its effect.
+// and a burst of allocations is spread before the next heartbeats report its effect. A server with
+// a slow disk has a lower weight (Candidate.Handicap).
 //
 // Plain functions over what the caller collected; no goroutines, no locks.
 package placement
@@ -23,16 +24,19 @@ import (
 // Candidate is a chunk server that may get replicas.
 type Candidate struct {
 	topology.Place
-	Tier  uint32
-	Free  uint64  // bytes for new data; none: the server is full
-	Load  float64 // 0 idle; a server with load 1 is chosen half as often
-	taken float64 // replicas placed on it in this round
+	Tier     uint32
+	Free     uint64  // bytes for new data; none: the server is full
+	Load     float64 // 0 idle; a server with load 1 is chosen half as often
+	Handicap float64 // fraction of its weight that it loses for a slow disk; below 1
+	taken    float64 // replicas placed on it in this round
 }
 
 // perPick is the load that one new replica adds to a server until its next heartbeat.
 const perPick = 0.05
 
-func (c *Candidate) weight() float64 { return float64(c.Free) / (1 + c.Load + c.taken) }
+func (c *Candidate) weight() float64 {
+	return float64(c.Free) * (1 - c.Handicap) / (1 + c.Load + c.taken)
+}
 
 // Want describes where the replicas of a chunk should be.
 type Want struct {

@@ -43,8 +43,10 @@ func (r *Registry) Fleet(v *fsm.View, settings config.Settings) balance.Fleet {
 		s.Load, s.Steady = rate/loadUnit, session.Steady()/loadUnit
 		if beat != nil {
 			s.Free, s.Used, s.Replicas, s.Disk = freeFor(beat, settings.FillMargin), beat.SpaceUsed, beat.Replicas, beat.FileSystem
+			s.Service = time.Duration(beat.DiskServiceUs) * time.Microsecond
 		}
 	}
+	out.RateDisks()
 	return out
 }
 
