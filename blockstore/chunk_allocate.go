@@ -2,7 +2,9 @@ package blockstore
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,20 +14,31 @@ import (
 	"pstorage/meta/retry"
 )
 
-// allocator has the metadata servers create chunks before their first write. Chunks that are wanted
-// while a call is in flight go into the next call. For a writer that moves from one chunk to the
-// next, it creates a few in advance.
+// allocator has the metadata servers create chunks before their first write. Up to allocators calls
+// are in flight, and chunks that are wanted meanwhile go into the next call. A call may also create
+// chunks in advance, for a writer that is sequential or that writes all over the volume
+// (chunk_scatter.go).
 type allocator struct {
-	v    *Volume
-	mu   sync.Mutex
-	list []uint32
-	wake chan struct{}
+	v       *Volume
+	wake    chan struct{}
+	waiting chunkSet // chunks with parked fragments
+
+	mu      sync.Mutex
+	list    []uint32
+	scatter scatter
 }
 
-// want requests a chunk. The chunk's lock is held.
-func (a *allocator) want(index uint32) {
+// park parks a fragment until its chunk exists. The repair goroutine is not involved. ch.mu is held.
+func (a *allocator) park(b *batch, ch *chunkState, f *fragment) {
+	a.v.holdFragment(b, ch, f)
+	a.waiting.add(ch)
+	if ch.allocating {
+		return
+	}
+	ch.allocating = true
 	a.mu.Lock()
-	a.list = append(a.list, index)
+	a.list = append(a.list, ch.index)
+	a.scatter.note(ch.index, b.now)
 	a.mu.Unlock()
 	retry.Wake(a.wake)
 }
@@ -35,7 +48,9 @@ func (a *allocator) take() []uint32 {
 	defer a.mu.Unlock()
 	n := min(len(a.list), allocateBatch)
 	out := append([]uint32(nil), a.list[:n]...)
-	a.list = append(a.list[:0], a.list[n:]...)
+	if a.list = append(a.list[:0], a.list[n:]...); len(a.list) > 0 {
+		retry.Wake(a.wake)
+	}
 	return out
 }
 
@@ -56,53 +71,63 @@ func (a *allocator) run() {
 // writes that wait for them fail.
 func (a *allocator) allocate(wanted []uint32) {
 	v := a.v
-	ahead := a.ahead(wanted)
+	next, ahead := a.following(wanted[len(wanted)-1]), a.scattered()
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); v.ctx.Err() == nil && !v.lease.lost.Load(); {
-		rep, err := v.allocateCall(append(ahead, wanted...))
+		began := v.c.now()
+		rep, err := v.allocateCall(slices.Concat(next, wanted), ahead)
+		a.pace(time.Duration(v.c.now()-began), err == nil && len(rep.Chunks) >= len(wanted)+len(next)+len(ahead))
 		if err == nil {
 			v.applyMaps(rep.Chunks, rep.Servers)
-			a.done(wanted, ahead, nil)
+			break
+		}
+		optional := slices.Concat(next, ahead)
+		a.done(optional, nil) // they must not be the reason why the next attempt fails
+		next, ahead = nil, nil
+		switch {
+		case status.Code(err) != codes.ResourceExhausted:
+			v.warner.warn(v.log, "cannot allocate chunks", "chunks", wanted, "error", err)
+			v.sleep(backoff.NextBackOff())
+		case len(optional) == 0:
+			a.done(wanted, block.ErrNoSpace)
 			return
 		}
-		switch status.Code(err) {
-		case codes.ResourceExhausted:
-			if len(ahead) == 0 {
-				a.done(wanted, nil, block.ErrNoSpace)
-				return
-			}
-			a.done(nil, ahead, nil)
-			ahead = nil
-			continue
-		}
-		v.warner.warn(v.log, "cannot allocate chunks", "chunks", wanted, "error", err)
-		v.sleep(backoff.NextBackOff())
 	}
-	a.done(wanted, ahead, nil)
+	a.done(slices.Concat(wanted, next, ahead), nil)
 }
 
-func (v *Volume) allocateCall(indices []uint32) (*metapb.AllocateReply, error) {
+func (v *Volume) allocateCall(indices, ahead []uint32) (*metapb.AllocateReply, error) {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
-	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices})
+	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices, Ahead: ahead})
 }
 
-// ahead chooses chunks to create in advance: those that follow a wanted chunk whose predecessor
-// exists.
-func (a *allocator) ahead(wanted []uint32) (more []uint32) {
-	last := wanted[len(wanted)-1]
+// following claims the chunks that follow a wanted chunk whose predecessor exists.
+func (a *allocator) following(last uint32) (more []uint32) {
 	if last == 0 || !a.v.allocated(last-1) {
 		return nil
 	}
-	for i := last + 1; i <= last+allocateAhead && int64(i)<<a.v.shift < a.v.Size(); i++ {
-		ch := a.v.table.get(i)
-		ch.mu.Lock()
-		if ch.version == 0 && !ch.allocating {
-			ch.allocating = true
+	for i := last + 1; i <= last+allocateAhead; i++ {
+		if a.claim(i) {
 			more = append(more, i)
 		}
-		ch.mu.Unlock()
 	}
 	return more
+}
+
+// claim marks a chunk as being allocated. It fails if the chunk exists, is claimed already, or is
+// beyond the end of the volume.
+func (a *allocator) claim(index uint32) bool {
+	if int64(index)<<a.v.shift >= a.v.Size() {
+		return false
+	}
+	ch := a.v.table.get(index)
+	ch.mu.Lock()
+	defer ch.mu.Unlock()
+	if ch.version != 0 || ch.allocating {
+		return false
+	}
+	ch.allocating = true
+	return true
 }
 
 func (v *Volume) allocated(index uint32) bool {
@@ -117,18 +142,19 @@ func (v *Volume) allocated(index uint32) bool {
 
 // done resumes the fragments parked in these chunks. Chunks that exist now take them. For the
 // others the fragments request the chunk again, or fail with err.
-func (a *allocator) done(wanted, ahead []uint32, err error) {
-	for _, i := range append(wanted, ahead...) {
+func (a *allocator) done(indices []uint32, err error) {
+	b := a.v.newBatch()
+	for _, i := range indices {
 		ch := a.v.table.get(i)
-		b := a.v.newBatch()
 		ch.mu.Lock()
 		ch.allocating = false
+		a.waiting.remove(ch)
 		if err != nil {
 			a.v.failParked(b, ch, err, func(*fragment) bool { return true })
-		} else if ch.version != 0 || ch.parked.head != nil {
+		} else {
 			a.v.resumeChunk(b, ch)
 		}
 		ch.mu.Unlock()
-		a.v.finishBatch(b)
 	}
+	a.v.finishBatch(b)
 }

@@ -13,6 +13,7 @@ import (
 
 const (
 	cleanBatch      = 16      // chunks marked at a time while the volume is in use
+	closeBatch      = 256     // the same when it is closed; a server must sync them all within slowDeadline
 	maxUnreconciled = 1 << 16 // maximum of unreconciled chunks that one renewal names
 )
 
@@ -33,7 +34,7 @@ func (v *Volume) cleanIdle(all bool) bool {
 	list := v.unclean.list()
 	batch, size := make([]*chunkState, 0, cleanBatch), cleanBatch
 	if all {
-		size = bumpBatch
+		size = closeBatch
 	}
 	left := false
 	for _, ch := range list {

@@ -48,9 +48,10 @@ const (
 // Limits.
 const (
 	allocateBatch = 64    // chunks created with one call
+	allocators    = 2     // calls in flight: replicas are created for one while the other is committed
 	allocateAhead = 2     // chunks created beyond the one that a sequential writer is in
 	mapBatch      = 4096  // chunks whose maps one GetChunks returns, or that one Drop names
-	bumpBatch     = 16384 // chunks in one OpBump or OpMarkClean
+	bumpBatch     = 16384 // chunks in one OpBump
 	reconcilers   = 8     // chunks reconciled at a time
 )
 

@@ -160,7 +160,7 @@
 //
 //   - one repairs. It alone changes maps, but for the allocator, which brings the maps of new
 //     chunks;
-//   - one allocates chunks, and one tells servers which chunks are clean;
+//   - two allocate chunks, and one tells servers which chunks are clean;
 //   - one runs while requests wait for space;
 //   - one runs for each compare-and-write, and for each write to parts of a clone's blocks;
 //   - at most maxFills read from the parent, and one flattens;

@@ -74,23 +74,24 @@ func (v *Volume) issueAbsent(b *batch, ch *chunkState, f *fragment) (done bool) 
 	case f.kind == kindZero && !below, f.kind == kindTable: // nothing to do; the codes are zeros already
 		return true
 	}
-	if !ch.allocating {
-		ch.allocating = true
-		v.alloc.want(ch.index)
-	}
-	v.parkFragment(b, ch, f)
+	v.alloc.park(b, ch, f)
 	return false
 }
 
 // parkFragment parks a fragment until the chunk is repaired. ch.mu is held.
 func (v *Volume) parkFragment(b *batch, ch *chunkState, f *fragment) {
+	v.holdFragment(b, ch, f)
+	v.startRepair(ch)
+}
+
+// holdFragment adds a fragment to those that resumeChunk issues again. ch.mu is held.
+func (v *Volume) holdFragment(b *batch, ch *chunkState, f *fragment) {
 	if f.parkedAt == 0 {
 		f.parkedAt = b.now
 	}
 	v.metrics.waits.Add(1)
 	f.refusedBy, f.unreachable, f.stage = f.refusedBy[:0], f.unreachable[:0], stageFlush
 	ch.parked.push(f)
-	v.startRepair(ch)
 }
 
 // issueWrite sends a write to every member (R2).

@@ -60,7 +60,9 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 	}
 	v.wg.Go(v.repairLoop)
 	v.wg.Go(v.cleanLoop)
-	v.wg.Go(v.alloc.run)
+	for range allocators {
+		v.wg.Go(v.alloc.run)
+	}
 	v.flatten.volumeOpened()
 	if !opt.brief {
 		if err := v.settleLengthSoon(ctx, rep.File); err != nil {

@@ -32,7 +32,7 @@ func (v *Volume) stalled() (ms uint32, servers []uint32) {
 			servers = append(servers, vs.id)
 		}
 	}
-	for _, ch := range v.chunksInRepair() {
+	for _, ch := range append(v.inRepair.list(), v.alloc.waiting.list()...) {
 		ch.mu.Lock()
 		age := time.Duration(0)
 		for f := ch.parked.head; f != nil; f = f.next {

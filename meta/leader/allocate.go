@@ -55,24 +55,28 @@ func (l *Leader) Allocate(ctx context.Context, in *metapb.AllocateRequest) (*met
 	if err := errors.Join(checkClient(in.Client), l.checkVerified()); err != nil {
 		return nil, Status(err)
 	}
-	if len(in.Indices) > maxAllocate {
-		return nil, Status(invalid("cannot allocate %d chunks at once; the maximum is %d", len(in.Indices), maxAllocate))
+	indices := slices.Concat(in.Indices, in.Ahead)
+	if len(indices) > maxAllocate {
+		return nil, Status(invalid("cannot allocate %d chunks at once; the maximum is %d", len(indices), maxAllocate))
 	}
-	unlock, err := l.files.lock(ctx, in.File)
+	unlock, err := l.allocating.lock(ctx, in.File, indices)
 	if err != nil {
 		return nil, Status(err)
 	}
 	defer unlock()
 	a, err := l.newAllocation(in)
 	if err == nil && len(a.missing) > 0 {
-		err = a.run(ctx, in.Client.Id)
+		if err = a.addAhead(in.Ahead); err == nil {
+			err = a.run(ctx, in.Client.Id)
+		}
 	}
 	if err != nil {
 		return nil, Status(err)
 	}
 	out := &metapb.AllocateReply{}
 	err = l.View(func(v *fsm.View) error {
-		out.Chunks, out.Servers = chunksOf(v, in.File, in.Indices), l.servers(v)
+		out.Chunks = chunksOf(v, in.File, indices)
+		out.Servers = l.members(v, out.Chunks)
 		return nil
 	})
 	return out, Status(err)
@@ -88,18 +92,34 @@ func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err e
 		if !isHolder(a.file.Node, in.Client, in.Epoch) {
 			return fmt.Errorf("file %d, epoch %d: %w", in.File, in.Epoch, fsm.ErrNotHolder)
 		}
-		var c fsm.Chunk
-		for _, i := range in.Indices {
-			if uint64(i)*a.file.Policy.ChunkSize >= max(a.file.Node.Size, a.file.Node.Capacity) {
-				return invalid("%s has %d bytes, so chunk %d is out of range", a.file.Path, a.file.Node.Size, i)
-			}
-			if !v.Chunk(fsm.ChunkKey{File: in.File, Index: i}, &c) {
-				a.missing[i] = nil
-			}
+		absent, err := a.absent(v, in.Indices)
+		if err != nil {
+			return err
 		}
+		a.add(absent)
 		return l.licensed.admit(v, uint64(len(a.missing))*a.file.Policy.ChunkSize)
 	})
 	return a, err
+}
+
+// absent returns those of the chunks that do not exist.
+func (a *allocation) absent(v *fsm.View, indices []uint32) (absent []uint32, err error) {
+	var c fsm.Chunk
+	for _, i := range indices {
+		if uint64(i)*a.file.Policy.ChunkSize >= max(a.file.Node.Size, a.file.Node.Capacity) {
+			return nil, invalid("%s has %d bytes, so chunk %d is out of range", a.file.Path, a.file.Node.Size, i)
+		}
+		if !v.Chunk(fsm.ChunkKey{File: a.file.ID, Index: i}, &c) {
+			absent = append(absent, i)
+		}
+	}
+	return absent, nil
+}
+
+func (a *allocation) add(indices []uint32) {
+	for _, i := range indices {
+		a.missing[i] = nil
+	}
 }
 
 // run chooses servers for all replicas, round by round, and commits them.

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"encoding/hex"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -149,6 +150,22 @@ func (l *Leader) servers(v *fsm.View) (out []*metapb.Server) {
 	set := config.Parse(v.Config())
 	for _, s := range v.Servers() {
 		out = append(out, l.server(v, s, set))
+	}
+	return out
+}
+
+// members describes the chunk servers that have replicas of the chunks.
+func (l *Leader) members(v *fsm.View, chunks []*metapb.Chunk) (out []*metapb.Server) {
+	set, used := config.Parse(v.Config()), map[uint32]bool{}
+	for _, c := range chunks {
+		for _, id := range slices.Concat(c.Insync, c.Syncing) {
+			used[id] = true
+		}
+	}
+	for _, s := range v.Servers() {
+		if used[s.Id] {
+			out = append(out, l.server(v, s, set))
+		}
 	}
 	return out
 }

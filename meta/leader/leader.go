@@ -130,7 +130,7 @@ type Leader struct {
 	history          *history.Recorder
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
-	files            fileLocks
+	allocating       chunkLocks
 	licensed         licensedData
 	degradedChunks   chunkCache
 	surveys          surveys
@@ -281,42 +281,6 @@ func (l *Leader) roll(f func(*rand.Rand)) {
 	l.randomMu.Lock()
 	defer l.randomMu.Unlock()
 	f(l.random)
-}
-
-// fileLocks allows one allocation at a time for each file. Two would create replicas of the same
-// chunks on different servers.
-type fileLocks struct {
-	mu   sync.Mutex
-	held map[uint64]chan struct{}
-}
-
-// lock waits for the file, unless the context ends first.
-func (f *fileLocks) lock(ctx context.Context, file uint64) (unlock func(), err error) {
-	for {
-		f.mu.Lock()
-		wait, busy := f.held[file]
-		if !busy {
-			break
-		}
-		f.mu.Unlock()
-		select {
-		case <-wait:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-	defer f.mu.Unlock()
-	if f.held == nil {
-		f.held = map[uint64]chan struct{}{}
-	}
-	done := make(chan struct{})
-	f.held[file] = done
-	return func() {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		delete(f.held, file)
-		close(done)
-	}, nil
 }
 
 var _ prometheus.Collector = (*Leader)(nil)

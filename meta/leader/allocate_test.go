@@ -1,0 +1,76 @@
+package leader_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"pstorage/meta/license"
+	"pstorage/meta/metapb"
+	"pstorage/meta/metatest"
+)
+
+func allocate(t *testing.T, c *metatest.Cluster, v *metatest.Volume, index uint32, ahead ...uint32) *metapb.AllocateReply {
+	r, err := c.Leader().Allocate(t.Context(), &metapb.AllocateRequest{Client: v.ID, File: v.File, Epoch: v.Epoch, Indices: []uint32{index}, Ahead: ahead})
+	if err != nil {
+		t.Error(err)
+	}
+	return r
+}
+
+func TestChunksAreAllocatedInAdvanceOnlyWithResourcesToSpare(t *testing.T) {
+	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		time.Sleep(2 * time.Second) // for heartbeats with the free space
+		v := c.Client('a', 1).Open("/f")
+		expect := func(when string, want int, index uint32, ahead ...uint32) {
+			t.Helper()
+			if got := len(allocate(t, c, v, index, ahead...).GetChunks()); got != want {
+				t.Errorf("%s: %d chunks, want %d", when, got, want)
+			}
+		}
+		expect("in a healthy cluster", 3, 0, 1, 2)
+		loadLicense(t, c, 1, license.Terms{Capacity: 1}, codes.OK)
+		expect("within half of the license", 2, 3, 4)
+		expect("beyond half of the license", 1, 5, 6, 7, 8, 9, 10, 11)
+		s[0].Stop()
+		time.Sleep(10 * time.Second)
+		v = c.Client('a', 1).Open("/f")
+		expect("with too few servers for all replicas", 1, 6, 7)
+	})
+}
+
+func TestConcurrentAllocationsCreateEachChunkOnce(t *testing.T) {
+	play(t, 5, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
+		v := c.Client('a', 1).Open("/f")
+		var mu sync.Mutex
+		prepared, hold := map[uint32]int{}, make(chan struct{})
+		for _, server := range s {
+			server.Hook(func(m *metapb.Command) error {
+				for _, p := range m.GetPrepare().GetChunks() {
+					<-hold
+					mu.Lock()
+					prepared[p.Index]++
+					mu.Unlock()
+				}
+				return nil
+			})
+		}
+		var calls sync.WaitGroup
+		replies := make([]*metapb.AllocateReply, 6)
+		for i := range replies {
+			calls.Go(func() { replies[i] = allocate(t, c, v, uint32(i/2)) })
+		}
+		synctest.Wait()
+		close(hold)
+		calls.Wait()
+		for i, r := range replies {
+			if len(r.GetServers()) != 3 || prepared[uint32(i/2)] != 3 || !slices.Equal(r.Chunks[0].Insync, replies[i^1].Chunks[0].Insync) {
+				t.Errorf("%d replicas were created for %v", prepared[uint32(i/2)], r)
+			}
+		}
+	})
+}
