@@ -67,7 +67,9 @@ type config struct {
 }
 
 func main() {
-	slowdisk.Main()
+	if slowdisk.IsServer() {
+		os.Exit(slowdisk.Serve())
+	}
 	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)

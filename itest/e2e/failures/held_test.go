@@ -26,8 +26,8 @@ const (
 	hangTimeout = 20 * time.Second
 )
 
-// TestReadsContinueWhileADiskHoldsWrites puts all chunk servers on one disk, so that the reads cannot
-// avoid a server whose writes are held.
+// TestReadsContinueWhileADiskHoldsWrites puts all chunk servers on one disk, so that the reads
+// cannot avoid a server whose writes are held.
 func TestReadsContinueWhileADiskHoldsWrites(t *testing.T) {
 	t.Parallel()
 	ctx := eventually.Context(t)

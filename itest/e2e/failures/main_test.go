@@ -19,7 +19,9 @@ import (
 var program string
 
 func TestMain(m *testing.M) {
-	slowdisk.Main()
+	if slowdisk.IsServer() {
+		os.Exit(slowdisk.Serve())
+	}
 	os.Exit(cluster.WithProgram(&program, m.Run))
 }
 

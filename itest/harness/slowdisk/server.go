@@ -31,17 +31,17 @@ const (
 	commandRelease = "release"
 )
 
-// Main serves a disk and exits if New started this process. Otherwise, it returns immediately.
-func Main() {
-	if len(os.Args) != 2 || os.Args[1] != serverArgument {
-		return
-	}
+// IsServer reports whether New started this process. If so, it must call Serve and exit.
+func IsServer() bool { return len(os.Args) == 2 && os.Args[1] == serverArgument }
+
+// Serve serves a disk until the parent closes it, and returns the exit code.
+func Serve() int {
 	signal.Ignore(syscall.SIGPIPE) // The parent may have died.
 	if err := serve(); err != nil {
 		fmt.Fprintln(os.Stderr, "slow disk:", err)
-		os.Exit(1)
+		return 1
 	}
-	os.Exit(0)
+	return 0
 }
 
 // serve leaves all I/O on the disk to subprocesses, for the reason given in the package comment.

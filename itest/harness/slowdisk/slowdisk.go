@@ -9,7 +9,7 @@
 // The server is a child process. A process that used its own FUSE file could not be killed: one
 // thread would wait in the kernel for another that has already ended. The child also removes the
 // file system as soon as its standard input closes, so a parent that dies leaves nothing behind.
-// The child runs the parent's executable, which must call Main first.
+// The child runs the parent's executable, which must check IsServer first.
 package slowdisk
 
 import (

@@ -10,7 +10,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	Main()
+	if IsServer() {
+		os.Exit(Serve())
+	}
 	os.Exit(m.Run())
 }
 
