@@ -65,6 +65,11 @@ func (s *site) start(ctx context.Context, c config, l layout, light bool) (err e
 	if err := s.startCluster(ctx, l); err != nil {
 		return err
 	}
+	for _, setting := range c.settings {
+		if _, err := s.cluster.Run(ctx, "set-config", setting); err != nil {
+			return err
+		}
+	}
 	if light {
 		if _, err := s.createFilled(ctx, c, lightVolume); err != nil {
 			return err

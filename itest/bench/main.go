@@ -61,6 +61,7 @@ type config struct {
 
 	// These apply to the suites disk, slowdisk, slowdisk1 and delay.
 	baseline string
+	settings []string // cluster parameters, as NAME=VALUE
 	size     int64
 	long     time.Duration
 	given    map[string]bool // the flags on the command line
@@ -85,6 +86,10 @@ func run() (err error) {
 	flag.StringVar(&c.suites, "suite", "front,fio,copy,cluster,iscsi,protection,disk", "what to measure; also: ceph, mount, slowdisk, slowdisk1, delay")
 	flag.StringVar(&c.baseline, "baseline", "", "`PATH` of a second binary to compare with in the suites disk, slowdisk, slowdisk1 and delay")
 	flag.DurationVar(&c.long, "long", 45*time.Second, "length of the long runs of writes in those suites")
+	flag.Func("set", "set a cluster parameter in those suites, as `NAME=VALUE` (repeatable)", func(setting string) error {
+		c.settings = append(c.settings, setting)
+		return nil
+	})
 	volume := flag.String("size", "2G", "size of the volume in those suites")
 	flag.Parse()
 	c.given = map[string]bool{}
