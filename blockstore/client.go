@@ -146,7 +146,8 @@ func (c *Client) linkTo(id uint32) *link {
 		return l
 	}
 	s := c.known[id]
-	l := &link{c: c, id: id, addr: s.GetAddress(), redial: make(chan struct{}, 1), local: c.cfg.Host != "" && s.GetHost() == c.cfg.Host}
+	l := &link{c: c, id: id, addr: s.GetAddress(), redial: make(chan struct{}, 1)}
+	l.local.Store(c.cfg.isLocal(s.GetHost()))
 	c.links[id] = l
 	if !c.closed {
 		c.wg.Go(func() { l.run(c.ctx) })
@@ -163,6 +164,7 @@ func (c *Client) rememberServers(servers []*metapb.Server) {
 		c.known[s.Id] = s
 		if l := c.links[s.Id]; l != nil {
 			l.setAddress(s.Address)
+			l.local.Store(c.cfg.isLocal(s.Host))
 		}
 	}
 }
@@ -221,6 +223,7 @@ type call struct {
 	ends     uint64 // Client.ends when the call was sent
 	bytes    int64  // counted in the link's load
 	slow     bool   // counted among the link's slow calls
+	timing   timing
 }
 
 // begin counts the call as in flight on its server's link.

@@ -47,7 +47,9 @@ func (v *Volume) readDirectly(b *batch, f *fragment) bool {
 	if s == nil {
 		return false
 	}
-	vs, _ := b.pick(ch.insync, f)
+	id := chunk.ID{File: s.file, Index: uint32(at >> s.shift)}
+	r, _ := pick(ch.insync, f, id, b.now)
+	vs := r.to
 	if vs == nil {
 		return false
 	}
@@ -55,13 +57,17 @@ func (v *Volume) readDirectly(b *batch, f *fragment) bool {
 	c := &f.calls[0]
 	c.fragment, c.Done = f, (*directReads)(v)
 	c.Op, c.Flags, c.Data, c.Sums = wire.OpRead, wire.FlagFrozen, nil, nil
-	c.Chunk, c.Layer, c.Epoch, c.Version = chunk.ID{File: s.file, Index: uint32(at >> s.shift)}, s.layer, 0, ch.version
+	c.Chunk, c.Layer, c.Epoch, c.Version = id, s.layer, 0, ch.version
 	in := uint32(at & (1<<s.shift - 1))
 	c.Offset = in / block.Size * block.Size
 	_, c.Length = f.blocks()
 	c.Dst = f.target(int(c.Length))
 	c.begin(vs, int64(c.Length), false)
+	c.timing = vs.link.reads.begin(b.now, int64(c.Length))
 	b.add(vs.link, &c.Call)
+	if p := newProbe(r.probe, &c.Call, b.now); p != nil {
+		b.add(r.probe.link, &p.Call)
+	}
 	return true
 }
 
@@ -75,6 +81,7 @@ func (t *directReads) CompleteCalls(calls []*wire.Call) {
 	for _, w := range calls {
 		c := w.Owner.(*call)
 		c.end()
+		c.timing.end(b.now, c.succeeded())
 		f, ch := c.fragment, c.fragment.ch
 		v.copyRead(f)
 		ch.mu.Lock()

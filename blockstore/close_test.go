@@ -94,7 +94,8 @@ func TestDamageIsReportedThoughTheMapMovesOn(t *testing.T) {
 		}
 		k.meta.set(func() {
 			k.meta.down = false
-			k.meta.drop(k.meta.chunks[0], k.meta.chunks[0].Insync[3])
+			other := slices.IndexFunc(k.servers, func(s *fakeServer) bool { return s.id != bad })
+			k.meta.drop(k.meta.chunks[0], k.servers[other].id)
 			v.applyMap(cloneChunk(k.meta.chunks[0]))
 		})
 		time.Sleep(time.Second)
@@ -107,7 +108,7 @@ func TestDamageIsReportedThoughTheMapMovesOn(t *testing.T) {
 
 // damage makes the replica that is read first fail its checksum.
 func (k *cluster) damage(index uint32) (server uint32) {
-	bad := k.meta.server(k.insync(index)[0])
+	bad := k.preferred(index)
 	bad.set(func() { bad.replica(index).corrupt = map[uint32]bool{0: true} })
 	return bad.id
 }

@@ -20,6 +20,7 @@ func (v *Volume) CompleteCalls(calls []*wire.Call) {
 	for _, w := range calls {
 		c := w.Owner.(*call)
 		c.end()
+		c.timing.end(b.now, c.succeeded())
 		if c.Err == nil && c.Status == wire.OK && c.fragment.write && c.Flags&wire.FlagSync == 0 && !c.vs.dirty.Load() {
 			c.vs.dirty.Store(true) // before the write is acknowledged (R9)
 		}

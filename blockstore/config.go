@@ -104,7 +104,9 @@ type Config struct {
 	// ClusterID identifies the cluster to chunk servers; zero: the client asks Meta for it.
 	ClusterID [16]byte
 	// Host identifies this machine, whose replicas are read first. Empty: its host name.
-	Host     string
+	Host string
+	// HostID is the ID that chunk servers append to a default host name such as localhost; may be empty.
+	HostID   string
 	Logger   *slog.Logger          // nil: none
 	Registry prometheus.Registerer // nil: none
 	Dial     Dialer                // nil: the client's own, over the network

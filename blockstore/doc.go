@@ -23,6 +23,13 @@
 // This path never waits, never calls the metadata servers and allocates nothing for a request:
 // requests, fragments, calls, buffers and batches are pooled.
 //
+// # Choosing a replica
+//
+// A read goes to the replica with the highest rank (steer.go). In order of importance, the server
+// is not slow to read, is not slow to write, is on the client's host, and is not overloaded. A hash
+// of the chunk and the server breaks ties. Each link measures its server's latency (gauge.go). A
+// server that is avoided gets probes, for which no user waits (steer_probe.go).
+//
 // # Flushes
 //
 // A flush goes to every server that has answered a write since its last flush. A database that

@@ -84,7 +84,7 @@ func (m *fakeMeta) list() (out []*metapb.Server) {
 			state = metapb.Server_ACTIVE
 		}
 		s.mu.Unlock()
-		out = append(out, &metapb.Server{Id: s.id, Address: s.addr, State: state})
+		out = append(out, &metapb.Server{Id: s.id, Address: s.addr, Host: s.host, State: state})
 	}
 	return out
 }

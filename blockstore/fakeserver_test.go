@@ -18,6 +18,7 @@ import (
 type fakeServer struct {
 	id   uint32
 	addr string
+	host string // guarded by fakeMeta.mu
 
 	mu       sync.Mutex
 	up       bool

@@ -147,6 +147,9 @@ func (v *Volume) writeTo(b *batch, f *fragment, c *call, vs *volumeServer) {
 	v.address(f, c)
 	c.Offset, c.Length = f.offset, f.length
 	c.begin(vs, bytes, f.kind == kindZero || f.flags&wire.FlagSync != 0)
+	if f.kind == kindWrite {
+		c.timing = vs.link.writes.beginWrite(b.now, bytes)
+	}
 	if v.opt.leftOut.Has(rules.R4acks) && slices.Contains(f.acked, vs) {
 		c.Op, c.Data, c.Sums = wire.OpPing, nil, nil
 	}
@@ -177,12 +180,12 @@ func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 		v.fill(b, f)
 		return false
 	}
-	vs, exhausted := b.pick(ch.insync, f)
+	r, exhausted := pick(ch.insync, f, chunk.ID{File: v.file, Index: ch.index}, b.now)
 	if exhausted {
 		f.err = v.on(ch, f.failure.outcome())
 		return true
 	}
-	if vs == nil {
+	if r.to == nil {
 		v.parkFragment(b, ch, f)
 		return false
 	}
@@ -190,7 +193,8 @@ func (v *Volume) issueRead(b *batch, ch *chunkState, f *fragment) (done bool) {
 	f.makeCalls(1)
 	f.version, f.sentAt = ch.version, b.now
 	f.pending.Store(1)
-	v.readFrom(b, f, &f.calls[0], vs)
+	v.readFrom(b, f, &f.calls[0], r.to)
+	v.probeBeside(b, f, r.probe)
 	return false
 }
 
@@ -204,6 +208,7 @@ func (v *Volume) readFrom(b *batch, f *fragment, c *call, vs *volumeServer) {
 	} else {
 		c.Op, c.Dst = wire.OpRead, f.target(int(c.Length))
 		c.begin(vs, int64(c.Length), false)
+		c.timing = vs.link.reads.begin(b.now, int64(c.Length))
 	}
 	b.add(vs.link, &c.Call)
 }
@@ -219,45 +224,4 @@ func (f *fragment) target(length int) []byte {
 	}
 	f.buffer = f.buffer[:length]
 	return f.buffer
-}
-
-// readSlack is by how many bytes in flight a server may exceed the least loaded one and still get
-// the next reads of a batch. Small reads cost much less together than one here and one there, and
-// this is too little to keep a disk busy for long.
-const readSlack = 32 << 10
-
-// pick chooses the replica to read from: the one on this host, else the one with the fewest bytes
-// in flight, give or take readSlack. exhausted: every replica has failed to serve this fragment.
-func (b *batch) pick(insync []*volumeServer, f *fragment) (best *volumeServer, exhausted bool) {
-	exhausted = true
-	var same *volumeServer
-	for _, vs := range insync {
-		if slices.Contains(f.refusedBy, vs) {
-			continue
-		}
-		exhausted = false
-		if !vs.link.is(linkUp) || slices.Contains(f.unreachable, vs) {
-			continue
-		}
-		if vs.link == b.read {
-			same = vs
-		}
-		if best == nil || better(vs.link, best.link) {
-			best = vs
-		}
-	}
-	if same != nil && same.link.local == best.link.local && same.link.bytes.Load() < best.link.bytes.Load()+readSlack {
-		best = same
-	}
-	if best != nil {
-		b.read = best.link
-	}
-	return best, exhausted && f.failure != 0
-}
-
-func better(a, b *link) bool {
-	if a.local != b.local {
-		return a.local
-	}
-	return a.bytes.Load() < b.bytes.Load()
 }

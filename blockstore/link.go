@@ -22,15 +22,16 @@ const (
 // link is the client's connection to one chunk server: one session at a time, shared by all
 // volumes.
 type link struct {
+	steering
+
 	c             *Client
 	id            uint32
 	state         atomic.Int32
 	conn          atomic.Pointer[session]
-	bytes         atomic.Int64 // of data in flight: the measure of the server's load
-	slow          atomic.Int32 // calls in flight that may wait for a disk
-	progressed    atomic.Bool  // a reply has shown, since the last check, that the server's disk works
-	unresponsive  atomic.Bool  // dead because it left calls without an answer in several sessions
-	local         bool
+	bytes         atomic.Int64  // of data in flight: the measure of the server's load
+	slow          atomic.Int32  // calls in flight that may wait for a disk
+	progressed    atomic.Bool   // a reply has shown, since the last check, that the server's disk works
+	unresponsive  atomic.Bool   // dead because it left calls without an answer in several sessions
 	redial        chan struct{} // asks for a dial now
 	shortSessions int           // consecutive sessions that ended soon, or in silence
 	wasSilent     bool          // the last session ended in silence: the next one has to pass a probe

@@ -67,7 +67,8 @@ func TestAServerThatAnswersNoReadIsDropped(t *testing.T) {
 		k := newCluster(3, testSize, 3, 2)
 		v := k.written(t, OpenOptions{})
 		defer k.end(v)
-		slow(k.servers[0], wire.OpRead, time.Minute)
+		s := k.preferred(0)
+		slow(s, wire.OpRead, time.Minute)
 		end := time.Now().Add(10 * callDeadline)
 		for time.Now().Before(end) {
 			if err := holds(v, 0, 1); err != nil {
@@ -75,7 +76,7 @@ func TestAServerThatAnswersNoReadIsDropped(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
-		if slices.Contains(k.insync(0), k.servers[0].id) {
+		if slices.Contains(k.insync(0), s.id) {
 			t.Error("reads still wait for the server")
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
@@ -112,7 +113,7 @@ func (s *Snapshot) ask(ctx context.Context, index uint32, w *wire.Call) (there b
 	}
 }
 
-// tryReplicas asks every replica in sync that can be reached, the cheapest first. done: one has
+// tryReplicas asks every replica in sync that can be reached, in the order that steer chooses. done: one has
 // served the call, or has given a final error. Otherwise err is not nil if none of the replicas in
 // sync can serve it.
 func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uint32, w *wire.Call) (done bool, err error) {
@@ -127,19 +128,17 @@ func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uin
 		}
 	}
 	for len(left) > 0 && ctx.Err() == nil {
-		best := 0
-		for i := range left {
-			if better(left[i].link, left[best].link) {
-				best = i
-			}
-		}
-		vs := left[best]
-		left = append(left[:best], left[best+1:]...)
+		r := steer(left, chunk.ID{File: s.file, Index: index}, int64(w.Length), s.c.now())
+		vs := r.to
+		left = slices.DeleteFunc(left, func(other *volumeServer) bool { return other == vs })
 		if !s.isCurrent(vs, ch, index) {
 			others = true
 			continue
 		}
 		s.call(vs.link, ch, index, w)
+		if p := newProbe(r.probe, w, s.c.now()); p != nil {
+			r.probe.link.send([]*wire.Call{&p.Call})
+		}
 		switch {
 		case w.Err != nil:
 			others = true
@@ -191,10 +190,15 @@ func (s *Snapshot) call(l *link, ch *snapshotChunk, index uint32, w *wire.Call) 
 	answered := make(snapshotCall)
 	w.Flags, w.Chunk, w.Layer, w.Version = wire.FlagFrozen, chunk.ID{File: s.file, Index: index}, cmp.Or(w.Layer, s.layer), ch.version
 	w.Done, w.Err, w.Status = answered, nil, wire.OK
+	var t timing
+	if w.Op == wire.OpRead {
+		t = l.reads.begin(s.c.now(), int64(w.Length))
+	}
 	l.bytes.Add(int64(w.Length))
 	l.send([]*wire.Call{w})
 	<-answered
 	l.bytes.Add(-int64(w.Length))
+	t.end(s.c.now(), w.Err == nil && w.Status == wire.OK)
 }
 
 // Extents implements block.Device. It reads the chunks' tables.

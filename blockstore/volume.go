@@ -176,7 +176,6 @@ func (v *Volume) start(b *batch, r *block.Request) {
 // calls for one connection are sent with one write.
 type batch struct {
 	now  int64
-	read *link // the server that the last read was sent to
 	out  []outgoing
 	done []*block.Request
 }
@@ -190,7 +189,7 @@ func (v *Volume) newBatch() *batch { return v.newBatchAt(v.c.now()) }
 
 func (v *Volume) newBatchAt(now int64) *batch {
 	b := v.batches.Get().(*batch)
-	b.now, b.read = now, nil
+	b.now = now
 	return b
 }
 

@@ -46,7 +46,8 @@ func openStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.Clos
 	}
 	cached := openCache(ctx, env, h, o)
 	c.Add(cached.close)
-	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: here.Name, Logger: h.Logger, Registry: h.Registry, Cache: cached.cache})
+	store, err := blockstore.New(blockstore.Config{Meta: meta, Identity: identity, Host: here.Name, HostID: here.ID,
+		Logger: h.Logger, Registry: h.Registry, Cache: cached.cache})
 	if err != nil {
 		return nil, err
 	}
