@@ -104,6 +104,9 @@
 // has got from the cluster before it unlocks the range. A clone's blocks are cached as the clone
 // shows them, wherever they come from.
 //
+// Hits in the page cache are copied when the batch is finished, and complete with it. Other hits go
+// to the SSD, or to the cluster if that currently answers faster (read_cache_hits.go).
+//
 // # Invariants
 //
 // Leases and replicas:

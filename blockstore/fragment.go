@@ -87,6 +87,7 @@ type fragment struct {
 	acked        []*volumeServer // only where a test leaves out R4acks
 	consulted    bool            // the read cache has seen it
 	admission    cache.Admission // of a read that the cache has missed
+	timing       timing          // of a read with a cache, by the SSD or by the cluster
 }
 
 // split cuts a request into fragments and starts them.

@@ -33,7 +33,7 @@ func (v *Volume) issueAll(b *batch, ch *chunkState, ready *fragmentList) {
 
 // finishFragment ends a fragment and unlocks its range. ch.mu is held.
 func (v *Volume) finishFragment(b *batch, ch *chunkState, f *fragment, freed *fragmentList) {
-	v.fillCache(f)
+	v.fillCache(b, f)
 	ch.unlockSpan(f, freed)
 	v.releaseFragment(b, f)
 }
@@ -51,7 +51,7 @@ func (v *Volume) issue(b *batch, ch *chunkState, f *fragment) (done bool) {
 	case f.kind == kindLock:
 		f.q.granted <- struct{}{}
 		return false
-	case v.consultCache(ch, f):
+	case v.consultCache(b, ch, f):
 		return false
 	case ch.version == 0:
 		return v.issueAbsent(b, ch, f)

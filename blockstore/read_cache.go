@@ -2,8 +2,6 @@ package blockstore
 
 import (
 	"context"
-	"runtime"
-	"sync"
 
 	"pstorage/blockstore/cache"
 	"pstorage/meta/metapb"
@@ -32,7 +30,7 @@ func (v *Volume) detachCache(clean bool) {
 // consultCache shows the read cache a fragment whose range is locked, and reports whether the cache
 // serves it. The lock is what keeps the cache true (rule Cache): no read of a range is in progress
 // while a write invalidates it, and none begins before that write is done. ch.mu is held.
-func (v *Volume) consultCache(ch *chunkState, f *fragment) (hit bool) {
+func (v *Volume) consultCache(b *batch, ch *chunkState, f *fragment) (hit bool) {
 	switch {
 	case v.cached == nil || f.consulted:
 	case f.write:
@@ -40,82 +38,23 @@ func (v *Volume) consultCache(ch *chunkState, f *fragment) (hit bool) {
 		v.cached.Invalidate(v.place(f), int64(f.length))
 	case f.kind == kindRead && !f.rangeLocked && ch.needs&stopsReads == 0:
 		f.consulted = true
-		hit, f.admission = v.cached.Read(f.data, v.place(f), f)
+		var h *cache.Hit
+		if h, f.admission = v.cached.Lookup(f.data, v.place(f), f); h != nil {
+			b.hits = append(b.hits, h)
+			return true
+		}
+		v.timeCluster(b, f)
 		if !f.aligned() && (ch.version == 0 || v.parent.Load() != nil) { // only a plain volume's chunk servers fill f.buffer
 			f.admission = cache.Admission{}
 		}
 	}
-	return hit
-}
-
-// cacheReads are the reads that the cache has ended, and that the volume has not finished yet. The
-// goroutine that finds nobody at work finishes all that come meanwhile, so that their replies
-// leave together.
-type cacheReads struct {
-	mu    sync.Mutex
-	ended []cacheRead
-	busy  bool
-}
-
-type cacheRead struct {
-	f  *fragment
-	ok bool
-}
-
-// add reports whether the caller has to finish the reads.
-func (c *cacheReads) add(r cacheRead) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ended = append(c.ended, r)
-	first := !c.busy
-	c.busy = true
-	return first
-}
-
-// take returns the reads that have ended. If there are none, the caller's work is done.
-func (c *cacheReads) take() (ended []cacheRead) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	ended, c.ended, c.busy = c.ended, nil, len(c.ended) > 0
-	return ended
-}
-
-// CacheRead implements cache.Reader.
-func (f *fragment) CacheRead(ok bool) {
-	v := f.q.v
-	if !v.cacheReads.add(cacheRead{f, ok}) {
-		return
-	}
-	if v.inflight.Load() > 1 {
-		runtime.Gosched() // other reads may be about to end
-	}
-	for ended := v.cacheReads.take(); len(ended) > 0; ended = v.cacheReads.take() {
-		b := v.newBatch()
-		for _, r := range ended {
-			v.finishCacheRead(b, r)
-		}
-		v.finishBatch(b)
-	}
-}
-
-// finishCacheRead takes the data only if the lease is still valid after they were read: no chunk
-// server has checked the epoch, and another client may have written since (R1).
-func (v *Volume) finishCacheRead(b *batch, r cacheRead) {
-	ch := r.f.ch
-	ch.mu.Lock()
-	defer ch.mu.Unlock()
-	var ready fragmentList
-	if r.ok && v.leaseValid() {
-		v.finishFragment(b, ch, r.f, &ready)
-	} else {
-		ready.push(r.f)
-	}
-	v.issueAll(b, ch, &ready)
+	return false
 }
 
 // fillCache passes what a fragment has read to the cache, if that wants it. The range is still
 // locked. ch.mu is held.
-func (v *Volume) fillCache(f *fragment) {
+func (v *Volume) fillCache(b *batch, f *fragment) {
+	f.timing.end(b.now, f.err == nil)
 	switch {
 	case !f.admission.Wanted() || f.err != nil:
 	case f.aligned():

@@ -1,8 +1,10 @@
 package blockstore
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,13 +15,27 @@ import (
 	"pstorage/blockstore/clock"
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
+	"pstorage/cs/wire"
 )
 
 // ssd is a file in memory. Its reads call before, if that is set.
 type ssd struct {
 	disk.File
-	before func() error
+	before   func() error
+	resident bool // everything is in the page cache
 }
+
+func (s *ssd) ReadResident(p []byte, at int64) bool {
+	if !s.resident {
+		return false
+	}
+	_, err := s.ReadAt(p, at)
+	return err == nil
+}
+
+func (s *ssd) Prefetch(int64, int) {}
+
+func (s *ssd) ReadPaged(p []byte, at int64) (int, error) { return s.ReadAt(p, at) }
 
 func (s *ssd) ReadAt(p []byte, at int64) (int, error) {
 	if s.before != nil {
@@ -148,6 +164,61 @@ func TestTheCacheServesNothingAfterTheLeaseHasEnded(t *testing.T) {
 		answer <- nil
 		if !read.within(time.Minute) || !errors.Is(read.Err, block.ErrLostLease) {
 			t.Errorf("the read has ended with %v", read.Err)
+		}
+	})
+}
+
+func TestHitsInThePageCacheCompleteWithTheirBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, file := newReadCache(t)
+		d := newCluster(3, testSize, 3, 2).openCached(t, c)
+		defer d.Close()
+		warm(t, d, 1)
+		file.resident = true
+		done := new(ignored)
+		var batch []*block.Request
+		for i := range int64(32) {
+			batch = append(batch, &block.Request{Op: block.Read, Offset: i % 2 * 512, Length: block.Size >> (i % 2), Done: done})
+			batch[i].Data = make([]byte, batch[i].Length)
+		}
+		if d.Submit(batch); done.requests.Load() != 32 || done.calls.Load() != 1 {
+			t.Errorf("%d requests completed in %d calls", done.requests.Load(), done.calls.Load())
+		}
+		for _, r := range batch {
+			if r.Err != nil || !bytes.Equal(r.Data, blocktest.Bytes(1, block.Size)[r.Offset:][:r.Length]) {
+				t.Fatalf("wrong data at %d: %v", r.Offset, r.Err)
+			}
+		}
+	})
+}
+
+func TestTheFasterOfTheSSDAndTheClusterServesHits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(3, testSize, 3, 2)
+		c, file := newReadCache(t)
+		d := k.openCached(t, c)
+		defer k.end(d.Volume)
+		warm(t, d, 1)
+		var ssdTime atomic.Int64
+		file.before = func() error { time.Sleep(time.Duration(ssdTime.Load())); return nil }
+		for _, s := range k.servers {
+			slow(s, wire.OpRead, time.Millisecond)
+		}
+		for _, ssd := range []time.Duration{100 * time.Microsecond, 5 * time.Millisecond, 100 * time.Microsecond} {
+			ssdTime.Store(int64(ssd))
+			late := 0
+			for i := range 4000 {
+				began := time.Now()
+				if err := holds(d.Volume, 0, 1); err != nil {
+					t.Fatal(err)
+				}
+				if i >= 3000 && time.Since(began) > min(ssd, time.Millisecond) {
+					late++
+				}
+			}
+			if late > 5 {
+				t.Errorf("with an SSD that takes %v, %d of 1000 reads took the slower path", ssd, late)
+			}
 		}
 	})
 }

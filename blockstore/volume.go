@@ -30,7 +30,7 @@ type Volume struct {
 	opt         OpenOptions
 	lease       lease
 	parent      atomic.Pointer[parent] // of a clone; nil: the file is no clone, or was flattened
-	cacheReads  cacheReads
+	cacheRace   cacheRace
 	cached      *cache.Volume // nil: there is no read cache
 
 	size      atomic.Int64
@@ -178,6 +178,10 @@ type batch struct {
 	now  int64
 	out  []outgoing
 	done []*block.Request
+
+	hits    []*cache.Hit // reads that the cache has
+	serving []*cache.Hit // used by serveHits, as is results
+	results []cache.Result
 }
 
 type outgoing struct {
@@ -212,7 +216,9 @@ func (b *batch) add(to *link, c *wire.Call) {
 
 // finishBatch sends the batch's calls and completes its requests. No lock is held.
 func (v *Volume) finishBatch(b *batch) {
-	if len(b.out) > 0 {
+	v.sendBatch(b)
+	for len(b.hits) > 0 {
+		v.serveHits(b)
 		v.sendBatch(b)
 	}
 	if n := len(b.done); n > 0 {
@@ -220,7 +226,7 @@ func (v *Volume) finishBatch(b *batch) {
 		v.requestsDone(n)
 	}
 	clear(b.done)
-	b.out, b.done = b.out[:0], b.done[:0]
+	b.done = b.done[:0]
 	v.batches.Put(b)
 }
 
@@ -245,6 +251,9 @@ func (v *Volume) beginInternal() bool {
 // sendBatch checks the lease once more before it sends anything: the process may have been stopped
 // since, or the machine suspended (R1).
 func (v *Volume) sendBatch(b *batch) {
+	if len(b.out) == 0 {
+		return
+	}
 	valid := v.leaseValid()
 	for i := range b.out {
 		if o := &b.out[i]; valid {
@@ -254,6 +263,7 @@ func (v *Volume) sendBatch(b *batch) {
 		}
 		clear(b.out[i].calls)
 	}
+	b.out = b.out[:0]
 }
 
 // startRepair adds a chunk to those in repair. ch.mu is held.

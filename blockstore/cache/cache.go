@@ -64,9 +64,10 @@ type Options struct {
 // Cache is an open read cache. All methods may be called from any goroutine.
 type Cache struct {
 	file    File
+	pager   pager
 	log     *slog.Logger
 	leftOut rules.Set
-	jobs    sync.WaitGroup // reads and writes of the SSD
+	jobs    sync.WaitGroup // hits, and writes of the SSD
 
 	mu      sync.Mutex
 	index   index
@@ -76,7 +77,7 @@ type Cache struct {
 	broken  bool
 	reads   int // of the SSD, in flight
 	writes  int
-	stalled int // reads that were given up, and have not returned
+	stalled int // groups of reads that were given up, and have not returned
 	stats   Stats
 }
 
@@ -139,7 +140,7 @@ func newCache(file File, o Options) *Cache {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	slots := uint32(o.Size / SlotSize)
-	return &Cache{file: file, log: o.Logger, leftOut: o.LeftOut, index: newIndex(slots, !o.NoChecksums),
+	return &Cache{file: file, pager: pagerOf(file), log: o.Logger, leftOut: o.LeftOut, index: newIndex(slots, !o.NoChecksums),
 		missed: newMissed(int(slots)), volumes: map[ID]*generation{}}
 }
 

@@ -128,7 +128,25 @@ func (h *host) booted(size int64) *user {
 
 type outcome chan bool
 
-func (o outcome) CacheRead(ok bool) { o <- ok }
+func (o outcome) CacheRead(results []Result) {
+	for _, r := range results {
+		o <- r.Served
+	}
+}
+
+// Read begins a read as a client does, and reports whether it is a hit.
+func (u *user) Read(data []byte, offset int64, done outcome) (hit bool, a Admission) {
+	h, a := u.Lookup(data, offset, nil)
+	switch {
+	case h == nil:
+	case h.Copy():
+		u.c.Release([]*Hit{h})
+		done <- true
+	default:
+		u.c.Fetch([]*Hit{h}, done)
+	}
+	return h != nil, a
+}
 
 // read reads as a client does, and reports whether the cache has served it. Any wrong byte fails
 // the test.
@@ -410,6 +428,44 @@ func TestAnSSDThatHangsHoldsNoReadForLong(t *testing.T) {
 			t.Error("the late answer has reached the caller")
 		}
 		u.expect(true, 0, block.Size)
+	})
+}
+
+func TestTheSSDGetsABoundedNumberOfReads(t *testing.T) {
+	onHost(t, Options{Size: MinSize}, func(h *host) {
+		u := h.booted(1 << 20)
+		u.warm(0, block.Size)
+		open := shut(&h.readGate)
+		var hits []*Hit
+		for range 300 { // more than a slot can count
+			if hit, _ := u.Lookup(make([]byte, block.Size), 0, nil); hit != nil {
+				hits = append(hits, hit)
+			}
+		}
+		done := make(outcome, len(hits))
+		if h.Fetch(hits, done); len(hits) != 255 || len(done) != len(hits)-maxReads {
+			t.Errorf("%d of %d hits were refused", len(done), len(hits))
+		}
+		if open(); h.Stats().Hits != 1+maxReads || len(done) != len(hits) {
+			t.Errorf("%d of %d hits have ended; %+v", len(done), len(hits), h.Stats())
+		}
+	})
+}
+
+func TestABlockIsNotRewrittenWhileItIsWarmed(t *testing.T) {
+	onHost(t, Options{Size: MinSize}, func(h *host) {
+		u := h.booted(1 << 20)
+		u.warm(0, block.Size)
+		open := shut(&h.readGate)
+		data := make([]byte, block.Size)
+		hit, _ := u.Lookup(data, 0, nil)
+		h.Warm(hit, make(outcome, 1))
+		u.write(0, blocktest.Bytes(2, block.Size))
+		u.expect(false, 0, block.Size)
+		if open(); h.Stats().Corrupt != 0 || !block.IsZero(data) {
+			t.Errorf("the data was touched, or the block failed its checksum: %+v", h.Stats())
+		}
+		u.warm(0, block.Size)
 	})
 }
 

@@ -12,11 +12,15 @@
 // read first after a volume was opened is admitted at once, to the boot area. Long sequential reads
 // are admitted to neither. Each area evicts by CLOCK.
 //
+// Blocks are written with direct I/O and read through the page cache (pagecache.go), so only blocks
+// that are hit take memory. The caller's goroutine copies a hit that is in the page cache (hit.go).
+// Other hits are read from the SSD in groups (read.go).
+//
 // Invariants (the rule "Cache" of docs/internals/rules.md):
 //
 //   - A valid block has the bytes that the volume has. The client keeps this true by the range
-//     locks that it has anyway: it calls Invalidate when a write has locked its range, and Read and
-//     Fill while a read has. Fill takes a copy and writes it later; if Invalidate comes meanwhile,
+//     locks that it has anyway: it calls Invalidate when a write has locked its range, and Lookup
+//     and Fill while a read has. Fill takes a copy and writes it later; if Invalidate comes meanwhile,
 //     the block does not become valid.
 //   - Blocks belong to a generation of their volume. Attach continues the last generation only if
 //     that was detached clean, and the new lease has the very next epoch: then nobody else has held
@@ -24,11 +28,11 @@
 //   - A slot is not evicted, and a block not written, while the SSD is at work on it.
 //   - The index in the file counts only if the header says "clean". New removes that mark, durably,
 //     before any slot is written. Close sets it when slots and index are durable.
-//   - No request waits for the SSD longer than stallLimit. Reads go to a buffer of the cache, and
-//     are copied to the caller's only if they come in time and verify.
+//   - No request waits for the SSD longer than stallLimit. Its reads go to a buffer of the cache,
+//     and are copied to the caller's only if they come in time and verify.
 //
-// Goroutines: one for each read and each write of the SSD, at most maxReads and maxWrites; and
-// one that takes the results of reads from the kernel (aio.go).
+// Goroutines: one for each group of reads and for each write of the SSD, at most maxReads and
+// maxWrites.
 //
 // Locks: Cache.mu guards the index. It is never held during I/O or a call of a Reader, so callers
 // may hold locks of their own.

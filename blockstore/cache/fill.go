@@ -40,7 +40,7 @@ func (v *Volume) reserve(a Admission, j *job, offset int64, from []int32) []int3
 	}
 	for unit, touched := range units(offset, int64(len(j.buffer))) {
 		place, found := v.slotFor(unit, a.boot)
-		if !found {
+		if !found || c.index.slots[place].readers > 0 { // a read without a range lock may be loading the old blocks
 			continue
 		}
 		s := &c.index.slots[place]
@@ -85,11 +85,11 @@ func (c *Cache) write(j *job) {
 	defer c.jobs.Done()
 	defer j.release()
 	if c.index.sums != nil {
-		for _, sum := range j.checksums() {
-			j.sums = append(j.sums, sum)
+		for i := range len(j.buffer) / block.Size {
+			j.sums = append(j.sums, checksum(j.buffer, i))
 		}
 	}
-	err := j.transfer(c.file.WriteAt)
+	err := j.transfer(j.buffer, c.file.WriteAt)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.writes--

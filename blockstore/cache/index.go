@@ -49,7 +49,7 @@ type slot struct {
 	valid   blocks // may be read
 	writing blocks // the SSD is writing them
 	pending blocks // those of writing that become valid then, as they were not invalidated meanwhile
-	readers uint8  // reads of the SSD in flight
+	readers uint8  // hits that have not ended
 	used    bool   // read since the clock's hand last passed
 }
 

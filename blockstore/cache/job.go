@@ -29,11 +29,16 @@ func (p piece) fileOffset() int64 {
 
 func (p piece) length() int { return p.blocks.count() * block.Size }
 
-// job is what one read or write of the SSD works on.
-type job struct {
+// extent is the blocks that one read or write of the SSD works on.
+type extent struct {
 	pieces []piece
 	sums   []uint32 // of their blocks, in order
-	buffer []byte   // their data, in order
+}
+
+// job is an extent with a buffer for its data.
+type job struct {
+	extent
+	buffer []byte
 }
 
 // jobPools has jobs by the binary logarithm of their buffers' capacity.
@@ -52,30 +57,46 @@ func newJob(length int) *job {
 
 func (j *job) release() { jobPools[bits.Len(uint(cap(j.buffer)-1))].Put(j) }
 
-// transfer reads or writes all pieces, with one call for those that are neighbours in the file.
-func (j *job) transfer(do func([]byte, int64) (int, error)) error {
-	for rest, data := j.pieces, j.buffer; len(rest) > 0; {
-		at, n := rest[0].fileOffset(), 0
-		for len(rest) > 0 && rest[0].fileOffset() == at+int64(n) {
-			n, rest = n+rest[0].length(), rest[1:]
+// runs yields each run of pieces that are neighbors in the file, as its offset there and its part of
+// the buffer.
+func (e *extent) runs(buffer []byte) iter.Seq2[int64, []byte] {
+	return func(yield func(int64, []byte) bool) {
+		for rest, data := e.pieces, buffer; len(rest) > 0; {
+			at, n := rest[0].fileOffset(), 0
+			for len(rest) > 0 && rest[0].fileOffset() == at+int64(n) {
+				n, rest = n+rest[0].length(), rest[1:]
+			}
+			if !yield(at, data[:n]) {
+				return
+			}
+			data = data[n:]
 		}
-		if _, err := do(data[:n], at); err != nil {
+	}
+}
+
+// transfer reads or writes all pieces.
+func (e *extent) transfer(buffer []byte, do func([]byte, int64) (int, error)) error {
+	for at, part := range e.runs(buffer) {
+		if _, err := do(part, at); err != nil {
 			return err
 		}
-		data = data[n:]
 	}
 	return nil
 }
 
-// checksums yields the checksum of each block of the buffer.
-func (j *job) checksums() iter.Seq2[int, uint32] {
-	return func(yield func(int, uint32) bool) {
-		for i := range len(j.buffer) / block.Size {
-			if !yield(i, crc32.Checksum(j.buffer[i*block.Size:][:block.Size], castagnoli)) {
-				return
-			}
+// checksum returns the checksum of the i-th block of a buffer.
+func checksum(buffer []byte, i int) uint32 {
+	return crc32.Checksum(buffer[i*block.Size:][:block.Size], castagnoli)
+}
+
+// verify compares a buffer with the checksums, if there are any.
+func (e *extent) verify(buffer []byte) error {
+	for i, sum := range e.sums {
+		if checksum(buffer, i) != sum {
+			return errCorrupt
 		}
 	}
+	return nil
 }
 
 // sumsOf returns the checksums of a piece's blocks, as a part of the index; none if blocks have

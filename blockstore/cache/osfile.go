@@ -79,15 +79,15 @@ func openPath(path string, o Options) (*Cache, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := open(withAIO(f), o, f.autoSize)
+	c, err := open(withPageCache(f), o, f.autoSize)
 	if errors.Is(err, ErrTooSmall) && before == nil {
 		err = errors.Join(err, os.Remove(path))
 	}
 	return c, err
 }
 
-// osFile is a file that is read and written past the page cache. The host's memory is for its
-// guests; and a write that failed in the background would leave old bytes in a valid block.
+// osFile is a file that is read and written past the page cache. A write that failed in the
+// background would leave old bytes in a valid block.
 type osFile struct{ *os.File }
 
 func openFile(path string) (osFile, error) {

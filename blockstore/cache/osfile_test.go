@@ -51,6 +51,25 @@ func TestARealFileIsKeptAndHasOneUser(t *testing.T) {
 	}
 }
 
+// The cache has no checksums, which would hide an outdated page as a miss.
+func TestThePageCacheFollowsWritesOfARealFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), fileName)
+	synctest.Test(t, func(t *testing.T) {
+		h := &host{t: t}
+		var err error
+		h.Cache, err = Open(t.Context(), path, Options{Size: 8 * MinSize, NoChecksums: true})
+		h.must(err)
+		u := h.open(demo, 1, blocktest.Bytes(1, MinSize))
+		for seed := range uint64(20) {
+			u.write(SlotSize-block.Size, blocktest.Bytes(seed, 2*block.Size))
+			u.warm(0, 2*SlotSize)
+			u.expect(true, 0, 2*SlotSize)
+			u.expect(true, SlotSize-512, 1024)
+		}
+		h.must(h.Close(t.Context()))
+	})
+}
+
 func TestOtherFilesAreLeftAsTheyAre(t *testing.T) {
 	dir := t.TempDir()
 	for name, content := range map[string][]byte{"text": []byte("precious"), "image": make([]byte, 2*block.Size), "data": blocktest.Bytes(1, block.Size)} {

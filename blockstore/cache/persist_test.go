@@ -136,7 +136,7 @@ func sample(t testing.TB) (head, index []byte) {
 	for i := range int64(2) {
 		v := c.Attach(ID{demo.Cluster, demo.File + uint64(i), demo.Created}, Lease{Epoch: 5, Losses: uint64(i)})
 		data, at := bytes.Repeat([]byte{'a' + byte(i)}, 2*block.Size), (3+i)*SlotSize+block.Size
-		_, a := v.Read(data, at, nil)
+		_, a := v.Lookup(data, at, nil)
 		v.Fill(a, data, at)
 		v.Detach(true)
 	}

@@ -3,15 +3,16 @@ package cache
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
-
-	"pstorage/blockstore/block"
 )
 
 const (
-	// maxReads is how many reads the SSD has in flight at most. Further ones go to the cluster. It
-	// fits slot.readers.
+	// maxReads is how many reads the SSD has in flight at most. Further ones go to the cluster.
 	maxReads = 64
+	// fetchBytes is the size at which a group of reads is complete. The reads of a group are submitted
+	// together and end together.
+	fetchBytes = 256 << 10
 	// stallLimit is how long a read waits for the SSD. The cache is passed by from then on, until the
 	// SSD has answered.
 	stallLimit = time.Second
@@ -21,140 +22,141 @@ const (
 
 var errCorrupt = errors.New("block checksum mismatch")
 
-// Reader takes the outcome of a read that the cache has begun.
+// Result is the outcome of a read of the SSD.
+type Result struct {
+	Owner  any  // as passed to Lookup
+	Served bool // false: the data is untouched, and must be read from the cluster
+}
+
+// Reader takes the outcomes of reads of the SSD.
 type Reader interface {
-	// CacheRead is called once, from a goroutine of the cache. If ok is false, the data are untouched,
-	// and have to be read from the cluster.
-	CacheRead(ok bool)
+	// CacheRead is called without a lock, from any goroutine.
+	CacheRead([]Result)
 }
 
-// Read begins to fill data from an offset of the volume, if the cache has all blocks that the range
-// touches. It then reports a hit, and calls done later. Otherwise the caller reads from the
-// cluster, and passes the data to Fill if the cache wants them.
-func (v *Volume) Read(data []byte, offset int64, done Reader) (hit bool, a Admission) {
-	c, length := v.c, int64(len(data))
-	whole := (offset%block.Size + length + block.Size - 1) / block.Size * block.Size
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	sequential := v.streams.sequential(offset, length)
-	switch {
-	case c.stopped || c.stalled > 0 || v.generation == nil || length == 0 || whole > maxTransfer:
-	case !v.has(offset, length):
-		if sequential {
-			c.stats.SequentialBytes += length
-		} else {
-			a = v.admit(offset, length)
+// fetch is a group of reads that one goroutine does.
+type fetch struct {
+	hits []*Hit
+	done Reader
+	warm bool // the data is not needed
+}
+
+// Fetch reads hits from the SSD, and reports each to done exactly once. It does not wait.
+func (c *Cache) Fetch(hits []*Hit, done Reader) {
+	n := c.beginReads(len(hits))
+	for rest := hits[:n]; len(rest) > 0; {
+		k := 0
+		for bytes := 0; k < len(rest) && bytes < fetchBytes; k++ {
+			bytes += rest[k].length
 		}
-	case c.reads < maxReads:
-		j := v.pin(offset, whole-offset%block.Size, !sequential)
-		c.jobs.Go(func() { c.read(j, data, int(offset%block.Size), done) })
-		return true, a
+		go c.read(fetch{hits: slices.Clone(rest[:k]), done: done})
+		rest = rest[k:]
 	}
-	c.countMiss(length)
-	return false, a
+	if refused := hits[n:]; len(refused) > 0 {
+		results := unserved(refused)
+		c.Release(refused)
+		done.CacheRead(results)
+	}
 }
 
-// countMiss counts a read that goes to the cluster. mu is held.
-func (c *Cache) countMiss(length int64) {
-	c.stats.Misses++
-	c.stats.MissBytes += length
-}
-
-// has reports whether all blocks that a range touches are valid. Cache.mu is held.
-func (v *Volume) has(offset, length int64) bool {
-	x := &v.c.index
-	for unit, touched := range units(offset, length) {
-		place, ok := x.places[key{v.generation.number, unit}]
-		if !ok || x.slots[place].valid&touched != touched {
-			return false
-		}
-	}
-	return true
-}
-
-// pin returns the job that reads a valid range, which ends with a block, and keeps its slots from
-// being evicted meanwhile. used: the read is a reason to keep them longer. Cache.mu is held.
-func (v *Volume) pin(offset, length int64, used bool) *job {
-	x, j := &v.c.index, newJob(int(offset%block.Size+length))
-	for unit, touched := range units(offset, length) {
-		p := piece{x.places[key{v.generation.number, unit}], touched}
-		s := &x.slots[p.place]
-		s.readers++
-		s.used = s.used || used
-		j.pieces, j.sums = append(j.pieces, p), append(j.sums, x.sumsOf(p)...)
-	}
-	v.c.reads++
-	return j
-}
-
-// read does a job, and copies its data from skip on. Either it tells done, or the timer does.
-func (c *Cache) read(j *job, data []byte, skip int, done Reader) {
-	defer j.release()
-	timer := time.AfterFunc(stallLimit, func() {
-		c.stall(int64(len(data)))
-		done.CacheRead(false)
-	})
-	err := j.transfer(c.file.ReadAt)
-	inTime := timer.Stop()
-	if err == nil {
-		err = j.verify()
-	}
-	c.endRead(j, int64(len(data)), inTime, err)
-	if !inTime {
+// Warm counts a hit as a miss, and loads its blocks into the page cache for later reads. It never
+// touches the read's data. It reports one Result to done when the SSD has answered.
+func (c *Cache) Warm(h *Hit, done Reader) {
+	if h.owner = nil; c.beginReads(1) == 1 {
+		go c.read(fetch{hits: []*Hit{h}, done: done, warm: true})
 		return
 	}
-	if err == nil {
-		copy(data, j.buffer[skip:])
-	}
-	done.CacheRead(err == nil)
+	c.Release([]*Hit{h})
+	done.CacheRead([]Result{{}})
 }
 
-// verify compares the buffer with the job's checksums, if it has any.
-func (j *job) verify() error {
-	if len(j.sums) == 0 {
-		return nil
+// beginReads returns how many of the wanted reads the SSD can take, and counts them as in flight.
+func (c *Cache) beginReads(wanted int) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := min(wanted, maxReads-c.reads)
+	c.reads += n
+	return n
+}
+
+func unserved(hits []*Hit) []Result {
+	results := make([]Result, len(hits))
+	for i, h := range hits {
+		results[i].Owner = h.owner
 	}
-	for i, sum := range j.checksums() {
-		if sum != j.sums[i] {
-			return errCorrupt
+	return results
+}
+
+// read does a group of reads. Either it reports them, or the timer does.
+func (c *Cache) read(f fetch) {
+	results := unserved(f.hits)
+	timer := time.AfterFunc(stallLimit, func() {
+		c.stall(len(results))
+		f.done.CacheRead(results)
+	})
+	buffers, errs := c.load(f.hits)
+	inTime := timer.Stop()
+	for i, h := range f.hits {
+		if inTime && errs[i] == nil {
+			results[i].Served = true
+			if h.served = !f.warm; h.served {
+				copy(h.data, buffers[i].buffer[h.skip:])
+			}
+		}
+		buffers[i].release()
+	}
+	c.endReads(f.hits, errs, inTime)
+	if inTime {
+		f.done.CacheRead(results)
+	}
+}
+
+// load reads hits into buffers and verifies them. It first submits all of the reads, so the SSD works
+// on them in parallel while only one thread waits.
+func (c *Cache) load(hits []*Hit) (buffers []*job, errs []error) {
+	buffers, errs = make([]*job, len(hits)), make([]error, len(hits))
+	for i, h := range hits {
+		buffers[i] = newJob(h.length)
+		if len(hits) > 1 || len(h.pieces) > 1 {
+			for at, part := range h.runs(buffers[i].buffer) {
+				c.pager.Prefetch(at, len(part))
+			}
 		}
 	}
-	return nil
+	for i, h := range hits {
+		if errs[i] = h.transfer(buffers[i].buffer, c.pager.ReadPaged); errs[i] == nil {
+			errs[i] = h.verify(buffers[i].buffer)
+		}
+	}
+	return buffers, errs
 }
 
-// stall has the cache passed by until a read that was given up returns.
-func (c *Cache) stall(length int64) {
+// stall has the cache passed by until a group of reads that was given up returns.
+func (c *Cache) stall(reads int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.stalled++; c.stalled == 1 {
 		c.log.Warn("read cache SSD is not responding; reading from the cluster until it recovers")
 	}
-	c.stats.Stalls++
-	c.countMiss(length)
+	c.stats.Stalls += int64(reads)
 }
 
-// endRead releases the slots of a read, and draws the conclusions from its outcome.
-func (c *Cache) endRead(j *job, length int64, inTime bool, err error) {
+// endReads releases the slots of reads, and draws the conclusions from their outcome.
+func (c *Cache) endReads(hits []*Hit, errs []error, inTime bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.reads--
-	for _, p := range j.pieces {
-		s := &c.index.slots[p.place]
-		if s.readers--; err != nil {
-			s.valid &^= p.blocks
-		}
-	}
-	switch {
-	case !inTime:
+	if c.reads -= len(hits); !inTime {
 		c.stalled--
-	case err != nil:
-		c.countMiss(length)
-	default:
-		c.stats.Hits++
-		c.stats.HitBytes += length
 	}
-	if err != nil {
-		c.readFailed(err)
+	for i, h := range hits {
+		if errs[i] != nil {
+			for _, p := range h.pieces {
+				c.index.slots[p.place].valid &^= p.blocks
+			}
+			c.readFailed(errs[i])
+		}
+		c.count(len(h.data), h.served)
+		c.unpin(h)
 	}
 }
 
