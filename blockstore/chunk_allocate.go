@@ -28,7 +28,8 @@ type allocator struct {
 	scatter scatter
 }
 
-// park parks a fragment until its chunk exists. The repair goroutine is not involved. ch.mu is held.
+// park parks a fragment until its chunk exists. The repair goroutine is not involved. ch.mu is
+// held.
 func (a *allocator) park(b *batch, ch *chunkState, f *fragment) {
 	a.v.holdFragment(b, ch, f)
 	a.waiting.add(ch)

@@ -20,9 +20,9 @@ const (
 	scatterLatency = 100 * time.Millisecond
 )
 
-// scatter recognizes a writer that keeps hitting unallocated chunks all over the volume. Each of its
-// writes would wait for an allocation, and a call could carry no more chunks than the writer has
-// requests in flight. allocator.mu guards it.
+// scatter recognizes a writer that keeps hitting unallocated chunks all over the volume. Each of
+// its writes would wait for an allocation, and a call could carry no more chunks than the writer
+// has requests in flight. allocator.mu guards it.
 type scatter struct {
 	last      uint32 // the last chunk that was wanted
 	jumped    int64  // when the writer last jumped backward

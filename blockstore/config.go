@@ -105,7 +105,8 @@ type Config struct {
 	ClusterID [16]byte
 	// Host identifies this machine, whose replicas are read first. Empty: its host name.
 	Host string
-	// HostID is the ID that chunk servers append to a default host name such as localhost; may be empty.
+	// HostID is the ID that chunk servers append to a default host name such as localhost; may be
+	// empty.
 	HostID   string
 	Logger   *slog.Logger          // nil: none
 	Registry prometheus.Registerer // nil: none

@@ -79,9 +79,9 @@ func (ch *chunkState) readable() bool {
 	return ch.needs&stopsReads == 0 && linksUp(ch.insync)
 }
 
-// finishHits ends the reads that the cache has served, and sends the others to the cluster. It takes
-// the data only if the lease is still valid after it was read. No chunk server has checked the
-// epoch, and another client may have written since (R1).
+// finishHits ends the reads that the cache has served, and sends the others to the cluster. It
+// takes the data only if the lease is still valid after it was read. No chunk server has checked
+// the epoch, and another client may have written since (R1).
 func (v *Volume) finishHits(b *batch, results []cache.Result) {
 	valid := v.leaseValid()
 	for _, r := range results {

@@ -113,9 +113,9 @@ func (s *Snapshot) ask(ctx context.Context, index uint32, w *wire.Call) (there b
 	}
 }
 
-// tryReplicas asks every replica in sync that can be reached, in the order that steer chooses. done: one has
-// served the call, or has given a final error. Otherwise err is not nil if none of the replicas in
-// sync can serve it.
+// tryReplicas asks every replica in sync that can be reached, in the order that steer chooses.
+// done: one has served the call, or has given a final error. Otherwise err is not nil if none of
+// the replicas in sync can serve it.
 func (s *Snapshot) tryReplicas(ctx context.Context, ch *snapshotChunk, index uint32, w *wire.Call) (done bool, err error) {
 	left := make([]*volumeServer, 0, len(ch.insync))
 	others := false // some replica may serve it later

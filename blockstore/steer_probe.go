@@ -12,8 +12,8 @@ const (
 	// The interval between probes of a slow server doubles from minProbeInterval to maxProbeInterval.
 	minProbeInterval = int64(20 * time.Millisecond)
 	maxProbeInterval = int64(16 * time.Second)
-	// trustedReads is how many reads a server must serve before the interval starts over. A server that
-	// passes its probes but is slow again soon is therefore avoided for longer each time.
+	// trustedReads is how many reads a server must serve before the interval starts over. A server
+	// that passes its probes but is slow again soon is therefore avoided for longer each time.
 	trustedReads = 512
 )
 

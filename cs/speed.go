@@ -17,8 +17,8 @@ const (
 	speedChange = 0.1
 )
 
-// savedSpeed tracks the file speedName. Only the goroutine that sends heartbeats uses it, except for
-// saving.
+// savedSpeed tracks the file speedName. Only the goroutine that sends heartbeats uses it, except
+// for saving.
 type savedSpeed struct {
 	service time.Duration
 	saving  atomic.Bool

@@ -20,8 +20,8 @@
 //
 //   - A valid block has the bytes that the volume has. The client keeps this true by the range
 //     locks that it has anyway: it calls Invalidate when a write has locked its range, and Lookup
-//     and Fill while a read has. Fill takes a copy and writes it later; if Invalidate comes meanwhile,
-//     the block does not become valid.
+//     and Fill while a read has. Fill takes a copy and writes it later; if Invalidate comes
+//     meanwhile, the block does not become valid.
 //   - Blocks belong to a generation of their volume. Attach continues the last generation only if
 //     that was detached clean, and the new lease has the very next epoch: then nobody else has held
 //     the volume. Blocks of other generations are never found again, and wait to be evicted.

@@ -21,9 +21,9 @@ type Hit struct {
 
 var hitPool = sync.Pool{New: func() any { return new(Hit) }}
 
-// Lookup returns a Hit for the data at an offset of the volume, if the cache has all blocks that the
-// range touches. Otherwise the caller reads from the cluster, and passes the data to Fill if the
-// cache wants it. The owner identifies the read to the caller.
+// Lookup returns a Hit for the data at an offset of the volume, if the cache has all blocks that
+// the range touches. Otherwise the caller reads from the cluster, and passes the data to Fill if
+// the cache wants it. The owner identifies the read to the caller.
 func (v *Volume) Lookup(data []byte, offset int64, owner any) (h *Hit, a Admission) {
 	c, length, skip := v.c, int64(len(data)), offset%block.Size
 	whole := wholeBlocks(skip + length)

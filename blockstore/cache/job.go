@@ -57,8 +57,8 @@ func newJob(length int) *job {
 
 func (j *job) release() { jobPools[bits.Len(uint(cap(j.buffer)-1))].Put(j) }
 
-// runs yields each run of pieces that are neighbors in the file, as its offset there and its part of
-// the buffer.
+// runs yields each run of pieces that are neighbors in the file, as its offset there and its part
+// of the buffer.
 func (e *extent) runs(buffer []byte) iter.Seq2[int64, []byte] {
 	return func(yield func(int64, []byte) bool) {
 		for rest, data := e.pieces, buffer; len(rest) > 0; {

@@ -111,8 +111,8 @@ func (c *Cache) read(f fetch) {
 	}
 }
 
-// load reads hits into buffers and verifies them. It first submits all of the reads, so the SSD works
-// on them in parallel while only one thread waits.
+// load reads hits into buffers and verifies them. It first submits all of the reads, so the SSD
+// works on them in parallel while only one thread waits.
 func (c *Cache) load(hits []*Hit) (buffers []*job, errs []error) {
 	buffers, errs = make([]*job, len(hits)), make([]error, len(hits))
 	for i, h := range hits {

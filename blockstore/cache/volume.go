@@ -35,8 +35,8 @@ type generation struct {
 }
 
 // Volume is the cache's view of an open volume. Its methods never wait for the SSD. The caller must
-// not invalidate a range while it has a read of it in progress, from Lookup until Fill or the end of
-// that read.
+// not invalidate a range while it has a read of it in progress, from Lookup until Fill or the end
+// of that read.
 type Volume struct {
 	c *Cache
 

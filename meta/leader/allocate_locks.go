@@ -16,7 +16,8 @@ type chunkLocks struct {
 	held map[fsm.ChunkKey]chan struct{}
 }
 
-// lock waits until all of the chunks are free and locks them at once, unless the context ends first.
+// lock waits until all of the chunks are free and locks them at once, unless the context ends
+// first.
 func (l *chunkLocks) lock(ctx context.Context, file uint64, indices []uint32) (unlock func(), err error) {
 	done := make(chan struct{})
 	for busy := l.try(file, indices, done); busy != nil; busy = l.try(file, indices, done) {
