@@ -29,6 +29,7 @@ var larger = []replication.Bounds{
 	{Holders: 2, Leases: 1, Writes: 2, Rots: 2, Rebuilds: 1, Drops: 1},
 	{Holders: 2, Leases: 2, Writes: 1, Crashes: 1, Power: 2, Drops: 1, Journal: true},
 	{Holders: 1, Former: 1, Leases: 1, Writes: 1, Crashes: 1, Power: 1, Rebuilds: 1, Drops: 1, Journal: true},
+	{Holders: 2, Leases: 2, Writes: 2, Crashes: 1, Power: 1, Journal: true, Bypass: true},
 }
 
 // runLarger explores one after the other, and ends with the first violation.

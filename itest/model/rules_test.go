@@ -70,6 +70,8 @@ var cases = []struct {
 		[]replication.Rule{replication.R12forget, replication.R12prepare}},
 	{"journals and power cuts", replication.Bounds{Holders: 2, Leases: 1, Writes: 1, Power: 2, Journal: true},
 		[]replication.Rule{replication.Jreplay, replication.Jcheckpoint}},
+	{"writes that bypass journals", replication.Bounds{Holders: 1, Leases: 1, Writes: 2, Power: 2, Journal: true, Bypass: true},
+		[]replication.Rule{replication.Jbypass, replication.Jflush}},
 	{"journals and two holders", replication.Bounds{Holders: 2, Leases: 2, Writes: 1, Power: 2, Journal: true},
 		[]replication.Rule{replication.Jcopy}},
 	{"journals and a rebuild", replication.Bounds{Holders: 1, Former: 1, Leases: 1, Crashes: 1, Rebuilds: 1, Drops: 1, Journal: true},

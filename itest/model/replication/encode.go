@@ -118,6 +118,7 @@ func (p *packer) server(v *server) {
 	if p.journal {
 		p.records(&v.log)
 		p.records(&v.logSynced)
+		p.flag(&v.bypassed)
 	}
 }
 

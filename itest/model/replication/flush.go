@@ -129,13 +129,13 @@ func (t *turn) synced(i, j int) {
 	t.then(n, "server %d's sync fails", uint8(j))
 }
 
-// sync does what a flush does on a server. With a journal, it syncs only that.
+// sync does what a flush does on a server. With a journal, it syncs only that, and the data files
+// if a write has bypassed the journal (Jflush).
 func (v *server) sync(journal bool) {
-	if journal {
-		v.logSynced = v.log
-		return
+	v.logSynced = v.log
+	if !journal || v.bypassed {
+		v.synced, v.bypassed = v.value, false
 	}
-	v.synced = v.value
 }
 
 // markClean tells a server that no write is in flight. The server syncs the chunk, and takes it out

@@ -53,6 +53,8 @@ const (
 	Jstale
 	Jcheckpoint
 	Jcopy
+	Jbypass
+	Jflush
 	ruleCount
 )
 
@@ -104,6 +106,8 @@ var about = [ruleCount]struct{ name, without string }{
 	Jstale:       {"Jstale", "records of before a replica was prepared again, or made the source, are replayed"},
 	Jcheckpoint:  {"Jcheckpoint", "journal space is freed before the data files are synced"},
 	Jcopy:        {"Jcopy", "what a new holder copies does not go through the journal"},
+	Jbypass:      {"Jbypass", "a write bypasses the journal although that has a record of the block"},
+	Jflush:       {"Jflush", "a flush syncs only the journal although a write has bypassed it"},
 }
 
 func (r Rule) String() string { return about[r].name }

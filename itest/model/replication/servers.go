@@ -1,7 +1,7 @@
 package replication
 
 // deliver makes a server apply a message. The answer may be lost. A lost message is one that is
-// never delivered.
+// never delivered. A write may bypass the journal if that has no record of the block (Jbypass).
 func (t *turn) deliver(k int) {
 	n := *t.s
 	m := n.net[k]
@@ -10,15 +10,25 @@ func (t *turn) deliver(k int) {
 		return
 	}
 	t.tear(n, m)
+	if b := n; t.Bypass && (b.servers[m.to].log.record[m.layer] == 0 || t.off(Jbypass)) {
+		b.servers[m.to].apply(m, false)
+		b.servers[m.to].bypassed = !t.off(Jflush)
+		t.answer(b, m, "server %d applies %d (version %d) and bypasses its journal")
+	}
 	n.servers[m.to].apply(m, t.Journal)
-	t.then(n, "server %d applies %d (version %d), the answer is lost", m.to, m.id, m.version)
+	t.answer(n, m, "server %d applies %d (version %d)")
+}
+
+// answer adds the steps in which the answer to an applied write is lost, and in which it arrives.
+func (t *turn) answer(n State, m message, step string) {
+	t.then(n, step+", the answer is lost", m.to, m.id, m.version)
 	c := &n.clients[m.from]
 	if c.epoch != m.epoch || c.write != m.id {
 		return
 	}
 	c.acks |= bit(int(m.to))
 	c.dirty |= bit(int(m.to))
-	t.then(n, "server %d applies %d (version %d)", m.to, m.id, m.version)
+	t.then(n, step, m.to, m.id, m.version)
 }
 
 // admits reports whether a server accepts a write, by epoch and version (R2version, R5fence).

@@ -51,6 +51,7 @@ type server struct {
 	bad           bool // the block does not match its sum
 
 	log, logSynced journal
+	bypassed       bool // a write has bypassed the journal since the last flush
 }
 
 // journal has the journal's record of the block for each layer: the number of the write plus one;

@@ -47,6 +47,7 @@ type Bounds struct {
 	Snapshots bool // one may be taken
 	Torn      bool // a process may die in the middle of a write
 	Journal   bool // the chunk servers have journals
+	Bypass    bool // writes may bypass the journals
 	Losses    bool // check that a successful flush covers no lost write of its client
 }
 
