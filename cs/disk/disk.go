@@ -60,6 +60,14 @@ type File interface {
 	WriteAt(p []byte, off int64) (int, error)
 	// WritevAt writes several buffers one behind the other, with fewer system calls.
 	WritevAt(bufs [][]byte, off int64) (int, error)
+	// WriteDirect is WritevAt past the page cache, for large writes. It is only done where it is
+	// faster: if the range is not cached and the disk is fast. If done is false without an error, the
+	// caller must write all of the range in the usual way. The data are durable only after Sync.
+	WriteDirect(bufs [][]byte, off int64) (done bool, err error)
+	// WriteDurable writes whole pages past the page cache, and makes them durable, but no other writes
+	// to the file. On disks with FUA, that needs no flush of the disk's cache. It is only done if the
+	// disk is fast; done is as for WriteDirect. One goroutine at a time may call it.
+	WriteDurable(p []byte, off int64) (done bool, err error)
 	// Window is a hint that many small writes will go to a range. Both ends of the range must be
 	// multiples of 4096, and nothing else may use the file during the call.
 	Window(off, length int64)

@@ -57,7 +57,18 @@ func newOSFile(fd int, name string) *osFile {
 	if unix.Fstatfs(fd, &fs) != nil {
 		return &osFile{fd: fd, name: name, blocky: true}
 	}
-	return &osFile{fd: fd, name: name, blocky: fs.Type == unix.EXT4_SUPER_MAGIC, hasty: hasty(&fs)}
+	return &osFile{fd: fd, name: name, blocky: fs.Type == unix.EXT4_SUPER_MAGIC, hasty: hasty(&fs), direct: directWritesOf(&fs)}
+}
+
+// OverwritesInPlace reports whether a directory is on a disk where overwriting a file needs no new
+// space: on ext4 or XFS.
+func OverwritesInPlace(dir string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(dir, &fs) == nil && inPlace(&fs)
+}
+
+func inPlace(fs *unix.Statfs_t) bool {
+	return fs.Type == unix.EXT4_SUPER_MAGIC || fs.Type == unix.XFS_SUPER_MAGIC
 }
 
 // Rename implements FS.

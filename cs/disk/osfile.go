@@ -14,14 +14,16 @@ import (
 // osFile uses the file descriptor directly. Package os would lock and unlock around each call, and
 // has no RWF_NOWAIT. The store makes sure that no call is in progress when it closes a file.
 type osFile struct {
-	fd     int
-	name   string
-	noNow  atomic.Bool // the file system does not support RWF_NOWAIT
-	noHole atomic.Bool // the file system cannot punch holes
-	blocky bool        // the file system looks at all blocks of a folio to write one (ext4), or may
-	hasty  bool        // the file system marks new blocks as written too early
-	window window
-	recent recentWrites
+	fd      int
+	name    string
+	noNow   atomic.Bool   // the file system does not support RWF_NOWAIT
+	noHole  atomic.Bool   // the file system cannot punch holes
+	blocky  bool          // the file system looks at all blocks of a folio to write one (ext4), or may
+	hasty   bool          // the file system marks new blocks as written too early
+	direct  *directWrites // nil: the file system is not known to mix direct and cached writes safely
+	durable int           // the file opened for WriteDurable; 0: not yet
+	window  window
+	recent  recentWrites
 }
 
 func (f *osFile) ReadAt(p []byte, off int64) (int, error) {
@@ -196,6 +198,9 @@ func (f *osFile) Sync() error {
 }
 
 func (f *osFile) Close() error {
+	if f.durable != 0 {
+		_ = unix.Close(f.durable) // it has no unreported errors
+	}
 	if err := errors.Join(f.window.close(), unix.Close(f.fd)); err != nil {
 		return pathError("close", f.name, err)
 	}

@@ -42,8 +42,12 @@ func (f *osFile) Window(off, length int64) {
 	if err != nil {
 		return
 	}
+	_ = unix.Madvise(mem, unix.MADV_RANDOM) // otherwise a page fault reads far beyond the window
 	f.window = window{off: off, mem: mem, writes: make([]atomic.Uint32, len(mem)/unix.Getpagesize())}
 }
+
+// end returns the offset behind the window; 0: there is none.
+func (w *window) end() int64 { return w.off + int64(len(w.mem)) }
 
 // warm tells whether a page has had enough writes since the last sync to be writable without a page
 // fault. It counts this one.

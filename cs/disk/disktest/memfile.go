@@ -87,6 +87,30 @@ func (f *memFile) WritevAt(bufs [][]byte, off int64) (int, error) {
 	return f.WriteAt(slices.Concat(bufs...), off)
 }
 
+// WriteDirect implements File; there is no way past the cache here.
+func (f *memFile) WriteDirect([][]byte, int64) (bool, error) { return false, nil }
+
+// WriteDurable implements File. It does writes of an odd number of pages, so that tests take both
+// ways.
+func (f *memFile) WriteDurable(p []byte, off int64) (bool, error) {
+	if len(p)/memPage%2 == 0 {
+		return false, nil
+	}
+	if _, err := f.WriteAt(p, off); err != nil {
+		return false, err
+	}
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	if _, err := f.begin(OpSync, off, int64(len(p))); err != nil {
+		return false, err
+	}
+	for page := off / memPage; page < (off+int64(len(p)))/memPage; page++ {
+		f.n.setDurable(page, f.n.pages[page])
+		delete(f.n.dirty, page)
+	}
+	return true, nil
+}
+
 func (f *memFile) write(p []byte, off int64) (int, error) {
 	done := 0
 	for len(p) > 0 {

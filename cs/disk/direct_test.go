@@ -1,0 +1,78 @@
+package disk
+
+import (
+	"bytes"
+	"path/filepath"
+	"testing"
+	"time"
+)
+
+// Whether a write goes past the cache depends on the kernel and the file system. The data must be
+// right either way, also where the cache had a part of the range.
+func TestDirectWritesAreSeenByCachedReads(t *testing.T) {
+	f, err := OS{}.Create(filepath.Join(t.TempDir(), "file"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	ways := map[string]func(p []byte, off int64) (bool, error){
+		"direct":  func(p []byte, off int64) (bool, error) { return f.WriteDirect([][]byte{p[:5], p[5:]}, off) },
+		"durable": f.WriteDurable,
+	}
+	off := int64(0)
+	for name, write := range ways {
+		off += largestFolio
+		if _, err := f.WriteAt(bytes.Repeat([]byte{1}, page), off+page); err != nil || f.Sync() != nil {
+			t.Fatal(err)
+		}
+		want := bytes.Repeat([]byte(name), MinDirect)[:MinDirect]
+		done, err := write(want, off)
+		t.Logf("%s: past the cache: %t", name, done)
+		if err == nil && !done {
+			_, err = f.WriteAt(want, off)
+		}
+		got := make([]byte, len(want))
+		if _, e := f.ReadAt(got, off); err != nil || e != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: other data were read: %v, %v", name, err, e)
+		}
+	}
+}
+
+func TestSomeWritesAreNeverDirect(t *testing.T) {
+	f := windowed(t)
+	if _, err := f.WriteAt(make([]byte, MinDirect), 2*largestFolio); err != nil {
+		t.Fatal(err)
+	}
+	for what, w := range map[string]struct{ off, length int64 }{
+		"a small write":     {largestFolio, MinDirect - page},
+		"an unaligned one":  {largestFolio + 512, MinDirect},
+		"one near a window": {largestFolio - page, MinDirect},
+		"one that is dirty": {2 * largestFolio, MinDirect},
+	} {
+		if done, err := f.WriteDirect([][]byte{make([]byte, w.length)}, w.off); done || err != nil {
+			t.Errorf("%s went past the cache: %t, %v", what, done, err)
+		}
+	}
+}
+
+func TestDirectWritesPauseOnASlowDisk(t *testing.T) {
+	var d directWrites
+	now := time.Unix(0, 0)
+	for range 10 * slowEnough {
+		d.took(slowDirect, now)
+		d.took(slowDirect/2, now)
+	}
+	if !d.wanted(now) {
+		t.Error("direct writes pause although half of them are fast")
+	}
+	for range slowEnough {
+		d.took(slowDirect, now)
+	}
+	if d.wanted(now.Add(directPause-1)) || !d.wanted(now.Add(directPause)) {
+		t.Error("direct writes do not pause for directPause")
+	}
+	now = now.Add(directPause)
+	if d.took(slowDirect, now); d.wanted(now) {
+		t.Error("a disk that is still slow gets more than one direct write")
+	}
+}
