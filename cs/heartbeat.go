@@ -68,8 +68,9 @@ func (s *Server) heartbeat() *metapb.FromServer {
 	h.Changed = s.generation.tell(h.Question)
 	h.Activity = s.activity(time.Now())
 	h.DiskServiceUs = uint32(s.diskService().Microseconds())
-	written := s.journalStats()
-	h.JournalSize, h.JournalUsed = uint64(written.Size), uint64(written.Used)
+	if written := s.journalStats(); s.ownJournal { // the cluster shows only journals that an administrator has to look after
+		h.JournalSize, h.JournalUsed = uint64(written.Size), uint64(written.Used)
+	}
 	return &metapb.FromServer{Message: &metapb.FromServer_Heartbeat{Heartbeat: h}}
 }
 

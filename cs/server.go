@@ -95,6 +95,7 @@ type Config struct {
 	Listener net.Listener                    // instead of Address
 	Dial     Dialer                          // connects to other chunk servers; nil: over TCP
 	Wrap     func(store *store.Store) Engine // wraps the store
+	Tune     func(*store.Options)            // changes the options of the store
 	LeftOut  rules.Set
 }
 
@@ -117,6 +118,7 @@ type Server struct {
 	fs     uint64 // fileSystem
 	born   uint64 // incarnation
 
+	ownJournal     bool // the store has a journal other than an internal one
 	generation     generation
 	covered        covered
 	questions      questions
@@ -235,7 +237,14 @@ func (s *Server) openEngine(ctx context.Context) error {
 	}
 	folder := filepath.Join(s.cfg.Dir, storeName)
 	reporter := s.reportReplay(ctx)
-	st, err := store.Open(fsys, folder, store.Options{Logger: s.log, OnBadReplica: s.onBadReplica, Replaying: reporter.progress(ctx), LeftOut: s.cfg.LeftOut})
+	o := store.Options{Logger: s.log, OnBadReplica: s.onBadReplica, Replaying: reporter.progress(ctx), LeftOut: s.cfg.LeftOut}
+	if s.cfg.Disk == nil && disk.OverwritesInPlace(folder) { // elsewhere a journal needs new space all the time, or a sync is free
+		o.InternalJournal = store.InternalJournal
+	}
+	if s.cfg.Tune != nil {
+		s.cfg.Tune(&o)
+	}
+	st, err := store.Open(fsys, folder, o)
 	reporter.end()
 	if err != nil {
 		return fmt.Errorf("chunk store in %s: %w", s.cfg.Dir, err)
@@ -254,7 +263,7 @@ func (s *Server) openEngine(ctx context.Context) error {
 	if err := s.generation.open(st, s.cfg.Dir, boot); err != nil {
 		return fmt.Errorf("chunk store in %s: %w", s.cfg.Dir, err)
 	}
-	s.engine = st
+	s.engine, s.ownJournal = st, st.JournalDir() != ""
 	if s.cfg.Wrap != nil {
 		s.engine = s.cfg.Wrap(st)
 	}

@@ -2,152 +2,93 @@ package journal
 
 import (
 	"fmt"
-	"time"
+	"slices"
 
 	"pstorage/cs/chunk"
 )
 
-// RoomFor returns the most space, in bytes, that records of this many blocks with data take,
-// however the blocks are divided among records.
-func RoomFor(blocks int) int64 { return int64(blocks) * (unit + chunk.BlockSize) }
+// maxPending is how many bytes of records are collected in memory before they are written.
+const maxPending = 256 << 10
 
-// RoomForCode is the space that a record without data takes.
-const RoomForCode = unit
-
-// capacity returns how much of the ring may be used.
-func (j *Journal) capacity() int64 { return int64(j.size) - page }
-
-// patience bounds how long a request is held up to slow writers down, while the ring still has
-// space for it. It is short because the requests of a connection wait for each other, and the
-// client's pings wait behind them.
-const patience = 5 * time.Millisecond
-
-// allowed returns how much of the ring may be in use now. While a checkpoint runs, the rest of the
-// ring is given out in step with its progress. That slows writers down to the speed of the disk.
-// Otherwise they would fill the ring and then stop until the checkpoint ends, and their clients
-// would take the server for dead. The caller holds mu.
-func (j *Journal) allowed() int64 {
-	limit := j.capacity()
-	if j.done == j.all {
-		return limit
-	}
-	from := max(j.base, limit/2)
-	return from + (limit-from)*int64(j.done+1)/int64(j.all+1)
-}
-
-// Proceeds reports the progress of a checkpoint: done of all files are durable. A checkpoint begins
-// with done 0, and has ended when both are 0.
-func (j *Journal) Proceeds(done, all int) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if done == 0 {
-		j.base, j.done = int64(j.head.Off-j.tail), 0
-	}
-	j.done, j.all = max(j.done, done), all
-	j.room.Broadcast()
-}
-
-// Reserve waits until the ring has space for n bytes of records, in addition to the space that
-// others have reserved. The caller must not hold a lock that a checkpoint needs. It returns the
-// space by Release once the records are appended.
-func (j *Journal) Reserve(n int64) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if n > j.capacity()/2 {
-		return fmt.Errorf("%w: cannot reserve %d bytes in a journal of %d bytes", ErrSize, n, j.size)
-	}
-	waited, patient := false, true
-	for j.err == nil {
-		used := int64(j.head.Off-j.tail) + j.reserved + n
-		if used <= j.allowed() || !patient && used <= j.capacity() {
-			break
-		}
-		if !waited {
-			waited = true
-			j.waits++
-			defer time.AfterFunc(patience, func() {
-				j.mu.Lock()
-				defer j.mu.Unlock()
-				patient = false
-				j.room.Broadcast()
-			}).Stop()
-		}
-		j.full()
-		j.room.Wait()
-	}
-	if j.err != nil {
-		return j.err
-	}
-	j.reserved += n
-	return nil
-}
-
-// Release returns reserved space. Records appended in between were counted twice until now.
-func (j *Journal) Release(n int64) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.reserved -= n
-	if j.reserved < 0 {
-		panic("journal: more space released than reserved")
-	}
-	if j.waits > 0 {
-		j.room.Broadcast()
-	}
-}
-
-func (j *Journal) full() {
-	if j.opts.Full != nil {
-		j.opts.Full()
-	}
-}
-
-// Append writes a change, as several records if it has many blocks with data. The caller has
-// reserved space for them. When Append returns, the operating system has the records; Sync makes
-// them durable.
+// Append adds a change, as several records if it has many blocks with data. The caller has reserved
+// space for them. Sync makes them durable.
+//
+// Records are collected in memory, and are lost if the process is killed. A replay must not undo
+// the change, so if the journal may hold an older record of one of the blocks, the operating system
+// has the new one when Append returns.
 func (j *Journal) Append(r Record) error {
 	j.mu.Lock()
-	err := j.err
+	err, supersedes := j.err, j.live.add(r.ID, r.First, r.Blocks)
 	for err == nil && r.Sums != nil && r.Blocks > maxBlocks {
-		part := r
-		part.Blocks, part.Sums, part.Data = maxBlocks, r.Sums[:maxBlocks], r.Data[:maxBlocks*chunk.BlockSize]
+		part := r.Part(0, maxBlocks)
 		err = j.append(&part)
-		r.First, r.Blocks, r.Sums, r.Data = r.First+maxBlocks, r.Blocks-maxBlocks, r.Sums[maxBlocks:], r.Data[maxBlocks*chunk.BlockSize:]
+		r = r.Part(maxBlocks, r.Blocks-maxBlocks)
 	}
 	if err == nil {
 		err = j.append(&r)
 	}
+	end, due := j.head.Seq, supersedes || len(j.pending) >= maxPending
 	j.mu.Unlock()
-	if err == nil || err == j.Err() {
-		return err
+	switch {
+	case err != nil && err != j.Err():
+		return j.fail("write", err)
+	case err == nil && due:
+		return j.write(end, false)
 	}
-	return j.fail("write", err)
+	return err
 }
 
-// append writes one record. The caller holds mu.
+// append adds one record to the pending ones. The caller holds mu.
 func (j *Journal) append(r *Record) error {
-	n := r.length()
-	if int64(j.head.Off-j.tail)+int64(n) > j.capacity() {
+	n, used := r.length(), int64(j.head.Off-j.tail)
+	if used+int64(n) > j.capacity() {
 		return fmt.Errorf("no space for %d unreserved bytes", n)
 	}
 	r.Seq, r.Synced = j.head.Seq, j.durable.Load()
-	// Write up to the end of the page, so that the kernel need not read the rest of it from the disk.
-	padded := (int(j.head.Off%page)+n+page-1)/page*page - int(j.head.Off%page)
-	if cap(j.buf) < padded {
-		j.buf = make([]byte, padded)
-	}
-	buf := j.buf[:padded]
-	clear(buf[:headLength(len(r.Sums))])
-	clear(buf[n:])
-	r.encode(buf[:n], j.seed)
-	if err := j.put(buf, j.head.Off); err != nil {
-		return err
-	}
-	used := int64(j.head.Off - j.tail)
+	at := len(j.pending)
+	j.pending = slices.Grow(j.pending, n+page)[:at+n] // with room for the padding
+	clear(j.pending[at : at+headLength(len(r.Sums))])
+	r.encode(j.pending[at:], j.seed)
 	j.head = Position{j.head.Off + uint64(n), j.head.Seq + 1}
-	j.written.Store(j.head.Seq)
+	j.taken.Add(int64(n))
 	j.records++
 	if half := j.capacity() / 2; used < half && used+int64(n) >= half {
 		j.full()
+	}
+	return nil
+}
+
+// write gives the operating system all records with numbers below end, and any later ones, with
+// one call. It writes whole pages, so that the kernel need not read the rest of one from the disk.
+// Others append meanwhile. With sync, the caller holds syncing, and write may make the records
+// durable at once.
+func (j *Journal) write(end uint64, sync bool) error {
+	j.writing.Lock()
+	defer j.writing.Unlock()
+	j.mu.Lock()
+	records, head, err := j.pending, j.head, j.err
+	if err != nil || j.written.Load() >= end {
+		j.mu.Unlock()
+		return err
+	}
+	begun := int(head.Off % page) // bytes of the last page, which the next write repeats
+	j.pending, j.spare = append(j.spare[:0], records[len(records)-begun:]...), records
+	j.mu.Unlock()
+	pages := append(records, make([]byte, (page-begun)%page)...)
+	off, durable := head.Off-uint64(len(records)), false
+	if at := off % j.size; sync && j.durable.Load() == j.written.Load() && at+uint64(len(pages)) <= j.size {
+		durable, err = j.f.WriteDurable(pages, ringOffset+int64(at))
+	}
+	if err == nil && !durable {
+		err = j.put(pages, off)
+	}
+	if err != nil {
+		return j.fail("write", err)
+	}
+	j.written.Store(head.Seq)
+	if durable {
+		j.syncs.Add(1)
+		j.durable.Store(head.Seq)
 	}
 	return nil
 }
@@ -168,14 +109,17 @@ func (j *Journal) put(p []byte, off uint64) error {
 // Sync makes all records durable that were appended before the call. Concurrent calls share one
 // sync.
 func (j *Journal) Sync() error {
-	want := j.written.Load()
+	want := j.Head().Seq
+	if j.durable.Load() >= want {
+		return j.Err()
+	}
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
-	if err := j.Err(); err != nil {
-		return err
-	}
 	if j.durable.Load() >= want {
-		return nil
+		return j.Err()
+	}
+	if err := j.write(j.Head().Seq, true); err != nil || j.durable.Load() >= want {
+		return err
 	}
 	covers := j.written.Load()
 	if err := j.f.Sync(); err != nil {
@@ -193,12 +137,25 @@ func (j *Journal) Head() Position {
 	return j.head
 }
 
+// Seal is Head for a checkpoint. Once Free has been called with the position, Holds no longer
+// reports the records below it.
+func (j *Journal) Seal() Position {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.live.turn(j.head.Seq)
+	return j.head
+}
+
+// Holds reports whether a replay may apply a record to the block, in any layer. It takes no lock.
+// It reports a few blocks of which the journal has no record.
+func (j *Journal) Holds(id chunk.ID, block uint32) bool { return j.live.has(id, block) }
+
 // Free frees the space of all records below a position. Their content must be durable in the chunk
 // files.
 func (j *Journal) Free(to Position) error {
 	j.syncing.Lock()
 	defer j.syncing.Unlock()
-	if err := j.Err(); err != nil {
+	if err := j.write(j.Head().Seq, false); err != nil {
 		return err
 	}
 	covers := j.written.Load()
@@ -208,7 +165,9 @@ func (j *Journal) Free(to Position) error {
 	j.durable.Store(max(j.durable.Load(), covers))
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.taken.Add(-int64(to.Off - j.tail))
 	j.tail = to.Off
+	j.live.forget(to.Seq)
 	j.frees++
 	j.room.Broadcast()
 	return nil

@@ -50,6 +50,10 @@
 // Invariants:
 //   - Records are written one after the other, in the order of their numbers. If the process is
 //     killed, all of them are whole except perhaps the last.
+//   - Records are collected in memory and written together (group commit). A record is written
+//     before Append returns if it supersedes another one, so the loss of the others in a crash
+//     of the process never makes a replay undo a change.
+//   - Holds reports every block to which a replay may apply a record.
 //   - Space is reused only when a header that no longer refers to it is durable.
 //   - After a crash, all records from the header's start position up to the first incomplete one
 //     count. If a later record shows that the incomplete one had been durable, it is not a torn
@@ -63,5 +67,6 @@
 // record is padded with zeros.
 //
 // The package starts no goroutines. Locks, in this order: syncing (held for a sync or the write of
-// a header), mu (held to write a record, and for the accounting of space).
+// a header), writing (held to write records), mu (held to add a record in memory). Reserving space
+// takes no lock unless the caller has to wait.
 package journal

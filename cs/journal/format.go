@@ -108,6 +108,16 @@ type Record struct {
 	Synced uint64 // records with lower numbers were durable; set by Append
 }
 
+// Part returns a record for n of the blocks, beginning with the one at index from. It shares its
+// sums and data with r.
+func (r Record) Part(from, n uint32) Record {
+	r.First, r.Blocks = r.First+from, n
+	if r.Sums != nil {
+		r.Sums, r.Data = r.Sums[from:from+n], r.Data[from*chunk.BlockSize:(from+n)*chunk.BlockSize]
+	}
+	return r
+}
+
 // headLength returns the length of a record without its data.
 func headLength(sums int) int { return (recordFixed + sums*chunk.CodeSize + unit - 1) / unit * unit }
 

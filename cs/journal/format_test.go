@@ -21,6 +21,7 @@ func sampleFile(t *testing.T) []byte {
 	must(t, j.Append(sample(1, 2)))
 	must(t, j.Sync())
 	must(t, j.Append(sample(2, 0)))
+	must(t, j.Sync())
 	file := make([]byte, ringOffset+int(j.Head().Off))
 	_, err := j.f.ReadAt(file, 0)
 	must(t, err)

@@ -7,6 +7,7 @@ import (
 	"path"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"pstorage/cs/disk"
 )
@@ -54,19 +55,27 @@ type Journal struct {
 	written atomic.Uint64 // records with lower numbers are in the file
 	syncs   atomic.Uint64
 
-	mu       sync.Mutex
-	room     sync.Cond
-	head     Position // of the next record
-	tail     uint64   // where the space in use begins
-	reserved int64
-	base     int64  // bytes in use when the checkpoint under way began
-	done     int    // files that this checkpoint has made durable, ...
-	all      int    // ... of so many
-	buf      []byte // the record being written
-	err      error  // why the journal has failed
-	records  uint64
-	waits    uint64
-	frees    uint64
+	writing sync.Mutex
+	spare   []byte // the buffer that pending is exchanged for; guarded by writing
+
+	taken atomic.Int64 // bytes in use or reserved
+	limit atomic.Int64 // the result of allowed
+	over  atomic.Bool  // err is set
+
+	mu         sync.Mutex
+	room       sync.Cond
+	head       Position // of the next record
+	tail       uint64   // where the space in use begins
+	pending    []byte   // the ring up to head, from the beginning of the first page that is not written completely
+	live       liveBlocks
+	base       int64     // bytes in use when the checkpoint under way began
+	done       int       // files that this checkpoint has made durable, ...
+	all        int       // ... of so many
+	nextExcess time.Time // when the next reservation may exceed what is allowed
+	err        error     // why the journal has failed
+	records    uint64
+	waits      uint64
+	frees      uint64
 }
 
 // Create makes an empty journal with a ring of size bytes, and its folder if there is none. run is
@@ -102,6 +111,36 @@ func Create(fsys disk.FS, dir string, id ID, size int64, run uint64) error {
 	return nil
 }
 
+// Recreate is Create for a folder whose journal, if any, is no longer needed. A complete file of
+// the right size is reused, which is faster than filling a new one. Its records have another seed,
+// so they do not count.
+func Recreate(fsys disk.FS, dir string, id ID, size int64, run uint64) error {
+	if reuse(fsys, dir, header{id: id, size: uint64(size), start: Position{Seq: run << runShift}}) == nil {
+		return nil
+	}
+	if err := Remove(fsys, dir); err != nil {
+		return err
+	}
+	return Create(fsys, dir, id, size, run)
+}
+
+func reuse(fsys disk.FS, dir string, h header) (err error) {
+	f, err := fsys.Open(path.Join(dir, FileName))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	old, err := readHeader(f)
+	if size, e := f.Size(); err != nil || e != nil || old.size != h.size || size != ringOffset+int64(h.size) {
+		return errors.Join(ErrSize, err, e)
+	}
+	h.generation = old.generation + 1
+	if _, err := f.WriteAt(append(h.encode(), h.encode()...), 0); err != nil { // both slots, so that the old ID never returns
+		return err
+	}
+	return errors.Join(f.Sync(), fsys.SyncDir(dir), fsys.SyncDir(path.Dir(dir))) // the process that created it may have been killed
+}
+
 // newEntries returns the folders whose entries change when something is made in dir, so that the
 // caller can sync them. The folder above dir is always among them: dir may exist without being
 // durable, after an attempt that was interrupted.
@@ -122,7 +161,11 @@ func fill(f disk.File, h header) error {
 	zeros := make([]byte, fillStep)
 	for at, end := int64(0), ringOffset+int64(h.size); at < end; {
 		n := min(fillStep, end-at)
-		if _, err := f.WriteAt(zeros[:n], at); err != nil {
+		done, err := f.WriteDirect([][]byte{zeros[:n]}, at) // writes of single pages are slow in the large folios of large writes
+		if err == nil && !done {
+			_, err = f.WriteAt(zeros[:n], at)
+		}
+		if err != nil {
 			return err
 		}
 		at += n
@@ -224,6 +267,8 @@ func (j *Journal) Begin() error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.head, j.tail = start, start.Off
+	j.live.init(j.size)
+	j.limit.Store(j.capacity())
 	j.written.Store(start.Seq)
 	j.durable.Store(start.Seq)
 	return nil
@@ -253,6 +298,7 @@ func (j *Journal) fail(what string, cause error) error {
 	if first {
 		j.err = err
 	}
+	j.over.Store(true)
 	j.room.Broadcast()
 	j.mu.Unlock()
 	if first && j.opts.Failed != nil {
@@ -282,15 +328,20 @@ func (j *Journal) Stats() Stats {
 		Waits: j.waits, Checkpoints: j.frees}
 }
 
-// Close closes the file. Writers that wait for space get ErrClosed.
+// Close writes the pending records, without a sync, and closes the file. Writers that wait for
+// space get ErrClosed.
 func (j *Journal) Close() error {
+	_ = j.write(j.Head().Seq, false) // they were not promised to anyone
 	j.mu.Lock()
 	if j.err == nil {
 		j.err = ErrClosed
 	}
+	j.over.Store(true)
 	j.room.Broadcast()
 	j.mu.Unlock()
-	j.syncing.Lock() // wait for a sync in progress, which uses the file
+	j.syncing.Lock() // wait for a sync or a write in progress, which use the file
 	defer j.syncing.Unlock()
+	j.writing.Lock()
+	defer j.writing.Unlock()
 	return j.f.Close()
 }

@@ -215,7 +215,7 @@ func crashAt(t *testing.T, seed uint64, step int, power bool) bool {
 		m.Dies(dies)
 		err := c.run(rnd)
 		m.Restart(power)
-		c.check(t, opened(t, m, run, Options{}), fmt.Sprintf("seed %d, step %d, power %t", seed, step, power), power && err != nil)
+		c.check(t, opened(t, m, run, Options{}), fmt.Sprintf("seed %d, step %d, power %t", seed, step, power))
 		c.last++ // the interrupted record may exist, so its number is not used again
 		if err == nil && dies == step {
 			return false
@@ -224,12 +224,9 @@ func crashAt(t *testing.T, seed uint64, step int, power bool) bool {
 	return true
 }
 
-func (c *crash) check(t *testing.T, j *Journal, when string, power bool) {
+func (c *crash) check(t *testing.T, j *Journal, when string) {
 	got := replayed(t, j, c.sent)
-	first, last := c.freed+1, c.last
-	if power {
-		last = c.synced
-	}
+	first, last := c.freed+1, c.synced
 	if len(got) > 0 && got[0] != first && got[0] != c.maybe+1 {
 		t.Fatalf("%s: the first record is %d, not %d or %d", when, got[0], first, c.maybe+1)
 	}
@@ -259,6 +256,7 @@ func TestARecordThatWasDurableAndIsGoneIsDamage(t *testing.T) {
 				must(t, j.Sync())
 			}
 		}
+		must(t, j.write(j.Head().Seq, false))
 		if _, err := j.f.WriteAt([]byte("rot"), ringOffset+int64(at[damaged])+700); err != nil {
 			t.Fatal(err)
 		}
@@ -281,6 +279,7 @@ func TestATornTailIsNoDamage(t *testing.T) {
 		sent[i] = sample(i, 1)
 		must(t, j.Append(sent[i]))
 	}
+	must(t, j.write(j.Head().Seq, false))
 	_, err := j.f.WriteAt([]byte("rot"), ringOffset+off+700)
 	must(t, err)
 	must(t, j.Close())
@@ -446,4 +445,45 @@ func TestTheExtentOfAJournalIsWhatIsToBeReplayed(t *testing.T) {
 		}
 		must(t, j.Free(j.Head()))
 	}
+}
+
+// A process that is killed loses the records in memory. A replay must still end with the newest
+// content of every block that it touches.
+func TestARecordThatSupersedesAnotherSurvivesTheProcess(t *testing.T) {
+	m := disktest.NewMem(1)
+	j := begun(t, m, Options{})
+	before := m.Steps()
+	for i := range 3 {
+		must(t, j.Append(sample(i, 1)))
+	}
+	if m.Steps() != before {
+		t.Error("records of different blocks were written one by one")
+	}
+	must(t, j.Append(sample(1, 1)))
+	m.Restart(false)
+	sent := map[int]Record{0: sample(0, 1), 1: sample(1, 1), 2: sample(2, 1)}
+	if got := fmt.Sprint(replayed(t, opened(t, m, 2, Options{}), sent)); got != "[0 1 2 1]" {
+		t.Errorf("replayed %s", got)
+	}
+}
+
+func TestABlockIsHeldUntilItsLastRecordIsFreed(t *testing.T) {
+	j := begun(t, disktest.NewMem(1), Options{})
+	early, both, late := sample(1, 1), sample(2, 1), sample(3, 1)
+	want := func(when string, held ...bool) {
+		t.Helper()
+		for i, r := range []Record{early, both, late} {
+			if j.Holds(r.ID, r.First) != held[i] {
+				t.Errorf("%s: record %d is held: %t", when, i+1, !held[i])
+			}
+		}
+	}
+	must(t, errors.Join(j.Append(early), j.Append(both)))
+	to := j.Seal()
+	must(t, errors.Join(j.Append(both), j.Append(late)))
+	want("during the checkpoint", true, true, true)
+	must(t, j.Free(to))
+	want("after it", false, true, true)
+	must(t, j.Free(j.Seal()))
+	want("after the next", false, false, false)
 }

@@ -45,7 +45,7 @@ func (s *Store) enter(r *replica, a storeapi.Access, p span) (*layer, error) {
 			return nil, err
 		}
 		l := r.taking(a.Layer)
-		if r.log.open.Load() && l != nil && l.ready() && s.chainReady(r, a.Layer, p) {
+		if r.log.open.Load() && l != nil && l.readyFor(r.needs(p)) && s.chainReady(r, a.Layer, p) {
 			if !l.used.Load() {
 				l.used.Store(true)
 			}
@@ -78,13 +78,21 @@ func (r *replica) admitWrite(a storeapi.Access, p span) error {
 	return nil
 }
 
+// needs returns the range whose codes a request needs. A rebuild works on whole tables.
+func (r *replica) needs(p span) span {
+	if r.rebuild != nil {
+		return r.whole()
+	}
+	return p
+}
+
 // chainReady tells whether the layers that a partial write may have to read are ready.
 func (s *Store) chainReady(r *replica, layer uint32, p span) bool {
 	if p.whole() {
 		return true
 	}
 	for _, l := range r.chain(layer) {
-		if !l.ready() {
+		if !l.readyFor(r.needs(p)) {
 			return false
 		}
 	}
@@ -102,7 +110,12 @@ func (s *Store) makeReady(r *replica, a storeapi.Access, p span) error {
 	if r.lacks(a.Layer) {
 		return s.addLayer(r, a, p)
 	}
-	return s.loadLayers(r, func() []*layer { return r.needed(a.Layer, p) })
+	return s.loadParts(r, func() []*layer { return r.needed(a.Layer, p) }, func(l *layer) span {
+		if l.num > a.Layer || !p.in(r.blocks) {
+			return r.whole() // only that shows whether it is blank
+		}
+		return r.needs(p)
+	})
 }
 
 // lacks tells whether the layer of a write must be created. First, the layers above it may have to
@@ -110,7 +123,7 @@ func (s *Store) makeReady(r *replica, a storeapi.Access, p span) error {
 func (r *replica) lacks(num uint32) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.layer(num) == nil && !slices.ContainsFunc(r.above(num), func(l *layer) bool { return l.table == nil })
+	return r.layer(num) == nil && !slices.ContainsFunc(r.above(num), func(l *layer) bool { return !l.table.complete() })
 }
 
 // needed returns the layers that must be ready for a write: the layer itself, and those above it,
@@ -127,24 +140,29 @@ func (r *replica) needed(num uint32, p span) []*layer {
 // loadLayers loads the layers returned by which, a function that it calls with r.mu held
 // exclusively.
 func (s *Store) loadLayers(r *replica, which func() []*layer) error {
+	return s.loadParts(r, which, func(*layer) span { return r.whole() })
+}
+
+// loadParts is loadLayers of the ranges that part returns.
+func (s *Store) loadParts(r *replica, which func() []*layer, part func(*layer) span) error {
 	r.mu.Lock()
 	var came []*layer
-	var grown []int
 	var err error
 	if s.closed.Load() {
 		r.mu.Unlock()
 		return storeapi.ErrClosed
 	}
 	for _, l := range which() {
-		had := len(l.table)
-		if err = s.load(l); err != nil {
+		if err = s.load(l, part(l)); l.f != nil {
+			came = append(came, l)
+		}
+		if err != nil {
 			break
 		}
-		came, grown = append(came, l), append(grown, len(l.table)-had)
 	}
 	r.mu.Unlock()
-	for i, l := range came {
-		s.loaded(l, grown[i])
+	for _, l := range came {
+		s.loaded(l)
 	}
 	if err != nil {
 		s.reportBad(r, err.Error(), false)

@@ -63,7 +63,7 @@ func (s *Store) enterAlone(r *replica, a storeapi.Access, p span) (*layer, error
 		l.sync.running.Lock()
 		r.mu.Lock()
 		err = r.admitWrite(a, p)
-		if err == nil && l == r.taking(a.Layer) && l.ready() && r.log.open.Load() {
+		if err == nil && l == r.taking(a.Layer) && l.readyFor(r.needs(p)) && r.log.open.Load() {
 			r.log.touched.Store(true)
 			return l, nil
 		}
@@ -171,17 +171,20 @@ func (s *Store) carryOut(l *layer, in intent) error {
 		if _, err := l.f.WriteAt(run.data, l.offset(run.first)); err != nil {
 			return err
 		}
-		if err := s.storeSums(l, run.first, run.data, run.codes); err != nil {
+		if err := s.storeSums(l, run.first, run.data, run.codes, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// syncReplaced makes the blocks durable: in the journal, or in the file.
+// syncReplaced makes the blocks durable: in the journal, in the file, or in both.
 func (s *Store) syncReplaced(l *layer) error {
-	if s.journaled(l.r) {
-		return s.syncJournal()
+	if !s.journaled(l.r) {
+		return s.syncLocked(l)
+	}
+	if err := s.syncJournal(); err != nil || !l.bypass.pending() {
+		return err
 	}
 	return s.syncLocked(l)
 }

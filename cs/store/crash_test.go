@@ -62,7 +62,7 @@ func script(seed uint64) []crashOp {
 	ops := []crashOp{prepareOp(ids)}
 	for i := range 14 {
 		id := ids[rnd.IntN(len(ids))]
-		if withJournal > 0 && rnd.IntN(6) == 0 {
+		if (withJournal > 0 || withInternal) && rnd.IntN(6) == 0 {
 			ops = append(ops, crashOp{name: "checkpoint", do: func(s *Store, h *history) error { return s.checkpoint() }})
 		}
 		if rnd.IntN(6) == 0 {
@@ -303,7 +303,7 @@ func TestEveryPromiseHoldsAfterACrashAtAnyStep(t *testing.T) {
 
 func testEveryPromiseHoldsAfterACrashAtAnyStep(t *testing.T) {
 	seeds := uint64(15)
-	if withJournal > 0 || coarse > 0 {
+	if withJournal > 0 || withInternal || coarse > 0 {
 		seeds = 6 // with a journal each takes longer, as the journal is created and read every time
 	}
 	if testing.Short() {

@@ -8,6 +8,8 @@
 //
 //	state.db                    a database (bbolt, one bucket "store"): the small durable state
 //	state.spare                 room for the database on a full disk (state_spare.go): it may be missing
+//	internal-journal/journal    the internal journal (journal_internal.go); its content counts only
+//	                            while the database refers to it, which a closed store does not
 //	chunks/LL/F-G/I.N           one file per (chunk, layer), of package chunk; the names are drawn
 //	                            in layer_files.go
 //	quarantine/F.I.N.DATE       such files of replicas that were found bad, set aside for
@@ -43,9 +45,13 @@
 //     then compares again. One transaction serves many replicas.
 //  3. It writes the data to the chunk file, then the codes. A process killed in between leaves a
 //     block that does not match its checksum or, where there was none, is absent.
-//  4. If there is a write journal, it appends the blocks to that.
-//  5. It answers when the operating system has all of this. A flush later syncs the journal or,
-//     without one, the files written since the last flush.
+//  4. If there is a write journal, it appends the blocks to that, unless they bypass it.
+//  5. It answers when the operating system has the data and the codes. A flush later syncs the
+//     journal, and the files with writes that the journal does not have.
+//
+// Large writes to ranges that are not cached go past the page cache (disk.File.WriteDirect). Files
+// are also synced in the background, and writers are paced so that a flush stays short
+// (writeback.go).
 //
 // To free a block's space, the store works in the opposite order: it writes the code first, then
 // punches the hole. If the process is killed in between, the block keeps its space. Both orders are
@@ -78,7 +84,9 @@
 // # The write journal
 //
 // Without a journal, a flush syncs every chunk file that was written. With one (package journal),
-// it is a single sync, however much was written:
+// it is a single sync, however much was written. The journal is either one that the administrator
+// has added, which gets every write, or an internal one, which some writes bypass
+// (journal_internal.go).
 //
 //  1. A write goes to the chunk file as usual, and is appended to the journal.
 //  2. A flush syncs the journal.
@@ -93,9 +101,10 @@
 //   - A write changes the block, marks its layer dirty and appends the record, all while it holds
 //     the replica's lock. A checkpoint notes the journal's head and then syncs the dirty files, so
 //     the files have all records below that head. Writes that failed are not in the journal.
-//   - Every change of a block that counts is in the journal, in order, or was in the files before
-//     the journal's beginning. So the last record of a block is its present content, and replaying
-//     all records any number of times has the same result.
+//   - While the journal has a record of a block, every change of the block is appended too, and the
+//     operating system has that record before the change is answered (Jbypass). So the last record
+//     of a block is its present content, and replaying all records any number of times has the
+//     same result.
 //   - Prepare stores in a replica's record the number that the journal's next record will have
 //     (since). The replay leaves out records with lower numbers, and stale replicas. So no write
 //     from before a replica was removed, demoted or prepared gets into the present one.
@@ -118,8 +127,9 @@
 // have been killed after writing to a file and before appending the record, so the journal does not
 // know all blocks that may be torn.
 //
-// If the journal fails, every replica that has records in it fails (R8), and so do all writes. Open
-// refuses a store whose journal is missing or belongs to another store.
+// If an added journal fails, every replica that has records in it fails (R8), and so do all writes.
+// If an internal one fails, the store goes on without it. Open refuses a store whose journal is
+// missing or belongs to another store.
 //
 // # Merging layers
 //
@@ -192,9 +202,9 @@
 //     (journal_replay.go).
 //
 // Two mechanisms do not affect these invariants. Tables are written through a memory mapping if the
-// disk allows it (disk.File.Window). Open files and tables in memory are bounded (layer_cache.go);
-// a dirty file is synced before it is closed, because the kernel reports a failed write only to
-// processes that have the file open.
+// disk allows it (disk.File.Window). Open files and tables in memory are bounded (layer_cache.go),
+// and tables are loaded by the page (table.go). A dirty file is synced before it is closed, because
+// the kernel reports a failed write only to processes that have the file open.
 //
 // # Goroutines
 //
@@ -203,6 +213,7 @@
 //   - the committer gathers the changes that have come in into one transaction, in order;
 //   - the reporter records and reports replicas that went bad;
 //   - the checkpointer makes checkpoints, if there is a journal;
+//   - one goroutine syncs the files that flushes would have to sync (writeback.go);
 //   - one goroutine adds up the space used, after Open.
 //
 // Close ends them.
@@ -226,8 +237,9 @@
 //	quarantine.mu         one file is set aside at a time
 //	journal               its own locks
 //
-// No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu, committer.mu
-// and reporter.mu, but that shard.mu comes before file.mu, and activity.mu before committer.mu.
+// No other lock is taken under rebuild.mu, reclaim.mu, activity.mu, file.mu, shard.mu,
+// committer.mu, reporter.mu, writeback.mu and backlog.mu, except that shard.mu comes before
+// file.mu, activity.mu before committer.mu, and writeback.mu before backlog.mu.
 //
 // Requests compare their epoch under replica.mu with an atomic. To raise the epoch, the store first
 // changes the atomic, and then takes replica.mu exclusively once. So every request that holds the

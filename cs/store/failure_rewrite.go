@@ -77,11 +77,29 @@ func (s *Store) resync(l *layer) error {
 // rewrite writes all blocks of a layer that match their checksums, its table and its header again,
 // and syncs the file. The replica refuses all requests meanwhile. The caller holds r.mu.
 func (l *layer) rewrite() error {
-	if !l.ready() {
+	if l.table == nil || l.f == nil {
 		return storeapi.ErrIO
 	}
+	for first := uint32(0); first < l.r.blocks; first += tablePage {
+		if !l.table.has(first) { // so none of its blocks was written since the last good sync
+			continue
+		}
+		if err := l.rewritePage(first, min(tablePage, l.r.blocks-first)); err != nil {
+			return err
+		}
+	}
+	h := l.header()
+	h.Lossy = l.lossy.Load()
+	if err := writeHeader(l.f, h); err != nil {
+		return err
+	}
+	return l.f.Sync()
+}
+
+// rewritePage rewrites a page of the table, and the n blocks whose codes are on it.
+func (l *layer) rewritePage(first, n uint32) error {
 	data := disk.Buffer(chunk.BlockSize)
-	for block := range l.r.blocks {
+	for block := first; block < first+n; block++ {
 		code, at := l.code(block), l.offset(block)
 		if !chunk.HasData(code) {
 			continue
@@ -93,22 +111,14 @@ func (l *layer) rewrite() error {
 			return err
 		}
 	}
-	if err := writePages(l.f, l.table); err != nil {
-		return err
-	}
-	h := l.header()
-	h.Lossy = l.lossy.Load()
-	if err := writeHeader(l.f, h); err != nil {
-		return err
-	}
-	return l.f.Sync()
+	return writePages(l.f, first, l.table.part(first, n))
 }
 
-// writePages writes a whole table, except for blank pages without space on the disk, which may be
-// full.
-func writePages(f disk.File, table []byte) error {
+// writePages writes whole pages of a table, from that of the first block on. It leaves out blank
+// pages without space on the disk, which may be full.
+func writePages(f disk.File, first uint32, table []byte) error {
 	for at := 0; at < len(table); at += disk.RawUnit {
-		page, off := table[at:min(at+disk.RawUnit, len(table))], int64(chunk.HeaderSize+at)
+		page, off := table[at:min(at+disk.RawUnit, len(table))], chunk.CodeOffset(first)+int64(at)
 		hole, err := f.Hole(off, int64(len(page)))
 		if err != nil {
 			return err

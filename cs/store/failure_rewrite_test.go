@@ -140,8 +140,8 @@ func TestTheLastReplicaIsRewrittenWhenTablesWereShort(t *testing.T) {
 		for _, id := range ids[1 : 1+n] {
 			must(t, write(s, id, access, 0, pattern(2, bs)))
 		}
-		if s.cache.tables > (dirtyTables+1)*s.cache.maxTables {
-			t.Errorf("%d bytes of tables are in memory", s.cache.tables)
+		if s.cache.tables.Load() > (dirtyTables+1)*s.cache.maxTables {
+			t.Errorf("%d bytes of tables are in memory", s.cache.tables.Load())
 		}
 		wantErr(t, s.Flush(7, 1), storeapi.ErrIO)
 		m.Fails(nil)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"pstorage/cs/chunk"
@@ -58,6 +59,10 @@ type fataler interface {
 // withJournal has created add a journal of that many bytes. bothWays sets it.
 var withJournal int64
 
+// withInternal has opened give stores an internal journal, which some writes bypass. bothWays sets
+// it.
+var withInternal bool
+
 // journalSize is small, so that it fills up.
 const journalSize = 256 << 10
 
@@ -69,12 +74,17 @@ func checkpointed(t fataler, s *Store) {
 	}
 }
 
-// bothWays runs a test on stores without a journal and with one, which must behave alike.
+// bothWays runs a test on stores without a journal and with either kind, which must behave alike.
 func bothWays(t *testing.T, test func(t *testing.T)) {
 	t.Run("plain", test)
 	t.Run("journal", func(t *testing.T) {
 		withJournal = journalSize
 		defer func() { withJournal = 0 }()
+		test(t)
+	})
+	t.Run("internal", func(t *testing.T) {
+		withInternal = true
+		defer func() { withInternal = false }()
 		test(t)
 	})
 }
@@ -113,6 +123,10 @@ func created(t fataler, fsys disk.FS, dir string) {
 
 func opened(t fataler, fsys disk.FS, dir string, o Options) *Store {
 	t.Helper()
+	if withInternal {
+		var writes atomic.Uint32
+		o.InternalJournal, o.Bypass = journalSize, func() bool { return writes.Add(1)%3 == 2 }
+	}
 	s, err := Open(fsys, dir, o)
 	if err != nil {
 		t.Fatal(err)

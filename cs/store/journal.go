@@ -20,6 +20,7 @@ const checkpointInterval = 30 * time.Second
 // too.
 type checkpointer struct {
 	one  sync.Mutex    // one checkpoint at a time
+	lost error         // why a failed internal journal could not be retired; guarded by one
 	kick chan struct{} // capacity 1: half of the journal is in use
 	quit chan struct{}
 	done chan struct{}
@@ -36,37 +37,62 @@ func (k *checkpointer) wanted() {
 func (s *Store) checkpointLoop() {
 	defer close(s.checkpointer.done)
 	retry.Every(s.checkpointer.quit, checkpointInterval, s.checkpointer.kick, func() {
-		if s.journal.Stats().Used == 0 {
-			return
+		if s.journal.Err() == nil && (s.journal.Stats().Used > 0 || s.journaledPressure() >= writebackAt) {
+			if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
+				s.journal.Refuse(err) // no space can be freed any more
+			}
+			s.checkpointAgain()
 		}
-		if err := s.checkpoint(); err != nil && s.journal.Err() == nil {
-			s.journal.Refuse(err) // no space can be freed any more
+		if s.internal && s.journal.Err() != nil {
+			_ = s.retireJournal() // requests try again, and get the error
 		}
 	})
 }
 
-// checkpoint syncs the chunk files and frees the journal's space. If the sync of a replica fails,
-// it is enough that the failure is recorded.
+// checkpointAgain replaces the requests that came during a checkpoint by one if another checkpoint
+// is still needed. Writers that wait for space repeat theirs.
+func (s *Store) checkpointAgain() {
+	select {
+	case <-s.checkpointer.kick:
+	default:
+	}
+	if st := s.journal.Stats(); st.Used >= st.Size/3 || s.journaledPressure() >= writebackAt {
+		s.checkpointer.wanted()
+	}
+}
+
+// checkpoint syncs the chunk files and frees the journal's space.
 func (s *Store) checkpoint() error {
 	s.checkpointer.one.Lock()
 	defer s.checkpointer.one.Unlock()
-	to := s.journal.Head() // before takeDirty: a record is appended after its layer was marked dirty
+	if s.retired.Load() { // flushes take the dirty layers now
+		return nil
+	}
+	to := s.journal.Seal() // before takeDirty: a record is appended after its layer was marked dirty
+	defer s.journal.Proceeds(0, 0)
+	if err := s.syncDirty(); err != nil {
+		return err
+	}
+	return s.journal.Free(to)
+}
+
+// syncDirty syncs all files that were written since the last call. If the sync of a replica fails,
+// it is enough that the failure is recorded. The caller holds checkpointer.one.
+func (s *Store) syncDirty() error {
 	dirty := s.takeDirty()
 	errs := make([]error, len(dirty))
 	var done atomic.Int64
 	s.journal.Proceeds(0, len(dirty))
-	defer s.journal.Proceeds(0, 0)
-	_ = parallel(len(dirty), func(i int) error {
-		if errs[i] = s.syncLayer(dirty[i]); errs[i] != nil { // the replica has failed, and may have been dropped meanwhile
+	s.syncInBackground(dirty, func(i int, err error) {
+		if err != nil { // the replica has failed, and may have been dropped meanwhile
 			errs[i] = s.recordFailure(dirty[i].r)
 		}
 		s.journal.Proceeds(int(done.Add(1)), len(dirty))
-		return nil
 	})
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("write journal checkpoint failed: %w", err)
 	}
-	return s.journal.Free(to)
+	return nil
 }
 
 // takeDirty returns the layers that were written since the last call.
@@ -82,18 +108,24 @@ func (s *Store) takeDirty() (dirty []*layer) {
 // journaled tells whether changes of the replica's blocks go to the journal. While a replica is
 // still being pulled they do not, because the journal could not restore it anyway. The caller holds
 // r.mu.
-func (s *Store) journaled(r *replica) bool {
-	return s.journal != nil && (r.state == InSync || r.rebuild != nil && r.rebuild.complete)
+func (s *Store) journaled(r *replica) bool { return s.journaling() && !r.pulling() }
+
+// journaling reports whether the store has a journal in use.
+func (s *Store) journaling() bool { return s.journal != nil && !s.retired.Load() }
+
+// pulling reports whether a replica that takes writes is incomplete. The caller holds r.mu.
+func (r *replica) pulling() bool {
+	return r.state != InSync && (r.rebuild == nil || !r.rebuild.complete)
 }
 
 // reserve waits until the journal has space for n bytes. The caller must not hold locks, and
 // returns the space by release.
 func (s *Store) reserve(n int64) (int64, error) {
-	if s.journal == nil {
+	if !s.journaling() {
 		return 0, nil
 	}
 	if err := s.journal.Reserve(n); err != nil {
-		return 0, journalError(err)
+		return 0, s.withoutJournal(journalError(err))
 	}
 	return n, nil
 }
@@ -116,17 +148,26 @@ func roomForCodes(codes []uint32) (n int64) {
 	return n
 }
 
-// appendJournal appends a change that was stored in the chunk file. The caller holds r.mu, and has
-// marked the layer as dirty.
-func (s *Store) appendJournal(l *layer, rec journal.Record) error {
+// logChange accounts for a change that was stored in the chunk file, and appends it to the journal
+// as far as necessary. direct says that its data are not in the page cache. The caller holds r.mu,
+// and has marked the layer as dirty.
+func (s *Store) logChange(l *layer, rec journal.Record, direct bool) error {
+	return s.appendJournal(l, rec, s.account(l, rec.First, rec.Blocks, rec.Sums != nil && !direct))
+}
+
+// appendJournal appends a change or, with bypass, only the part that must not bypass the journal.
+func (s *Store) appendJournal(l *layer, rec journal.Record, bypass bool) error {
 	r := l.r
 	if !s.journaled(r) {
 		return nil
 	}
+	rec.ID, rec.Layer = r.id, l.num
+	if s.internal {
+		return s.appendInternal(l, rec, bypass)
+	}
 	if !r.inJournal.Load() {
 		r.inJournal.Store(true)
 	}
-	rec.ID, rec.Layer = r.id, l.num
 	if err := s.journal.Append(rec); err != nil {
 		return s.fail(r, "write journal", err)
 	}
@@ -135,7 +176,7 @@ func (s *Store) appendJournal(l *layer, rec journal.Record) error {
 
 // syncJournal makes all records durable that were appended before the call.
 func (s *Store) syncJournal() error {
-	if s.journal == nil {
+	if !s.journaling() {
 		return nil
 	}
 	return journalError(s.journal.Sync())
@@ -146,8 +187,11 @@ func (s *Store) syncWrite(l *layer, journaled bool) error {
 	if !journaled {
 		return s.syncLayer(l)
 	}
-	if err := s.syncJournal(); err != nil {
+	if err := s.withoutJournal(s.syncJournal()); err != nil {
 		return err
+	}
+	if l.bypass.pending() {
+		return s.syncLayer(l)
 	}
 	if l.r.failed.Load() {
 		return storeapi.ErrIO
@@ -170,6 +214,10 @@ func journalError(err error) error {
 // journalFailed marks every replica as failed that may have writes in the journal only (R8). Its
 // caller may hold a replica's mu.
 func (s *Store) journalFailed(err error) {
+	if s.internal {
+		s.checkpointer.wanted() // which retires it
+		return
+	}
 	s.unclean.Store(true)
 	s.reporter.add(report{what: err.Error()})
 	for i := range s.shards {
@@ -206,7 +254,7 @@ func (s *Store) closeJournal() error {
 		return nil
 	}
 	var err error
-	if !s.unclean.Load() {
+	if !s.unclean.Load() && !s.internal { // that one is dropped as a whole
 		if err = s.journal.Free(s.journal.Head()); err != nil {
 			s.unclean.Store(true)
 		}
@@ -214,17 +262,19 @@ func (s *Store) closeJournal() error {
 	return errors.Join(err, s.journal.Close())
 }
 
-// JournalStats returns the journal's counters. It returns false if there is none.
+// JournalStats returns the counters of the journal, which may be an internal one. It returns false
+// if there is none.
 func (s *Store) JournalStats() (journal.Stats, bool) {
-	if s.journal == nil {
+	if !s.journaling() {
 		return journal.Stats{}, false
 	}
 	return s.journal.Stats(), true
 }
 
-// JournalDir returns the folder of the write journal; empty if the store has none.
+// JournalDir returns the folder of the write journal; empty if the store has none, or an internal
+// one.
 func (s *Store) JournalDir() string {
-	if s.journal == nil {
+	if s.journal == nil || s.internal {
 		return ""
 	}
 	return s.journal.Dir()

@@ -22,19 +22,23 @@ type JournalInfo struct {
 	Damage  error  // why the journal cannot be used
 }
 
-// Journal describes the journal of a store that is not in use; nil: it has none.
+// Journal describes the journal of a store that is not in use; nil: it has none. An internal
+// journal counts only if it is damaged.
 func Journal(fsys disk.FS, dir string) (*JournalInfo, error) {
 	was, err := readState(fsys, dir)
 	if err != nil || was.journal == nil {
 		return nil, err
 	}
-	info := was.journal.inspect(fsys)
+	info := was.journal.inspect(fsys, dir)
+	if was.journal.internal() && info.Damage == nil {
+		return nil, nil
+	}
 	return &info, nil
 }
 
-func (w *journalState) inspect(fsys disk.FS) JournalInfo {
-	info := JournalInfo{Dir: w.dir}
-	j, err := journal.Open(fsys, w.dir, w.id, w.run, journal.Options{})
+func (w *journalState) inspect(fsys disk.FS, dir string) JournalInfo {
+	info := JournalInfo{Dir: w.folder(dir)}
+	j, err := journal.Open(fsys, info.Dir, w.id, w.run, journal.Options{})
 	if err != nil {
 		info.Damage = err
 		return info
@@ -54,10 +58,10 @@ func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 		if was.journal != nil {
 			return nil, fmt.Errorf("%w: %s", ErrHasJournal, was.journal.dir)
 		}
-		w := journalState{run: was.firstRun(), dir: at}
-		if _, err := rand.Read(w.id[:]); err != nil {
+		if err := journal.Remove(fsys, dir+"/"+internalName); err != nil {
 			return nil, err
 		}
+		w := was.newJournal(at)
 		if err := journal.Create(fsys, at, w.id, size, w.run); err != nil {
 			return nil, err
 		}
@@ -67,6 +71,13 @@ func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 		return fmt.Errorf("cannot add a write journal to %s: %w", dir, err)
 	}
 	return nil
+}
+
+// newJournal returns the identity of a new journal in a folder; empty: of an internal one.
+func (w *saved) newJournal(at string) *journalState {
+	j := &journalState{run: w.firstRun(), dir: at}
+	rand.Read(j.id[:])
+	return j
 }
 
 // firstRun returns the first run of a new journal. Its record numbers are higher than all that
@@ -124,7 +135,7 @@ func forgetJournal(fsys disk.FS, dir string, with func(*saved) []disk.Change) er
 	if err != nil {
 		return fmt.Errorf("cannot remove the write journal of %s: %w", dir, err)
 	}
-	if err := journal.Remove(fsys, had.dir); err != nil {
+	if err := journal.Remove(fsys, had.folder(dir)); err != nil {
 		return fmt.Errorf("the write journal was removed from %s, but its file cannot be deleted: %w", dir, err)
 	}
 	return nil
@@ -166,7 +177,7 @@ func change(fsys disk.FS, dir string, decide func(*saved) ([]disk.Change, error)
 // fails half way, the store has no journal, and all of its writes are in the chunk files.
 func ResizeJournal(fsys disk.FS, dir string, size int64) error {
 	was, err := readState(fsys, dir)
-	if err == nil && was.journal == nil {
+	if err == nil && (was.journal == nil || was.journal.internal()) {
 		err = ErrNoJournal
 	}
 	if err != nil {

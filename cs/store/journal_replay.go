@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -23,24 +24,35 @@ const replayTries = 3
 // journalState identifies the store's journal in the database.
 //
 //	0 u8 format (1)  1 [16] id  17 u64 run  25 folder
+//
+// The entry of an internal journal has format 2 and no folder, so that the store can be moved.
 type journalState struct {
 	id  journal.ID
 	run uint64
-	dir string
+	dir string // empty: internal
 }
 
+func (j *journalState) internal() bool { return j.dir == "" }
+
+// folder returns the folder of the journal of the store in dir.
+func (j *journalState) folder(dir string) string { return cmp.Or(j.dir, dir+"/"+internalName) }
+
 const (
-	journalFormat = 1
-	journalFixed  = 25
+	journalFormat  = 1
+	internalFormat = 2
+	journalFixed   = 25
 )
 
 func (j journalState) encode() []byte {
 	b := append([]byte{journalFormat}, j.id[:]...)
+	if j.internal() {
+		b[0] = internalFormat
+	}
 	return append(binary.LittleEndian.AppendUint64(b, j.run), j.dir...)
 }
 
 func decodeJournal(b []byte) (*journalState, error) {
-	if len(b) <= journalFixed || b[0] != journalFormat {
+	if !(len(b) > journalFixed && b[0] == journalFormat || len(b) == journalFixed && b[0] == internalFormat) {
 		return nil, fmt.Errorf("%w: invalid write journal entry % x", ErrFormat, b)
 	}
 	j := &journalState{run: binary.LittleEndian.Uint64(b[17:]), dir: string(b[journalFixed:])}
@@ -55,11 +67,11 @@ func (s *Store) openJournal(was *saved) error {
 	}
 	w := was.journal
 	s.checkpointer = newCheckpointer()
-	j, err := journal.Open(s.fs, w.dir, w.id, w.run, journal.Options{Full: s.checkpointer.wanted, Failed: s.journalFailed})
+	j, err := journal.Open(s.fs, w.folder(s.dir), w.id, w.run, journal.Options{Full: s.checkpointer.wanted, Failed: s.journalFailed})
 	if err != nil {
 		return unusable(err)
 	}
-	s.journal = j
+	s.journal, s.internal = j, w.internal()
 	return nil
 }
 
@@ -74,6 +86,14 @@ func (s *Store) recoverJournal(was *saved, db disk.StateDB) error {
 	if err != nil {
 		return unusable(err)
 	}
+	if n > 0 {
+		s.logger.Info("write journal replayed", "records", n, "applied", p.applied.Load(), "failed", p.failed)
+	}
+	return s.beginRun(was, db)
+}
+
+// beginRun begins a run of the journal, with an empty ring, and records that in the database.
+func (s *Store) beginRun(was *saved, db disk.StateDB) error {
 	was.journal.run = s.journal.Run() // may be one ahead, after a start that was interrupted here
 	if err := db.Commit([]disk.Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}}); err != nil {
 		return err
@@ -82,9 +102,6 @@ func (s *Store) recoverJournal(was *saved, db disk.StateDB) error {
 		return unusable(err)
 	}
 	was.journal.run = s.journal.Run()
-	if n > 0 {
-		s.logger.Info("write journal replayed", "records", n, "applied", p.applied.Load(), "failed", p.failed)
-	}
 	return db.Commit([]disk.Change{{Key: metaKey(metaJournal), Value: was.journal.encode()}})
 }
 
@@ -143,8 +160,9 @@ func (p *replayer) wanted(r *journal.Record) bool {
 
 // all applies the whole list, several files at once, and makes it durable. If a file fails, it
 // tries again: a failed sync has lost some of the data, but the disk usually takes them when they
-// are written again. This is enough only because the journal also has the other writes that the
-// sync may have lost. Replicas that still fail are recorded as damaged when all returns.
+// are written again. The journal has all flushed writes that the sync may have lost, but perhaps
+// not the others, so the replica then counts as if its machine had crashed. Replicas that still
+// fail are recorded as damaged when all returns.
 func (p *replayer) all(list []redo) error {
 	for try := 1; len(list) > 0; try++ {
 		errs := make([]error, len(list))
@@ -166,7 +184,11 @@ func (p *replayer) all(list []redo) error {
 				failed = append(failed, list[i])
 			}
 		}
-		list = failed
+		if list = failed; len(list) > 0 {
+			if err := p.markLossy(list); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }
@@ -192,6 +214,18 @@ func (p *replayer) redo(r redo, again bool) (err error) {
 		return err
 	}
 	return p.sync(file, again)
+}
+
+// markLossy records, durably, that replicas may have lost writes that were not flushed.
+func (p *replayer) markLossy(list []redo) error {
+	var changes []disk.Change
+	for _, r := range list {
+		if id := r.key.id; p.was.activity[id] < MachineDied {
+			p.was.activity[id] = MachineDied
+			changes = append(changes, disk.Change{Key: idKey(kindActivity, id), Value: []byte{byte(MachineDied)}})
+		}
+	}
+	return p.db.Commit(changes)
 }
 
 // markStale marks replicas as stale, durably, to which the journal could not be applied.
@@ -264,7 +298,8 @@ func (p *replayer) sync(f *replayFile, again bool) error {
 	}
 	l := &layer{r: &replica{id: f.h.ID, blocks: f.h.Blocks}, num: f.h.Layer, file: f.h.Layer, f: f.f}
 	l.lossy.Store(f.h.Lossy)
-	if err := p.s.load(l); err != nil {
+	defer l.dropTable()
+	if err := p.s.load(l, l.r.whole()); err != nil {
 		return err
 	}
 	return l.rewrite()

@@ -1,9 +1,6 @@
 package store
 
 import (
-	"slices"
-
-	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
 )
 
@@ -75,21 +72,12 @@ func (t *fullDiskReplay) pick(r *journal.Record, now bool, apply func(*journal.R
 			n++
 		}
 		if t.isLast(r, r.First+from) {
-			if err := apply(part(r, from, n)); err != nil {
+			part := r.Part(from, n)
+			if err := apply(&part); err != nil {
 				return err
 			}
 		}
 		from += n
 	}
 	return nil
-}
-
-// part returns a record for some of the blocks of another one.
-func part(r *journal.Record, from, n uint32) *journal.Record {
-	out := *r
-	out.First, out.Blocks = r.First+from, n
-	if r.Sums != nil {
-		out.Sums, out.Data = slices.Clone(r.Sums[from:from+n]), r.Data[from*chunk.BlockSize:(from+n)*chunk.BlockSize]
-	}
-	return &out
 }

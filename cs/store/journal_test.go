@@ -359,6 +359,7 @@ func TestJournalIsAddedResizedAndDropped(t *testing.T) {
 	s := opened(t, m, "cs", Options{})
 	prepared(t, s, idA)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, s.Flush(7, 1))
 	m.Restart(false)
 	_ = s.Close()
 	info, err := Journal(m, "cs")
@@ -462,7 +463,7 @@ func TestAReplayWhoseSyncHasFailedIsRepeated(t *testing.T) {
 			return disk.ErrIO
 		})
 		s = opened(t, m, "cs", Options{})
-		if got := inventory(s)[idA]; !failed || got.State != InSync || got.Unverified != ProcessDied {
+		if got := inventory(s)[idA]; !failed || got.State != InSync || got.Unverified != MachineDied { // writes that were not flushed may be lost
 			t.Errorf("%s has failed: %t, the replica is %+v", op, failed, got)
 		}
 		must(t, s.ClearUnverified(idA, 1, 0, false, func(layer, block uint32) []byte { return nil }))

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"unsafe"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
@@ -23,7 +22,7 @@ type layer struct {
 	file uint32 // the number in the file's name and header: num, or that of a layer that was merged into it
 
 	f     disk.File // nil: not open
-	table []byte    // the table as on disk, without padding; nil: not in memory
+	table *table    // nil: no part of it is in memory
 
 	used   atomic.Bool  // used since the cache's hand passed
 	cached atomic.Bool  // in the cache's ring
@@ -34,46 +33,28 @@ type layer struct {
 	listed bool        // in file.dirty; guarded by file.mu
 	sync   batcher
 
+	backlog backlog
+	queued  bool // in the queue of writeback; guarded by its mu
+	bypass  bypassed
+
 	syncing  sync.Mutex  // held during each sync of the file
 	unsynced atomic.Bool // the last sync has failed; the table is as it was then
 
-	blank       atomic.Bool   // valid with a table: no block has a code
+	blank       atomic.Bool   // valid with a complete table: no block has a code
 	strayWrites atomic.Uint64 // counts writes and punches that may have changed data of blocks that are absent and stayed so
 }
 
-// word returns a block's code as it lies in the table, in the byte order of the file. It is atomic
-// because it may change while a whole layer is compared or verified.
-func (l *layer) word(block uint32) *atomic.Uint32 {
-	return (*atomic.Uint32)(unsafe.Pointer(&l.table[block*chunk.CodeSize]))
-}
+// ready reports whether the file is open and its whole table in memory.
+func (l *layer) ready() bool { return l.table.complete() && l.f != nil }
 
-func (l *layer) code(block uint32) uint32 { return littleEndian(l.word(block).Load()) }
+// readyFor is ready for a request that needs only the codes of a range.
+func (l *layer) readyFor(p span) bool { return l.table.covers(p) && l.f != nil }
 
-func (l *layer) setCode(block, code uint32) {
-	if l.blank.Load() {
-		l.blank.Store(false)
-	}
-	l.word(block).Store(littleEndian(code))
-}
+// whole returns the range of the whole chunk.
+func (r *replica) whole() span { return span{0, r.blocks * chunk.BlockSize} }
 
-func (l *layer) setCodes(first uint32, codes []uint32) {
-	for i, code := range codes {
-		l.setCode(first+uint32(i), code)
-	}
-}
-
-// littleEndian converts a number between this machine's byte order and the file's.
-func littleEndian(n uint32) uint32 {
-	var b [chunk.CodeSize]byte
-	binary.LittleEndian.PutUint32(b[:], n)
-	return binary.NativeEndian.Uint32(b[:])
-}
-
-func (l *layer) ready() bool { return l.table != nil && l.f != nil }
-
-// load opens the file and reads its table into memory. The caller holds the replica's mu
-// exclusively.
-func (s *Store) load(l *layer) error {
+// load makes the layer ready for a range. The caller holds the replica's mu exclusively.
+func (s *Store) load(l *layer, p span) error {
 	if l.f == nil {
 		f, h, err := s.openLayer(l)
 		if err != nil {
@@ -82,18 +63,8 @@ func (s *Store) load(l *layer) error {
 		l.lossy.Store(h.Lossy)
 		l.opened(f)
 	}
-	if l.table == nil {
-		table := make([]byte, l.r.blocks*chunk.CodeSize)
-		if _, err := l.f.ReadAt(table, chunk.HeaderSize); err != nil {
-			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
-		}
-		if err := l.rejectLost(table); err != nil {
-			return err
-		}
-		l.keep(table)
-	}
 	l.used.Store(true)
-	return nil
+	return s.loadTable(l, p)
 }
 
 func (l *layer) opened(f disk.File) {
@@ -101,10 +72,11 @@ func (l *layer) opened(f disk.File) {
 	l.f = f
 }
 
-// keep sets the table, which equals that in the file.
-func (l *layer) keep(table []byte) {
-	l.table = table
-	l.blank.Store(isBlank(table))
+// created makes a layer ready whose empty file was just created.
+func (s *Store) created(l *layer, f disk.File, blocks uint32) {
+	f.Window(chunk.HeaderSize, chunk.TableSize(blocks))
+	l.f, l.table = f, s.blankTable(blocks)
+	l.blank.Store(true)
 }
 
 // isBlank tells whether a table has no code at all.
@@ -181,7 +153,7 @@ func (s *Store) store(l *layer, first uint32, data []byte, sums []uint32) error 
 }
 
 func (s *Store) storeAllocated(l *layer, first uint32, data []byte, sums []uint32, ahead bool) error {
-	done, cause := l.f.WriteAt(data, l.offset(first))
+	done, direct, cause := l.writeData(data, first)
 	if ahead && (l.r.rebuild == nil || l.r.rebuild.complete) {
 		if err := s.syncFirstWrite(l); err != nil {
 			return err
@@ -191,7 +163,20 @@ func (s *Store) storeAllocated(l *layer, first uint32, data []byte, sums []uint3
 		_, err := s.storedPart(l, first, data[:done], sums, cause)
 		return err
 	}
-	return s.storeSums(l, first, data, sums)
+	return s.storeSums(l, first, data, sums, direct)
+}
+
+// writeData writes the data of whole blocks. direct says that they went past the page cache.
+func (l *layer) writeData(data []byte, first uint32) (done int, direct bool, err error) {
+	if len(data) >= disk.MinDirect && l.r.rebuild == nil { // a pull holds the replica's lock exclusively, and should not wait for the disk
+		if direct, err = l.f.WriteDirect([][]byte{data}, l.offset(first)); err != nil {
+			return 0, false, err
+		} else if direct {
+			return len(data), true, nil
+		}
+	}
+	done, err = l.f.WriteAt(data, l.offset(first))
+	return done, false, err
 }
 
 // allocate accounts for the space that n blocks still need, and prepares them to be written. If
@@ -259,14 +244,14 @@ func (l *layer) lacking(first, n uint32) (bytes int64) {
 
 // storeSums stores the codes of blocks whose data are in the file, and appends the blocks to the
 // journal.
-func (s *Store) storeSums(l *layer, first uint32, data []byte, sums []uint32) error {
+func (s *Store) storeSums(l *layer, first uint32, data []byte, sums []uint32, direct bool) error {
 	l.setCodes(first, sums)
 	err := s.writeTable(l, first, uint32(len(sums)))
 	s.markDirty(l)
 	if err != nil {
 		return err
 	}
-	return s.appendJournal(l, journal.Record{First: first, Blocks: uint32(len(sums)), Sums: sums, Data: data})
+	return s.logChange(l, journal.Record{First: first, Blocks: uint32(len(sums)), Sums: sums, Data: data}, direct)
 }
 
 // storedPart handles a write that failed after some bytes. Blocks that were written completely get
@@ -278,7 +263,7 @@ func (s *Store) storedPart(l *layer, first uint32, done []byte, sums []uint32, c
 	l.strayWrites.Add(1)
 	s.markDirty(l)
 	if n > 0 {
-		if err := s.storeSums(l, first, done[:n*chunk.BlockSize], sums[:n]); err != nil {
+		if err := s.storeSums(l, first, done[:n*chunk.BlockSize], sums[:n], false); err != nil {
 			return 0, err
 		}
 	}
@@ -301,26 +286,35 @@ func (s *Store) roomInTable(l *layer, first, n uint32) error {
 
 // takeTable writes the present codes of n blocks, so that their pages have space on the disk.
 func (s *Store) takeTable(l *layer, first, n uint32) error {
-	asItIs := l.table[first*chunk.CodeSize : (first+n)*chunk.CodeSize]
-	if _, err := l.f.WriteAt(asItIs, chunk.CodeOffset(first)); err != nil {
-		return s.noRoom(l, err)
+	for block, asItIs := range l.table.parts(first, n) {
+		if _, err := l.f.WriteAt(asItIs, chunk.CodeOffset(block)); err != nil {
+			return s.noRoom(l, err)
+		}
 	}
 	return nil
 }
 
 // writeTable writes the codes of n blocks from memory to the file.
 func (s *Store) writeTable(l *layer, first, n uint32) error {
-	part := l.table[first*chunk.CodeSize : (first+n)*chunk.CodeSize]
-	if _, err := l.f.WriteAt(part, chunk.CodeOffset(first)); err != nil {
-		// If a new page of the table got no space, it had no codes before, and nothing has changed.
-		if _, e := l.f.ReadAt(part, chunk.CodeOffset(first)); e == nil && errors.Is(err, disk.ErrNoSpace) && allBelowSums(part) {
-			l.strayWrites.Add(1) // the data were written before
-			s.space.full()
-			return storeapi.ErrNoSpace
+	for block, part := range l.table.parts(first, n) {
+		if _, err := l.f.WriteAt(part, chunk.CodeOffset(block)); err != nil {
+			return s.tableRefused(l, block, uint32(len(part)/chunk.CodeSize), err)
 		}
-		return s.fail(l.r, "block table write", err)
 	}
 	return nil
+}
+
+// tableRefused handles a failed write of n codes on one page. If a new page got no space, it had no
+// codes before, and nothing has changed.
+func (s *Store) tableRefused(l *layer, first, n uint32, cause error) error {
+	l.table.own(first / tablePage)
+	part := l.table.part(first, n)
+	if _, err := l.f.ReadAt(part, chunk.CodeOffset(first)); err == nil && errors.Is(cause, disk.ErrNoSpace) && allBelowSums(part) {
+		l.strayWrites.Add(1) // the data were written before
+		s.space.full()
+		return storeapi.ErrNoSpace
+	}
+	return s.fail(l.r, "block table write", cause)
 }
 
 // allBelowSums tells whether no code in a part of a table stands for data.
@@ -378,7 +372,7 @@ func (s *Store) storeEmpty(l *layer, first, n, code uint32) error {
 	if err != nil {
 		return err
 	}
-	return s.appendJournal(l, journal.Record{First: first, Blocks: n, Code: code})
+	return s.logChange(l, journal.Record{First: first, Blocks: n, Code: code}, false)
 }
 
 // punchMoved punches n blocks that had no data, if the file has some there nevertheless. A merge of
@@ -415,6 +409,11 @@ func (s *Store) markDirty(l *layer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l.dirty.Store(true)
+	f.list(l)
+}
+
+// list adds a layer to those that the next flush or checkpoint syncs. The caller holds f.mu.
+func (f *file) list(l *layer) {
 	if !l.listed {
 		l.listed = true
 		f.dirty = append(f.dirty, l)

@@ -57,5 +57,5 @@ func (r *replica) mayBegin(a storeapi.Access) bool {
 	defer r.mu.RUnlock()
 	top := r.top()
 	a.Version = r.version
-	return top != nil && top.num < a.Layer && !(top.table != nil && top.blank.Load()) && r.admitWrite(a, span{}) == nil && r.mayAdd(a.Layer) == nil
+	return top != nil && top.num < a.Layer && !(top.table.complete() && top.blank.Load()) && r.admitWrite(a, span{}) == nil && r.mayAdd(a.Layer) == nil
 }

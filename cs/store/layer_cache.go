@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -13,6 +14,9 @@ const (
 	// dirtyTables is the factor by which tables in memory may exceed maxTableBytes, as long as those
 	// that could be dropped belong to dirty layers (evict).
 	dirtyTables = 4
+	// dirtyFiles says by which fraction, one in so many, open files may exceed MostFiles for the
+	// same reason.
+	dirtyFiles = 8
 	// evictTries bounds how many entries the hand looks at for each layer that is loaded.
 	evictTries = 64
 )
@@ -24,34 +28,48 @@ type cache struct {
 	mu        sync.Mutex
 	ring      []*layer
 	hand      int
-	tables    int64 // bytes
+	tables    atomic.Int64 // bytes
 	maxFiles  int
 	maxTables int64
 }
 
-// loaded is called after a load, without locks held. grown is the size of the table that was
-// loaded, if any.
-func (s *Store) loaded(l *layer, grown int) {
+// loaded is called after a load, without locks held.
+func (s *Store) loaded(l *layer) {
 	c := &s.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.tables += int64(grown)
 	if !l.cached.Swap(true) {
 		c.ring = append(c.ring, l)
 	}
-	for tries := 0; tries < evictTries && (len(c.ring) > c.maxFiles || c.tables > c.maxTables); tries++ {
+	s.sweep(l.r, evictTries)
+}
+
+// trimCache brings the cache back within its limits. Writes add pages to tables without a load, and
+// only a sync allows these to be dropped.
+func (s *Store) trimCache() {
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+	s.sweep(nil, 2*len(s.cache.ring))
+}
+
+// sweep moves the hand until the cache is within its limits. It spares the layers of one replica,
+// or else a long chain would never be ready as a whole. The caller holds cache.mu.
+func (s *Store) sweep(spared *replica, tries int) {
+	c := &s.cache
+	for ; tries > 0 && len(c.ring) > 0 && (len(c.ring) > c.maxFiles || c.tables.Load() > c.maxTables); tries-- {
 		c.hand++
 		if c.hand >= len(c.ring) {
 			c.hand = 0
 		}
-		if v := c.ring[c.hand]; v.r != l.r { // otherwise a long chain of layers would never be ready as a whole
+		if v := c.ring[c.hand]; v.r != spared {
 			s.evict(v)
 		}
 	}
 }
 
 // evict drops a layer's table and, if too many files are open, closes its file. It does nothing if
-// the layer is in use, or if the table may be needed to rewrite it. The caller holds cache.mu.
+// the layer is in use, or if the table may be needed to rewrite it. A dirty layer needs a sync,
+// so it is evicted only if the cache is far above a limit. The caller holds cache.mu.
 func (s *Store) evict(l *layer) {
 	c := &s.cache
 	if l.used.Swap(false) || !l.r.mu.TryLock() {
@@ -62,7 +80,7 @@ func (s *Store) evict(l *layer) {
 		return
 	}
 	full := len(c.ring) > c.maxFiles
-	if l.dirty.Load() && !full && c.tables <= dirtyTables*c.maxTables {
+	if l.dirty.Load() && len(c.ring) <= c.maxFiles+c.maxFiles/dirtyFiles && c.tables.Load() <= dirtyTables*c.maxTables {
 		return
 	}
 	// The kernel reports a failed write only to processes that have the file open. So sync first,
@@ -71,8 +89,7 @@ func (s *Store) evict(l *layer) {
 	if err != nil && !l.r.unrewritable.Load() {
 		return
 	}
-	c.tables -= int64(len(l.table))
-	l.table = nil
+	l.dropTable()
 	if full && err == nil {
 		_ = s.closeLayer(l)
 		c.drop(c.hand)
@@ -105,8 +122,8 @@ func (s *Store) forget(layers []*layer) error {
 				break
 			}
 		}
-		c.tables -= int64(len(l.table))
-		l.table = nil
+		l.dropTable()
+		s.writeback.release(l.backlog.take())
 		errs = append(errs, s.closeLayer(l))
 	}
 	return errors.Join(errs...)

@@ -186,8 +186,7 @@ func (s *Store) makeLayers(rs []*replica, num uint32) error {
 		if err = e; err != nil {
 			break
 		}
-		l.opened(f)
-		l.keep(make([]byte, r.blocks*chunk.CodeSize))
+		s.created(l, f, r.blocks)
 		layers, dirs[dir] = append(layers, l), true
 	}
 	err = errors.Join(err, parallel(len(layers), func(i int) error { return layers[i].f.Sync() }))
@@ -206,7 +205,7 @@ func (s *Store) makeLayers(rs []*replica, num uint32) error {
 	s.space.used.Add(int64(len(rs)) * chunk.HeaderSize)
 	for _, l := range layers {
 		l.r.insert(l)
-		s.loaded(l, len(l.table))
+		s.loaded(l)
 	}
 	return nil
 }

@@ -28,9 +28,9 @@ func (s *Store) becomeLossy(l *layer) error {
 	return nil
 }
 
-// rejectLost replaces codes for lost blocks in the table of a file without lost blocks, in memory
-// and in the file. They are damage of the table (chunk.Header.DecodeCodes).
-func (l *layer) rejectLost(table []byte) error {
+// rejectLost replaces codes for lost blocks in a page of the table of a file without lost blocks,
+// in memory and in the file. They are damage of the table (chunk.Header.DecodeCodes).
+func (l *layer) rejectLost(table []byte, off int64) error {
 	if l.lossy.Load() {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (l *layer) rejectLost(table []byte) error {
 			continue
 		}
 		code := chunk.EncodeCodes(table[at:], []uint32{chunk.LeastSum})
-		if _, err := l.f.WriteAt(code, chunk.HeaderSize+int64(at)); err != nil {
+		if _, err := l.f.WriteAt(code, off+int64(at)); err != nil {
 			return fmt.Errorf("%w: block table of layer %d: %w", storeapi.ErrIO, l.num, err)
 		}
 	}
@@ -88,5 +88,5 @@ func (v *verifying) lose(l *layer, block uint32) error {
 	}
 	v.sum.Lost++
 	v.s.logger.Error("block lost; no intact replica remains", "chunk", v.r.id.String(), "layer", l.num, "block", block)
-	return v.s.appendJournal(l, journal.Record{First: block, Blocks: 1, Code: chunk.Lost})
+	return v.s.logChange(l, journal.Record{First: block, Blocks: 1, Code: chunk.Lost}, false)
 }

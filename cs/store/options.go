@@ -25,6 +25,11 @@ type Options struct {
 	// bytes replayed and an estimate of the total. It must not block. If it returns an error, Open
 	// fails with that, and the next Open goes on from there. May be nil.
 	Replaying func(done, total int64) error
+	// InternalJournal is the size in bytes of the journal that a store without one of its own keeps
+	// on its disk while it is open. 0: none.
+	InternalJournal int64
+	// Bypass, if set by a test, decides whether a write would rather bypass the internal journal.
+	Bypass func() bool
 	// LeftOut are safety rules that a test leaves out.
 	LeftOut rules.Set
 

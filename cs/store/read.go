@@ -98,7 +98,7 @@ func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*lay
 			return nil, err
 		}
 		chain := r.seen(a, m.alone)
-		if ready(chain) {
+		if readyFor(chain, p) {
 			return chain, nil
 		}
 		r.mu.RUnlock()
@@ -108,10 +108,20 @@ func (s *Store) enterRead(r *replica, a storeapi.Access, p span, m mode) ([]*lay
 		case s.closed.Load():
 			return nil, storeapi.ErrClosed
 		}
-		if err := s.loadLayers(r, func() []*layer { return r.seen(a, m.alone) }); err != nil {
+		if err := s.loadRead(r, a, p, m.alone); err != nil {
 			return nil, err
 		}
 	}
+}
+
+// loadRead loads what a read needs.
+func (s *Store) loadRead(r *replica, a storeapi.Access, p span, alone bool) error {
+	return s.loadParts(r, func() []*layer {
+		if !p.in(r.blocks) { // the replica was replaced meanwhile
+			return nil
+		}
+		return r.seen(a, alone)
+	}, func(*layer) span { return p })
 }
 
 // seen returns the layers that a read sees: the chain or, for a single layer, its files here. A
@@ -126,9 +136,12 @@ func (r *replica) seen(a storeapi.Access, alone bool) []*layer {
 }
 
 // ready tells whether all layers are ready, and marks them as used.
-func ready(layers []*layer) bool {
+func ready(layers []*layer) bool { return len(layers) == 0 || readyFor(layers, layers[0].r.whole()) }
+
+// readyFor is ready for a range.
+func readyFor(layers []*layer, p span) bool {
 	for _, l := range layers {
-		if !l.ready() {
+		if !l.readyFor(p) {
 			return false
 		}
 		if !l.used.Load() {

@@ -23,9 +23,13 @@ type file struct {
 	mayBeUnverified atomic.Bool  // set when the store is opened if replicas are unverified, cleared by the first flush that finds none
 	failed          atomic.Int32 // replicas that lost data and were not dropped yet: Flush fails
 
+	habit flushHabit
+	paced atomic.Int64 // until when writes wait for the disk to catch up, on the clock of writeback
+
 	mu       sync.Mutex
 	replicas map[uint32]*replica
 	dirty    []*layer // written since the last flush began or, with a journal, since the last checkpoint began
+	bypassed []*layer // with writes that bypassed the journal since the last flush began
 }
 
 // replica is a replica of one chunk of a file. Its fields change only with both ctl and mu held;
@@ -147,7 +151,7 @@ func (r *replica) top() *layer {
 // before those.
 func (r *replica) taking(num uint32) *layer {
 	for _, l := range r.above(num) {
-		if l.table == nil || !l.blank.Load() {
+		if !l.table.complete() || !l.blank.Load() {
 			return nil
 		}
 		if !l.used.Load() {
@@ -162,7 +166,7 @@ func (r *replica) above(num uint32) []*layer { return r.layers[len(r.chain(num))
 
 // frozen tells whether a layer above that number is known to have a code.
 func (r *replica) frozen(num uint32) bool {
-	return slices.ContainsFunc(r.above(num), func(l *layer) bool { return l.table != nil && !l.blank.Load() })
+	return slices.ContainsFunc(r.above(num), func(l *layer) bool { return l.table.complete() && !l.blank.Load() })
 }
 
 // part returns the layers that layer num consists of, bottom first: itself, and those with the next

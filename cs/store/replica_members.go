@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
+	"pstorage/cs/journal"
 	"pstorage/cs/storeapi"
 	"pstorage/meta/rules"
 )
@@ -198,8 +199,8 @@ func (s *Store) Inventory(yield func(Replica) bool) {
 	}
 }
 
-// Ready tells whether a write to the chunk can go ahead without waiting for the activity log, or
-// for the disk to open the layer.
+// Ready tells whether a write to the chunk can go ahead without waiting: for the activity log,
+// for the disk to load the layer, for writeback, or for space in the journal.
 func (s *Store) Ready(id chunk.ID, layer, off, length uint32) bool {
 	r := s.lookup(id)
 	if r == nil || !r.mu.TryRLock() {
@@ -207,5 +208,10 @@ func (s *Store) Ready(id chunk.ID, layer, off, length uint32) bool {
 	}
 	defer r.mu.RUnlock()
 	l := r.taking(layer)
-	return r.log.open.Load() && l != nil && l.ready() && s.chainReady(r, layer, span{off, length})
+	p := span{off, length}
+	if !p.in(r.blocks) {
+		return true // it is refused at once
+	}
+	return r.log.open.Load() && l != nil && l.readyFor(r.needs(p)) && s.chainReady(r, layer, p) &&
+		s.delay(r.file) == 0 && (!s.journaling() || s.journal.HasRoom(journal.RoomFor(p.count())))
 }

@@ -33,7 +33,10 @@ type Store struct {
 	mergeLast    int
 	syncs        chan struct{}    // one element for each sync in progress
 	journal      *journal.Journal // nil: none
+	internal     bool             // the journal is an internal one
+	retired      atomic.Bool      // the internal journal has failed, and the store goes on without it
 	checkpointer *checkpointer
+	writeback    writeback
 	partials     atomic.Int64 // partial blocks that rebuilds keep
 	unaligned    unaligned
 	intents      chan struct{} // one element for each intent in the database
@@ -115,6 +118,9 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	if err == nil {
 		err = s.recoverIntents(was, db)
 	}
+	if err == nil && s.journal == nil && o.InternalJournal > 0 {
+		err = s.beginInternal(was, db)
+	}
 	if err != nil {
 		if s.journal != nil {
 			err = errors.Join(err, s.journal.Close())
@@ -127,6 +133,7 @@ func open(fsys disk.FS, dir string, o Options, db dated) (*Store, error) {
 	if s.journal != nil {
 		go s.checkpointLoop()
 	}
+	go s.writebackLoop()
 	if err := s.finishRemovals(); err != nil {
 		s.logger.Warn("cannot finish deleting replicas", "error", err)
 	}
@@ -188,6 +195,7 @@ func newStore(fsys disk.FS, dir string, o Options) *Store {
 	if reserve == 0 {
 		reserve = DefaultReserve
 	}
+	s.writeback.init()
 	s.space = space{fs: fsys, dir: dir, reserve: max(0, reserve)}
 	for i := range s.shards {
 		s.shards[i].m = map[chunk.ID]*replica{}
@@ -257,6 +265,7 @@ func (s *Store) Close() error {
 		return storeapi.ErrClosed
 	}
 	s.measure.Wait()
+	s.writeback.stop()
 	s.stopJournal()
 	var errs []error
 	var last []*replica
@@ -270,7 +279,7 @@ func (s *Store) Close() error {
 	s.reporter.close()
 	errs = append(errs, s.closeJournal())
 	if !s.unclean.Load() { // failed replicas are recorded as such
-		errs = append(errs, s.db.commit(disk.Change{Key: metaKey(metaClean), Value: []byte{1}}))
+		errs = append(errs, s.db.commit(s.closedClean()...))
 	}
 	for _, r := range last { // last, because it may take long
 		if err := s.rewrite(r); err != nil {
@@ -280,6 +289,16 @@ func (s *Store) Close() error {
 	}
 	errs = append(errs, s.db.close())
 	return errors.Join(errs...)
+}
+
+// closedClean returns the changes which record that all writes are in the chunk files. An internal
+// journal ends here, so that a closed store can be used by versions that have none.
+func (s *Store) closedClean() []disk.Change {
+	changes := []disk.Change{{Key: metaKey(metaClean), Value: []byte{1}}}
+	if s.internal {
+		changes = append(changes, disk.Change{Key: metaKey(metaJournal)})
+	}
+	return changes
 }
 
 // closeReplica syncs and closes the files of a replica for good.

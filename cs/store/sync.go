@@ -20,6 +20,22 @@ func (s *Store) syncLayer(l *layer) error {
 func (s *Store) syncRun(l *layer) error {
 	s.syncs <- struct{}{}
 	defer func() { <-s.syncs }()
+	return s.covering(l, s.syncPinned)
+}
+
+// covering calls a function that syncs the layer, and accounts for the writes that this covers.
+func (s *Store) covering(l *layer, sync func(*layer) error) error {
+	defer s.writeback.release(l.backlog.take())
+	bypassed := l.bypass.writes.Load() // before dirty is cleared: they set it before they are counted
+	err := sync(l)
+	if err == nil {
+		l.bypass.durable.Store(bypassed)
+	}
+	return err
+}
+
+// syncPinned syncs the layer without holding the replica's lock meanwhile.
+func (s *Store) syncPinned(l *layer) error {
 	l.r.mu.RLock()
 	if l.r.failed.Load() {
 		l.r.mu.RUnlock()
@@ -58,7 +74,9 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 
 // syncLocked is syncLayer for a caller that holds the replica's mu exclusively. No other sync may
 // be in progress.
-func (s *Store) syncLocked(l *layer) error {
+func (s *Store) syncLocked(l *layer) error { return s.covering(l, s.syncAlone) }
+
+func (s *Store) syncAlone(l *layer) error {
 	if l.r.failed.Load() {
 		return chunkError(l.r.id, storeapi.ErrIO)
 	}
@@ -86,14 +104,20 @@ func (s *Store) syncPromised(layers []*layer) error {
 }
 
 // parallel calls f for 0 to n-1, several at once, and returns the first error in that order.
-func parallel(n int, f func(i int) error) error {
+func parallel(n int, f func(i int) error) error { return inParallel(n, parallelSyncs, f) }
+
+// inParallel is parallel with at most width calls at once.
+func inParallel(n, width int, f func(i int) error) error {
+	if n == 0 {
+		return nil
+	}
 	if n == 1 {
 		return f(0)
 	}
 	errs := make([]error, n)
 	next := make(chan int)
 	var wg sync.WaitGroup
-	for range min(n, parallelSyncs) {
+	for range min(n, width) {
 		wg.Go(func() {
 			for i := range next {
 				errs[i] = f(i)
@@ -138,9 +162,12 @@ func (s *Store) Flush(file, epoch uint64) error {
 }
 
 func (s *Store) flushFile(f *file) error {
+	f.habit.flush()
 	var err error
-	if s.journal != nil {
-		err = s.syncJournal()
+	if s.journaling() {
+		if err = s.withoutJournal(s.syncJournal()); err == nil {
+			err = s.syncLayers(f.takeBypassed())
+		}
 	} else {
 		err = s.syncLayers(f.takeDirty())
 	}

@@ -83,7 +83,7 @@ func Check(fsys disk.FS, dir string, report func(Problem)) (Summary, error) {
 		c.replica(id, was.replicas[id])
 	}
 	if was.journal != nil {
-		if info := was.journal.inspect(fsys); info.Damage != nil {
+		if info := was.journal.inspect(fsys, dir); info.Damage != nil {
 			c.problem(Damage, chunk.ID{}, 0, NoBlock, info.Damage.Error())
 		} else if info.Records > 0 {
 			c.problem(Note, chunk.ID{}, 0, NoBlock, fmt.Sprintf("the write journal in %s will be replayed at the next start "+

@@ -50,7 +50,7 @@ func Dump(fsys disk.FS, dir string, w io.Writer, id *chunk.ID) error {
 	}
 	out := &strings.Builder{}
 	if id == nil {
-		dumpStore(out, fsys, was)
+		dumpStore(out, fsys, dir, was)
 	} else if err := dumpChunk(out, fsys, dir, was, *id); err != nil {
 		return fmt.Errorf("cannot dump %s: %w", dir, err)
 	}
@@ -58,10 +58,10 @@ func Dump(fsys disk.FS, dir string, w io.Writer, id *chunk.ID) error {
 	return err
 }
 
-func dumpStore(out *strings.Builder, fsys disk.FS, was *saved) {
+func dumpStore(out *strings.Builder, fsys disk.FS, dir string, was *saved) {
 	fmt.Fprintf(out, "format %d, last boot ID %q, clean shutdown: %t\n", was.format, was.boot, was.clean)
 	if was.journal != nil {
-		info := was.journal.inspect(fsys)
+		info := was.journal.inspect(fsys, dir)
 		fmt.Fprintf(out, "write journal in %s, id %x, run %d, %d bytes, %d records to replay", info.Dir, was.journal.id, was.journal.run, info.Size, info.Records)
 		if info.Damage != nil {
 			fmt.Fprintf(out, ", corrupt: %v", info.Damage)

@@ -50,16 +50,15 @@ func (s *Store) ClearUnverified(id chunk.ID, version uint64, unflushed uint32, l
 // unverified replica refuses all of them.
 func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 	r.mu.Lock()
-	had := len(l.table)
-	err := s.load(l)
+	err := s.load(l, r.whole())
 	if err != nil {
 		r.mu.Unlock()
 		return err
 	}
-	w.r, w.l, w.f, w.table = r, l, l.f, slices.Clone(l.table)
+	w.r, w.l, w.f, w.table = r, l, l.f, l.table.bytes()
 	l.pins.Add(1) // keeps the cache from closing the file
 	r.mu.Unlock()
-	s.loaded(l, len(w.table)-had)
+	s.loaded(l)
 	defer l.pins.Add(-1)
 	for block := range r.blocks {
 		if err := w.clearBlock(block); err != nil {
@@ -73,7 +72,7 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 		s.logger.Warn("recovered blocks that were being written during a power failure", "chunk", r.id.String(), "layer", l.num, "reverted", w.absent, "kept", w.kept)
 	}
 	if w.changed {
-		if err := writePages(w.f, w.table); err != nil {
+		if err := writePages(w.f, 0, w.table); err != nil {
 			return s.fail(r, "block table write", err)
 		}
 		s.reload(l)
@@ -84,12 +83,8 @@ func (s *Store) clearLayer(r *replica, l *layer, w clearing) error {
 // reload drops a layer's table from memory, so that the next use reads it again.
 func (s *Store) reload(l *layer) {
 	l.r.mu.Lock()
-	had := len(l.table)
-	l.table = nil
-	l.r.mu.Unlock()
-	s.cache.mu.Lock()
-	s.cache.tables -= int64(had)
-	s.cache.mu.Unlock()
+	defer l.r.mu.Unlock()
+	l.dropTable()
 }
 
 type clearing struct {

@@ -19,8 +19,6 @@ const (
 	// verifyTries is how often a mismatch is checked again while clients write, before the replica is
 	// locked for a final check. Usually the block was just being written.
 	verifyTries = 4
-	// tablePage is the number of codes in one raw read of the table.
-	tablePage = disk.RawUnit / chunk.CodeSize
 )
 
 // Verified has the results of the verification of a replica.
@@ -274,7 +272,7 @@ func (v *verifying) pageAgain(l *layer, raw disk.Raw, first, n uint32) error {
 	good := false
 	err := v.alone(l, func() error {
 		_, err := raw.ReadAt(v.table, chunk.CodeOffset(first))
-		part := l.table[first*chunk.CodeSize : (first+n)*chunk.CodeSize]
+		part := l.table.part(first, n)
 		good = err == nil && bytes.Equal(v.table[:len(part)], part)
 		return nil
 	})

@@ -115,7 +115,7 @@ func (v *verifying) restore(l *layer, block uint32, good []byte) error {
 func (v *verifying) repairPage(b badPart) error {
 	return v.alone(b.l, func() error {
 		end := min(b.block+tablePage, v.blocks)
-		_, err := b.l.f.WriteAt(b.l.table[b.block*chunk.CodeSize:end*chunk.CodeSize], chunk.CodeOffset(b.block))
+		_, err := b.l.f.WriteAt(b.l.table.part(b.block, end-b.block), chunk.CodeOffset(b.block))
 		return v.written(b.l, err)
 	})
 }
@@ -199,7 +199,7 @@ func (v *verifying) confirmPart(b badPart) (good bool, err error) {
 
 func (v *verifying) pageMatches(b badPart, raw disk.Raw) bool {
 	end := min(b.block+tablePage, v.blocks)
-	part := b.l.table[b.block*chunk.CodeSize : end*chunk.CodeSize]
+	part := b.l.table.part(b.block, end-b.block)
 	_, err := raw.ReadAt(v.table, chunk.CodeOffset(b.block))
 	return err == nil && string(v.table[:len(part)]) == string(part)
 }

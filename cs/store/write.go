@@ -24,6 +24,10 @@ func (s *Store) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, s
 	if !a.Summed && !verify(id, p, data, sums) {
 		return chunkError(id, storeapi.ErrBadSum)
 	}
+	s.pace(r.file)
+	if sync {
+		r.file.habit.flush()
+	}
 	room, err := s.reserve(journal.RoomFor(p.count()))
 	if err != nil {
 		return chunkError(id, err)

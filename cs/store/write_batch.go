@@ -34,6 +34,7 @@ func (s *Store) writeBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part
 	if !ok {
 		return false
 	}
+	s.pace(r.file)
 	room, err = s.reserve(room)
 	if err != nil {
 		return false
@@ -105,7 +106,8 @@ func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int)
 
 // storeParts writes the data, then the codes, and appends the blocks to the journal.
 func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part) (stored int) {
-	if done, err := s.writeParts(l, first, batch); err != nil {
+	done, direct, err := s.writeParts(l, first, batch)
+	if err != nil {
 		var data []byte
 		var sums []uint32
 		for i := range batch {
@@ -117,26 +119,31 @@ func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part) (st
 	for i := range batch {
 		l.setCodes(batch[i].Off/chunk.BlockSize, batch[i].Sums)
 	}
-	err := s.writeTable(l, first, n)
+	err = s.writeTable(l, first, n)
 	s.markDirty(l)
 	if err != nil {
 		return 0
 	}
+	bypass := s.account(l, first, n, !direct)
 	for i := range batch {
 		w := &batch[i]
-		w.Err = chunkError(l.r.id, s.appendJournal(l, journal.Record{First: w.Off / chunk.BlockSize, Blocks: uint32(len(w.Sums)), Sums: w.Sums, Data: w.Data}))
+		rec := journal.Record{First: w.Off / chunk.BlockSize, Blocks: uint32(len(w.Sums)), Sums: w.Sums, Data: w.Data}
+		w.Err = chunkError(l.r.id, s.appendJournal(l, rec, bypass))
 	}
 	return int(n)
 }
 
-func (s *Store) writeParts(l *layer, first uint32, batch []storeapi.Part) (done int, err error) {
+// writeParts is layer.writeData for a batch. done counts only after an error.
+func (s *Store) writeParts(l *layer, first uint32, batch []storeapi.Part) (done int, direct bool, err error) {
 	data := batchData.Get().(*[][]byte)
 	for i := range batch {
 		*data = append(*data, batch[i].Data)
 	}
-	done, err = l.f.WritevAt(*data, l.offset(first))
+	if direct, err = l.f.WriteDirect(*data, l.offset(first)); !direct && err == nil {
+		done, err = l.f.WritevAt(*data, l.offset(first))
+	}
 	clear(*data)
 	*data = (*data)[:0]
 	batchData.Put(data)
-	return done, err
+	return done, direct, err
 }

@@ -190,7 +190,7 @@ func (l *layer) hides(lower []*layer, block uint32) bool {
 		return true
 	}
 	for _, l := range lower {
-		if l.table == nil || l.code(block) != chunk.Absent {
+		if !l.table.has(block) || l.code(block) != chunk.Absent {
 			return true
 		}
 	}

@@ -50,6 +50,8 @@ var bugs = []planted{
 	{rules.R9loss, "a flush succeeds whose writes are lost", unreported},
 	{rules.R10, "a replica that does not verify is kept", rotten},
 	{rules.R10lost, "a block is given up while a server is away that may have a good copy", awaited},
+	{rules.Jbypass, "a write bypasses the journal although that has a record of its blocks", bypassedOver},
+	{rules.Jflush, "a flush syncs only the journal", bypassedAlone},
 	{rules.Atomic, "an atomic write is done block by block", halfDone},
 	{rules.R11wait, "a snapshot is taken while writes are in flight", snapshotInFlight},
 	{rules.R11flush, "a snapshot is read before it is on stable storage", unflushedSnapshot},

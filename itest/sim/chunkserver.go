@@ -121,9 +121,26 @@ func (c *chunkServer) start() (err error) {
 	}
 	c.server, err = cs.Start(context.Background(), cs.Config{Dir: c.dir, Meta: c.meta, Disk: c.disk, Listener: l, Advertise: c.address,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) { return c.s.net.dial(ctx, c.name, addr) },
-		Wrap: c.wrap, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
+		Wrap: c.wrap, Tune: c.tune, Logger: c.s.trace.logger(c.name), LeftOut: c.s.options.LeftOut})
 	c.s.trace.logf(c.name, "starts: %v", err)
 	return err
+}
+
+// internalJournal is the size of internal journals: just enough for the largest request.
+const internalJournal = 3 << 20
+
+// tune gives all servers but one an internal journal, unless they have another. A third of the
+// writes would rather bypass it, unless a script decides.
+func (c *chunkServer) tune(o *store.Options) {
+	if c.number != chunkServers || c.s.options.Script != nil {
+		o.InternalJournal = internalJournal
+	}
+	o.Bypass = func() bool {
+		if decided := c.s.bypass.Load(); decided != nil {
+			return *decided
+		}
+		return rand.IntN(3) == 0
+	}
 }
 
 func (c *chunkServer) wrap(st *store.Store) cs.Engine {

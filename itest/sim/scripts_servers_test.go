@@ -231,6 +231,25 @@ func flushed(s *stage) {
 	s.need(errors.Join(m[0].back(), m[1].back()))
 }
 
+// bypassedAlone is flushed, with writes that bypass the journals.
+func bypassedAlone(s *stage) {
+	s.bypass.Store(new(true))
+	flushed(s)
+}
+
+// bypassedOver is bypassedAlone, after the same blocks were written to the journals.
+func bypassedOver(s *stage) {
+	s.bypass.Store(new(false))
+	a := s.open(s.volumes[1], nil)
+	a.does(a.writes(0, few...), a.flush)
+	s.bypass.Store(new(true))
+	a.does(a.writes(0, few...), a.flush)
+	m := s.members(s.volumes[1], 0)
+	s.kill(m[0], true)
+	s.kill(m[1], true)
+	s.need(errors.Join(m[0].back(), m[1].back()))
+}
+
 // unreported: all replicas lose power after unflushed writes. The holder survives, and then
 // flushes.
 func unreported(s *stage) {

@@ -105,7 +105,7 @@ func (o *Options) diskSize() int64 {
 	if o.Journals {
 		return 64<<20 + store.MinJournal
 	}
-	return 64 << 20
+	return 64<<20 + internalJournal
 }
 
 // Result of a run.
@@ -122,6 +122,8 @@ type Result struct {
 
 // Sim is a run.
 type Sim struct {
+	bypass atomic.Pointer[bool] // whether writes would rather bypass internal journals; nil: at random
+
 	options   Options
 	dir       string
 	rand      *rand.Rand

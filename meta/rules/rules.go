@@ -59,13 +59,15 @@ const (
 	R17lifetime                  // the kernel removes an address with the node's lease
 	R17left                      // a restarted daemon knows what the one before has left on the host
 	R18compare                   // a writer that has lost its lease continues only if no other client has written
+	Jbypass                      // a write does not bypass the journal while that has a record of its block
+	Jflush                       // a flush syncs the files with writes that have bypassed the journal
 	end
 )
 
 var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R2resend", "R3", "R4commit", "R4acks", "R4lastgood", "R5fence",
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
-	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare"}
+	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare", "Jbypass", "Jflush"}
 
 // Has tells whether a rule is switched off.
 func (s Set) Has(rule Set) bool { return CanLeaveOut && s&rule != 0 }
