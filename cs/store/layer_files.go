@@ -63,16 +63,6 @@ func (s *Store) makeFolder(id chunk.ID) (string, error) {
 	return dir, nil
 }
 
-// makeFile creates the file of a layer, durably. Its name is not durable yet: makeFile returns the
-// folder, which the caller has to sync.
-func (s *Store) makeFile(h chunk.Header) (string, error) {
-	f, dir, err := s.createFile(h)
-	if err != nil {
-		return "", err
-	}
-	return dir, errors.Join(f.Sync(), f.Close())
-}
-
 // createFile creates the file of a layer, empty or, if it is lossy, with all blocks lost. It
 // returns the file and its folder, neither of which is synced. A file that exists already was left
 // by a crash, and belongs to no replica.

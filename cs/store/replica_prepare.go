@@ -10,13 +10,18 @@ import (
 	"pstorage/cs/storeapi"
 )
 
+// keptOpen is the most entries of one Prepare whose files stay open.
+const keptOpen = 128
+
 // preparing is the progress of one entry of Prepare.
 type preparing struct {
 	p      Preparation
 	r      *replica
-	base   bool // the replica's files stay, as the base of a rebuild
-	skip   bool // the replica was prepared before
-	opens  bool // adds the replica to the activity log at once, since each pull would otherwise begin with a wait for that
+	base   bool      // the replica's files stay, as the base of a rebuild
+	skip   bool      // the replica was prepared before
+	opens  bool      // adds the replica to the activity log at once, since each pull would otherwise begin with a wait for that
+	keep   bool      // the new file stays open, since a write is about to come
+	file   disk.File // that file, until the replica has it
 	folder string
 	gone   []uint32 // layers of the base that the file does not have
 	files  []uint32 // their files
@@ -30,7 +35,7 @@ func (s *Store) Prepare(chunks []Preparation) []error {
 	work := make([]*preparing, len(chunks))
 	ids := make([]chunk.ID, len(chunks))
 	for i, p := range chunks {
-		work[i] = &preparing{p: p, err: p.validate()}
+		work[i] = &preparing{p: p, keep: i < keptOpen, err: p.validate()}
 		ids[i] = p.ID
 	}
 	if s.closed.Load() {
@@ -134,6 +139,9 @@ func (s *Store) prepare(work []*preparing) {
 				s.prepared(w)
 			}
 		}
+		if w.file != nil {
+			_ = w.file.Close() // it was synced, and nothing was written since
+		}
 	}
 }
 
@@ -228,9 +236,15 @@ func (s *Store) prepareFiles(w *preparing) error {
 	if err := s.space.left(); err != nil {
 		return err
 	}
-	var err error
-	w.folder, err = s.makeFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks, Lossy: w.p.Lost})
-	return err
+	f, folder, err := s.createFile(chunk.Header{ID: w.r.id, Layer: top, Blocks: w.p.Blocks, Lossy: w.p.Lost})
+	if err != nil {
+		return err
+	}
+	if w.folder, err = folder, f.Sync(); err != nil || !w.keep || !w.empty() {
+		return errors.Join(err, f.Close())
+	}
+	w.file = f
+	return nil
 }
 
 // still ends writes to a replica that is about to become the base of a rebuild. That must happen
@@ -247,18 +261,38 @@ func (r *replica) still() {
 
 // syncFolders makes the names of the new files durable, with one sync for each folder.
 func (s *Store) syncFolders(work []*preparing) {
-	done := map[string]error{}
+	var folders []string
 	for _, w := range work {
-		if w.err != nil || w.folder == "" {
-			continue
+		if w.err == nil && w.folder != "" {
+			folders = append(folders, w.folder)
 		}
-		err, ok := done[w.folder]
-		if !ok {
-			err = diskError(s.fs.SyncDir(w.folder))
-			done[w.folder] = err
-		}
-		w.err = err
 	}
+	slices.Sort(folders)
+	folders = slices.Compact(folders)
+	errs := make([]error, len(folders))
+	_ = parallel(len(folders), func(i int) error {
+		errs[i] = diskError(s.fs.SyncDir(folders[i]))
+		return nil
+	})
+	for _, w := range work {
+		if i, synced := slices.BinarySearch(folders, w.folder); synced && w.err == nil {
+			w.err = errs[i]
+		}
+	}
+}
+
+// adopt makes the new replica's only layer ready with the file that was just created, unless a
+// request has loaded it meanwhile.
+func (s *Store) adopt(w *preparing) {
+	r := w.r
+	r.mu.Lock()
+	l := r.top()
+	if l.f == nil {
+		s.created(l, w.file, r.blocks)
+		w.file = nil
+	}
+	r.mu.Unlock()
+	s.loaded(l)
 }
 
 // prepared updates the mirror in memory after the transaction.
@@ -279,6 +313,9 @@ func (s *Store) prepared(w *preparing) {
 	r.mu.Unlock()
 	s.retire(r, w.gone)
 	r.setLayers(w.rec.layers)
+	if w.file != nil {
+		s.adopt(w)
+	}
 	if w.folder != "" {
 		s.space.used.Add(chunk.HeaderSize)
 	}
