@@ -9,8 +9,10 @@ import (
 const (
 	// ssdEvidence is how many reads the SSD must have served before it is compared with the cluster.
 	ssdEvidence = 256
-	// clusterSample is the share of the SSD's reads, one in so many, that measure the cluster instead.
-	clusterSample = 256
+	// Of every clusterPeriod reads of the SSD, clusterBurst in a row measure the cluster instead. A
+	// single read would mostly measure how long an idle server takes to wake up.
+	clusterPeriod = 4096
+	clusterBurst  = 16
 	// ssdSample is the share of the diverted reads, one in so many, that also measure the SSD.
 	ssdSample = 8
 )
@@ -30,10 +32,10 @@ func (r *cacheRace) divert(now int64) (divert, warm bool) {
 		return false, false
 	}
 	n := r.reads.Add(1)
-	if r.cluster.served.Load() > 0 && r.ssd.readCost(now) > r.cluster.readCost(now)*5/4 {
+	if r.cluster.served.Load() > 0 && r.ssd.readCost(now) > r.cluster.readCost(now)*9/8 {
 		return true, n%ssdSample == 0 && r.ssd.bytes.Load() == 0
 	}
-	return n%clusterSample == 0, false
+	return n%clusterPeriod < clusterBurst, false
 }
 
 // serveHits serves the reads of a batch that the cache has. It copies those in the page cache on

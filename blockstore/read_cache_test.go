@@ -207,17 +207,17 @@ func TestTheFasterOfTheSSDAndTheClusterServesHits(t *testing.T) {
 		for _, ssd := range []time.Duration{100 * time.Microsecond, 5 * time.Millisecond, 100 * time.Microsecond} {
 			ssdTime.Store(int64(ssd))
 			late := 0
-			for i := range 4000 {
+			for i := range 1000 + clusterPeriod {
 				began := time.Now()
 				if err := holds(d.Volume, 0, 1); err != nil {
 					t.Fatal(err)
 				}
-				if i >= 3000 && time.Since(began) > min(ssd, time.Millisecond) {
+				if i >= 1000 && time.Since(began) > min(ssd, time.Millisecond) {
 					late++
 				}
 			}
-			if late > 5 {
-				t.Errorf("with an SSD that takes %v, %d of 1000 reads took the slower path", ssd, late)
+			if late > clusterBurst {
+				t.Errorf("with an SSD that takes %v, %d of %d reads took the slower path", ssd, late, clusterPeriod)
 			}
 		}
 	})
