@@ -62,7 +62,7 @@ func TestReadsTogetherAreAsEachAlone(t *testing.T) {
 
 // testRing returns a ring, and reads for it.
 func testRing(t *testing.T) (*ring, *Reads) {
-	r, err := newRing()
+	r, err := newRing(ringReads, 0, 0)
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOSYS) {
 		t.Skipf("the kernel lets nobody here use io_uring: %v", err)
 	}

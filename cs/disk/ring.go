@@ -21,10 +21,12 @@ const (
 )
 
 // ring is an io_uring (io_uring(7), linux/io_uring.h): requests and results lie in memory that is
-// shared with the kernel, and one system call executes many requests. This package uses it for
-// reads that must not wait (RWF_NOWAIT), so all of them are done when the call returns.
+// shared with the kernel, and one system call executes many requests. Reads uses rings for reads
+// that must not wait (RWF_NOWAIT), so all of them are done when the call returns. ReadQueue uses
+// one for reads that wait for the disk.
 type ring struct {
 	fd       int
+	mapped   [2][]byte
 	requests []ringRequest
 	taken    *atomic.Uint32 // requests that the kernel has taken, since the beginning
 	made     *atomic.Uint32
@@ -56,7 +58,8 @@ type ringResult struct {
 // ringParams is struct io_uring_params.
 type ringParams struct {
 	requests, results uint32
-	_                 [3]uint32
+	flags             uint32
+	_                 [2]uint32
 	features          uint32
 	_                 [4]uint32
 	requestAt         struct{ head, tail, mask, entries, flags, dropped, array, _, _, _ uint32 }
@@ -64,11 +67,14 @@ type ringParams struct {
 }
 
 const (
-	ringOpRead        = 22         // IORING_OP_READ
-	ringOneMap        = 1 << 0     // IORING_FEAT_SINGLE_MMAP
-	ringReadsAt       = 1 << 3     // IORING_FEAT_RW_CUR_POS: of Linux 5.6, as ringOpRead is
-	ringRequestOffset = 0x10000000 // IORING_OFF_SQES
-	ringGetEvents     = 1 << 0     // IORING_ENTER_GETEVENTS
+	ringOpRead        = 22            // IORING_OP_READ
+	ringOneMap        = 1 << 0        // IORING_FEAT_SINGLE_MMAP
+	ringReadsAt       = 1 << 3        // IORING_FEAT_RW_CUR_POS: of Linux 5.6, as ringOpRead is
+	ringWaitTimeout   = 1 << 8        // IORING_FEAT_EXT_ARG: of Linux 5.11
+	ringDeferWork     = 1<<12 | 1<<13 // IORING_SETUP_SINGLE_ISSUER and IORING_SETUP_DEFER_TASKRUN
+	ringExtendedArg   = 1 << 3        // IORING_ENTER_EXT_ARG
+	ringRequestOffset = 0x10000000    // IORING_OFF_SQES
+	ringGetEvents     = 1 << 0        // IORING_ENTER_GETEVENTS
 )
 
 var (
@@ -103,7 +109,7 @@ func takeRing() *ring {
 	if n := ringsOut.Load(); int(n) >= min(maxRings, runtime.GOMAXPROCS(0)) || !ringsOut.CompareAndSwap(n, n+1) {
 		return nil
 	}
-	r, err := newRing()
+	r, err := newRing(ringReads, 0, 0)
 	if err != nil {
 		ringsOut.Store(maxRings) // do not try again
 		return nil
@@ -111,22 +117,23 @@ func takeRing() *ring {
 	return r
 }
 
-func newRing() (*ring, error) {
-	var p ringParams
-	fd, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, ringReads, uintptr(unsafe.Pointer(&p)), 0)
+// newRing creates a ring with the given setup flags. It fails if the kernel lacks the features.
+func newRing(entries int, flags, features uint32) (*ring, error) {
+	p := ringParams{flags: flags}
+	fd, _, errno := unix.Syscall(unix.SYS_IO_URING_SETUP, uintptr(entries), uintptr(unsafe.Pointer(&p)), 0)
 	if errno != 0 {
 		return nil, errno
 	}
-	r, err := mapRing(int(fd), &p)
+	r, err := mapRing(int(fd), &p, features)
 	if err != nil {
 		return nil, errors.Join(err, unix.Close(int(fd)))
 	}
 	return r, nil
 }
 
-func mapRing(fd int, p *ringParams) (*ring, error) {
-	if needed := uint32(ringOneMap | ringReadsAt); p.features&needed != needed {
-		return nil, unix.ENOSYS // Linux 5.5
+func mapRing(fd int, p *ringParams, features uint32) (*ring, error) {
+	if needed := features | ringOneMap | ringReadsAt; p.features&needed != needed {
+		return nil, unix.ENOSYS
 	}
 	share := func(offset int64, size uint32) ([]byte, error) {
 		return unix.Mmap(fd, offset, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_POPULATE)
@@ -145,6 +152,7 @@ func mapRing(fd int, p *ringParams) (*ring, error) {
 	}
 	return &ring{
 		fd:       fd,
+		mapped:   [2][]byte{counters, requests},
 		requests: unsafe.Slice((*ringRequest)(unsafe.Pointer(&requests[0])), p.requests),
 		taken:    (*atomic.Uint32)(at(p.requestAt.head)),
 		made:     (*atomic.Uint32)(at(p.requestAt.tail)),
@@ -152,6 +160,36 @@ func mapRing(fd int, p *ringParams) (*ring, error) {
 		seen:     (*atomic.Uint32)(at(p.resultAt.head)),
 		done:     (*atomic.Uint32)(at(p.resultAt.tail)),
 	}, nil
+}
+
+// close releases a ring that has no request in progress.
+func (r *ring) close() {
+	for _, m := range r.mapped {
+		_ = unix.Munmap(m)
+	}
+	_ = unix.Close(r.fd)
+}
+
+// readRequest returns a request that fills p. Its result carries the number user.
+func readRequest(fd int, p []byte, off int64, user int) ringRequest {
+	return ringRequest{opcode: ringOpRead, fd: int32(fd), off: uint64(off), addr: uint64(uintptr(unsafe.Pointer(&p[0]))),
+		length: uint32(len(p)), user: uint64(user)}
+}
+
+// push queues a request. The ring must have space for it.
+func (r *ring) push(request ringRequest) {
+	made := r.made.Load()
+	r.requests[made%uint32(len(r.requests))] = request
+	r.made.Store(made + 1)
+}
+
+// reaped yields the results that have arrived, and removes them from the ring.
+func (r *ring) reaped(yield func(ringResult) bool) {
+	i, end := r.seen.Load(), r.done.Load()
+	for more := true; more && i != end; i++ {
+		more = yield(r.results[i%uint32(len(r.results))])
+	}
+	r.seen.Store(i)
 }
 
 // read executes the first reads of the list, as many as fit into one system call, and returns how
@@ -176,18 +214,18 @@ func (r *ring) read(reads []readNow) int {
 
 // fill queues requests for the first reads of the list, as many as fit into one system call.
 func (r *ring) fill(reads []readNow) (n int) {
-	made, bytes := r.made.Load(), 0
+	bytes := 0
 	for n < min(len(reads), len(r.requests)) {
 		read := &reads[n]
 		f, ok := read.f.(*osFile)
 		if bytes += len(read.p); !ok || f.noNow.Load() || len(read.p) == 0 || n > 0 && bytes > ringBytes {
 			break
 		}
-		r.requests[(made+uint32(n))%uint32(len(r.requests))] = ringRequest{opcode: ringOpRead, fd: int32(f.fd), off: uint64(read.off),
-			addr: uint64(uintptr(unsafe.Pointer(&read.p[0]))), length: uint32(len(read.p)), rwFlags: unix.RWF_NOWAIT, user: uint64(n)}
+		request := readRequest(f.fd, read.p, read.off, n)
+		request.rwFlags = unix.RWF_NOWAIT
+		r.push(request)
 		n++
 	}
-	r.made.Store(made + uint32(n))
 	return n
 }
 
@@ -197,10 +235,9 @@ func (r *ring) enter(submit, wait, flags int) syscall.Errno {
 }
 
 // reap takes the results of finished reads, and returns how many.
-func (r *ring) reap(reads []readNow) int {
-	from, to := r.seen.Load(), r.done.Load()
-	for i := from; i != to; i++ {
-		result := r.results[i%uint32(len(r.results))]
+func (r *ring) reap(reads []readNow) (count int) {
+	for result := range r.reaped {
+		count++
 		read := &reads[result.user]
 		n, errno := int(result.res), syscall.Errno(0)
 		if n < 0 {
@@ -208,6 +245,5 @@ func (r *ring) reap(reads []readNow) int {
 		}
 		_, read.err = read.f.(*osFile).readNow(len(read.p), n, errno)
 	}
-	r.seen.Store(to)
-	return int(to - from)
+	return count
 }

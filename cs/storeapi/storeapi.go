@@ -98,3 +98,24 @@ type BatchWriter interface {
 	// the file, which costs much less than several.
 	WriteBatch(id chunk.ID, a Access, batch []Part)
 }
+
+// QueuedRead is a read in a ReadQueue.
+type QueuedRead struct {
+	Read
+	Owner any // for the caller's use
+}
+
+// ReadQueue does reads that wait for the disk, without a goroutine for each.
+type ReadQueue interface {
+	// Start starts reads without waiting. It returns those that it has refused, in any state and in
+	// the memory of the argument. The caller repeats them with DataPath.Read.
+	Start(reads []*QueuedRead) (refused []*QueuedRead)
+}
+
+// QueueReader is implemented by engines that have read queues.
+type QueueReader interface {
+	// NewReadQueue returns a queue that passes each started read to done exactly once, in batches and
+	// from one goroutine at a time. A read that failed has ErrWouldBlock, and DataPath.Read reports
+	// the reason. done must not block, and must not keep the slice.
+	NewReadQueue(done func([]*QueuedRead)) ReadQueue
+}

@@ -13,20 +13,37 @@ type gathered struct {
 	requests []request
 	space    int // bytes that their replies may take
 	reads    []storeapi.Read
+	missed   []request // reads that have missed the page cache, or are expected to
 }
 
-// gather adds a read that the connection's goroutine will try itself.
+// gather adds a read that the connection's goroutine may try itself.
 func (sc *serverConn) gather(r *request) {
-	sc.reads.requests = append(sc.reads.requests, *r)
-	sc.reads.space += replySpace(r)
+	g := &sc.reads
+	if sc.srv.cold.expectsMiss(r) {
+		g.missed = append(g.missed, *r)
+		return
+	}
+	g.requests = append(g.requests, *r)
+	g.space += replySpace(r)
 }
 
-// answerReads does the gathered reads. Those that would have to wait for the disk go to workers.
+// answerReads does the gathered reads. Those that have to wait for the disk become jobs.
 func (sc *serverConn) answerReads() error {
 	g := &sc.reads
-	if len(g.requests) == 0 {
+	if len(g.requests) > 0 {
+		sc.attemptReads()
+	}
+	if len(g.missed) == 0 {
 		return nil
 	}
+	missed := g.missed
+	g.missed = g.missed[:0] // startCold may call answerReads again
+	return sc.startCold(missed)
+}
+
+// attemptReads answers the gathered reads whose data are in the page cache.
+func (sc *serverConn) attemptReads() {
+	g := &sc.reads
 	standsFor := sc.sample()
 	var begin time.Time
 	if standsFor > 0 {
@@ -34,18 +51,11 @@ func (sc *serverConn) answerReads() error {
 	}
 	g.place(&sc.inline)
 	sc.srv.cfg.Engine.ReadNow(g.reads)
-	late := sc.inline.answerReads(sc, g)
-	if done := len(g.requests) - len(late); standsFor > 0 && done > 0 {
+	if done := sc.inline.answerReads(sc, g); standsFor > 0 && done > 0 {
 		sc.srv.stats.measured(OpRead, time.Since(begin), standsFor*done)
 	}
 	clear(g.reads)
 	g.requests, g.space, g.reads = g.requests[:0], 0, g.reads[:0]
-	for i := range late {
-		if err := sc.delegate(&late[i], nil, false); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // place grows the output by the most that the replies may take, and gives each read its place in
@@ -58,34 +68,44 @@ func (g *gathered) place(w *work) {
 	for i := range g.requests {
 		r := &g.requests[i]
 		blocks, end := int(r.length/chunk.BlockSize), at+replySpace(r)
-		data := at + ReplySize + 4*blocks
-		g.reads = append(g.reads, storeapi.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset,
-			Length: r.length, Codes: codes[:blocks:blocks], Dst: w.out[data:data:end]})
+		g.reads = append(g.reads, r.read(codes[:blocks:blocks], w.out[at:end:end]))
 		at, codes = end, codes[blocks:]
 	}
 }
 
-// answerReads appends the replies. It returns the requests that would have to wait for the disk, in
-// the memory of g.requests.
-func (w *work) answerReads(sc *serverConn, g *gathered) (late []request) {
-	late = g.requests[:0]
+// read describes the request for the engine. The data go to their place in reply, which has the
+// maximum length of the reply.
+func (r *request) read(codes []uint32, reply []byte) storeapi.Read {
+	data := ReplySize + 4*len(codes)
+	return storeapi.Read{Chunk: r.chunk, Access: r.access(), Off: r.offset, Length: r.length, Codes: codes, Dst: reply[data:data]}
+}
+
+// answerReads appends the replies and returns their number. It adds the other requests to g.missed.
+func (w *work) answerReads(sc *serverConn, g *gathered) (answered int) {
 	for i := range g.requests {
-		r, read := g.requests[i], &g.reads[i]
-		if read.Err == storeapi.ErrWouldBlock {
-			late = append(late, r)
-			continue
-		}
-		rep, start := reply{op: r.op, id: r.id}, len(w.out)
-		w.out = w.out[:start+ReplySize]
-		if read.Err != nil {
-			rep.status, rep.aux0 = statusOf(read.Err)
+		r, read := &g.requests[i], &g.reads[i]
+		hit := read.Err != storeapi.ErrWouldBlock
+		if sc.srv.cold.attempted(r, hit); hit {
+			w.answerRead(sc, r, read, Cached)
+			answered++
 		} else {
-			rep.sums, rep.aux1 = uint16(len(read.Codes)), Cached
-			w.out = appendInPlace(appendSums(w.out, read.Codes), read.Dst)
+			g.missed = append(g.missed, *r)
 		}
-		w.finish(sc, &r, &rep, start)
 	}
-	return late
+	return answered
+}
+
+// answerRead appends the reply to a read that the engine has done. w.out has space for it.
+func (w *work) answerRead(sc *serverConn, r *request, read *storeapi.Read, aux1 uint64) {
+	rep, start := reply{op: r.op, id: r.id}, len(w.out)
+	w.out = w.out[:start+ReplySize]
+	if read.Err != nil {
+		rep.status, rep.aux0 = statusOf(read.Err)
+	} else {
+		rep.sums, rep.aux1 = uint16(len(read.Codes)), aux1
+		w.out = appendInPlace(appendSums(w.out, read.Codes), read.Dst)
+	}
+	w.finish(sc, r, &rep, start)
 }
 
 // appendInPlace appends b to to. The bytes may be there already: that is so for a read if the

@@ -1,6 +1,11 @@
 package wire
 
-import "sync"
+import (
+	"sync"
+	"time"
+
+	"pstorage/cs/storeapi"
+)
 
 const (
 	// maxHeld bounds the cost of a connection's jobs, including replies that the client has not
@@ -26,6 +31,9 @@ type job struct {
 	paced     bool       // the duration of the write is reported to Server.pace
 	batch     writeBatch // a plain write and its followers
 	followers []*job     // adjacent writes that are executed and answered with this one
+
+	read  storeapi.QueuedRead // a read in the engine's queue
+	began time.Duration       // when it was queued, since Server.born
 }
 
 var jobPool = sync.Pool{New: func() any { return new(job) }}
@@ -179,7 +187,7 @@ func (j *job) left() {
 		j.retained.Release()
 	}
 	j.w.out, j.payload, j.data = recycle(j.w.out), recycle(j.payload), recycle(j.data)
-	j.sc, j.req.data, j.retained, j.paced = nil, nil, nil, false
+	j.sc, j.req.data, j.retained, j.read.Dst, j.paced = nil, nil, nil, nil, false
 	jobPool.Put(j)
 	sc.srv.heldBytes.Add(-held)
 	sc.mu.Lock()

@@ -1,9 +1,6 @@
 package wire
 
-import (
-	"sync/atomic"
-	"time"
-)
+import "time"
 
 const (
 	// writeAllowance and allowancePerKiB give the time that a write to the page cache may take.
@@ -18,18 +15,16 @@ const (
 // pace detects volumes whose small writes wait although the engine expected them not to. Each write
 // adds the time that it took beyond its allowance to the volume's debt, or subtracts the time that
 // it saved. This catches one long wait as well as many short ones, while a thread that was merely
-// preempted diverts only a few writes. Volumes may share an entry, and concurrent updates may be
-// lost. Both affect only which goroutine does a write.
-type pace struct{ debts [61]atomic.Int64 }
-
-func (p *pace) debt(file uint64) *atomic.Int64 { return &p.debts[file%uint64(len(p.debts))] }
+// preempted diverts only a few writes. Concurrent updates may be lost, which affects only which
+// goroutine does a write.
+type pace struct{ debts perVolume }
 
 // slow reports whether the volume's writes are expected to wait.
-func (p *pace) slow(file uint64) bool { return time.Duration(p.debt(file).Load()) >= slowDebt }
+func (p *pace) slow(file uint64) bool { return time.Duration(p.debts.of(file).Load()) >= slowDebt }
 
 // observe records the duration of a write or batch of the given length.
 func (p *pace) observe(file uint64, length uint32, took time.Duration) {
-	debt := p.debt(file)
+	debt := p.debts.of(file)
 	old := time.Duration(debt.Load())
 	if now := min(max(old+took-writeAllowance-time.Duration(length>>10)*allowancePerKiB, 0), maxDebt); now != old {
 		debt.Store(int64(now))
@@ -37,4 +32,4 @@ func (p *pace) observe(file uint64, length uint32, took time.Duration) {
 }
 
 // stalled records a write that has taken long and is still in progress.
-func (p *pace) stalled(file uint64) { p.debt(file).Store(int64(maxDebt)) }
+func (p *pace) stalled(file uint64) { p.debts.of(file).Store(int64(maxDebt)) }

@@ -71,6 +71,7 @@ type Server struct {
 	turningAway  chan struct{} // holds one element for each connection that is told that there are too many
 	complained   atomic.Int64  // when the log had a line about that (Unix time, ns)
 	workers      workers
+	cold         coldReads
 	pace         pace
 	born         time.Time                  // base for reading only the monotonic clock
 	heldBytes    atomic.Int64               // sum of serverConn.heldBytes
@@ -96,6 +97,9 @@ func NewServer(cfg ServerConfig) *Server {
 		turningAway: make(chan struct{}, maxTurnedAway), conns: make(map[*serverConn]struct{}), stop: make(chan struct{})}
 	s.ready, _ = cfg.Engine.(readier)
 	s.batchWriter, _ = cfg.Engine.(storeapi.BatchWriter)
+	if e, ok := cfg.Engine.(storeapi.QueueReader); ok {
+		s.cold.queue = e.NewReadQueue(s.cold.complete)
+	}
 	return s
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/handoff"
 	"pstorage/meta/rules"
 )
@@ -43,6 +44,7 @@ type serverConn struct {
 	in      reader
 	intake  intake
 	reads   gathered
+	cold    []*storeapi.QueuedRead // prepared for the engine's queue
 	inline  work
 	writing *inlineWrite
 	pending *job // batch of plain writes that is being collected for a worker
@@ -286,7 +288,7 @@ func (sc *serverConn) request(r *request, payload []byte) error {
 			return err
 		}
 	}
-	if r.op == OpRead && r.length <= inPlaceMax && sc.refusal(r) == OK {
+	if sc.mayAttempt(r) {
 		sc.gather(r)
 		return nil
 	}
