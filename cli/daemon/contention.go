@@ -8,7 +8,7 @@ import (
 )
 
 // sampler enables the sampling for a contention profile while requests for it are in progress. A
-// request names the duration, as in /debug/pprof/mutex?seconds=10. Sampling costs nothing otherwise.
+// request names the duration, as in /debug/pprof/mutex?seconds=10. Otherwise sampling is off.
 type sampler struct {
 	setRate func(int)
 	rate    int

@@ -58,7 +58,8 @@ func (q *readQueue) Start(reads []*storeapi.QueuedRead) (refused []*storeapi.Que
 	return refused
 }
 
-// begin does all of a read except for reading the files. It returns nil if that fails or would wait.
+// begin does all of a read except for reading the files. It returns nil if that fails or would
+// wait.
 func (q *readQueue) begin(read *storeapi.QueuedRead) *queuedRead {
 	qr := queuedReads.Get().(*queuedRead)
 	p, m := span{read.Off, read.Length}, mode{data: true, now: &qr.files.Reads}
