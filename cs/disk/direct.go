@@ -17,12 +17,13 @@ const (
 	maxDirect = 1 << 20
 	// largestFolio is the size of the largest folio of the page cache on x86-64.
 	largestFolio = 2 << 20
-	// slowDirect is the duration from which a direct write counts as slow. A rotating disk needs
+	// slowDirect is the service time from which a direct write counts as slow. A rotating disk needs
 	// that long to seek.
-	slowDirect = 6 * time.Millisecond
-	// slowEnough is the excess of slow writes over fast ones that suspends direct writes, and
-	// directPause is for how long.
-	slowEnough  = 16
+	slowDirect = 4 * time.Millisecond
+	// slowEnough is by how much the time in slow writes must exceed the time in fast ones to suspend
+	// direct writes. One write counts for at most a fifth of that, because any disk pauses at times.
+	slowEnough = 80 * time.Millisecond
+	// directPause is for how long they are suspended.
 	directPause = 10 * time.Second
 )
 
@@ -31,8 +32,11 @@ const (
 // data that are still needed. On a slow disk, however, the cache merges and reorders writes that
 // would otherwise wait one by one.
 type directWrites struct {
-	slow   atomic.Int32
-	resume atomic.Pointer[time.Time] // nil: not suspended
+	resume atomic.Pointer[time.Time] // nil: never suspended
+
+	mu    sync.Mutex
+	ended time.Time // when the last write ended
+	slow  time.Duration
 }
 
 var directByFileSystem sync.Map // unix.Fsid to *directWrites
@@ -55,15 +59,15 @@ func (d *directWrites) wanted(now time.Time) bool {
 	return resume == nil || !now.Before(*resume)
 }
 
-// took records the duration of a write that has just ended. After a pause, one more slow write is
-// enough for the next pause.
-func (d *directWrites) took(duration time.Duration, now time.Time) {
-	if duration < slowDirect {
-		if d.slow.Load() > 0 {
-			d.slow.Add(-1)
-		}
-	} else if d.slow.Add(1) >= slowEnough {
-		d.slow.Store(slowEnough - 1)
+// took records a write that has just ended. Its time behind other writes does not count. After a
+// pause, one more slow write is enough for the next pause.
+func (d *directWrites) took(begin, now time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	service := min(now.Sub(begin), now.Sub(d.ended), slowEnough/5)
+	if d.ended = now; service < slowDirect {
+		d.slow = max(0, d.slow-service)
+	} else if d.slow = min(d.slow+service, slowEnough); d.slow == slowEnough {
 		d.suspend(now)
 	}
 }
@@ -129,7 +133,7 @@ func (f *osFile) writeDirect(fd int, bufs [][]byte, off int64, length int) (bool
 	}
 	begin := time.Now()
 	n, err := unix.Pwrite(fd, data, off)
-	f.direct.took(time.Since(begin), time.Now())
+	f.direct.took(begin, time.Now())
 	switch err {
 	case nil, unix.EINTR, unix.ENOSPC, unix.EDQUOT, unix.ENOMEM: // a cached write finds out exactly how much fits
 		return n == length, nil

@@ -58,21 +58,26 @@ func TestSomeWritesAreNeverDirect(t *testing.T) {
 func TestDirectWritesPauseOnASlowDisk(t *testing.T) {
 	var d directWrites
 	now := time.Unix(0, 0)
-	for range 10 * slowEnough {
-		d.took(slowDirect, now)
-		d.took(slowDirect/2, now)
+	write := func(service, queued time.Duration) {
+		now = now.Add(service)
+		d.took(now.Add(-service-queued), now)
+	}
+	write(time.Second, 0)
+	for range 1000 {
+		write(slowDirect/10, 5*slowDirect)
 	}
 	if !d.wanted(now) {
-		t.Error("direct writes pause although half of them are fast")
+		t.Error("direct writes pause on a fast disk with a long queue and one stall")
 	}
-	for range slowEnough {
-		d.took(slowDirect, now)
+	for d.wanted(now) && now.Unix() < 3 {
+		write(2*slowDirect, 0)
+		write(slowDirect/4, 0)
 	}
-	if d.wanted(now.Add(directPause-1)) || !d.wanted(now.Add(directPause)) {
-		t.Error("direct writes do not pause for directPause")
+	if d.wanted(now.Add(directPause-slowDirect)) || !d.wanted(now.Add(directPause)) {
+		t.Error("direct writes do not pause on a disk that spends its time seeking")
 	}
 	now = now.Add(directPause)
-	if d.took(slowDirect, now); d.wanted(now) {
+	if write(2*slowDirect, 0); d.wanted(now) {
 		t.Error("a disk that is still slow gets more than one direct write")
 	}
 }
