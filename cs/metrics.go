@@ -5,22 +5,24 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/cs/store"
 	"pstorage/cs/wire"
 )
 
 // collector exports the server's counters. The data path only counts; everything else is done when
 // a scraper collects.
 type collector struct {
-	s                               *Server
-	ops, bytes, errors, latency     *prometheus.Desc
-	conns, refused, broken          *prometheus.Desc
-	relieved                        *prometheus.Desc
-	replicas, space, attached       *prometheus.Desc
-	attachments, pulled, pullsEnded *prometheus.Desc
-	merged, mergedBytes             *prometheus.Desc
-	unaligned, rewritten            *prometheus.Desc
-	scrub                           scrubDescs
-	journal, journalEvents          *prometheus.Desc
+	s                                   *Server
+	ops, bytes, errors, latency         *prometheus.Desc
+	conns, refused, broken              *prometheus.Desc
+	relieved                            *prometheus.Desc
+	replicas, space, attached           *prometheus.Desc
+	attachments, pulled, pullsEnded     *prometheus.Desc
+	merged, mergedBytes                 *prometheus.Desc
+	unaligned, rewritten                *prometheus.Desc
+	scrub                               scrubDescs
+	journal, journalEvents              *prometheus.Desc
+	unsyncedBytes, unsyncedSeeks, paced *prometheus.Desc
 }
 
 type scrubDescs struct{ replicas, bytes, bad, repaired, disk *prometheus.Desc }
@@ -57,6 +59,9 @@ func newCollector(s *Server) *collector {
 			disk:     desc("disk_errors_total", "Replicas that failed because of a disk read, write, or sync error."),
 		},
 		journal:       desc("journal_bytes", "Write journal space in bytes. Absent if there is no write journal.", "kind"),
+		unsyncedBytes: desc("unsynced_bytes", "Written data that is not synced to the chunk files yet, and the amount that the disk syncs in 0.6 s.", "kind"),
+		unsyncedSeeks: desc("unsynced_seeks", "Estimated seeks needed to sync that data, and the number that the disk performs in 0.6 s.", "kind"),
+		paced:         desc("write_throttle_seconds_total", "Total time that writes have waited for the disk to catch up."),
 		journalEvents: desc("journal_events_total", "Write journal events: appended records, syncs, checkpoints, and waits for free space.", "event"),
 	}
 }
@@ -110,6 +115,14 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	unaligned, rewritten := c.s.unaligned()
 	counter(c.unaligned, unaligned)
 	counter(c.rewritten, rewritten)
+	if e, ok := c.s.engine.(interface{ Writeback() store.WritebackStats }); ok {
+		w := e.Writeback()
+		gauge(c.unsyncedBytes, float64(w.Bytes), "pending")
+		gauge(c.unsyncedBytes, float64(w.LimitBytes), "limit")
+		gauge(c.unsyncedSeeks, float64(w.Seeks), "pending")
+		gauge(c.unsyncedSeeks, float64(w.LimitSeeks), "limit")
+		out <- prometheus.MustNewConstMetric(c.paced, prometheus.CounterValue, w.Waited.Seconds())
+	}
 	if j := c.s.journalStats(); j.Size > 0 {
 		gauge(c.journal, float64(j.Size), "size")
 		gauge(c.journal, float64(j.Used), "used")

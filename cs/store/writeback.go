@@ -62,6 +62,7 @@ type writeback struct {
 	flushed sharedLoad   // the part that flushes have to sync
 	files   atomic.Int64 // layers with a backlog
 	synced  sharedLoad   // all work that was done so far
+	waited  atomic.Int64 // nanoseconds that writes have waited, in total
 	base    time.Time    // the beginning of its clock
 
 	kick chan struct{}
@@ -231,7 +232,7 @@ func (s *Store) delay(f *file) time.Duration {
 // pace waits until the volume may write. The caller holds no locks.
 func (s *Store) pace(f *file) {
 	for delay := s.delay(f); delay > 0 && retry.Wait(s.writeback.quit, delay); delay = s.delay(f) {
-		if s.journaling() && s.journal.Err() != nil {
+		if s.writeback.waited.Add(int64(delay)); s.journaling() && s.journal.Err() != nil {
 			return // there will be no checkpoint
 		}
 	}
@@ -294,4 +295,17 @@ func (w *writeback) learn(done load, took time.Duration) {
 		return max(int64(math.Sqrt(float64(limit)*float64(measured))), least) - limit
 	}
 	w.limit.add(load{adjust(limit.seeks, done.seeks, leastLimit.seeks, maxLimit.seeks), adjust(limit.bytes, done.bytes, leastLimit.bytes, maxLimit.bytes)})
+}
+
+// WritebackStats describes the writes that are not synced yet.
+type WritebackStats struct {
+	Bytes, Seeks           int64 // what the disk has to do for them
+	LimitBytes, LimitSeeks int64 // what it does within the time that a flush should take
+	Waited                 time.Duration
+}
+
+// Writeback returns the present backlog, and how long writes have waited for the disk in total.
+func (s *Store) Writeback() WritebackStats {
+	all, limit := s.writeback.all.get(), s.writeback.limit.get()
+	return WritebackStats{Bytes: all.bytes, Seeks: all.seeks, LimitBytes: limit.bytes, LimitSeeks: limit.seeks, Waited: time.Duration(s.writeback.waited.Load())}
 }
