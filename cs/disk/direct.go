@@ -2,10 +2,12 @@ package disk
 
 import (
 	"math/bits"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -121,18 +123,21 @@ func (f *osFile) reopen(flags int) (fd int, ok bool) {
 }
 
 func (f *osFile) writeDirect(fd int, bufs [][]byte, off int64, length int) (bool, error) {
-	class := bits.Len(uint(length-1) / MinDirect)
-	buffer, ok := alignedBuffers[class].Get().(*[]byte)
-	if !ok {
-		buffer = new(Buffer(MinDirect << class))
-	}
-	defer alignedBuffers[class].Put(buffer)
-	data := (*buffer)[:0]
-	for _, p := range bufs {
-		data = append(data, p...)
+	if slices.ContainsFunc(bufs, unaligned) {
+		class := bits.Len(uint(length-1) / MinDirect)
+		buffer, ok := alignedBuffers[class].Get().(*[]byte)
+		if !ok {
+			buffer = new(Buffer(MinDirect << class))
+		}
+		defer alignedBuffers[class].Put(buffer)
+		data := (*buffer)[:0]
+		for _, p := range bufs {
+			data = append(data, p...)
+		}
+		bufs = [][]byte{data}
 	}
 	begin := time.Now()
-	n, err := unix.Pwrite(fd, data, off)
+	n, err := unix.Pwritev(fd, bufs, off)
 	f.direct.took(begin, time.Now())
 	switch err {
 	case nil, unix.EINTR, unix.ENOSPC, unix.EDQUOT, unix.ENOMEM: // a cached write finds out exactly how much fits
@@ -142,6 +147,11 @@ func (f *osFile) writeDirect(fd int, bufs [][]byte, off int64, length int) (bool
 		return false, nil
 	}
 	return false, pathError("write", f.name, err)
+}
+
+// unaligned reports whether a buffer has to be copied for direct I/O.
+func unaligned(p []byte) bool {
+	return (uintptr(unsafe.Pointer(unsafe.SliceData(p)))|uintptr(len(p)))%RawUnit != 0
 }
 
 // mayWriteDirect excludes ranges that may share a folio with the window. Writes through the window
