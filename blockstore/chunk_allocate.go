@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -15,17 +14,15 @@ import (
 )
 
 // allocator has the metadata servers create chunks before their first write. Up to allocators calls
-// are in flight, and chunks that are wanted meanwhile go into the next call. A call may also create
-// chunks in advance, for a writer that is sequential or that writes all over the volume
-// (chunk_scatter.go).
+// are in flight, and chunks that are wanted meanwhile go into the next call. For a sequential
+// writer, a call also creates a few chunks in advance.
 type allocator struct {
 	v       *Volume
 	wake    chan struct{}
 	waiting chunkSet // chunks with parked fragments
 
-	mu      sync.Mutex
-	list    []uint32
-	scatter scatter
+	mu   sync.Mutex
+	list []uint32
 }
 
 // park parks a fragment until its chunk exists. The repair goroutine is not involved. ch.mu is
@@ -39,7 +36,6 @@ func (a *allocator) park(b *batch, ch *chunkState, f *fragment) {
 	ch.allocating = true
 	a.mu.Lock()
 	a.list = append(a.list, ch.index)
-	a.scatter.note(ch.index, b.now)
 	a.mu.Unlock()
 	retry.Wake(a.wake)
 }
@@ -72,18 +68,16 @@ func (a *allocator) run() {
 // writes that wait for them fail.
 func (a *allocator) allocate(wanted []uint32) {
 	v := a.v
-	next, ahead := a.following(wanted[len(wanted)-1]), a.scattered()
+	ahead := a.following(wanted[len(wanted)-1])
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); v.ctx.Err() == nil && !v.lease.lost.Load(); {
-		began := v.c.now()
-		rep, err := v.allocateCall(slices.Concat(next, wanted), ahead)
-		a.pace(time.Duration(v.c.now()-began), err == nil && len(rep.Chunks) >= len(wanted)+len(next)+len(ahead))
+		rep, err := v.allocateCall(slices.Concat(ahead, wanted))
 		if err == nil {
 			v.applyMaps(rep.Chunks, rep.Servers)
 			break
 		}
-		optional := slices.Concat(next, ahead)
+		optional := ahead
 		a.done(optional, nil) // they must not be the reason why the next attempt fails
-		next, ahead = nil, nil
+		ahead = nil
 		switch {
 		case status.Code(err) != codes.ResourceExhausted:
 			v.warner.warn(v.log, "cannot allocate chunks", "chunks", wanted, "error", err)
@@ -93,13 +87,13 @@ func (a *allocator) allocate(wanted []uint32) {
 			return
 		}
 	}
-	a.done(slices.Concat(wanted, next, ahead), nil)
+	a.done(slices.Concat(wanted, ahead), nil)
 }
 
-func (v *Volume) allocateCall(indices, ahead []uint32) (*metapb.AllocateReply, error) {
+func (v *Volume) allocateCall(indices []uint32) (*metapb.AllocateReply, error) {
 	ctx, cancel := context.WithTimeout(v.ctx, rpcTimeout)
 	defer cancel()
-	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices, Ahead: ahead})
+	return v.c.meta.Allocate(ctx, &metapb.AllocateRequest{Client: v.c.me, File: v.file, Epoch: v.epoch, Indices: indices})
 }
 
 // following claims the chunks that follow a wanted chunk whose predecessor exists.

@@ -2,8 +2,6 @@ package blockstore
 
 import (
 	"context"
-	"math/rand/v2"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,19 +16,14 @@ import (
 
 const largeChunks = 4096
 
-// slowAllocations delays allocations, and counts the chunks that are requested in advance.
+// slowAllocations delays allocations.
 type slowAllocations struct {
 	*fakeMeta
-	delay   time.Duration
-	ignores bool // like a leader of an earlier version
-	ahead   atomic.Int64
+	delay time.Duration
 }
 
 func (m *slowAllocations) Allocate(ctx context.Context, in *metapb.AllocateRequest, _ ...grpc.CallOption) (*metapb.AllocateReply, error) {
 	time.Sleep(m.delay)
-	if m.ahead.Add(int64(len(in.Ahead))); m.ignores {
-		in.Ahead = nil
-	}
 	return m.fakeMeta.Allocate(ctx, in)
 }
 
@@ -66,68 +59,6 @@ func touch(t *testing.T, v *Volume, n int, index func(i int) int) {
 				t.Fatalf("a write has not succeeded: %v", w.Err)
 			}
 		}
-	}
-}
-
-// anywhere returns random chunks in the first half of the volume.
-func anywhere() func(int) int {
-	r := rand.New(rand.NewPCG(1, 2))
-	return func(int) int { return r.IntN(largeChunks / 2) }
-}
-
-func TestARandomWriterGetsABoundedNumberOfChunksInAdvance(t *testing.T) {
-	const writes = 640
-	m := &slowAllocations{delay: 5 * time.Millisecond}
-	onLargeVolume(t, m, func(t *testing.T, k *cluster, v *Volume) {
-		touch(t, v, writes, anywhere())
-		time.Sleep(time.Minute)
-		if n := m.ahead.Load(); n < writes/4 || n > 2*writes {
-			t.Errorf("%d chunks were allocated in advance for %d writes", n, writes)
-		}
-		extents, err := v.Extents(t.Context(), 0, v.Size(), largeChunks)
-		data := int64(0)
-		for _, e := range extents {
-			if e.Allocated {
-				data += e.Length
-			}
-		}
-		if err != nil || data == 0 || data > writes*block.Size {
-			t.Errorf("the block status shows %d bytes of data: %v", data, err)
-		}
-		touch(t, v, 4*writes, anywhere())
-		if n := v.chunks.Load(); n > largeChunks/2+allocateAhead {
-			t.Errorf("%d chunks exist, so some are outside the range that was written", n)
-		}
-	})
-}
-
-func TestOrdinaryWritersGetNoScatteredChunks(t *testing.T) {
-	for name, write := range map[string]func(*testing.T, *Volume){
-		"mkfs":          func(t *testing.T, v *Volume) { touch(t, v, 1024, func(i int) int { return i%512*8 + i/512*4 }) },
-		"a short burst": func(t *testing.T, v *Volume) { touch(t, v, scatterEvidence, anywhere()) },
-		"many bursts": func(t *testing.T, v *Volume) {
-			for i, next := 0, anywhere(); i < 20; i++ {
-				touch(t, v, 32, next)
-				time.Sleep(5 * time.Second)
-			}
-		},
-	} {
-		m := &slowAllocations{delay: 5 * time.Millisecond}
-		onLargeVolume(t, m, func(t *testing.T, _ *cluster, v *Volume) {
-			if write(t, v); m.ahead.Load() != 0 {
-				t.Errorf("%s: %d chunks were allocated in advance", name, m.ahead.Load())
-			}
-		})
-	}
-}
-
-func TestSlowOrUnwillingLeadersAreAskedForLittleInAdvance(t *testing.T) {
-	for _, m := range []*slowAllocations{{delay: 2 * scatterLatency}, {delay: time.Millisecond, ignores: true}} {
-		onLargeVolume(t, m, func(t *testing.T, _ *cluster, v *Volume) {
-			if touch(t, v, 640, anywhere()); m.ahead.Load() > 640/8 {
-				t.Errorf("%d chunks were requested in advance", m.ahead.Load())
-			}
-		})
 	}
 }
 

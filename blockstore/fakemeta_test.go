@@ -238,7 +238,7 @@ func (m *fakeMeta) Allocate(_ context.Context, in *metapb.AllocateRequest, _ ...
 		return nil, status.Error(codes.ResourceExhausted, "no room")
 	}
 	rep := &metapb.AllocateReply{Servers: m.list()}
-	for _, i := range slices.Concat(in.Indices, in.Ahead) {
+	for _, i := range in.Indices {
 		if m.chunks[i] == nil {
 			c := &metapb.Chunk{Index: i, Version: 1}
 			for k := 0; k < len(m.servers) && len(c.Insync) < m.norm; k++ {

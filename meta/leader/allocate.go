@@ -55,27 +55,24 @@ func (l *Leader) Allocate(ctx context.Context, in *metapb.AllocateRequest) (*met
 	if err := errors.Join(checkClient(in.Client), l.checkVerified()); err != nil {
 		return nil, Status(err)
 	}
-	indices := slices.Concat(in.Indices, in.Ahead)
-	if len(indices) > maxAllocate {
-		return nil, Status(invalid("cannot allocate %d chunks at once; the maximum is %d", len(indices), maxAllocate))
+	if len(in.Indices) > maxAllocate {
+		return nil, Status(invalid("cannot allocate %d chunks at once; the maximum is %d", len(in.Indices), maxAllocate))
 	}
-	unlock, err := l.allocating.lock(ctx, in.File, indices)
+	unlock, err := l.allocating.lock(ctx, in.File, in.Indices)
 	if err != nil {
 		return nil, Status(err)
 	}
 	defer unlock()
 	a, err := l.newAllocation(in)
 	if err == nil && len(a.missing) > 0 {
-		if err = a.addAhead(in.Ahead); err == nil {
-			err = a.run(ctx, in.Client.Id)
-		}
+		err = a.run(ctx, in.Client.Id)
 	}
 	if err != nil {
 		return nil, Status(err)
 	}
 	out := &metapb.AllocateReply{}
 	err = l.View(func(v *fsm.View) error {
-		out.Chunks = chunksOf(v, in.File, indices)
+		out.Chunks = chunksOf(v, in.File, in.Indices)
 		out.Servers = l.members(v, out.Chunks)
 		return nil
 	})
@@ -96,7 +93,9 @@ func (l *Leader) newAllocation(in *metapb.AllocateRequest) (a *allocation, err e
 		if err != nil {
 			return err
 		}
-		a.add(absent)
+		for _, i := range absent {
+			a.missing[i] = nil
+		}
 		return l.licensed.admit(v, uint64(len(a.missing))*a.file.Policy.ChunkSize)
 	})
 	return a, err
@@ -114,12 +113,6 @@ func (a *allocation) absent(v *fsm.View, indices []uint32) (absent []uint32, err
 		}
 	}
 	return absent, nil
-}
-
-func (a *allocation) add(indices []uint32) {
-	for _, i := range indices {
-		a.missing[i] = nil
-	}
 }
 
 // run chooses servers for all replicas, round by round, and commits them.

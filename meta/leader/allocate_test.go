@@ -5,42 +5,17 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
-	"google.golang.org/grpc/codes"
-
-	"pstorage/meta/license"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
 
-func allocate(t *testing.T, c *metatest.Cluster, v *metatest.Volume, index uint32, ahead ...uint32) *metapb.AllocateReply {
-	r, err := c.Leader().Allocate(t.Context(), &metapb.AllocateRequest{Client: v.ID, File: v.File, Epoch: v.Epoch, Indices: []uint32{index}, Ahead: ahead})
+func allocate(t *testing.T, c *metatest.Cluster, v *metatest.Volume, index uint32) *metapb.AllocateReply {
+	r, err := c.Leader().Allocate(t.Context(), &metapb.AllocateRequest{Client: v.ID, File: v.File, Epoch: v.Epoch, Indices: []uint32{index}})
 	if err != nil {
 		t.Error(err)
 	}
 	return r
-}
-
-func TestChunksAreAllocatedInAdvanceOnlyWithResourcesToSpare(t *testing.T) {
-	play(t, 3, func(t *testing.T, c *metatest.Cluster, s []*metatest.Server) {
-		time.Sleep(2 * time.Second) // for heartbeats with the free space
-		v := c.Client('a', 1).Open("/f")
-		expect := func(when string, want int, index uint32, ahead ...uint32) {
-			t.Helper()
-			if got := len(allocate(t, c, v, index, ahead...).GetChunks()); got != want {
-				t.Errorf("%s: %d chunks, want %d", when, got, want)
-			}
-		}
-		expect("in a healthy cluster", 3, 0, 1, 2)
-		loadLicense(t, c, 1, license.Terms{Capacity: 1}, codes.OK)
-		expect("within half of the license", 2, 3, 4)
-		expect("beyond half of the license", 1, 5, 6, 7, 8, 9, 10, 11)
-		s[0].Stop()
-		time.Sleep(10 * time.Second)
-		v = c.Client('a', 1).Open("/f")
-		expect("with too few servers for all replicas", 1, 6, 7)
-	})
 }
 
 func TestConcurrentAllocationsCreateEachChunkOnce(t *testing.T) {

@@ -55,15 +55,6 @@ func (d *licensedData) admit(v *fsm.View, bytes uint64) error {
 	return nil
 }
 
-// admitSpare is admit for optional chunks. They may use only the first half of the license's
-// capacity, because they count in full although they may never be written.
-func (d *licensedData) admitSpare(v *fsm.View, bytes uint64) bool {
-	if l := v.License(); l != nil && l.Capacity > 0 && d.now(v).Data+bytes > l.Capacity*license.GB/2 {
-		return false
-	}
-	return d.admit(v, bytes) == nil
-}
-
 // GetLicense describes the license, and names the cluster as licenses do.
 func (l *Leader) GetLicense(context.Context, *metapb.GetLicenseRequest) (out *metapb.License, err error) {
 	err = l.View(func(v *fsm.View) error { out = l.describeLicense(v); return nil })

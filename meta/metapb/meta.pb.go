@@ -3270,7 +3270,6 @@ type AllocateRequest struct {
 	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Indices       []uint32               `protobuf:"varint,4,rep,packed,name=indices,proto3" json:"indices,omitempty"`
-	Ahead         []uint32               `protobuf:"varint,5,rep,packed,name=ahead,proto3" json:"ahead,omitempty"` // further chunks that the client expects to write soon; the leader may leave them out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3329,13 +3328,6 @@ func (x *AllocateRequest) GetEpoch() uint64 {
 func (x *AllocateRequest) GetIndices() []uint32 {
 	if x != nil {
 		return x.Indices
-	}
-	return nil
-}
-
-func (x *AllocateRequest) GetAhead() []uint32 {
-	if x != nil {
-		return x.Ahead
 	}
 	return nil
 }
@@ -11844,13 +11836,12 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aunheard\x18\x05 \x01(\x04R\aunheard\x12<\n" +
 	"\n" +
 	"protection\x18F \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
-	"protection\"\x9d\x01\n" +
+	"protection\"\x87\x01\n" +
 	"\x0fAllocateRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\aindices\x18\x04 \x03(\rR\aindices\x12\x14\n" +
-	"\x05ahead\x18\x05 \x03(\rR\x05ahead\"t\n" +
+	"\aindices\x18\x04 \x03(\rR\aindices\"t\n" +
 	"\rAllocateReply\x12/\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x17.pstorage.meta.v1.ChunkR\x06chunks\x122\n" +
 	"\aservers\x18\x02 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\"\xdf\x01\n" +
