@@ -25,7 +25,9 @@ import (
 //     next writes of its volume. At three quarters, the delay is the time that the disk needs for
 //     the write. It rises steeply from there, so the pressure settles where the disk keeps up. A
 //     volume that writes little is delayed little.
-//  5. At a pressure of one, all writes wait.
+//  5. At a pressure of one, all writes wait, but for no longer than maxDelay. A disk that has
+//     suddenly become slow may need minutes for its backlog, and clients would give up a server
+//     that completes nothing.
 //
 // Nothing here affects safety. Rebuilds have their own throttle, and are not counted.
 
@@ -42,6 +44,8 @@ const (
 	// it checks whether it still has to.
 	leastDelay = 2 * time.Millisecond
 	delayStep  = 10 * time.Millisecond
+	// maxDelay is the longest wait of one write.
+	maxDelay = time.Second
 	// maxGrowth is by how much the limit may exceed the work that was measured.
 	maxGrowth = 4
 	// fastSeeks is the limit from which a disk counts as one without moving parts.
@@ -231,10 +235,13 @@ func (s *Store) delay(f *file) time.Duration {
 
 // pace waits until the volume may write. The caller holds no locks.
 func (s *Store) pace(f *file) {
-	for delay := s.delay(f); delay > 0 && retry.Wait(s.writeback.quit, delay); delay = s.delay(f) {
-		if s.writeback.waited.Add(int64(delay)); s.journaling() && s.journal.Err() != nil {
-			return // there will be no checkpoint
+	for left := maxDelay; left > 0; {
+		delay := s.delay(f)
+		if delay == 0 || !retry.Wait(s.writeback.quit, delay) {
+			return
 		}
+		s.writeback.waited.Add(int64(delay))
+		left -= delay
 	}
 }
 

@@ -83,13 +83,20 @@ func TestWritesAreSyncedWithoutAFlush(t *testing.T) {
 func TestWritersWaitForADiskThatFallsBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := memStore(t, idA)
+		s.writeback.limit.add(load{seeks: leastLimit.seeks - firstLimit.seeks})
 		for range parallelSyncs { // no sync can begin
 			s.syncs <- struct{}{}
 		}
 		took := make(chan time.Duration)
 		go func() { took <- scatter(t, s) }()
-		time.Sleep(time.Minute)
-		if pressure := s.flushedPressure(); pressure < 1 || pressure > 1.1 || s.Ready(idA, 1, 0, bs) {
+		const stalled = 5*maxDelay + time.Microsecond
+		time.Sleep(stalled)
+		before := s.Writeback()
+		time.Sleep(maxDelay)
+		if wrote := s.Writeback().Bytes - before.Bytes; wrote != bs {
+			t.Errorf("%d bytes were written within the longest wait, want one write", wrote)
+		}
+		if pressure := s.flushedPressure(); pressure < 1 || pressure > 1.2 || s.Ready(idA, 1, 0, bs) {
 			t.Errorf("at a pressure of %.2f, a write is ready: %t", pressure, s.Ready(idA, 1, 0, bs))
 		}
 		if delay := s.delay(s.file(8, true)); delay == 0 {
@@ -99,7 +106,7 @@ func TestWritersWaitForADiskThatFallsBehind(t *testing.T) {
 		for range parallelSyncs {
 			<-s.syncs
 		}
-		if took := <-took; took < time.Minute || took > time.Minute+2*flushTime {
+		if took := <-took; took < stalled || took > stalled+2*maxDelay {
 			t.Errorf("the writes took %v", took)
 		}
 	})
