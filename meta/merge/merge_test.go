@@ -369,9 +369,9 @@ func TestRecoveredMetadataLoseNoLayerThatAServerNeeds(t *testing.T) {
 	play(t, func(t *testing.T, c *scene) {
 		c.snapshots(c.v, 1)
 		c.s[3].Stop()
-		c.delete(t, c.v, 1)
 		c.Recovered.Store(true)
 		c.Lead()
+		c.delete(t, c.v, 1) // only now, because the previous leader could have begun the merge
 		c.Never(time.Hour, "layers are merged", func() bool { return merges(c.s[0]) > 0 || len(c.layers(c.v)) != 2 })
 		k := metatest.Keys(c.v.File, 1)[0]
 		newer := c.s[0].Replica(k)
