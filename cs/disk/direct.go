@@ -110,7 +110,11 @@ func (f *osFile) WriteDurable(p []byte, off int64) (bool, error) {
 		}
 		f.durable = fd
 	}
-	return f.writeDirect(f.durable, [][]byte{p}, off, len(p))
+	done, err := f.writeDirect(f.durable, [][]byte{p}, off, len(p))
+	if err == ErrIncomplete {
+		return false, nil
+	}
+	return done, err
 }
 
 // reopen opens the file again, for direct writes.
@@ -140,8 +144,11 @@ func (f *osFile) writeDirect(fd int, bufs [][]byte, off int64, length int) (bool
 	n, err := unix.Pwritev(fd, bufs, off)
 	f.direct.took(begin, time.Now())
 	switch err {
-	case nil, unix.EINTR, unix.ENOSPC, unix.EDQUOT, unix.ENOMEM: // a cached write finds out exactly how much fits
-		return n == length, nil
+	case nil, unix.EINTR, unix.ENOSPC, unix.EDQUOT, unix.ENOMEM:
+		if n != length {
+			return false, ErrIncomplete
+		}
+		return true, nil
 	case unix.EINVAL: // the device needs a larger alignment
 		f.direct.suspend(time.Now())
 		return false, nil

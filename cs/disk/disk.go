@@ -62,11 +62,13 @@ type File interface {
 	WritevAt(bufs [][]byte, off int64) (int, error)
 	// WriteDirect is WritevAt past the page cache, for large writes. It is only done where it is
 	// faster: if the range is not cached and the disk is fast. If done is false without an error, the
-	// caller must write all of the range in the usual way. The data are durable only after Sync.
+	// caller must write all of the range in the usual way. After ErrIncomplete too, but an unknown part
+	// of the range has been written then. The data are durable only after Sync.
 	WriteDirect(bufs [][]byte, off int64) (done bool, err error)
 	// WriteDurable writes whole pages past the page cache, and makes them durable, but no other writes
 	// to the file. On disks with FUA, that needs no flush of the disk's cache. It is only done if the
-	// disk is fast; done is as for WriteDirect. One goroutine at a time may call it.
+	// disk is fast; done is as for WriteDirect, also in place of ErrIncomplete.
+	// One goroutine at a time may call it.
 	WriteDurable(p []byte, off int64) (done bool, err error)
 	// Window is a hint that many small writes will go to a range. Both ends of the range must be
 	// multiples of 4096, and nothing else may use the file during the call.
@@ -141,6 +143,8 @@ var (
 	ErrWouldBlock = errors.New("operation would block on disk I/O")
 	ErrNoSpace    = errors.New("no space left on the disk")
 	ErrIO         = errors.New("input/output error")
+	// ErrIncomplete means that a direct write has ended early, usually for lack of space.
+	ErrIncomplete = errors.New("the direct write is incomplete")
 	// ErrDead means that the process or machine that used a simulated disk has crashed.
 	ErrDead = errors.New("the process using the disk has terminated")
 )

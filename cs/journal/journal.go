@@ -162,7 +162,7 @@ func fill(f disk.File, h header) error {
 	for at, end := int64(0), ringOffset+int64(h.size); at < end; {
 		n := min(fillStep, end-at)
 		done, err := f.WriteDirect([][]byte{zeros[:n]}, at) // writes of single pages are slow in the large folios of large writes
-		if err == nil && !done {
+		if err == nil && !done || errors.Is(err, disk.ErrIncomplete) {
 			_, err = f.WriteAt(zeros[:n], at)
 		}
 		if err != nil {

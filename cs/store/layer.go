@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -166,17 +167,38 @@ func (s *Store) storeAllocated(l *layer, first uint32, data []byte, sums []uint3
 	return s.storeSums(l, first, data, sums, direct)
 }
 
-// writeData writes the data of whole blocks. direct says that they went past the page cache.
+// writeData writes the data of whole blocks. direct says that they went past the page cache. done
+// counts only after an error.
 func (l *layer) writeData(data []byte, first uint32) (done int, direct bool, err error) {
 	if len(data) >= disk.MinDirect && l.r.rebuild == nil { // a pull holds the replica's lock exclusively, and should not wait for the disk
-		if direct, err = l.f.WriteDirect([][]byte{data}, l.offset(first)); err != nil {
-			return 0, false, err
-		} else if direct {
-			return len(data), true, nil
+		if done, tried, err := l.writeDirect([][]byte{data}, first); tried {
+			return done, err == nil, err
 		}
 	}
 	done, err = l.f.WriteAt(data, l.offset(first))
 	return done, false, err
+}
+
+// writeDirect writes the data of whole blocks past the page cache, if the disk prefers that.
+// Otherwise it writes nothing, and tried is false.
+//
+// A direct write that runs out of space does not say which blocks it has overwritten, and each of
+// those needs its new checksum. So the blocks are written again one by one. That gets at least as
+// far, because they have space by now. A single larger write might store none of them.
+func (l *layer) writeDirect(bufs [][]byte, first uint32) (done int, tried bool, err error) {
+	off := l.offset(first)
+	if tried, err = l.f.WriteDirect(bufs, off); !errors.Is(err, disk.ErrIncomplete) {
+		return 0, tried || err != nil, err
+	}
+	for _, p := range bufs {
+		for block := range slices.Chunk(p, chunk.BlockSize) {
+			n, err := l.f.WriteAt(block, off+int64(done))
+			if done += n; err != nil {
+				return done, true, err
+			}
+		}
+	}
+	return done, true, nil
 }
 
 // allocate accounts for the space that n blocks still need, and prepares them to be written. If

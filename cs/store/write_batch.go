@@ -139,7 +139,7 @@ func (s *Store) writeParts(l *layer, first uint32, batch []storeapi.Part) (done 
 	for i := range batch {
 		*data = append(*data, batch[i].Data)
 	}
-	if direct, err = l.f.WriteDirect(*data, l.offset(first)); !direct && err == nil {
+	if done, direct, err = l.writeDirect(*data, first); !direct {
 		done, err = l.f.WritevAt(*data, l.offset(first))
 	}
 	clear(*data)
