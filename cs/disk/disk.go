@@ -86,6 +86,10 @@ type File interface {
 	// system has smaller blocks, a part of it may be a hole. If the file system cannot tell, Hole
 	// returns false, and FS.CheckHoles returns an error.
 	Hole(off, length int64) (bool, error)
+	// Unwritten is Hole for a range that may have been read. Reading a place that is marked as not
+	// written puts zeros into the page cache, which Hole takes for data. Unwritten is slow, because
+	// it waits for the file's writes.
+	Unwritten(off, length int64) (bool, error)
 	// Truncate sets the size.
 	Truncate(size int64) error
 	// Size returns the size.

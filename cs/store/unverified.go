@@ -164,7 +164,7 @@ func (w *clearing) firstWrite(off int64) (bool, error) {
 		return false, nil
 	}
 	for end := off + chunk.BlockSize; off < end; off += smallestBlock {
-		if hole, err := w.f.Hole(off, smallestBlock); hole || err != nil {
+		if hole, err := w.f.Unwritten(off, smallestBlock); hole || err != nil {
 			return hole, err
 		}
 	}

@@ -181,6 +181,9 @@ func (f *memFile) Hole(off, length int64) (bool, error) {
 	return true, nil
 }
 
+// Unwritten implements File.
+func (f *memFile) Unwritten(off, length int64) (bool, error) { return f.Hole(off, length) }
+
 func (f *memFile) punch(page, at, n int64) {
 	switch {
 	case f.n.pages[page] == nil:
