@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -103,6 +104,9 @@ func DropJournal(fsys disk.FS, dir string) error {
 // replicas that were open when the store was last used, unless it was closed. LoseJournal returns
 // their number.
 func LoseJournal(fsys disk.FS, dir string) (incomplete int, err error) {
+	if info, err := Journal(fsys, dir); info == nil { // a sound internal journal is never given up
+		return 0, fmt.Errorf("cannot remove the write journal of %s: %w", dir, cmp.Or(err, ErrNoJournal))
+	}
 	err = forgetJournal(fsys, dir, func(was *saved) (changes []disk.Change) {
 		if was.clean {
 			return nil

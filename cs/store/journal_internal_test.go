@@ -161,8 +161,10 @@ func TestAMissingInternalJournalHasToBeGivenUpAfterACrash(t *testing.T) {
 	if info, err := Journal(m, "cs"); info != nil || err != nil {
 		t.Errorf("a sound internal journal is shown: %+v, %v", info, err)
 	}
+	_, err := LoseJournal(m, "cs")
+	wantErr(t, err, ErrNoJournal)
 	must(t, m.Remove(internalFile))
-	_, err := Open(m, "cs", internalOptions)
+	_, err = Open(m, "cs", internalOptions)
 	wantErr(t, err, ErrJournal)
 	if n, err := LoseJournal(m, "cs"); n != 1 || err != nil {
 		t.Fatalf("%d replicas are incomplete: %v", n, err)

@@ -84,7 +84,7 @@ func Check(fsys disk.FS, dir string, report func(Problem)) (Summary, error) {
 	}
 	if was.journal != nil {
 		if info := was.journal.inspect(fsys, dir); info.Damage != nil {
-			c.problem(Damage, chunk.ID{}, 0, NoBlock, info.Damage.Error())
+			c.problem(Damage, chunk.ID{}, 0, NoBlock, info.Damage.Error()+"; restore the journal, or discard it with configure-cs -d --force")
 		} else if info.Records > 0 {
 			c.problem(Note, chunk.ID{}, 0, NoBlock, fmt.Sprintf("the write journal in %s will be replayed at the next start "+
 				"(records: %d)", info.Dir, info.Records))
