@@ -320,6 +320,9 @@ func (j *Journal) Err() error {
 	return j.err
 }
 
+// Failed reports whether the journal has failed. It takes no lock while it has not.
+func (j *Journal) Failed() bool { return j.over.Load() && errors.Is(j.Err(), ErrIO) }
+
 // Stats returns the journal's counters.
 func (j *Journal) Stats() Stats {
 	j.mu.Lock()

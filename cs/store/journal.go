@@ -163,7 +163,8 @@ func (s *Store) appendJournal(l *layer, rec journal.Record, bypass bool) error {
 	}
 	rec.ID, rec.Layer = r.id, l.num
 	if s.internal {
-		return s.appendInternal(l, rec, bypass)
+		s.appendInternal(l, rec, bypass)
+		return nil
 	}
 	if !r.inJournal.Load() {
 		r.inJournal.Store(true)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -134,22 +135,30 @@ func (f *file) takeBypassed() (pending []*layer) {
 
 // appendInternal is appendJournal for an internal journal. It divides the change into runs of
 // blocks that the journal holds, and runs of others.
-func (s *Store) appendInternal(l *layer, rec journal.Record, bypass bool) error {
+//
+// If the journal has failed, the change bypasses it. A replay could then undo the change, so the
+// request must not be answered before the journal is retired (settled).
+func (s *Store) appendInternal(l *layer, rec journal.Record, bypass bool) {
 	for from := uint32(0); from < rec.Blocks; {
 		n, held := s.heldRun(rec, from, bypass)
 		var err error
 		if held || !bypass {
 			err = s.journal.Append(rec.Part(from, n))
 		}
-		if err != nil && held { // a replay could undo the write
-			return s.failed(l.r, "write journal", err)
-		}
 		if err != nil || bypass && !held {
 			s.markBypassed(l)
 		}
 		from += n
 	}
-	return nil
+}
+
+// settled returns the outcome of a request that has changed blocks, once no replay can undo that.
+// The caller holds no locks.
+func (s *Store) settled(outcome error) error {
+	if !s.internal || !s.journal.Failed() {
+		return outcome
+	}
+	return cmp.Or(s.retireJournal(), outcome)
 }
 
 // heldRun returns how many blocks of a change, from an index on, are handled together, and whether
@@ -182,6 +191,9 @@ func (s *Store) withoutJournal(err error) error {
 // retireJournal makes all writes durable in the chunk files, and then drops the failed internal
 // journal from the database.
 func (s *Store) retireJournal() error {
+	if s.retired.Load() {
+		return nil
+	}
 	k := s.checkpointer
 	k.one.Lock()
 	defer k.one.Unlock()

@@ -132,6 +132,19 @@ func TestAStoreGoesOnWhenItsInternalJournalFails(t *testing.T) {
 	}
 }
 
+func TestAWriteThatFindsTheInternalJournalFailedSurvivesAKill(t *testing.T) {
+	s, m := internalStore(t, idA)
+	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, s.Flush(7, 1))
+	failing(m, disktest.OpWrite, internalName, disk.ErrIO)
+	must(t, write(s, idA, access, 0, pattern(2, bs)))
+	m.Restart(false)
+	s = opened(t, m, "cs", internalOptions)
+	defer s.Close()
+	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
+	wantBytes(t, s, idA, access, 0, pattern(2, bs))
+}
+
 // That lets an administrator add a journal, and go back to a version without internal journals.
 func TestAClosedStoreDoesNotNeedItsInternalJournal(t *testing.T) {
 	s, m := internalStore(t, idA)

@@ -53,7 +53,7 @@ func (v *verifying) giveUp(b badPart) error {
 		return err
 	}
 	defer v.s.release(room)
-	return v.alone(b.l, func() error { return v.lose(b.l, b.block) })
+	return v.s.settled(v.alone(b.l, func() error { return v.lose(b.l, b.block) }))
 }
 
 // lose marks a block as lost of which there is no good copy anywhere. If that fails, the block

@@ -183,7 +183,7 @@ func (s *Store) Pull(id chunk.ID, version uint64, layer, below uint32, off uint3
 	}
 	r.mu.Unlock()
 	l.writeBack(p)
-	return n, chunkError(id, err)
+	return n, chunkError(id, s.settled(err))
 }
 
 // writeBack makes the disk start writing the ranges that a pull has completed, while clients go on

@@ -40,7 +40,7 @@ func (s *Store) Write(id chunk.ID, a storeapi.Access, off uint32, data []byte, s
 	err = s.write(r, l, p, data, sums)
 	journaled := s.journaled(r)
 	r.mu.RUnlock()
-	if err == nil && sync {
+	if err = s.settled(err); err == nil && sync {
 		err = s.syncWrite(l, journaled)
 	}
 	return chunkError(id, err)
@@ -137,7 +137,7 @@ func (s *Store) Zero(id chunk.ID, a storeapi.Access, off, length uint32, sync bo
 	err = s.zero(r, l, p)
 	journaled := s.journaled(r)
 	r.mu.RUnlock()
-	if err == nil && sync {
+	if err = s.settled(err); err == nil && sync {
 		err = s.syncWrite(l, journaled)
 	}
 	return chunkError(id, err)

@@ -16,6 +16,11 @@ var batchData = sync.Pool{New: func() any { return new([][]byte) }}
 // WriteBatch implements BatchWriter.
 func (s *Store) WriteBatch(id chunk.ID, a storeapi.Access, batch []storeapi.Part) {
 	if s.writeBatch(id, a, batch) {
+		if err := s.settled(nil); err != nil {
+			for i := range batch {
+				batch[i].Err = chunkError(id, err)
+			}
+		}
 		return
 	}
 	for i := range batch {
