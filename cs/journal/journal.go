@@ -49,6 +49,8 @@ type Journal struct {
 	seed uint32
 	opts Options
 
+	remnants []Record // found by Replay
+
 	syncing sync.Mutex
 	header  header        // guarded by syncing
 	durable atomic.Uint64 // records with lower numbers are on stable storage

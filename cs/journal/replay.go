@@ -2,6 +2,8 @@ package journal
 
 import (
 	"fmt"
+
+	"pstorage/cs/chunk"
 )
 
 // scanStep is the size of the reads that look for records behind the end.
@@ -141,7 +143,7 @@ func (j *Journal) liveAt(from, to uint64) (bool, error) {
 			if err != nil {
 				continue
 			}
-			if whole, err := j.headAt(off+uint64(i), sums); err != nil || whole {
+			if head, err := j.headAt(off+uint64(i), sums); err != nil || head != nil {
 				return r.Seq > j.header.start.Seq && r.Seq>>runShift == j.header.start.Seq>>runShift, err
 			}
 		}
@@ -149,9 +151,15 @@ func (j *Journal) liveAt(from, to uint64) (bool, error) {
 	return false, nil
 }
 
+// Remnants returns the records, without their data, that the last Replay has found from the first
+// incomplete one on. They may be a torn tail. But they may also have been durable and damaged
+// later, because no record follows the last sync to prove it.
+func (j *Journal) Remnants() []Record { return j.remnants }
+
 // checkEnd looks for damage. It searches the ring behind the last whole record for a record of the
 // same run which says that the missing one was durable.
 func (j *Journal) checkEnd(at Position, end uint64) error {
+	j.remnants = nil
 	buf := make([]byte, scanStep)
 	for off := at.Off; off < end; off += scanStep {
 		part := buf[:min(scanStep, end-off)]
@@ -160,26 +168,32 @@ func (j *Journal) checkEnd(at Position, end uint64) error {
 		}
 		for i := 0; i < len(part); i += unit {
 			r, sums, err := decodeFixed(part[i:])
-			if err != nil || r.Synced <= at.Seq || r.Seq <= at.Seq || r.Seq>>runShift != at.Seq>>runShift {
+			if err != nil || r.Seq < at.Seq || r.Seq>>runShift != at.Seq>>runShift {
 				continue
 			}
-			if whole, err := j.headAt(off+uint64(i), sums); err != nil || whole {
-				if err == nil {
-					err = fmt.Errorf("%w: record %d is present, but record %d is missing", ErrDamaged, r.Seq, at.Seq)
-				}
+			switch head, err := j.headAt(off+uint64(i), sums); {
+			case err != nil:
 				return err
+			case head == nil:
+			case head.Synced > at.Seq && head.Seq > at.Seq:
+				return fmt.Errorf("%w: record %d is present, but record %d is missing", ErrDamaged, r.Seq, at.Seq)
+			default:
+				j.remnants = append(j.remnants, *head)
 			}
 		}
 	}
 	return nil
 }
 
-// headAt tells whether there is a valid record at off, without checking its data.
-func (j *Journal) headAt(off uint64, sums int) (bool, error) {
+// headAt returns the record at off without its data, or nil if there is no valid one. It ignores
+// the padding.
+func (j *Journal) headAt(off uint64, sums int) (*Record, error) {
 	head := make([]byte, headLength(sums))
-	if err := j.get(head, off); err != nil {
-		return false, err
+	if err := j.get(head[:recordFixed+sums*chunk.CodeSize], off); err != nil {
+		return nil, err
 	}
-	_, err := decodeHead(head, j.seed)
-	return err == nil, nil
+	if r, err := decodeHead(head, j.seed); err == nil {
+		return &r, nil
+	}
+	return nil, nil
 }

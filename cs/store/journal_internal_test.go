@@ -145,6 +145,24 @@ func TestAWriteThatFindsTheInternalJournalFailedSurvivesAKill(t *testing.T) {
 	wantBytes(t, s, idA, access, 0, pattern(2, bs))
 }
 
+func TestDamageOfTheLastRecordsDoesNotBringOlderOnesBack(t *testing.T) {
+	s, m := internalStore(t, idA)
+	must(t, write(s, idA, access, 0, pattern(1, 4*bs)))
+	must(t, s.Flush(7, 1))
+	last := s.journal.Head().Off
+	must(t, write(s, idA, access, bs, pattern(2, bs)))
+	must(t, s.Zero(idA, access, 2*bs, bs, true))
+	m.Restart(false)
+	f, err := m.Open(internalFile)
+	must(t, err)
+	_, err = f.WriteAt([]byte("rot"), 2*bs+int64(last)+1000) // behind the two headers, in the data of the record
+	must(t, err)
+	s = opened(t, m, "cs", internalOptions)
+	defer s.Close()
+	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
+	wantBytes(t, s, idA, access, 0, slices.Concat(pattern(1, bs), pattern(2, bs), make([]byte, bs), pattern(1, 4*bs)[3*bs:]))
+}
+
 // That lets an administrator add a journal, and go back to a version without internal journals.
 func TestAClosedStoreDoesNotNeedItsInternalJournal(t *testing.T) {
 	s, m := internalStore(t, idA)

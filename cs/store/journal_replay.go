@@ -143,6 +143,8 @@ type replayer struct {
 	failed  int // replicas
 	applied atomic.Uint64
 
+	remnants map[journaled][]uint32 // see journal_replay_remnants.go
+
 	batch   int       // records
 	buffers sync.Pool // *[]byte for records
 	total   int64     // bytes in the journal, about
@@ -208,7 +210,7 @@ func (p *replayer) redo(r redo, again bool) (err error) {
 	file := &replayFile{f, h}
 	err = r.records(func(r *journal.Record) error {
 		p.applied.Add(1)
-		return file.apply(r)
+		return p.apply(file, r)
 	})
 	if err != nil {
 		return err

@@ -46,6 +46,11 @@ func (p *replayer) journal() (n uint64, err error) {
 	if p.total, err = p.s.journal.Extent(); err != nil {
 		return 0, err
 	}
+	if p.s.internal {
+		if err := p.findRemnants(); err != nil {
+			return 0, err
+		}
+	}
 	p.batch = firstBatch
 	if p.s.options.replayBatch > 0 {
 		p.batch = p.s.options.replayBatch
