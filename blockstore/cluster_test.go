@@ -39,7 +39,9 @@ func (k *cluster) dialer(incarnation uint64) Dialer {
 	return func(ctx context.Context, addr string, hello wire.Hello) (Conn, error) {
 		for _, s := range k.servers {
 			_, cut := k.cut.Load([2]uint64{incarnation, uint64(s.id)})
-			if s.addr == addr && !cut {
+			there := false
+			s.set(func() { there = s.addr == addr })
+			if there && !cut {
 				return s.dial(ctx, hello)
 			}
 		}

@@ -221,3 +221,19 @@ func TestOpeningWaitsForNoServerThatIsSaidToBeDown(t *testing.T) {
 		}
 	})
 }
+
+func TestAFlushFindsTheOnlyReplicaAtItsNewAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(1, testChunk, 1, 1)
+		v, s := k.written(t, OpenOptions{}), k.servers[0]
+		defer k.end(v)
+		s.kill(false)
+		flush := submit(v, &block.Request{Op: block.Flush})
+		time.Sleep(10 * time.Second)
+		s.set(func() { s.addr = "fake:moved" })
+		k.back(s)
+		if !flush.within(time.Minute) || flush.Err != nil {
+			t.Errorf("the flush has not succeeded: %v", flush.Err)
+		}
+	})
+}

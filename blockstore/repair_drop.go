@@ -133,6 +133,8 @@ func (v *Volume) dropServers(list []*chunkState) {
 		v.refreshUndropped(vs, rep.Refused)
 		if len(rep.Refused) == 0 {
 			vs.refusedSince = 0
+		} else if vs.link.is(linkDead) { // it may be back at another address, and a flush has no chunk in repair that would find out
+			v.refresh([]uint32{rep.Refused[0].Index})
 		}
 		if why := vs.dropAll.Load(); why != nil {
 			v.judgeServer(vs, why.among(rep.Refused))
