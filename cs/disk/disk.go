@@ -62,8 +62,8 @@ type File interface {
 	WritevAt(bufs [][]byte, off int64) (int, error)
 	// WriteDirect is WritevAt past the page cache, for large writes. It is only done where it is
 	// faster: if the range is not cached and the disk is fast. If done is false without an error, the
-	// caller must write all of the range in the usual way. After ErrIncomplete too, but an unknown part
-	// of the range has been written then. The data are durable only after Sync.
+	// caller must write all of the range in the usual way. After ErrIncomplete too, but an unknown
+	// part of the range has been written then. The data are durable only after Sync.
 	WriteDirect(bufs [][]byte, off int64) (done bool, err error)
 	// WriteDurable writes whole pages past the page cache, and makes them durable, but no other writes
 	// to the file. On disks with FUA, that needs no flush of the disk's cache. It is only done if the
