@@ -126,8 +126,9 @@ func (s *Store) reclaimLayer(r *replica, l *layer, pace func(bytes int) error) e
 			return err
 		}
 		n, err := s.reclaimNext(l, next)
+		last := n == r.blocks
 		r.mu.Unlock()
-		if err != nil || n == l.r.blocks {
+		if err != nil || last {
 			return err
 		}
 		if err := pace(chunk.BlockSize); err != nil {
