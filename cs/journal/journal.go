@@ -113,7 +113,7 @@ func Create(fsys disk.FS, dir string, id ID, size int64, run uint64) error {
 	return nil
 }
 
-// Recreate is Create for a folder whose journal, if any, is no longer needed. A complete file of
+// Recreate is Create for a directory whose journal, if any, is no longer needed. A complete file of
 // the right size is reused, which is faster than filling a new one. Its records have another seed,
 // so they do not count.
 func Recreate(fsys disk.FS, dir string, id ID, size int64, run uint64) error {

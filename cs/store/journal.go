@@ -272,8 +272,8 @@ func (s *Store) JournalStats() (journal.Stats, bool) {
 	return s.journal.Stats(), true
 }
 
-// JournalDir returns the folder of the write journal; empty if the store has none, or an internal
-// one.
+// JournalDir returns the directory of the write journal; empty if the store has none, or an
+// internal one.
 func (s *Store) JournalDir() string {
 	if s.journal == nil || s.internal {
 		return ""

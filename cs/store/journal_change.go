@@ -74,7 +74,7 @@ func AddJournal(fsys disk.FS, dir, at string, size int64) error {
 	return nil
 }
 
-// newJournal returns the identity of a new journal in a folder; empty: of an internal one.
+// newJournal returns the identity of a new journal in a directory; empty: of an internal one.
 func (w *saved) newJournal(at string) *journalState {
 	j := &journalState{run: w.firstRun(), dir: at}
 	rand.Read(j.id[:])

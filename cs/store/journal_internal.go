@@ -37,7 +37,8 @@ import (
 // syncs the chunk files, drops the journal, and goes on without one.
 
 const (
-	// internalName is the folder of the internal journal in the store's folder. Part of the format.
+	// internalName is the directory of the internal journal in the store's directory. Part of the
+	// format.
 	internalName = "internal-journal"
 	// InternalJournal is the usual size of an internal journal. Half of it holds 7,000 small writes.
 	InternalJournal = 64 << 20

@@ -25,7 +25,7 @@ const replayTries = 3
 //
 //	0 u8 format (1)  1 [16] id  17 u64 run  25 folder
 //
-// The entry of an internal journal has format 2 and no folder, so that the store can be moved.
+// The entry of an internal journal has format 2 and no directory, so that the store can be moved.
 type journalState struct {
 	id  journal.ID
 	run uint64
@@ -34,7 +34,7 @@ type journalState struct {
 
 func (j *journalState) internal() bool { return j.dir == "" }
 
-// folder returns the folder of the journal of the store in dir.
+// folder returns the directory of the journal of the store in dir.
 func (j *journalState) folder(dir string) string { return cmp.Or(j.dir, dir+"/"+internalName) }
 
 const (
