@@ -27,6 +27,7 @@ const (
 	Meta_List_FullMethodName            = "/pstorage.meta.v1.Meta/List"
 	Meta_Lookup_FullMethodName          = "/pstorage.meta.v1.Meta/Lookup"
 	Meta_SetAttributes_FullMethodName   = "/pstorage.meta.v1.Meta/SetAttributes"
+	Meta_SetLabels_FullMethodName       = "/pstorage.meta.v1.Meta/SetLabels"
 	Meta_Resize_FullMethodName          = "/pstorage.meta.v1.Meta/Resize"
 	Meta_Open_FullMethodName            = "/pstorage.meta.v1.Meta/Open"
 	Meta_Renew_FullMethodName           = "/pstorage.meta.v1.Meta/Renew"
@@ -44,6 +45,7 @@ const (
 	Meta_ProtectSnapshot_FullMethodName = "/pstorage.meta.v1.Meta/ProtectSnapshot"
 	Meta_OpenSnapshot_FullMethodName    = "/pstorage.meta.v1.Meta/OpenSnapshot"
 	Meta_Clone_FullMethodName           = "/pstorage.meta.v1.Meta/Clone"
+	Meta_CloneVolume_FullMethodName     = "/pstorage.meta.v1.Meta/CloneVolume"
 	Meta_SwitchSnapshot_FullMethodName  = "/pstorage.meta.v1.Meta/SwitchSnapshot"
 	Meta_Flatten_FullMethodName         = "/pstorage.meta.v1.Meta/Flatten"
 	Meta_Flattened_FullMethodName       = "/pstorage.meta.v1.Meta/Flattened"
@@ -88,6 +90,7 @@ type MetaClient interface {
 	List(ctx context.Context, in *ListRequest, opts ...grpc.CallOption) (*ListReply, error)
 	Lookup(ctx context.Context, in *LookupRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*FileInfo, error)
+	SetLabels(ctx context.Context, in *SetLabelsRequest, opts ...grpc.CallOption) (*SetLabelsReply, error)
 	Resize(ctx context.Context, in *ResizeRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	// Leases (R1).
 	Open(ctx context.Context, in *OpenRequest, opts ...grpc.CallOption) (*OpenReply, error)
@@ -112,6 +115,7 @@ type MetaClient interface {
 	// stay, and the data written since the newest one are deleted. Flatten orders the holder of a clone to copy the missing blocks. With Flattened the holder reports that it has copied all of them to
 	// stable storage, so that the clone does not need the snapshot any more.
 	Clone(ctx context.Context, in *CloneRequest, opts ...grpc.CallOption) (*FileInfo, error)
+	CloneVolume(ctx context.Context, in *CloneRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	SwitchSnapshot(ctx context.Context, in *SwitchSnapshotRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	Flatten(ctx context.Context, in *FlattenRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	Flattened(ctx context.Context, in *FlattenedRequest, opts ...grpc.CallOption) (*FlattenedReply, error)
@@ -200,6 +204,16 @@ func (c *metaClient) SetAttributes(ctx context.Context, in *SetAttributesRequest
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FileInfo)
 	err := c.cc.Invoke(ctx, Meta_SetAttributes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) SetLabels(ctx context.Context, in *SetLabelsRequest, opts ...grpc.CallOption) (*SetLabelsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetLabelsReply)
+	err := c.cc.Invoke(ctx, Meta_SetLabels_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -370,6 +384,16 @@ func (c *metaClient) Clone(ctx context.Context, in *CloneRequest, opts ...grpc.C
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FileInfo)
 	err := c.cc.Invoke(ctx, Meta_Clone_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *metaClient) CloneVolume(ctx context.Context, in *CloneRequest, opts ...grpc.CallOption) (*FileInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FileInfo)
+	err := c.cc.Invoke(ctx, Meta_CloneVolume_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -670,6 +694,7 @@ type MetaServer interface {
 	List(context.Context, *ListRequest) (*ListReply, error)
 	Lookup(context.Context, *LookupRequest) (*FileInfo, error)
 	SetAttributes(context.Context, *SetAttributesRequest) (*FileInfo, error)
+	SetLabels(context.Context, *SetLabelsRequest) (*SetLabelsReply, error)
 	Resize(context.Context, *ResizeRequest) (*FileInfo, error)
 	// Leases (R1).
 	Open(context.Context, *OpenRequest) (*OpenReply, error)
@@ -694,6 +719,7 @@ type MetaServer interface {
 	// stay, and the data written since the newest one are deleted. Flatten orders the holder of a clone to copy the missing blocks. With Flattened the holder reports that it has copied all of them to
 	// stable storage, so that the clone does not need the snapshot any more.
 	Clone(context.Context, *CloneRequest) (*FileInfo, error)
+	CloneVolume(context.Context, *CloneRequest) (*FileInfo, error)
 	SwitchSnapshot(context.Context, *SwitchSnapshotRequest) (*FileInfo, error)
 	Flatten(context.Context, *FlattenRequest) (*FileInfo, error)
 	Flattened(context.Context, *FlattenedRequest) (*FlattenedReply, error)
@@ -753,6 +779,9 @@ func (UnimplementedMetaServer) Lookup(context.Context, *LookupRequest) (*FileInf
 func (UnimplementedMetaServer) SetAttributes(context.Context, *SetAttributesRequest) (*FileInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetAttributes not implemented")
 }
+func (UnimplementedMetaServer) SetLabels(context.Context, *SetLabelsRequest) (*SetLabelsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetLabels not implemented")
+}
 func (UnimplementedMetaServer) Resize(context.Context, *ResizeRequest) (*FileInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method Resize not implemented")
 }
@@ -803,6 +832,9 @@ func (UnimplementedMetaServer) OpenSnapshot(context.Context, *OpenSnapshotReques
 }
 func (UnimplementedMetaServer) Clone(context.Context, *CloneRequest) (*FileInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method Clone not implemented")
+}
+func (UnimplementedMetaServer) CloneVolume(context.Context, *CloneRequest) (*FileInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method CloneVolume not implemented")
 }
 func (UnimplementedMetaServer) SwitchSnapshot(context.Context, *SwitchSnapshotRequest) (*FileInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method SwitchSnapshot not implemented")
@@ -992,6 +1024,24 @@ func _Meta_SetAttributes_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MetaServer).SetAttributes(ctx, req.(*SetAttributesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_SetLabels_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetLabelsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).SetLabels(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_SetLabels_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).SetLabels(ctx, req.(*SetLabelsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1298,6 +1348,24 @@ func _Meta_Clone_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MetaServer).Clone(ctx, req.(*CloneRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Meta_CloneVolume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CloneRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).CloneVolume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_CloneVolume_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).CloneVolume(ctx, req.(*CloneRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1809,6 +1877,10 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Meta_SetAttributes_Handler,
 		},
 		{
+			MethodName: "SetLabels",
+			Handler:    _Meta_SetLabels_Handler,
+		},
+		{
 			MethodName: "Resize",
 			Handler:    _Meta_Resize_Handler,
 		},
@@ -1875,6 +1947,10 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Clone",
 			Handler:    _Meta_Clone_Handler,
+		},
+		{
+			MethodName: "CloneVolume",
+			Handler:    _Meta_CloneVolume_Handler,
 		},
 		{
 			MethodName: "SwitchSnapshot",

@@ -11,6 +11,7 @@ package targetpb
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	metapb "pstorage/meta/metapb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -1240,6 +1241,7 @@ func (x *Host) GetPlace() string {
 	return ""
 }
 
+// serving: multi-attach and the limits of the new volume; its other fields are ignored.
 type AddLunRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1254,6 +1256,7 @@ type AddLunRequest struct {
 	FailureDomain string                 `protobuf:"bytes,10,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	Snapshot      []byte                 `protobuf:"bytes,11,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`
+	Serving       *metapb.Attributes     `protobuf:"bytes,300,opt,name=serving,proto3" json:"serving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1370,6 +1373,13 @@ func (x *AddLunRequest) GetDisk() string {
 		return x.Disk
 	}
 	return ""
+}
+
+func (x *AddLunRequest) GetServing() *metapb.Attributes {
+	if x != nil {
+		return x.Serving
+	}
+	return nil
 }
 
 type RemoveLunRequest struct {
@@ -2710,7 +2720,7 @@ var File_meta_targetpb_targets_proto protoreflect.FileDescriptor
 
 const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\"\xd8\x01\n" +
+	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xd8\x01\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
@@ -2824,7 +2834,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05place\x18\x04 \x01(\tR\x05place\"\xda\x02\n" +
+	"\x05place\x18\x04 \x01(\tR\x05place\"\x93\x03\n" +
 	"\rAddLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -2839,7 +2849,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x0efailure_domain\x18\n" +
 	" \x01(\tR\rfailureDomain\x12\x1a\n" +
 	"\bsnapshot\x18\v \x01(\fR\bsnapshot\x12\x12\n" +
-	"\x04disk\x18\x14 \x01(\tR\x04disk\"p\n" +
+	"\x04disk\x18\x14 \x01(\tR\x04disk\x127\n" +
+	"\aserving\x18\xac\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\aserving\"p\n" +
 	"\x10RemoveLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -3009,6 +3020,7 @@ var file_meta_targetpb_targets_proto_goTypes = []any{
 	(*OutsiderList)(nil),            // 35: pstorage.targets.v1.OutsiderList
 	(*KnownInitiators)(nil),         // 36: pstorage.targets.v1.KnownInitiators
 	(*Reservations)(nil),            // 37: pstorage.targets.v1.Reservations
+	(*metapb.Attributes)(nil),       // 38: pstorage.meta.v1.Attributes
 }
 var file_meta_targetpb_targets_proto_depIdxs = []int32{
 	3,  // 0: pstorage.targets.v1.Target.portals:type_name -> pstorage.targets.v1.Portal
@@ -3025,55 +3037,56 @@ var file_meta_targetpb_targets_proto_depIdxs = []int32{
 	14, // 11: pstorage.targets.v1.ListTargetsReply.refused:type_name -> pstorage.targets.v1.RefusedHost
 	15, // 12: pstorage.targets.v1.RefusedHost.host:type_name -> pstorage.targets.v1.Host
 	15, // 13: pstorage.targets.v1.RefusedHost.live:type_name -> pstorage.targets.v1.Host
-	5,  // 14: pstorage.targets.v1.StopTargetReply.target:type_name -> pstorage.targets.v1.Target
-	23, // 15: pstorage.targets.v1.ListAccountsReply.accounts:type_name -> pstorage.targets.v1.Account
-	30, // 16: pstorage.targets.v1.SyncRequest.served:type_name -> pstorage.targets.v1.Served
-	4,  // 17: pstorage.targets.v1.Served.sessions:type_name -> pstorage.targets.v1.Session
-	5,  // 18: pstorage.targets.v1.SyncReply.targets:type_name -> pstorage.targets.v1.Target
-	32, // 19: pstorage.targets.v1.SyncReply.credentials:type_name -> pstorage.targets.v1.Credential
-	14, // 20: pstorage.targets.v1.SyncReply.refused:type_name -> pstorage.targets.v1.RefusedHost
-	35, // 21: pstorage.targets.v1.SaveReservationsRequest.outsiders:type_name -> pstorage.targets.v1.OutsiderList
-	36, // 22: pstorage.targets.v1.SaveReservationsRequest.known:type_name -> pstorage.targets.v1.KnownInitiators
-	36, // 23: pstorage.targets.v1.Reservations.known:type_name -> pstorage.targets.v1.KnownInitiators
-	6,  // 24: pstorage.targets.v1.Targets.CreateTarget:input_type -> pstorage.targets.v1.CreateTargetRequest
-	7,  // 25: pstorage.targets.v1.Targets.SetTarget:input_type -> pstorage.targets.v1.SetTargetRequest
-	10, // 26: pstorage.targets.v1.Targets.DeleteTarget:input_type -> pstorage.targets.v1.DeleteTargetRequest
-	12, // 27: pstorage.targets.v1.Targets.ListTargets:input_type -> pstorage.targets.v1.ListTargetsRequest
-	16, // 28: pstorage.targets.v1.Targets.AddLun:input_type -> pstorage.targets.v1.AddLunRequest
-	17, // 29: pstorage.targets.v1.Targets.RemoveLun:input_type -> pstorage.targets.v1.RemoveLunRequest
-	18, // 30: pstorage.targets.v1.Targets.GrowLun:input_type -> pstorage.targets.v1.GrowLunRequest
-	19, // 31: pstorage.targets.v1.Targets.RegisterTarget:input_type -> pstorage.targets.v1.RegisterTargetRequest
-	20, // 32: pstorage.targets.v1.Targets.StartTarget:input_type -> pstorage.targets.v1.StartTargetRequest
-	21, // 33: pstorage.targets.v1.Targets.StopTarget:input_type -> pstorage.targets.v1.StopTargetRequest
-	24, // 34: pstorage.targets.v1.Targets.CreateAccount:input_type -> pstorage.targets.v1.AccountRequest
-	24, // 35: pstorage.targets.v1.Targets.SetAccount:input_type -> pstorage.targets.v1.AccountRequest
-	25, // 36: pstorage.targets.v1.Targets.DeleteAccount:input_type -> pstorage.targets.v1.DeleteAccountRequest
-	27, // 37: pstorage.targets.v1.Targets.ListAccounts:input_type -> pstorage.targets.v1.ListAccountsRequest
-	29, // 38: pstorage.targets.v1.Targets.Sync:input_type -> pstorage.targets.v1.SyncRequest
-	33, // 39: pstorage.targets.v1.Targets.LoadReservations:input_type -> pstorage.targets.v1.LoadReservationsRequest
-	34, // 40: pstorage.targets.v1.Targets.SaveReservations:input_type -> pstorage.targets.v1.SaveReservationsRequest
-	5,  // 41: pstorage.targets.v1.Targets.CreateTarget:output_type -> pstorage.targets.v1.Target
-	5,  // 42: pstorage.targets.v1.Targets.SetTarget:output_type -> pstorage.targets.v1.Target
-	11, // 43: pstorage.targets.v1.Targets.DeleteTarget:output_type -> pstorage.targets.v1.DeleteTargetReply
-	13, // 44: pstorage.targets.v1.Targets.ListTargets:output_type -> pstorage.targets.v1.ListTargetsReply
-	5,  // 45: pstorage.targets.v1.Targets.AddLun:output_type -> pstorage.targets.v1.Target
-	5,  // 46: pstorage.targets.v1.Targets.RemoveLun:output_type -> pstorage.targets.v1.Target
-	5,  // 47: pstorage.targets.v1.Targets.GrowLun:output_type -> pstorage.targets.v1.Target
-	5,  // 48: pstorage.targets.v1.Targets.RegisterTarget:output_type -> pstorage.targets.v1.Target
-	5,  // 49: pstorage.targets.v1.Targets.StartTarget:output_type -> pstorage.targets.v1.Target
-	22, // 50: pstorage.targets.v1.Targets.StopTarget:output_type -> pstorage.targets.v1.StopTargetReply
-	23, // 51: pstorage.targets.v1.Targets.CreateAccount:output_type -> pstorage.targets.v1.Account
-	23, // 52: pstorage.targets.v1.Targets.SetAccount:output_type -> pstorage.targets.v1.Account
-	26, // 53: pstorage.targets.v1.Targets.DeleteAccount:output_type -> pstorage.targets.v1.DeleteAccountReply
-	28, // 54: pstorage.targets.v1.Targets.ListAccounts:output_type -> pstorage.targets.v1.ListAccountsReply
-	31, // 55: pstorage.targets.v1.Targets.Sync:output_type -> pstorage.targets.v1.SyncReply
-	37, // 56: pstorage.targets.v1.Targets.LoadReservations:output_type -> pstorage.targets.v1.Reservations
-	37, // 57: pstorage.targets.v1.Targets.SaveReservations:output_type -> pstorage.targets.v1.Reservations
-	41, // [41:58] is the sub-list for method output_type
-	24, // [24:41] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	38, // 14: pstorage.targets.v1.AddLunRequest.serving:type_name -> pstorage.meta.v1.Attributes
+	5,  // 15: pstorage.targets.v1.StopTargetReply.target:type_name -> pstorage.targets.v1.Target
+	23, // 16: pstorage.targets.v1.ListAccountsReply.accounts:type_name -> pstorage.targets.v1.Account
+	30, // 17: pstorage.targets.v1.SyncRequest.served:type_name -> pstorage.targets.v1.Served
+	4,  // 18: pstorage.targets.v1.Served.sessions:type_name -> pstorage.targets.v1.Session
+	5,  // 19: pstorage.targets.v1.SyncReply.targets:type_name -> pstorage.targets.v1.Target
+	32, // 20: pstorage.targets.v1.SyncReply.credentials:type_name -> pstorage.targets.v1.Credential
+	14, // 21: pstorage.targets.v1.SyncReply.refused:type_name -> pstorage.targets.v1.RefusedHost
+	35, // 22: pstorage.targets.v1.SaveReservationsRequest.outsiders:type_name -> pstorage.targets.v1.OutsiderList
+	36, // 23: pstorage.targets.v1.SaveReservationsRequest.known:type_name -> pstorage.targets.v1.KnownInitiators
+	36, // 24: pstorage.targets.v1.Reservations.known:type_name -> pstorage.targets.v1.KnownInitiators
+	6,  // 25: pstorage.targets.v1.Targets.CreateTarget:input_type -> pstorage.targets.v1.CreateTargetRequest
+	7,  // 26: pstorage.targets.v1.Targets.SetTarget:input_type -> pstorage.targets.v1.SetTargetRequest
+	10, // 27: pstorage.targets.v1.Targets.DeleteTarget:input_type -> pstorage.targets.v1.DeleteTargetRequest
+	12, // 28: pstorage.targets.v1.Targets.ListTargets:input_type -> pstorage.targets.v1.ListTargetsRequest
+	16, // 29: pstorage.targets.v1.Targets.AddLun:input_type -> pstorage.targets.v1.AddLunRequest
+	17, // 30: pstorage.targets.v1.Targets.RemoveLun:input_type -> pstorage.targets.v1.RemoveLunRequest
+	18, // 31: pstorage.targets.v1.Targets.GrowLun:input_type -> pstorage.targets.v1.GrowLunRequest
+	19, // 32: pstorage.targets.v1.Targets.RegisterTarget:input_type -> pstorage.targets.v1.RegisterTargetRequest
+	20, // 33: pstorage.targets.v1.Targets.StartTarget:input_type -> pstorage.targets.v1.StartTargetRequest
+	21, // 34: pstorage.targets.v1.Targets.StopTarget:input_type -> pstorage.targets.v1.StopTargetRequest
+	24, // 35: pstorage.targets.v1.Targets.CreateAccount:input_type -> pstorage.targets.v1.AccountRequest
+	24, // 36: pstorage.targets.v1.Targets.SetAccount:input_type -> pstorage.targets.v1.AccountRequest
+	25, // 37: pstorage.targets.v1.Targets.DeleteAccount:input_type -> pstorage.targets.v1.DeleteAccountRequest
+	27, // 38: pstorage.targets.v1.Targets.ListAccounts:input_type -> pstorage.targets.v1.ListAccountsRequest
+	29, // 39: pstorage.targets.v1.Targets.Sync:input_type -> pstorage.targets.v1.SyncRequest
+	33, // 40: pstorage.targets.v1.Targets.LoadReservations:input_type -> pstorage.targets.v1.LoadReservationsRequest
+	34, // 41: pstorage.targets.v1.Targets.SaveReservations:input_type -> pstorage.targets.v1.SaveReservationsRequest
+	5,  // 42: pstorage.targets.v1.Targets.CreateTarget:output_type -> pstorage.targets.v1.Target
+	5,  // 43: pstorage.targets.v1.Targets.SetTarget:output_type -> pstorage.targets.v1.Target
+	11, // 44: pstorage.targets.v1.Targets.DeleteTarget:output_type -> pstorage.targets.v1.DeleteTargetReply
+	13, // 45: pstorage.targets.v1.Targets.ListTargets:output_type -> pstorage.targets.v1.ListTargetsReply
+	5,  // 46: pstorage.targets.v1.Targets.AddLun:output_type -> pstorage.targets.v1.Target
+	5,  // 47: pstorage.targets.v1.Targets.RemoveLun:output_type -> pstorage.targets.v1.Target
+	5,  // 48: pstorage.targets.v1.Targets.GrowLun:output_type -> pstorage.targets.v1.Target
+	5,  // 49: pstorage.targets.v1.Targets.RegisterTarget:output_type -> pstorage.targets.v1.Target
+	5,  // 50: pstorage.targets.v1.Targets.StartTarget:output_type -> pstorage.targets.v1.Target
+	22, // 51: pstorage.targets.v1.Targets.StopTarget:output_type -> pstorage.targets.v1.StopTargetReply
+	23, // 52: pstorage.targets.v1.Targets.CreateAccount:output_type -> pstorage.targets.v1.Account
+	23, // 53: pstorage.targets.v1.Targets.SetAccount:output_type -> pstorage.targets.v1.Account
+	26, // 54: pstorage.targets.v1.Targets.DeleteAccount:output_type -> pstorage.targets.v1.DeleteAccountReply
+	28, // 55: pstorage.targets.v1.Targets.ListAccounts:output_type -> pstorage.targets.v1.ListAccountsReply
+	31, // 56: pstorage.targets.v1.Targets.Sync:output_type -> pstorage.targets.v1.SyncReply
+	37, // 57: pstorage.targets.v1.Targets.LoadReservations:output_type -> pstorage.targets.v1.Reservations
+	37, // 58: pstorage.targets.v1.Targets.SaveReservations:output_type -> pstorage.targets.v1.Reservations
+	42, // [42:59] is the sub-list for method output_type
+	25, // [25:42] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_meta_targetpb_targets_proto_init() }

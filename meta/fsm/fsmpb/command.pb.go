@@ -70,6 +70,7 @@ type Command struct {
 	//	*Command_DeleteExport
 	//	*Command_SetSchedule
 	//	*Command_SetQuota
+	//	*Command_SetLabels
 	//	*Command_ReleaseServer
 	//	*Command_DropServer
 	//	*Command_ServersChanged
@@ -493,6 +494,15 @@ func (x *Command) GetSetQuota() *SetQuota {
 	if x != nil {
 		if x, ok := x.Command.(*Command_SetQuota); ok {
 			return x.SetQuota
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetLabels() *SetLabels {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetLabels); ok {
+			return x.SetLabels
 		}
 	}
 	return nil
@@ -1001,6 +1011,10 @@ type Command_SetQuota struct {
 	SetQuota *SetQuota `protobuf:"bytes,57,opt,name=set_quota,json=setQuota,proto3,oneof"`
 }
 
+type Command_SetLabels struct {
+	SetLabels *SetLabels `protobuf:"bytes,300,opt,name=set_labels,json=setLabels,proto3,oneof"`
+}
+
 type Command_ReleaseServer struct {
 	ReleaseServer *ReleaseServer `protobuf:"bytes,50,opt,name=release_server,json=releaseServer,proto3,oneof"`
 }
@@ -1230,6 +1244,8 @@ func (*Command_DeleteExport) isCommand_Command() {}
 func (*Command_SetSchedule) isCommand_Command() {}
 
 func (*Command_SetQuota) isCommand_Command() {}
+
+func (*Command_SetLabels) isCommand_Command() {}
 
 func (*Command_ReleaseServer) isCommand_Command() {}
 
@@ -1748,15 +1764,22 @@ func (x *Init) GetLevel() uint64 {
 	return 0
 }
 
+// Attributes has the fields of Attributes in meta.proto.
 type Attributes struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Norm          uint32                 `protobuf:"varint,1,opt,name=norm,proto3" json:"norm,omitempty"`
-	Min           uint32                 `protobuf:"varint,2,opt,name=min,proto3" json:"min,omitempty"`
-	FailureDomain string                 `protobuf:"bytes,3,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
-	ChunkSize     uint64                 `protobuf:"varint,4,opt,name=chunk_size,json=chunkSize,proto3" json:"chunk_size,omitempty"`
-	Tier          uint32                 `protobuf:"varint,5,opt,name=tier,proto3" json:"tier,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Norm           uint32                 `protobuf:"varint,1,opt,name=norm,proto3" json:"norm,omitempty"`
+	Min            uint32                 `protobuf:"varint,2,opt,name=min,proto3" json:"min,omitempty"`
+	FailureDomain  string                 `protobuf:"bytes,3,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
+	ChunkSize      uint64                 `protobuf:"varint,4,opt,name=chunk_size,json=chunkSize,proto3" json:"chunk_size,omitempty"`
+	Tier           uint32                 `protobuf:"varint,5,opt,name=tier,proto3" json:"tier,omitempty"`
+	MultiAttach    uint32                 `protobuf:"varint,6,opt,name=multi_attach,json=multiAttach,proto3" json:"multi_attach,omitempty"`
+	MaxIops        uint64                 `protobuf:"varint,7,opt,name=max_iops,json=maxIops,proto3" json:"max_iops,omitempty"`
+	MaxBandwidth   uint64                 `protobuf:"varint,8,opt,name=max_bandwidth,json=maxBandwidth,proto3" json:"max_bandwidth,omitempty"`
+	BurstIops      uint64                 `protobuf:"varint,9,opt,name=burst_iops,json=burstIops,proto3" json:"burst_iops,omitempty"`
+	BurstBandwidth uint64                 `protobuf:"varint,10,opt,name=burst_bandwidth,json=burstBandwidth,proto3" json:"burst_bandwidth,omitempty"`
+	BurstSeconds   uint32                 `protobuf:"varint,11,opt,name=burst_seconds,json=burstSeconds,proto3" json:"burst_seconds,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Attributes) Reset() {
@@ -1824,6 +1847,170 @@ func (x *Attributes) GetTier() uint32 {
 	return 0
 }
 
+func (x *Attributes) GetMultiAttach() uint32 {
+	if x != nil {
+		return x.MultiAttach
+	}
+	return 0
+}
+
+func (x *Attributes) GetMaxIops() uint64 {
+	if x != nil {
+		return x.MaxIops
+	}
+	return 0
+}
+
+func (x *Attributes) GetMaxBandwidth() uint64 {
+	if x != nil {
+		return x.MaxBandwidth
+	}
+	return 0
+}
+
+func (x *Attributes) GetBurstIops() uint64 {
+	if x != nil {
+		return x.BurstIops
+	}
+	return 0
+}
+
+func (x *Attributes) GetBurstBandwidth() uint64 {
+	if x != nil {
+		return x.BurstBandwidth
+	}
+	return 0
+}
+
+func (x *Attributes) GetBurstSeconds() uint32 {
+	if x != nil {
+		return x.BurstSeconds
+	}
+	return 0
+}
+
+// Creation is a UUID that the creator of a volume chose, with a digest of its request. A repeated command with both returns the volume.
+type Creation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
+	Digest        uint64                 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Creation) Reset() {
+	*x = Creation{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Creation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Creation) ProtoMessage() {}
+
+func (x *Creation) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Creation.ProtoReflect.Descriptor instead.
+func (*Creation) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Creation) GetUuid() []byte {
+	if x != nil {
+		return x.Uuid
+	}
+	return nil
+}
+
+func (x *Creation) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+// SetLabels changes the labels of the snapshot with an ID, or else of the volume at a path.
+type SetLabels struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Snapshot      []byte                 `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Set           map[string]string      `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Remove        []string               `protobuf:"bytes,4,rep,name=remove,proto3" json:"remove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLabels) Reset() {
+	*x = SetLabels{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLabels) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLabels) ProtoMessage() {}
+
+func (x *SetLabels) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLabels.ProtoReflect.Descriptor instead.
+func (*SetLabels) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SetLabels) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *SetLabels) GetSnapshot() []byte {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *SetLabels) GetSet() map[string]string {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *SetLabels) GetRemove() []string {
+	if x != nil {
+		return x.Remove
+	}
+	return nil
+}
+
 type CreateNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -1832,13 +2019,15 @@ type CreateNode struct {
 	Attributes    *Attributes            `protobuf:"bytes,4,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	Created       int64                  `protobuf:"varint,5,opt,name=created,proto3" json:"created,omitempty"`
 	Incoming      *Incoming              `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"` // only the import of this snapshot can open the file until the import has ended
+	Creation      *Creation              `protobuf:"bytes,300,opt,name=creation,proto3" json:"creation,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateNode) Reset() {
 	*x = CreateNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +2039,7 @@ func (x *CreateNode) String() string {
 func (*CreateNode) ProtoMessage() {}
 
 func (x *CreateNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +2052,7 @@ func (x *CreateNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateNode.ProtoReflect.Descriptor instead.
 func (*CreateNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{7}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CreateNode) GetPath() string {
@@ -1908,6 +2097,20 @@ func (x *CreateNode) GetIncoming() *Incoming {
 	return nil
 }
 
+func (x *CreateNode) GetCreation() *Creation {
+	if x != nil {
+		return x.Creation
+	}
+	return nil
+}
+
+func (x *CreateNode) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type RemoveNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -1919,7 +2122,7 @@ type RemoveNode struct {
 
 func (x *RemoveNode) Reset() {
 	*x = RemoveNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1931,7 +2134,7 @@ func (x *RemoveNode) String() string {
 func (*RemoveNode) ProtoMessage() {}
 
 func (x *RemoveNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1944,7 +2147,7 @@ func (x *RemoveNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNode.ProtoReflect.Descriptor instead.
 func (*RemoveNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{8}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveNode) GetPath() string {
@@ -1978,7 +2181,7 @@ type SetAttributes struct {
 
 func (x *SetAttributes) Reset() {
 	*x = SetAttributes{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2193,7 @@ func (x *SetAttributes) String() string {
 func (*SetAttributes) ProtoMessage() {}
 
 func (x *SetAttributes) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2206,7 @@ func (x *SetAttributes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributes.ProtoReflect.Descriptor instead.
 func (*SetAttributes) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{9}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetAttributes) GetPath() string {
@@ -2030,7 +2233,7 @@ type Resize struct {
 
 func (x *Resize) Reset() {
 	*x = Resize{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2245,7 @@ func (x *Resize) String() string {
 func (*Resize) ProtoMessage() {}
 
 func (x *Resize) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2258,7 @@ func (x *Resize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resize.ProtoReflect.Descriptor instead.
 func (*Resize) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{10}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Resize) GetPath() string {
@@ -2085,7 +2288,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2300,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2313,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{11}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Holder) GetId() []byte {
@@ -2158,7 +2361,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2170,7 +2373,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2183,7 +2386,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{12}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Grant) GetFile() uint64 {
@@ -2247,7 +2450,7 @@ type Reconciled struct {
 
 func (x *Reconciled) Reset() {
 	*x = Reconciled{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2462,7 @@ func (x *Reconciled) String() string {
 func (*Reconciled) ProtoMessage() {}
 
 func (x *Reconciled) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2475,7 @@ func (x *Reconciled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reconciled.ProtoReflect.Descriptor instead.
 func (*Reconciled) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{13}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Reconciled) GetFile() uint64 {
@@ -2316,7 +2519,7 @@ type CloseFile struct {
 
 func (x *CloseFile) Reset() {
 	*x = CloseFile{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2328,7 +2531,7 @@ func (x *CloseFile) String() string {
 func (*CloseFile) ProtoMessage() {}
 
 func (x *CloseFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[14]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2341,7 +2544,7 @@ func (x *CloseFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFile.ProtoReflect.Descriptor instead.
 func (*CloseFile) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{14}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CloseFile) GetFile() uint64 {
@@ -2391,7 +2594,7 @@ type Allocate struct {
 
 func (x *Allocate) Reset() {
 	*x = Allocate{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2403,7 +2606,7 @@ func (x *Allocate) String() string {
 func (*Allocate) ProtoMessage() {}
 
 func (x *Allocate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[15]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2416,7 +2619,7 @@ func (x *Allocate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Allocate.ProtoReflect.Descriptor instead.
 func (*Allocate) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{15}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Allocate) GetFile() uint64 {
@@ -2457,7 +2660,7 @@ type NewChunk struct {
 
 func (x *NewChunk) Reset() {
 	*x = NewChunk{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2672,7 @@ func (x *NewChunk) String() string {
 func (*NewChunk) ProtoMessage() {}
 
 func (x *NewChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[16]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2685,7 @@ func (x *NewChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewChunk.ProtoReflect.Descriptor instead.
 func (*NewChunk) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{16}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NewChunk) GetIndex() uint32 {
@@ -2509,7 +2712,7 @@ type Alter struct {
 
 func (x *Alter) Reset() {
 	*x = Alter{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2724,7 @@ func (x *Alter) String() string {
 func (*Alter) ProtoMessage() {}
 
 func (x *Alter) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[17]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2737,7 @@ func (x *Alter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alter.ProtoReflect.Descriptor instead.
 func (*Alter) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{17}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Alter) GetFiles() []*FileChanges {
@@ -2561,7 +2764,7 @@ type FileChanges struct {
 
 func (x *FileChanges) Reset() {
 	*x = FileChanges{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2776,7 @@ func (x *FileChanges) String() string {
 func (*FileChanges) ProtoMessage() {}
 
 func (x *FileChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[18]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2789,7 @@ func (x *FileChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileChanges.ProtoReflect.Descriptor instead.
 func (*FileChanges) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{18}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FileChanges) GetFile() uint64 {
@@ -2662,7 +2865,7 @@ type FoundFile struct {
 
 func (x *FoundFile) Reset() {
 	*x = FoundFile{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2877,7 @@ func (x *FoundFile) String() string {
 func (*FoundFile) ProtoMessage() {}
 
 func (x *FoundFile) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[19]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2890,7 @@ func (x *FoundFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundFile.ProtoReflect.Descriptor instead.
 func (*FoundFile) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{19}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FoundFile) GetChunkSize() uint64 {
@@ -2714,7 +2917,7 @@ type Heard struct {
 
 func (x *Heard) Reset() {
 	*x = Heard{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2929,7 @@ func (x *Heard) String() string {
 func (*Heard) ProtoMessage() {}
 
 func (x *Heard) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[20]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2942,7 @@ func (x *Heard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heard.ProtoReflect.Descriptor instead.
 func (*Heard) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{20}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Heard) GetEpoch() uint64 {
@@ -2775,7 +2978,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +2990,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[21]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +3003,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{21}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Change) GetIndex() uint32 {
@@ -2893,7 +3096,7 @@ type CreateServer struct {
 
 func (x *CreateServer) Reset() {
 	*x = CreateServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +3108,7 @@ func (x *CreateServer) String() string {
 func (*CreateServer) ProtoMessage() {}
 
 func (x *CreateServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[22]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3121,7 @@ func (x *CreateServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServer.ProtoReflect.Descriptor instead.
 func (*CreateServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{22}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CreateServer) GetAddress() string {
@@ -2970,7 +3173,7 @@ type UpdateServer struct {
 
 func (x *UpdateServer) Reset() {
 	*x = UpdateServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2982,7 +3185,7 @@ func (x *UpdateServer) String() string {
 func (*UpdateServer) ProtoMessage() {}
 
 func (x *UpdateServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[23]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2995,7 +3198,7 @@ func (x *UpdateServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateServer.ProtoReflect.Descriptor instead.
 func (*UpdateServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{23}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *UpdateServer) GetId() uint32 {
@@ -3050,7 +3253,7 @@ type ServersChanged struct {
 
 func (x *ServersChanged) Reset() {
 	*x = ServersChanged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3062,7 +3265,7 @@ func (x *ServersChanged) String() string {
 func (*ServersChanged) ProtoMessage() {}
 
 func (x *ServersChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[24]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3075,7 +3278,7 @@ func (x *ServersChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServersChanged.ProtoReflect.Descriptor instead.
 func (*ServersChanged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{24}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ServersChanged) GetServers() []*ServerChanged {
@@ -3097,7 +3300,7 @@ type ServerChanged struct {
 
 func (x *ServerChanged) Reset() {
 	*x = ServerChanged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3312,7 @@ func (x *ServerChanged) String() string {
 func (*ServerChanged) ProtoMessage() {}
 
 func (x *ServerChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[25]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3325,7 @@ func (x *ServerChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerChanged.ProtoReflect.Descriptor instead.
 func (*ServerChanged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{25}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ServerChanged) GetId() uint32 {
@@ -3162,7 +3365,7 @@ type SetConfig struct {
 
 func (x *SetConfig) Reset() {
 	*x = SetConfig{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3174,7 +3377,7 @@ func (x *SetConfig) String() string {
 func (*SetConfig) ProtoMessage() {}
 
 func (x *SetConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[26]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3187,7 +3390,7 @@ func (x *SetConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfig.ProtoReflect.Descriptor instead.
 func (*SetConfig) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{26}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetConfig) GetSet() map[string]string {
@@ -3208,7 +3411,7 @@ type Swept struct {
 
 func (x *Swept) Reset() {
 	*x = Swept{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3423,7 @@ func (x *Swept) String() string {
 func (*Swept) ProtoMessage() {}
 
 func (x *Swept) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[27]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3436,7 @@ func (x *Swept) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swept.ProtoReflect.Descriptor instead.
 func (*Swept) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{27}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Swept) GetServer() uint32 {
@@ -3260,7 +3463,7 @@ type SweptBlock struct {
 
 func (x *SweptBlock) Reset() {
 	*x = SweptBlock{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3272,7 +3475,7 @@ func (x *SweptBlock) String() string {
 func (*SweptBlock) ProtoMessage() {}
 
 func (x *SweptBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[28]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3285,7 +3488,7 @@ func (x *SweptBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SweptBlock.ProtoReflect.Descriptor instead.
 func (*SweptBlock) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{28}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SweptBlock) GetFile() uint64 {
@@ -3313,7 +3516,7 @@ type Forget struct {
 
 func (x *Forget) Reset() {
 	*x = Forget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3528,7 @@ func (x *Forget) String() string {
 func (*Forget) ProtoMessage() {}
 
 func (x *Forget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[29]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3541,7 @@ func (x *Forget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forget.ProtoReflect.Descriptor instead.
 func (*Forget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{29}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Forget) GetServer() uint32 {
@@ -3365,7 +3568,7 @@ type ForgetChunk struct {
 
 func (x *ForgetChunk) Reset() {
 	*x = ForgetChunk{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3580,7 @@ func (x *ForgetChunk) String() string {
 func (*ForgetChunk) ProtoMessage() {}
 
 func (x *ForgetChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[30]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3593,7 @@ func (x *ForgetChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetChunk.ProtoReflect.Descriptor instead.
 func (*ForgetChunk) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{30}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ForgetChunk) GetFile() uint64 {
@@ -3422,7 +3625,7 @@ type JoinMember struct {
 
 func (x *JoinMember) Reset() {
 	*x = JoinMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3434,7 +3637,7 @@ func (x *JoinMember) String() string {
 func (*JoinMember) ProtoMessage() {}
 
 func (x *JoinMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[31]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3447,7 +3650,7 @@ func (x *JoinMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMember.ProtoReflect.Descriptor instead.
 func (*JoinMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{31}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *JoinMember) GetAddress() string {
@@ -3501,7 +3704,7 @@ type RemoveMember struct {
 
 func (x *RemoveMember) Reset() {
 	*x = RemoveMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3513,7 +3716,7 @@ func (x *RemoveMember) String() string {
 func (*RemoveMember) ProtoMessage() {}
 
 func (x *RemoveMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[32]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3526,7 +3729,7 @@ func (x *RemoveMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMember.ProtoReflect.Descriptor instead.
 func (*RemoveMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{32}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RemoveMember) GetId() uint64 {
@@ -3549,7 +3752,7 @@ type Recovered struct {
 
 func (x *Recovered) Reset() {
 	*x = Recovered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +3764,7 @@ func (x *Recovered) String() string {
 func (*Recovered) ProtoMessage() {}
 
 func (x *Recovered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[33]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +3777,7 @@ func (x *Recovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovered.ProtoReflect.Descriptor instead.
 func (*Recovered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{33}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Recovered) GetId() uint64 {
@@ -3608,7 +3811,7 @@ type RaiseLevel struct {
 
 func (x *RaiseLevel) Reset() {
 	*x = RaiseLevel{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3620,7 +3823,7 @@ func (x *RaiseLevel) String() string {
 func (*RaiseLevel) ProtoMessage() {}
 
 func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[34]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3633,7 +3836,7 @@ func (x *RaiseLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevel.ProtoReflect.Descriptor instead.
 func (*RaiseLevel) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{34}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RaiseLevel) GetLevel() uint64 {
@@ -3653,7 +3856,7 @@ type TakeSnapshots struct {
 
 func (x *TakeSnapshots) Reset() {
 	*x = TakeSnapshots{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3665,7 +3868,7 @@ func (x *TakeSnapshots) String() string {
 func (*TakeSnapshots) ProtoMessage() {}
 
 func (x *TakeSnapshots) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[35]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3678,7 +3881,7 @@ func (x *TakeSnapshots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshots.ProtoReflect.Descriptor instead.
 func (*TakeSnapshots) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{35}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TakeSnapshots) GetFiles() []*TakeSnapshot {
@@ -3704,7 +3907,7 @@ type TakeSnapshot struct {
 
 func (x *TakeSnapshot) Reset() {
 	*x = TakeSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3919,7 @@ func (x *TakeSnapshot) String() string {
 func (*TakeSnapshot) ProtoMessage() {}
 
 func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[36]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3932,7 @@ func (x *TakeSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshot.ProtoReflect.Descriptor instead.
 func (*TakeSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{36}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TakeSnapshot) GetFile() uint64 {
@@ -3795,7 +3998,7 @@ type SnapshotFlushed struct {
 
 func (x *SnapshotFlushed) Reset() {
 	*x = SnapshotFlushed{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3807,7 +4010,7 @@ func (x *SnapshotFlushed) String() string {
 func (*SnapshotFlushed) ProtoMessage() {}
 
 func (x *SnapshotFlushed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[37]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3820,7 +4023,7 @@ func (x *SnapshotFlushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushed.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushed) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{37}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SnapshotFlushed) GetFile() uint64 {
@@ -3861,7 +4064,7 @@ type GiveUpSnapshots struct {
 
 func (x *GiveUpSnapshots) Reset() {
 	*x = GiveUpSnapshots{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +4076,7 @@ func (x *GiveUpSnapshots) String() string {
 func (*GiveUpSnapshots) ProtoMessage() {}
 
 func (x *GiveUpSnapshots) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[38]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +4089,7 @@ func (x *GiveUpSnapshots) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpSnapshots.ProtoReflect.Descriptor instead.
 func (*GiveUpSnapshots) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{38}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GiveUpSnapshots) GetIds() [][]byte {
@@ -3906,7 +4109,7 @@ type DeleteSnapshot struct {
 
 func (x *DeleteSnapshot) Reset() {
 	*x = DeleteSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3918,7 +4121,7 @@ func (x *DeleteSnapshot) String() string {
 func (*DeleteSnapshot) ProtoMessage() {}
 
 func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[39]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3931,7 +4134,7 @@ func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshot.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{39}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *DeleteSnapshot) GetId() []byte {
@@ -3952,7 +4155,7 @@ type Merged struct {
 
 func (x *Merged) Reset() {
 	*x = Merged{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3964,7 +4167,7 @@ func (x *Merged) String() string {
 func (*Merged) ProtoMessage() {}
 
 func (x *Merged) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[40]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3977,7 +4180,7 @@ func (x *Merged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merged.ProtoReflect.Descriptor instead.
 func (*Merged) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{40}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Merged) GetFile() uint64 {
@@ -4005,7 +4208,7 @@ type ProtectSnapshot struct {
 
 func (x *ProtectSnapshot) Reset() {
 	*x = ProtectSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4017,7 +4220,7 @@ func (x *ProtectSnapshot) String() string {
 func (*ProtectSnapshot) ProtoMessage() {}
 
 func (x *ProtectSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[41]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4030,7 +4233,7 @@ func (x *ProtectSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshot.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{41}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ProtectSnapshot) GetId() []byte {
@@ -4054,13 +4257,16 @@ type CloneNode struct {
 	Path          string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	Attributes    *Attributes            `protobuf:"bytes,3,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	Created       int64                  `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`
+	Creation      *Creation              `protobuf:"bytes,300,opt,name=creation,proto3" json:"creation,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Size          uint64                 `protobuf:"varint,302,opt,name=size,proto3" json:"size,omitempty"` // 0: the snapshot's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CloneNode) Reset() {
 	*x = CloneNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4278,7 @@ func (x *CloneNode) String() string {
 func (*CloneNode) ProtoMessage() {}
 
 func (x *CloneNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[42]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4291,7 @@ func (x *CloneNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloneNode.ProtoReflect.Descriptor instead.
 func (*CloneNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{42}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CloneNode) GetSnapshot() []byte {
@@ -4116,6 +4322,27 @@ func (x *CloneNode) GetCreated() int64 {
 	return 0
 }
 
+func (x *CloneNode) GetCreation() *Creation {
+	if x != nil {
+		return x.Creation
+	}
+	return nil
+}
+
+func (x *CloneNode) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *CloneNode) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 // SwitchSnapshot replaces the file that has the volume's name by a new clone of the snapshot. The old file is kept for its snapshots. The leader has checked in its term that no
 // client holds it; epoch is the file's at that moment.
 type SwitchSnapshot struct {
@@ -4129,7 +4356,7 @@ type SwitchSnapshot struct {
 
 func (x *SwitchSnapshot) Reset() {
 	*x = SwitchSnapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4368,7 @@ func (x *SwitchSnapshot) String() string {
 func (*SwitchSnapshot) ProtoMessage() {}
 
 func (x *SwitchSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[43]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4381,7 @@ func (x *SwitchSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSnapshot.ProtoReflect.Descriptor instead.
 func (*SwitchSnapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{43}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SwitchSnapshot) GetId() []byte {
@@ -4189,7 +4416,7 @@ type Flatten struct {
 
 func (x *Flatten) Reset() {
 	*x = Flatten{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4201,7 +4428,7 @@ func (x *Flatten) String() string {
 func (*Flatten) ProtoMessage() {}
 
 func (x *Flatten) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[44]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4214,7 +4441,7 @@ func (x *Flatten) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flatten.ProtoReflect.Descriptor instead.
 func (*Flatten) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{44}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Flatten) GetFile() uint64 {
@@ -4243,7 +4470,7 @@ type Flattened struct {
 
 func (x *Flattened) Reset() {
 	*x = Flattened{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4255,7 +4482,7 @@ func (x *Flattened) String() string {
 func (*Flattened) ProtoMessage() {}
 
 func (x *Flattened) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[45]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4268,7 +4495,7 @@ func (x *Flattened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flattened.ProtoReflect.Descriptor instead.
 func (*Flattened) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{45}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Flattened) GetFile() uint64 {
@@ -4302,7 +4529,7 @@ type Emptied struct {
 
 func (x *Emptied) Reset() {
 	*x = Emptied{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4541,7 @@ func (x *Emptied) String() string {
 func (*Emptied) ProtoMessage() {}
 
 func (x *Emptied) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[46]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4554,7 @@ func (x *Emptied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Emptied.ProtoReflect.Descriptor instead.
 func (*Emptied) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{46}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Emptied) GetFile() uint64 {
@@ -4350,7 +4577,7 @@ type SetIncoming struct {
 
 func (x *SetIncoming) Reset() {
 	*x = SetIncoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4589,7 @@ func (x *SetIncoming) String() string {
 func (*SetIncoming) ProtoMessage() {}
 
 func (x *SetIncoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[47]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4602,7 @@ func (x *SetIncoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIncoming.ProtoReflect.Descriptor instead.
 func (*SetIncoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{47}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SetIncoming) GetFile() uint64 {
@@ -4417,7 +4644,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4656,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[48]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4669,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{48}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SetSchedule) GetPath() string {
@@ -4470,7 +4697,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4482,7 +4709,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[49]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4495,7 +4722,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{49}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Schedule) GetHourly() uint32 {
@@ -4530,7 +4757,7 @@ type SetQuota struct {
 
 func (x *SetQuota) Reset() {
 	*x = SetQuota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4542,7 +4769,7 @@ func (x *SetQuota) String() string {
 func (*SetQuota) ProtoMessage() {}
 
 func (x *SetQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[50]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4555,7 +4782,7 @@ func (x *SetQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuota.ProtoReflect.Descriptor instead.
 func (*SetQuota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{50}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SetQuota) GetPath() string {
@@ -4583,7 +4810,7 @@ type ReleaseServer struct {
 
 func (x *ReleaseServer) Reset() {
 	*x = ReleaseServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4822,7 @@ func (x *ReleaseServer) String() string {
 func (*ReleaseServer) ProtoMessage() {}
 
 func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[51]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4835,7 @@ func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseServer.ProtoReflect.Descriptor instead.
 func (*ReleaseServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{51}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReleaseServer) GetId() uint32 {
@@ -4636,7 +4863,7 @@ type DropServer struct {
 
 func (x *DropServer) Reset() {
 	*x = DropServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4875,7 @@ func (x *DropServer) String() string {
 func (*DropServer) ProtoMessage() {}
 
 func (x *DropServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4888,7 @@ func (x *DropServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropServer.ProtoReflect.Descriptor instead.
 func (*DropServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DropServer) GetId() uint32 {
@@ -4688,7 +4915,7 @@ type CreateTarget struct {
 
 func (x *CreateTarget) Reset() {
 	*x = CreateTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4700,7 +4927,7 @@ func (x *CreateTarget) String() string {
 func (*CreateTarget) ProtoMessage() {}
 
 func (x *CreateTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4713,7 +4940,7 @@ func (x *CreateTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTarget.ProtoReflect.Descriptor instead.
 func (*CreateTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CreateTarget) GetTarget() *Target {
@@ -4733,7 +4960,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4745,7 +4972,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4758,7 +4985,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetTarget) GetRevision() uint64 {
@@ -4786,7 +5013,7 @@ type DeleteTarget struct {
 
 func (x *DeleteTarget) Reset() {
 	*x = DeleteTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4798,7 +5025,7 @@ func (x *DeleteTarget) String() string {
 func (*DeleteTarget) ProtoMessage() {}
 
 func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4811,7 +5038,7 @@ func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTarget.ProtoReflect.Descriptor instead.
 func (*DeleteTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DeleteTarget) GetName() string {
@@ -4853,7 +5080,7 @@ type AddLun struct {
 
 func (x *AddLun) Reset() {
 	*x = AddLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4865,7 +5092,7 @@ func (x *AddLun) String() string {
 func (*AddLun) ProtoMessage() {}
 
 func (x *AddLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4878,7 +5105,7 @@ func (x *AddLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLun.ProtoReflect.Descriptor instead.
 func (*AddLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AddLun) GetName() string {
@@ -4963,7 +5190,7 @@ type RemoveLun struct {
 
 func (x *RemoveLun) Reset() {
 	*x = RemoveLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4975,7 +5202,7 @@ func (x *RemoveLun) String() string {
 func (*RemoveLun) ProtoMessage() {}
 
 func (x *RemoveLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4988,7 +5215,7 @@ func (x *RemoveLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLun.ProtoReflect.Descriptor instead.
 func (*RemoveLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RemoveLun) GetName() string {
@@ -5031,7 +5258,7 @@ type GrowLun struct {
 
 func (x *GrowLun) Reset() {
 	*x = GrowLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5043,7 +5270,7 @@ func (x *GrowLun) String() string {
 func (*GrowLun) ProtoMessage() {}
 
 func (x *GrowLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5056,7 +5283,7 @@ func (x *GrowLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowLun.ProtoReflect.Descriptor instead.
 func (*GrowLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *GrowLun) GetName() string {
@@ -5097,7 +5324,7 @@ type VolumeEpoch struct {
 
 func (x *VolumeEpoch) Reset() {
 	*x = VolumeEpoch{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5336,7 @@ func (x *VolumeEpoch) String() string {
 func (*VolumeEpoch) ProtoMessage() {}
 
 func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5349,7 @@ func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEpoch.ProtoReflect.Descriptor instead.
 func (*VolumeEpoch) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *VolumeEpoch) GetFile() uint64 {
@@ -5151,7 +5378,7 @@ type SetAccount struct {
 
 func (x *SetAccount) Reset() {
 	*x = SetAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5163,7 +5390,7 @@ func (x *SetAccount) String() string {
 func (*SetAccount) ProtoMessage() {}
 
 func (x *SetAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5176,7 +5403,7 @@ func (x *SetAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccount.ProtoReflect.Descriptor instead.
 func (*SetAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *SetAccount) GetUser() string {
@@ -5216,7 +5443,7 @@ type DeleteAccount struct {
 
 func (x *DeleteAccount) Reset() {
 	*x = DeleteAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5228,7 +5455,7 @@ func (x *DeleteAccount) String() string {
 func (*DeleteAccount) ProtoMessage() {}
 
 func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5241,7 +5468,7 @@ func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccount.ProtoReflect.Descriptor instead.
 func (*DeleteAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DeleteAccount) GetUser() string {
@@ -5267,7 +5494,7 @@ type SaveReservations struct {
 
 func (x *SaveReservations) Reset() {
 	*x = SaveReservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5506,7 @@ func (x *SaveReservations) String() string {
 func (*SaveReservations) ProtoMessage() {}
 
 func (x *SaveReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5519,7 @@ func (x *SaveReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveReservations.ProtoReflect.Descriptor instead.
 func (*SaveReservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SaveReservations) GetFile() uint64 {
@@ -5353,7 +5580,7 @@ type OutsiderList struct {
 
 func (x *OutsiderList) Reset() {
 	*x = OutsiderList{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5365,7 +5592,7 @@ func (x *OutsiderList) String() string {
 func (*OutsiderList) ProtoMessage() {}
 
 func (x *OutsiderList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5378,7 +5605,7 @@ func (x *OutsiderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutsiderList.ProtoReflect.Descriptor instead.
 func (*OutsiderList) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *OutsiderList) GetPorts() []string {
@@ -5398,7 +5625,7 @@ type KnownInitiators struct {
 
 func (x *KnownInitiators) Reset() {
 	*x = KnownInitiators{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5410,7 +5637,7 @@ func (x *KnownInitiators) String() string {
 func (*KnownInitiators) ProtoMessage() {}
 
 func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5423,7 +5650,7 @@ func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownInitiators.ProtoReflect.Descriptor instead.
 func (*KnownInitiators) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *KnownInitiators) GetPorts() []string {
@@ -5450,7 +5677,7 @@ type SetKey struct {
 
 func (x *SetKey) Reset() {
 	*x = SetKey{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5689,7 @@ func (x *SetKey) String() string {
 func (*SetKey) ProtoMessage() {}
 
 func (x *SetKey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5702,7 @@ func (x *SetKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKey.ProtoReflect.Descriptor instead.
 func (*SetKey) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetKey) GetMark() []byte {
@@ -5495,7 +5722,7 @@ type SetHost struct {
 
 func (x *SetHost) Reset() {
 	*x = SetHost{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5507,7 +5734,7 @@ func (x *SetHost) String() string {
 func (*SetHost) ProtoMessage() {}
 
 func (x *SetHost) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5520,7 +5747,7 @@ func (x *SetHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHost.ProtoReflect.Descriptor instead.
 func (*SetHost) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SetHost) GetHost() *Host {
@@ -5540,7 +5767,7 @@ type SetExport struct {
 
 func (x *SetExport) Reset() {
 	*x = SetExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5552,7 +5779,7 @@ func (x *SetExport) String() string {
 func (*SetExport) ProtoMessage() {}
 
 func (x *SetExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5565,7 +5792,7 @@ func (x *SetExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExport.ProtoReflect.Descriptor instead.
 func (*SetExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetExport) GetExport() *Export {
@@ -5584,7 +5811,7 @@ type DeleteExport struct {
 
 func (x *DeleteExport) Reset() {
 	*x = DeleteExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5596,7 +5823,7 @@ func (x *DeleteExport) String() string {
 func (*DeleteExport) ProtoMessage() {}
 
 func (x *DeleteExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5609,7 +5836,7 @@ func (x *DeleteExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExport.ProtoReflect.Descriptor instead.
 func (*DeleteExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DeleteExport) GetName() string {
@@ -5630,7 +5857,7 @@ type SetAuthority struct {
 
 func (x *SetAuthority) Reset() {
 	*x = SetAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5869,7 @@ func (x *SetAuthority) String() string {
 func (*SetAuthority) ProtoMessage() {}
 
 func (x *SetAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5882,7 @@ func (x *SetAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthority.ProtoReflect.Descriptor instead.
 func (*SetAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetAuthority) GetAuthority() *Authority {
@@ -5683,7 +5910,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5695,7 +5922,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5708,7 +5935,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetProtection) GetMode() uint32 {
@@ -5739,7 +5966,7 @@ type AdmitNode struct {
 
 func (x *AdmitNode) Reset() {
 	*x = AdmitNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +5978,7 @@ func (x *AdmitNode) String() string {
 func (*AdmitNode) ProtoMessage() {}
 
 func (x *AdmitNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +5991,7 @@ func (x *AdmitNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitNode.ProtoReflect.Descriptor instead.
 func (*AdmitNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *AdmitNode) GetNode() *CertifiedNode {
@@ -5813,7 +6040,7 @@ type RevokeNode struct {
 
 func (x *RevokeNode) Reset() {
 	*x = RevokeNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5825,7 +6052,7 @@ func (x *RevokeNode) String() string {
 func (*RevokeNode) ProtoMessage() {}
 
 func (x *RevokeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5838,7 +6065,7 @@ func (x *RevokeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNode.ProtoReflect.Descriptor instead.
 func (*RevokeNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RevokeNode) GetId() []byte {
@@ -5871,7 +6098,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +6110,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +6123,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RevokeToken) GetId() []byte {
@@ -5918,7 +6145,7 @@ type BindServer struct {
 
 func (x *BindServer) Reset() {
 	*x = BindServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5930,7 +6157,7 @@ func (x *BindServer) String() string {
 func (*BindServer) ProtoMessage() {}
 
 func (x *BindServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5943,7 +6170,7 @@ func (x *BindServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindServer.ProtoReflect.Descriptor instead.
 func (*BindServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *BindServer) GetId() uint32 {
@@ -5977,7 +6204,7 @@ type AddToken struct {
 
 func (x *AddToken) Reset() {
 	*x = AddToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5989,7 +6216,7 @@ func (x *AddToken) String() string {
 func (*AddToken) ProtoMessage() {}
 
 func (x *AddToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6002,7 +6229,7 @@ func (x *AddToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToken.ProtoReflect.Descriptor instead.
 func (*AddToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *AddToken) GetToken() *JoinToken {
@@ -6031,7 +6258,7 @@ type RotateAuthority struct {
 
 func (x *RotateAuthority) Reset() {
 	*x = RotateAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6270,7 @@ func (x *RotateAuthority) String() string {
 func (*RotateAuthority) ProtoMessage() {}
 
 func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6283,7 @@ func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthority.ProtoReflect.Descriptor instead.
 func (*RotateAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RotateAuthority) GetGeneration() uint64 {
@@ -6084,7 +6311,7 @@ type BindMember struct {
 
 func (x *BindMember) Reset() {
 	*x = BindMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6096,7 +6323,7 @@ func (x *BindMember) String() string {
 func (*BindMember) ProtoMessage() {}
 
 func (x *BindMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6109,7 +6336,7 @@ func (x *BindMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindMember.ProtoReflect.Descriptor instead.
 func (*BindMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BindMember) GetId() uint64 {
@@ -6141,7 +6368,7 @@ type MakeInode struct {
 
 func (x *MakeInode) Reset() {
 	*x = MakeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6153,7 +6380,7 @@ func (x *MakeInode) String() string {
 func (*MakeInode) ProtoMessage() {}
 
 func (x *MakeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6166,7 +6393,7 @@ func (x *MakeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeInode.ProtoReflect.Descriptor instead.
 func (*MakeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MakeInode) GetFolder() uint64 {
@@ -6229,7 +6456,7 @@ type ChangeInode struct {
 
 func (x *ChangeInode) Reset() {
 	*x = ChangeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6241,7 +6468,7 @@ func (x *ChangeInode) String() string {
 func (*ChangeInode) ProtoMessage() {}
 
 func (x *ChangeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6254,7 +6481,7 @@ func (x *ChangeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeInode.ProtoReflect.Descriptor instead.
 func (*ChangeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ChangeInode) GetId() uint64 {
@@ -6345,7 +6572,7 @@ type RemoveName struct {
 
 func (x *RemoveName) Reset() {
 	*x = RemoveName{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6357,7 +6584,7 @@ func (x *RemoveName) String() string {
 func (*RemoveName) ProtoMessage() {}
 
 func (x *RemoveName) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6370,7 +6597,7 @@ func (x *RemoveName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveName.ProtoReflect.Descriptor instead.
 func (*RemoveName) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RemoveName) GetRestricted() bool {
@@ -6446,7 +6673,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6458,7 +6685,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6471,7 +6698,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Rename) GetFolder() uint64 {
@@ -6551,7 +6778,7 @@ type WriteContent struct {
 
 func (x *WriteContent) Reset() {
 	*x = WriteContent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6563,7 +6790,7 @@ func (x *WriteContent) String() string {
 func (*WriteContent) ProtoMessage() {}
 
 func (x *WriteContent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6576,7 +6803,7 @@ func (x *WriteContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteContent.ProtoReflect.Descriptor instead.
 func (*WriteContent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WriteContent) GetId() uint64 {
@@ -6630,7 +6857,7 @@ type SetLength struct {
 
 func (x *SetLength) Reset() {
 	*x = SetLength{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6642,7 +6869,7 @@ func (x *SetLength) String() string {
 func (*SetLength) ProtoMessage() {}
 
 func (x *SetLength) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6655,7 +6882,7 @@ func (x *SetLength) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLength.ProtoReflect.Descriptor instead.
 func (*SetLength) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetLength) GetFile() uint64 {
@@ -6720,7 +6947,7 @@ type SetServingNode struct {
 
 func (x *SetServingNode) Reset() {
 	*x = SetServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6732,7 +6959,7 @@ func (x *SetServingNode) String() string {
 func (*SetServingNode) ProtoMessage() {}
 
 func (x *SetServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6745,7 +6972,7 @@ func (x *SetServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServingNode.ProtoReflect.Descriptor instead.
 func (*SetServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetServingNode) GetId() string {
@@ -6785,7 +7012,7 @@ type RemoveServingNode struct {
 
 func (x *RemoveServingNode) Reset() {
 	*x = RemoveServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6797,7 +7024,7 @@ func (x *RemoveServingNode) String() string {
 func (*RemoveServingNode) ProtoMessage() {}
 
 func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6810,7 +7037,7 @@ func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServingNode.ProtoReflect.Descriptor instead.
 func (*RemoveServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RemoveServingNode) GetId() string {
@@ -6831,7 +7058,7 @@ type SetResource struct {
 
 func (x *SetResource) Reset() {
 	*x = SetResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6843,7 +7070,7 @@ func (x *SetResource) String() string {
 func (*SetResource) ProtoMessage() {}
 
 func (x *SetResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6856,7 +7083,7 @@ func (x *SetResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResource.ProtoReflect.Descriptor instead.
 func (*SetResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SetResource) GetName() string {
@@ -6889,7 +7116,7 @@ type DeleteResource struct {
 
 func (x *DeleteResource) Reset() {
 	*x = DeleteResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6901,7 +7128,7 @@ func (x *DeleteResource) String() string {
 func (*DeleteResource) ProtoMessage() {}
 
 func (x *DeleteResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6914,7 +7141,7 @@ func (x *DeleteResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResource.ProtoReflect.Descriptor instead.
 func (*DeleteResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeleteResource) GetName() string {
@@ -6938,7 +7165,7 @@ type PlaceResource struct {
 
 func (x *PlaceResource) Reset() {
 	*x = PlaceResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6950,7 +7177,7 @@ func (x *PlaceResource) String() string {
 func (*PlaceResource) ProtoMessage() {}
 
 func (x *PlaceResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6963,7 +7190,7 @@ func (x *PlaceResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResource.ProtoReflect.Descriptor instead.
 func (*PlaceResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PlaceResource) GetName() string {
@@ -7006,7 +7233,7 @@ type SetLicense struct {
 
 func (x *SetLicense) Reset() {
 	*x = SetLicense{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7018,7 +7245,7 @@ func (x *SetLicense) String() string {
 func (*SetLicense) ProtoMessage() {}
 
 func (x *SetLicense) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7031,7 +7258,7 @@ func (x *SetLicense) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLicense.ProtoReflect.Descriptor instead.
 func (*SetLicense) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetLicense) GetText() string {
@@ -7066,7 +7293,7 @@ type SetConsoleAccount struct {
 
 func (x *SetConsoleAccount) Reset() {
 	*x = SetConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7078,7 +7305,7 @@ func (x *SetConsoleAccount) String() string {
 func (*SetConsoleAccount) ProtoMessage() {}
 
 func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7091,7 +7318,7 @@ func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
 func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
@@ -7117,7 +7344,7 @@ type DeleteConsoleAccount struct {
 
 func (x *DeleteConsoleAccount) Reset() {
 	*x = DeleteConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7356,7 @@ func (x *DeleteConsoleAccount) String() string {
 func (*DeleteConsoleAccount) ProtoMessage() {}
 
 func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7369,7 @@ func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
 func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteConsoleAccount) GetName() string {
@@ -7164,7 +7391,7 @@ type ConsoleAccount struct {
 
 func (x *ConsoleAccount) Reset() {
 	*x = ConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7176,7 +7403,7 @@ func (x *ConsoleAccount) String() string {
 func (*ConsoleAccount) ProtoMessage() {}
 
 func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7189,7 +7416,7 @@ func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
 func (*ConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ConsoleAccount) GetName() string {
@@ -7231,7 +7458,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7243,7 +7470,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7256,7 +7483,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -7286,7 +7513,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7298,7 +7525,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7311,7 +7538,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -7353,7 +7580,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7365,7 +7592,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7378,7 +7605,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Delivered) GetTo() string {
@@ -7408,7 +7635,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7420,7 +7647,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7433,7 +7660,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SetMember) GetId() string {
@@ -7507,14 +7734,16 @@ type Node struct {
 	Disk            string                 `protobuf:"bytes,60,opt,name=disk,proto3" json:"disk,omitempty"`                                              // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data; empty: none
 	DataEpoch       uint64                 `protobuf:"varint,61,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`                  // epoch of the grant with which the last writer began (R18); 0: not known
 	PriorDataEpoch  uint64                 `protobuf:"varint,62,opt,name=prior_data_epoch,json=priorDataEpoch,proto3" json:"prior_data_epoch,omitempty"` // the one before it
-	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`                                 // if Reservations.known is complete: one more than the number of recoveries when the file was made
+	Creation        *Creation              `protobuf:"bytes,300,opt,name=creation,proto3" json:"creation,omitempty"`                                     // absent: the volume's UUID is derived from its identity
+	Labels          map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"` // if Reservations.known is complete: one more than the number of recoveries when the file was made
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7526,7 +7755,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7539,7 +7768,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -7773,6 +8002,20 @@ func (x *Node) GetPriorDataEpoch() uint64 {
 	return 0
 }
 
+func (x *Node) GetCreation() *Creation {
+	if x != nil {
+		return x.Creation
+	}
+	return nil
+}
+
+func (x *Node) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 func (x *Node) GetInitiators() uint64 {
 	if x != nil {
 		return x.Initiators
@@ -7796,7 +8039,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7808,7 +8051,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7821,7 +8064,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -7884,7 +8127,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7896,7 +8139,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7909,7 +8152,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -7945,7 +8188,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7957,7 +8200,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7970,7 +8213,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Server) GetId() uint32 {
@@ -8066,7 +8309,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8078,7 +8321,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8091,7 +8334,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -8158,7 +8401,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8170,7 +8413,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8183,7 +8426,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Member) GetId() string {
@@ -8254,7 +8497,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8266,7 +8509,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8279,7 +8522,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Target) GetName() string {
@@ -8369,7 +8612,7 @@ type Portal struct {
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8381,7 +8624,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8394,7 +8637,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Portal) GetAddress() string {
@@ -8422,7 +8665,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8434,7 +8677,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8447,7 +8690,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -8483,7 +8726,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8495,7 +8738,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8508,7 +8751,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -8551,7 +8794,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8563,7 +8806,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8576,7 +8819,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Account) GetUser() string {
@@ -8619,7 +8862,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8631,7 +8874,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8644,7 +8887,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -8688,7 +8931,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +8943,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +8956,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -8757,7 +9000,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8769,7 +9012,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8782,7 +9025,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Host) GetId() string {
@@ -8836,7 +9079,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8848,7 +9091,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8861,7 +9104,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Export) GetName() string {
@@ -8938,13 +9181,17 @@ type Snapshot struct {
 	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                  // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
 	IdleEpoch     uint64                 `protobuf:"varint,22,opt,name=idle_epoch,json=idleEpoch,proto3" json:"idle_epoch,omitempty"` // not 0: no client held the file when it was taken. As long as the file has this epoch, none has opened it since
 	Group         uint64                 `protobuf:"fixed64,23,opt,name=group,proto3" json:"group,omitempty"`                         // digest of the IDs of the snapshots that were taken together with it; 0: none, or not recorded
+	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	LabelsDigest  uint64                 `protobuf:"fixed64,301,opt,name=labels_digest,json=labelsDigest,proto3" json:"labels_digest,omitempty"` // of the labels that it was taken with; 0: none
+	Implicit      bool                   `protobuf:"varint,302,opt,name=implicit,proto3" json:"implicit,omitempty"`                              // it was taken to clone the volume, and users never see it
+	Clone         *CloneNode             `protobuf:"bytes,303,opt,name=clone,proto3" json:"clone,omitempty"`                                     // of an implicit one that is pending: the clone to create when it is flushed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8956,7 +9203,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8969,7 +9216,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -9084,6 +9331,34 @@ func (x *Snapshot) GetGroup() uint64 {
 	return 0
 }
 
+func (x *Snapshot) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Snapshot) GetLabelsDigest() uint64 {
+	if x != nil {
+		return x.LabelsDigest
+	}
+	return 0
+}
+
+func (x *Snapshot) GetImplicit() bool {
+	if x != nil {
+		return x.Implicit
+	}
+	return false
+}
+
+func (x *Snapshot) GetClone() *CloneNode {
+	if x != nil {
+		return x.Clone
+	}
+	return nil
+}
+
 // Authority: its certificate (DER), and its private key (PKCS #8), sealed with the cluster's key (package sealed).
 type Authority struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9095,7 +9370,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9107,7 +9382,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9120,7 +9395,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -9154,7 +9429,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9166,7 +9441,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9179,7 +9454,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -9254,7 +9529,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9266,7 +9541,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9279,7 +9554,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -9345,7 +9620,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9357,7 +9632,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9370,7 +9645,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -9428,7 +9703,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9440,7 +9715,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9453,7 +9728,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ServingNode) GetId() string {
@@ -9498,7 +9773,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9510,7 +9785,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9523,7 +9798,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -9574,7 +9849,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9586,7 +9861,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9599,7 +9874,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -9645,7 +9920,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9657,7 +9932,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9670,7 +9945,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Resource) GetName() string {
@@ -9728,7 +10003,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9740,7 +10015,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9753,7 +10028,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -9804,7 +10079,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9816,7 +10091,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9829,7 +10104,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -9881,7 +10156,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9893,7 +10168,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9906,7 +10181,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -9971,7 +10246,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9983,7 +10258,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9996,7 +10271,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -10091,7 +10366,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10103,7 +10378,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10116,7 +10391,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -10172,7 +10447,7 @@ type FileResult_Quota struct {
 
 func (x *FileResult_Quota) Reset() {
 	*x = FileResult_Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10184,7 +10459,7 @@ func (x *FileResult_Quota) String() string {
 func (*FileResult_Quota) ProtoMessage() {}
 
 func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10225,7 +10500,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xa1*\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xe4*\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x120\n" +
@@ -10272,7 +10547,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"set_export\x18; \x01(\v2\x1f.pstorage.meta.fsm.v1.SetExportH\x00R\tsetExport\x12I\n" +
 	"\rdelete_export\x18< \x01(\v2\".pstorage.meta.fsm.v1.DeleteExportH\x00R\fdeleteExport\x12F\n" +
 	"\fset_schedule\x188 \x01(\v2!.pstorage.meta.fsm.v1.SetScheduleH\x00R\vsetSchedule\x12=\n" +
-	"\tset_quota\x189 \x01(\v2\x1e.pstorage.meta.fsm.v1.SetQuotaH\x00R\bsetQuota\x12L\n" +
+	"\tset_quota\x189 \x01(\v2\x1e.pstorage.meta.fsm.v1.SetQuotaH\x00R\bsetQuota\x12A\n" +
+	"\n" +
+	"set_labels\x18\xac\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.SetLabelsH\x00R\tsetLabels\x12L\n" +
 	"\x0erelease_server\x182 \x01(\v2#.pstorage.meta.fsm.v1.ReleaseServerH\x00R\rreleaseServer\x12C\n" +
 	"\vdrop_server\x183 \x01(\v2 .pstorage.meta.fsm.v1.DropServerH\x00R\n" +
 	"dropServer\x12O\n" +
@@ -10361,7 +10638,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\rpassword_salt\x18\x03 \x01(\fR\fpasswordSalt\x12#\n" +
 	"\rpassword_hash\x18\x04 \x01(\fR\fpasswordHash\x12'\n" +
 	"\x0fpassword_rounds\x18\x05 \x01(\rR\x0epasswordRounds\x12\x14\n" +
-	"\x05level\x18\x06 \x01(\x04R\x05level\"\x8c\x01\n" +
+	"\x05level\x18\x06 \x01(\x04R\x05level\"\xdc\x02\n" +
 	"\n" +
 	"Attributes\x12\x12\n" +
 	"\x04norm\x18\x01 \x01(\rR\x04norm\x12\x10\n" +
@@ -10369,7 +10646,26 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x0efailure_domain\x18\x03 \x01(\tR\rfailureDomain\x12\x1d\n" +
 	"\n" +
 	"chunk_size\x18\x04 \x01(\x04R\tchunkSize\x12\x12\n" +
-	"\x04tier\x18\x05 \x01(\rR\x04tier\"\xea\x01\n" +
+	"\x04tier\x18\x05 \x01(\rR\x04tier\x12!\n" +
+	"\fmulti_attach\x18\x06 \x01(\rR\vmultiAttach\x12\x19\n" +
+	"\bmax_iops\x18\a \x01(\x04R\amaxIops\x12#\n" +
+	"\rmax_bandwidth\x18\b \x01(\x04R\fmaxBandwidth\x12\x1d\n" +
+	"\n" +
+	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
+	"\x0fburst_bandwidth\x18\n" +
+	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"6\n" +
+	"\bCreation\x12\x12\n" +
+	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xc7\x01\n" +
+	"\tSetLabels\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
+	"\bsnapshot\x18\x02 \x01(\fR\bsnapshot\x12:\n" +
+	"\x03set\x18\x03 \x03(\v2(.pstorage.meta.fsm.v1.SetLabels.SetEntryR\x03set\x12\x16\n" +
+	"\x06remove\x18\x04 \x03(\tR\x06remove\x1a6\n" +
+	"\bSetEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa9\x03\n" +
 	"\n" +
 	"CreateNode\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
@@ -10379,7 +10675,12 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"attributes\x18\x04 \x01(\v2 .pstorage.meta.fsm.v1.AttributesR\n" +
 	"attributes\x12\x18\n" +
 	"\acreated\x18\x05 \x01(\x03R\acreated\x12:\n" +
-	"\bincoming\x18\x14 \x01(\v2\x1e.pstorage.meta.fsm.v1.IncomingR\bincoming\"L\n" +
+	"\bincoming\x18\x14 \x01(\v2\x1e.pstorage.meta.fsm.v1.IncomingR\bincoming\x12;\n" +
+	"\bcreation\x18\xac\x02 \x01(\v2\x1e.pstorage.meta.fsm.v1.CreationR\bcreation\x12E\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2,.pstorage.meta.fsm.v1.CreateNode.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
 	"\n" +
 	"RemoveNode\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
@@ -10545,14 +10846,20 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05layer\x18\x02 \x01(\rR\x05layer\"?\n" +
 	"\x0fProtectSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"\x97\x01\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"\xea\x02\n" +
 	"\tCloneNode\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12@\n" +
 	"\n" +
 	"attributes\x18\x03 \x01(\v2 .pstorage.meta.fsm.v1.AttributesR\n" +
 	"attributes\x12\x18\n" +
-	"\acreated\x18\x04 \x01(\x03R\acreated\"J\n" +
+	"\acreated\x18\x04 \x01(\x03R\acreated\x12;\n" +
+	"\bcreation\x18\xac\x02 \x01(\v2\x1e.pstorage.meta.fsm.v1.CreationR\bcreation\x12D\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2+.pstorage.meta.fsm.v1.CloneNode.LabelsEntryR\x06labels\x12\x13\n" +
+	"\x04size\x18\xae\x02 \x01(\x04R\x04size\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
 	"\x0eSwitchSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -10810,7 +11117,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xc5\b\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xfe\t\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -10850,10 +11157,15 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04disk\x18< \x01(\tR\x04disk\x12\x1d\n" +
 	"\n" +
 	"data_epoch\x18= \x01(\x04R\tdataEpoch\x12(\n" +
-	"\x10prior_data_epoch\x18> \x01(\x04R\x0epriorDataEpoch\x12\x1e\n" +
+	"\x10prior_data_epoch\x18> \x01(\x04R\x0epriorDataEpoch\x12;\n" +
+	"\bcreation\x18\xac\x02 \x01(\v2\x1e.pstorage.meta.fsm.v1.CreationR\bcreation\x12?\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.fsm.v1.Node.LabelsEntryR\x06labels\x12\x1e\n" +
 	"\n" +
 	"initiators\x18\x1e \x01(\x04R\n" +
-	"initiators\"\x9d\x02\n" +
+	"initiators\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x02\n" +
 	"\x05Posix\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\rR\x03uid\x12\x10\n" +
@@ -10958,7 +11270,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x97\x03\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x92\x05\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -10977,7 +11289,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x1d\n" +
 	"\n" +
 	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\x12\x14\n" +
-	"\x05group\x18\x17 \x01(\x06R\x05group\"E\n" +
+	"\x05group\x18\x17 \x01(\x06R\x05group\x12C\n" +
+	"\x06labels\x18\xac\x02 \x03(\v2*.pstorage.meta.fsm.v1.Snapshot.LabelsEntryR\x06labels\x12$\n" +
+	"\rlabels_digest\x18\xad\x02 \x01(\x06R\flabelsDigest\x12\x1b\n" +
+	"\bimplicit\x18\xae\x02 \x01(\bR\bimplicit\x126\n" +
+	"\x05clone\x18\xaf\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.CloneNodeR\x05clone\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"E\n" +
 	"\tAuthority\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\fR\x06sealed\"\xb5\x02\n" +
@@ -11094,7 +11413,7 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_command_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*Command)(nil),              // 0: pstorage.meta.fsm.v1.Command
 	(*Request)(nil),              // 1: pstorage.meta.fsm.v1.Request
@@ -11103,284 +11422,301 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*FileResult)(nil),           // 4: pstorage.meta.fsm.v1.FileResult
 	(*Init)(nil),                 // 5: pstorage.meta.fsm.v1.Init
 	(*Attributes)(nil),           // 6: pstorage.meta.fsm.v1.Attributes
-	(*CreateNode)(nil),           // 7: pstorage.meta.fsm.v1.CreateNode
-	(*RemoveNode)(nil),           // 8: pstorage.meta.fsm.v1.RemoveNode
-	(*SetAttributes)(nil),        // 9: pstorage.meta.fsm.v1.SetAttributes
-	(*Resize)(nil),               // 10: pstorage.meta.fsm.v1.Resize
-	(*Holder)(nil),               // 11: pstorage.meta.fsm.v1.Holder
-	(*Grant)(nil),                // 12: pstorage.meta.fsm.v1.Grant
-	(*Reconciled)(nil),           // 13: pstorage.meta.fsm.v1.Reconciled
-	(*CloseFile)(nil),            // 14: pstorage.meta.fsm.v1.CloseFile
-	(*Allocate)(nil),             // 15: pstorage.meta.fsm.v1.Allocate
-	(*NewChunk)(nil),             // 16: pstorage.meta.fsm.v1.NewChunk
-	(*Alter)(nil),                // 17: pstorage.meta.fsm.v1.Alter
-	(*FileChanges)(nil),          // 18: pstorage.meta.fsm.v1.FileChanges
-	(*FoundFile)(nil),            // 19: pstorage.meta.fsm.v1.FoundFile
-	(*Heard)(nil),                // 20: pstorage.meta.fsm.v1.Heard
-	(*Change)(nil),               // 21: pstorage.meta.fsm.v1.Change
-	(*CreateServer)(nil),         // 22: pstorage.meta.fsm.v1.CreateServer
-	(*UpdateServer)(nil),         // 23: pstorage.meta.fsm.v1.UpdateServer
-	(*ServersChanged)(nil),       // 24: pstorage.meta.fsm.v1.ServersChanged
-	(*ServerChanged)(nil),        // 25: pstorage.meta.fsm.v1.ServerChanged
-	(*SetConfig)(nil),            // 26: pstorage.meta.fsm.v1.SetConfig
-	(*Swept)(nil),                // 27: pstorage.meta.fsm.v1.Swept
-	(*SweptBlock)(nil),           // 28: pstorage.meta.fsm.v1.SweptBlock
-	(*Forget)(nil),               // 29: pstorage.meta.fsm.v1.Forget
-	(*ForgetChunk)(nil),          // 30: pstorage.meta.fsm.v1.ForgetChunk
-	(*JoinMember)(nil),           // 31: pstorage.meta.fsm.v1.JoinMember
-	(*RemoveMember)(nil),         // 32: pstorage.meta.fsm.v1.RemoveMember
-	(*Recovered)(nil),            // 33: pstorage.meta.fsm.v1.Recovered
-	(*RaiseLevel)(nil),           // 34: pstorage.meta.fsm.v1.RaiseLevel
-	(*TakeSnapshots)(nil),        // 35: pstorage.meta.fsm.v1.TakeSnapshots
-	(*TakeSnapshot)(nil),         // 36: pstorage.meta.fsm.v1.TakeSnapshot
-	(*SnapshotFlushed)(nil),      // 37: pstorage.meta.fsm.v1.SnapshotFlushed
-	(*GiveUpSnapshots)(nil),      // 38: pstorage.meta.fsm.v1.GiveUpSnapshots
-	(*DeleteSnapshot)(nil),       // 39: pstorage.meta.fsm.v1.DeleteSnapshot
-	(*Merged)(nil),               // 40: pstorage.meta.fsm.v1.Merged
-	(*ProtectSnapshot)(nil),      // 41: pstorage.meta.fsm.v1.ProtectSnapshot
-	(*CloneNode)(nil),            // 42: pstorage.meta.fsm.v1.CloneNode
-	(*SwitchSnapshot)(nil),       // 43: pstorage.meta.fsm.v1.SwitchSnapshot
-	(*Flatten)(nil),              // 44: pstorage.meta.fsm.v1.Flatten
-	(*Flattened)(nil),            // 45: pstorage.meta.fsm.v1.Flattened
-	(*Emptied)(nil),              // 46: pstorage.meta.fsm.v1.Emptied
-	(*SetIncoming)(nil),          // 47: pstorage.meta.fsm.v1.SetIncoming
-	(*SetSchedule)(nil),          // 48: pstorage.meta.fsm.v1.SetSchedule
-	(*Schedule)(nil),             // 49: pstorage.meta.fsm.v1.Schedule
-	(*SetQuota)(nil),             // 50: pstorage.meta.fsm.v1.SetQuota
-	(*ReleaseServer)(nil),        // 51: pstorage.meta.fsm.v1.ReleaseServer
-	(*DropServer)(nil),           // 52: pstorage.meta.fsm.v1.DropServer
-	(*CreateTarget)(nil),         // 53: pstorage.meta.fsm.v1.CreateTarget
-	(*SetTarget)(nil),            // 54: pstorage.meta.fsm.v1.SetTarget
-	(*DeleteTarget)(nil),         // 55: pstorage.meta.fsm.v1.DeleteTarget
-	(*AddLun)(nil),               // 56: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),            // 57: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),              // 58: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),          // 59: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),           // 60: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),        // 61: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),     // 62: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),         // 63: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),      // 64: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),               // 65: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),              // 66: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),            // 67: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),         // 68: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),         // 69: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),        // 70: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),            // 71: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),           // 72: pstorage.meta.fsm.v1.RevokeNode
-	(*RevokeToken)(nil),          // 73: pstorage.meta.fsm.v1.RevokeToken
-	(*BindServer)(nil),           // 74: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),             // 75: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),      // 76: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),           // 77: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),            // 78: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),          // 79: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),           // 80: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),               // 81: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),         // 82: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),            // 83: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),       // 84: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),    // 85: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),          // 86: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),       // 87: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),        // 88: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),           // 89: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),    // 90: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil), // 91: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),       // 92: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),         // 93: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),         // 94: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),            // 95: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),            // 96: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                 // 97: pstorage.meta.fsm.v1.Node
-	(*Posix)(nil),                // 98: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                // 99: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),               // 100: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),           // 101: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),               // 102: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),               // 103: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),               // 104: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),            // 105: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                  // 106: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),              // 107: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),         // 108: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),             // 109: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                 // 110: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),               // 111: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),             // 112: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),            // 113: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),           // 114: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),        // 115: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),            // 116: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),          // 117: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),         // 118: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),           // 119: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),             // 120: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),     // 121: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                 // 122: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),        // 123: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                // 124: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),    // 125: pstorage.meta.fsm.v1.StandingCondition
-	(*FileResult_Quota)(nil),     // 126: pstorage.meta.fsm.v1.FileResult.Quota
-	nil,                          // 127: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                          // 128: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	(*Creation)(nil),             // 7: pstorage.meta.fsm.v1.Creation
+	(*SetLabels)(nil),            // 8: pstorage.meta.fsm.v1.SetLabels
+	(*CreateNode)(nil),           // 9: pstorage.meta.fsm.v1.CreateNode
+	(*RemoveNode)(nil),           // 10: pstorage.meta.fsm.v1.RemoveNode
+	(*SetAttributes)(nil),        // 11: pstorage.meta.fsm.v1.SetAttributes
+	(*Resize)(nil),               // 12: pstorage.meta.fsm.v1.Resize
+	(*Holder)(nil),               // 13: pstorage.meta.fsm.v1.Holder
+	(*Grant)(nil),                // 14: pstorage.meta.fsm.v1.Grant
+	(*Reconciled)(nil),           // 15: pstorage.meta.fsm.v1.Reconciled
+	(*CloseFile)(nil),            // 16: pstorage.meta.fsm.v1.CloseFile
+	(*Allocate)(nil),             // 17: pstorage.meta.fsm.v1.Allocate
+	(*NewChunk)(nil),             // 18: pstorage.meta.fsm.v1.NewChunk
+	(*Alter)(nil),                // 19: pstorage.meta.fsm.v1.Alter
+	(*FileChanges)(nil),          // 20: pstorage.meta.fsm.v1.FileChanges
+	(*FoundFile)(nil),            // 21: pstorage.meta.fsm.v1.FoundFile
+	(*Heard)(nil),                // 22: pstorage.meta.fsm.v1.Heard
+	(*Change)(nil),               // 23: pstorage.meta.fsm.v1.Change
+	(*CreateServer)(nil),         // 24: pstorage.meta.fsm.v1.CreateServer
+	(*UpdateServer)(nil),         // 25: pstorage.meta.fsm.v1.UpdateServer
+	(*ServersChanged)(nil),       // 26: pstorage.meta.fsm.v1.ServersChanged
+	(*ServerChanged)(nil),        // 27: pstorage.meta.fsm.v1.ServerChanged
+	(*SetConfig)(nil),            // 28: pstorage.meta.fsm.v1.SetConfig
+	(*Swept)(nil),                // 29: pstorage.meta.fsm.v1.Swept
+	(*SweptBlock)(nil),           // 30: pstorage.meta.fsm.v1.SweptBlock
+	(*Forget)(nil),               // 31: pstorage.meta.fsm.v1.Forget
+	(*ForgetChunk)(nil),          // 32: pstorage.meta.fsm.v1.ForgetChunk
+	(*JoinMember)(nil),           // 33: pstorage.meta.fsm.v1.JoinMember
+	(*RemoveMember)(nil),         // 34: pstorage.meta.fsm.v1.RemoveMember
+	(*Recovered)(nil),            // 35: pstorage.meta.fsm.v1.Recovered
+	(*RaiseLevel)(nil),           // 36: pstorage.meta.fsm.v1.RaiseLevel
+	(*TakeSnapshots)(nil),        // 37: pstorage.meta.fsm.v1.TakeSnapshots
+	(*TakeSnapshot)(nil),         // 38: pstorage.meta.fsm.v1.TakeSnapshot
+	(*SnapshotFlushed)(nil),      // 39: pstorage.meta.fsm.v1.SnapshotFlushed
+	(*GiveUpSnapshots)(nil),      // 40: pstorage.meta.fsm.v1.GiveUpSnapshots
+	(*DeleteSnapshot)(nil),       // 41: pstorage.meta.fsm.v1.DeleteSnapshot
+	(*Merged)(nil),               // 42: pstorage.meta.fsm.v1.Merged
+	(*ProtectSnapshot)(nil),      // 43: pstorage.meta.fsm.v1.ProtectSnapshot
+	(*CloneNode)(nil),            // 44: pstorage.meta.fsm.v1.CloneNode
+	(*SwitchSnapshot)(nil),       // 45: pstorage.meta.fsm.v1.SwitchSnapshot
+	(*Flatten)(nil),              // 46: pstorage.meta.fsm.v1.Flatten
+	(*Flattened)(nil),            // 47: pstorage.meta.fsm.v1.Flattened
+	(*Emptied)(nil),              // 48: pstorage.meta.fsm.v1.Emptied
+	(*SetIncoming)(nil),          // 49: pstorage.meta.fsm.v1.SetIncoming
+	(*SetSchedule)(nil),          // 50: pstorage.meta.fsm.v1.SetSchedule
+	(*Schedule)(nil),             // 51: pstorage.meta.fsm.v1.Schedule
+	(*SetQuota)(nil),             // 52: pstorage.meta.fsm.v1.SetQuota
+	(*ReleaseServer)(nil),        // 53: pstorage.meta.fsm.v1.ReleaseServer
+	(*DropServer)(nil),           // 54: pstorage.meta.fsm.v1.DropServer
+	(*CreateTarget)(nil),         // 55: pstorage.meta.fsm.v1.CreateTarget
+	(*SetTarget)(nil),            // 56: pstorage.meta.fsm.v1.SetTarget
+	(*DeleteTarget)(nil),         // 57: pstorage.meta.fsm.v1.DeleteTarget
+	(*AddLun)(nil),               // 58: pstorage.meta.fsm.v1.AddLun
+	(*RemoveLun)(nil),            // 59: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),              // 60: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),          // 61: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),           // 62: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),        // 63: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),     // 64: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),         // 65: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),      // 66: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),               // 67: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),              // 68: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),            // 69: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),         // 70: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),         // 71: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),        // 72: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),            // 73: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),           // 74: pstorage.meta.fsm.v1.RevokeNode
+	(*RevokeToken)(nil),          // 75: pstorage.meta.fsm.v1.RevokeToken
+	(*BindServer)(nil),           // 76: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),             // 77: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),      // 78: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),           // 79: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),            // 80: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),          // 81: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),           // 82: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),               // 83: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),         // 84: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),            // 85: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),       // 86: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),    // 87: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),          // 88: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),       // 89: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),        // 90: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),           // 91: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),    // 92: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil), // 93: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),       // 94: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),         // 95: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),         // 96: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),            // 97: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),            // 98: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                 // 99: pstorage.meta.fsm.v1.Node
+	(*Posix)(nil),                // 100: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                // 101: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),               // 102: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),           // 103: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),               // 104: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),               // 105: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),               // 106: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),            // 107: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                  // 108: pstorage.meta.fsm.v1.Lun
+	(*Account)(nil),              // 109: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),         // 110: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),             // 111: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                 // 112: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),               // 113: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),             // 114: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),            // 115: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),           // 116: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),        // 117: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),            // 118: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),          // 119: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),         // 120: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),           // 121: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),             // 122: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),     // 123: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                 // 124: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),        // 125: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                // 126: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),    // 127: pstorage.meta.fsm.v1.StandingCondition
+	(*FileResult_Quota)(nil),     // 128: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                          // 129: pstorage.meta.fsm.v1.SetLabels.SetEntry
+	nil,                          // 130: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	nil,                          // 131: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                          // 132: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	nil,                          // 133: pstorage.meta.fsm.v1.Node.LabelsEntry
+	nil,                          // 134: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	nil,                          // 135: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	1,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
 	5,   // 1: pstorage.meta.fsm.v1.Command.init:type_name -> pstorage.meta.fsm.v1.Init
-	7,   // 2: pstorage.meta.fsm.v1.Command.create:type_name -> pstorage.meta.fsm.v1.CreateNode
-	8,   // 3: pstorage.meta.fsm.v1.Command.remove:type_name -> pstorage.meta.fsm.v1.RemoveNode
-	9,   // 4: pstorage.meta.fsm.v1.Command.set_attributes:type_name -> pstorage.meta.fsm.v1.SetAttributes
-	10,  // 5: pstorage.meta.fsm.v1.Command.resize:type_name -> pstorage.meta.fsm.v1.Resize
-	12,  // 6: pstorage.meta.fsm.v1.Command.grant:type_name -> pstorage.meta.fsm.v1.Grant
-	13,  // 7: pstorage.meta.fsm.v1.Command.reconciled:type_name -> pstorage.meta.fsm.v1.Reconciled
-	14,  // 8: pstorage.meta.fsm.v1.Command.close:type_name -> pstorage.meta.fsm.v1.CloseFile
-	15,  // 9: pstorage.meta.fsm.v1.Command.allocate:type_name -> pstorage.meta.fsm.v1.Allocate
-	17,  // 10: pstorage.meta.fsm.v1.Command.alter:type_name -> pstorage.meta.fsm.v1.Alter
-	22,  // 11: pstorage.meta.fsm.v1.Command.create_server:type_name -> pstorage.meta.fsm.v1.CreateServer
-	23,  // 12: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
-	26,  // 13: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
-	27,  // 14: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	96,  // 15: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
-	29,  // 16: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
+	9,   // 2: pstorage.meta.fsm.v1.Command.create:type_name -> pstorage.meta.fsm.v1.CreateNode
+	10,  // 3: pstorage.meta.fsm.v1.Command.remove:type_name -> pstorage.meta.fsm.v1.RemoveNode
+	11,  // 4: pstorage.meta.fsm.v1.Command.set_attributes:type_name -> pstorage.meta.fsm.v1.SetAttributes
+	12,  // 5: pstorage.meta.fsm.v1.Command.resize:type_name -> pstorage.meta.fsm.v1.Resize
+	14,  // 6: pstorage.meta.fsm.v1.Command.grant:type_name -> pstorage.meta.fsm.v1.Grant
+	15,  // 7: pstorage.meta.fsm.v1.Command.reconciled:type_name -> pstorage.meta.fsm.v1.Reconciled
+	16,  // 8: pstorage.meta.fsm.v1.Command.close:type_name -> pstorage.meta.fsm.v1.CloseFile
+	17,  // 9: pstorage.meta.fsm.v1.Command.allocate:type_name -> pstorage.meta.fsm.v1.Allocate
+	19,  // 10: pstorage.meta.fsm.v1.Command.alter:type_name -> pstorage.meta.fsm.v1.Alter
+	24,  // 11: pstorage.meta.fsm.v1.Command.create_server:type_name -> pstorage.meta.fsm.v1.CreateServer
+	25,  // 12: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
+	28,  // 13: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
+	29,  // 14: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
+	98,  // 15: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	31,  // 16: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
 	2,   // 17: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	31,  // 18: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
-	32,  // 19: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
-	33,  // 20: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
-	34,  // 21: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
-	35,  // 22: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
-	39,  // 23: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
-	40,  // 24: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
-	41,  // 25: pstorage.meta.fsm.v1.Command.protect_snapshot:type_name -> pstorage.meta.fsm.v1.ProtectSnapshot
-	42,  // 26: pstorage.meta.fsm.v1.Command.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	43,  // 27: pstorage.meta.fsm.v1.Command.switch_snapshot:type_name -> pstorage.meta.fsm.v1.SwitchSnapshot
-	44,  // 28: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
-	45,  // 29: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
-	46,  // 30: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
-	47,  // 31: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
-	37,  // 32: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
-	38,  // 33: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
-	67,  // 34: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
-	68,  // 35: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
-	48,  // 36: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
-	50,  // 37: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
-	51,  // 38: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
-	52,  // 39: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
-	24,  // 40: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
-	53,  // 41: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
-	54,  // 42: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
-	55,  // 43: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
-	56,  // 44: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
-	57,  // 45: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
-	58,  // 46: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
-	60,  // 47: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
-	61,  // 48: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
-	62,  // 49: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
-	65,  // 50: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
-	66,  // 51: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
-	69,  // 52: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
-	70,  // 53: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
-	71,  // 54: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
-	72,  // 55: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
-	75,  // 56: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
-	74,  // 57: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
-	77,  // 58: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
-	73,  // 59: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
-	76,  // 60: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
-	78,  // 61: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
-	79,  // 62: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
-	80,  // 63: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
-	81,  // 64: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
-	82,  // 65: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
-	83,  // 66: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
-	84,  // 67: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
-	85,  // 68: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
-	86,  // 69: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
-	87,  // 70: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
-	88,  // 71: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	94,  // 72: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	93,  // 73: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	90,  // 74: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
-	91,  // 75: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
-	89,  // 76: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
-	4,   // 77: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	100, // 78: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	112, // 79: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	111, // 80: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	108, // 81: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	2,   // 82: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	97,  // 83: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	6,   // 84: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	112, // 85: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	126, // 86: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	6,   // 87: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	109, // 88: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	6,   // 89: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	11,  // 90: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	16,  // 91: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	18,  // 92: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	21,  // 93: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	19,  // 94: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	20,  // 95: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	101, // 96: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	25,  // 97: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	127, // 98: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	28,  // 99: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	30,  // 100: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	36,  // 101: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	112, // 102: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	6,   // 103: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	109, // 104: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	49,  // 105: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	103, // 106: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	103, // 107: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	59,  // 108: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	6,   // 109: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	59,  // 110: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	63,  // 111: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	64,  // 112: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	110, // 113: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	111, // 114: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	113, // 115: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	115, // 116: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	116, // 117: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	113, // 118: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	98,  // 119: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	80,  // 120: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	118, // 121: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	119, // 122: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	121, // 123: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	123, // 124: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	92,  // 125: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	124, // 126: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	125, // 127: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	125, // 128: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	95,  // 129: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	6,   // 130: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	11,  // 131: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	109, // 132: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	49,  // 133: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	99,  // 134: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	98,  // 135: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	128, // 136: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	101, // 137: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	104, // 138: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	106, // 139: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	105, // 140: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	113, // 141: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	113, // 142: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	113, // 143: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	118, // 144: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	119, // 145: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	121, // 146: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	123, // 147: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	122, // 148: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	149, // [149:149] is the sub-list for method output_type
-	149, // [149:149] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	33,  // 18: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
+	34,  // 19: pstorage.meta.fsm.v1.Command.remove_member:type_name -> pstorage.meta.fsm.v1.RemoveMember
+	35,  // 20: pstorage.meta.fsm.v1.Command.recovered:type_name -> pstorage.meta.fsm.v1.Recovered
+	36,  // 21: pstorage.meta.fsm.v1.Command.raise_level:type_name -> pstorage.meta.fsm.v1.RaiseLevel
+	37,  // 22: pstorage.meta.fsm.v1.Command.take_snapshots:type_name -> pstorage.meta.fsm.v1.TakeSnapshots
+	41,  // 23: pstorage.meta.fsm.v1.Command.delete_snapshot:type_name -> pstorage.meta.fsm.v1.DeleteSnapshot
+	42,  // 24: pstorage.meta.fsm.v1.Command.merged:type_name -> pstorage.meta.fsm.v1.Merged
+	43,  // 25: pstorage.meta.fsm.v1.Command.protect_snapshot:type_name -> pstorage.meta.fsm.v1.ProtectSnapshot
+	44,  // 26: pstorage.meta.fsm.v1.Command.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	45,  // 27: pstorage.meta.fsm.v1.Command.switch_snapshot:type_name -> pstorage.meta.fsm.v1.SwitchSnapshot
+	46,  // 28: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
+	47,  // 29: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
+	48,  // 30: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
+	49,  // 31: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
+	39,  // 32: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
+	40,  // 33: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
+	69,  // 34: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
+	70,  // 35: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
+	50,  // 36: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
+	52,  // 37: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
+	8,   // 38: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
+	53,  // 39: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
+	54,  // 40: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
+	26,  // 41: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
+	55,  // 42: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
+	56,  // 43: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
+	57,  // 44: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
+	58,  // 45: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
+	59,  // 46: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
+	60,  // 47: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
+	62,  // 48: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
+	63,  // 49: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
+	64,  // 50: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
+	67,  // 51: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
+	68,  // 52: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
+	71,  // 53: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
+	72,  // 54: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
+	73,  // 55: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
+	74,  // 56: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
+	77,  // 57: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
+	76,  // 58: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
+	79,  // 59: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
+	75,  // 60: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
+	78,  // 61: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
+	80,  // 62: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
+	81,  // 63: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
+	82,  // 64: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
+	83,  // 65: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
+	84,  // 66: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
+	85,  // 67: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
+	86,  // 68: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
+	87,  // 69: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
+	88,  // 70: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
+	89,  // 71: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
+	90,  // 72: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
+	96,  // 73: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	95,  // 74: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	92,  // 75: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	93,  // 76: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	91,  // 77: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
+	4,   // 78: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	102, // 79: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	114, // 80: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	113, // 81: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	110, // 82: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	2,   // 83: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	99,  // 84: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	6,   // 85: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	114, // 86: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	128, // 87: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	129, // 88: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	6,   // 89: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	111, // 90: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	7,   // 91: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	130, // 92: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	6,   // 93: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	13,  // 94: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	18,  // 95: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	20,  // 96: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	23,  // 97: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	21,  // 98: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	22,  // 99: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	103, // 100: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	27,  // 101: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	131, // 102: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	30,  // 103: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	32,  // 104: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	38,  // 105: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	114, // 106: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	6,   // 107: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	7,   // 108: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	132, // 109: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	111, // 110: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	51,  // 111: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	105, // 112: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	105, // 113: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	61,  // 114: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	6,   // 115: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	61,  // 116: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	65,  // 117: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	66,  // 118: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	112, // 119: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	113, // 120: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	115, // 121: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	117, // 122: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	118, // 123: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	115, // 124: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	100, // 125: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	82,  // 126: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	120, // 127: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	121, // 128: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	123, // 129: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	125, // 130: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	94,  // 131: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	126, // 132: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	127, // 133: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	127, // 134: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	97,  // 135: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	6,   // 136: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	13,  // 137: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	111, // 138: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	51,  // 139: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	101, // 140: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	100, // 141: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	7,   // 142: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	133, // 143: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	134, // 144: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	103, // 145: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	106, // 146: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	108, // 147: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	107, // 148: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	135, // 149: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	44,  // 150: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	115, // 151: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	115, // 152: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	115, // 153: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	120, // 154: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	121, // 155: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	123, // 156: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	125, // 157: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	124, // 158: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	159, // [159:159] is the sub-list for method output_type
+	159, // [159:159] is the sub-list for method input_type
+	159, // [159:159] is the sub-list for extension type_name
+	159, // [159:159] is the sub-list for extension extendee
+	0,   // [0:159] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -11426,6 +11762,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_DeleteExport)(nil),
 		(*Command_SetSchedule)(nil),
 		(*Command_SetQuota)(nil),
+		(*Command_SetLabels)(nil),
 		(*Command_ReleaseServer)(nil),
 		(*Command_DropServer)(nil),
 		(*Command_ServersChanged)(nil),
@@ -11474,18 +11811,18 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*RequestResult_Reservations)(nil),
 		(*RequestResult_Reply)(nil),
 	}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[23].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[36].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[70].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[79].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[84].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[25].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[38].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[72].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[81].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[86].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   129,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,23 @@
+package metapb
+
+import "math"
+
+// Values of Attributes.MultiAttach. Zero means that the attribute is inherited.
+const (
+	MultiAttachOff = 1
+	MultiAttachOn  = 2
+)
+
+// NoLimit is the value of a limit that overrides an inherited limit with none.
+const NoLimit = math.MaxUint64
+
+// Bounds of the limits in Attributes.
+const (
+	MaxIOPSLimit      = 100_000_000
+	MinBandwidthLimit = 64 << 10
+	MaxBandwidthLimit = 1 << 40
+	MaxBurstSeconds   = 3600
+)
+
+// DefaultBurstSeconds is the length of a burst if no attribute sets it.
+const DefaultBurstSeconds = 10
