@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 
+	"pstorage/itest/model/attach"
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/members"
@@ -30,6 +31,7 @@ func run(args []string, out, errors io.Writer) int {
 	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
+	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
 	bounds(flags, &m.Bounds)
@@ -54,6 +56,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
 		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
+	}
+	if rule, err := attach.RuleOf(*without); err == nil && (*sharing || rule != attach.None) {
+		return tell(out, rule, search.Run(&attach.Model{Without: rule}, o))
 	}
 	if rule, err := failover.RuleOf(*without); err == nil && (*failing || rule != failover.None) {
 		return runFailover(out, rule, o)
@@ -101,6 +106,7 @@ func listRules(out io.Writer) {
 	list(out, length.Rules())
 	list(out, failover.Rules())
 	list(out, resume.Rules())
+	list(out, attach.Rules())
 }
 
 func list[R rule](out io.Writer, rules []R) {
