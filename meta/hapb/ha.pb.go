@@ -330,6 +330,7 @@ type Hello struct {
 	Incarnation   uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`    // rises with every start of the daemon
 	Client        []byte                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`               // the UUID of the client (metapb.Client) that has the leases on the volumes
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
+	AnyVolume     bool                   `protobuf:"varint,30,opt,name=any_volume,json=anyVolume,proto3" json:"any_volume,omitempty"` // as in targets.SyncRequest: the node supports kept LUNs and Part.targets_at
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +405,13 @@ func (x *Hello) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *Hello) GetAnyVolume() bool {
+	if x != nil {
+		return x.AnyVolume
+	}
+	return false
 }
 
 type Links struct {
@@ -935,7 +943,8 @@ func (x *Order) GetProbe() []string {
 }
 
 // A resource is a list of parts that are started in this order, and stopped in reverse. Each enabled iSCSI target that is registered on a node is one, "iscsi:IQN", and each NBD
-// export with an address is one, "nbd:EXPORT"; their parts follow from the target and the export. Others are added by an administrator.
+// export with an address is one, "nbd:EXPORT"; their parts follow from the target and the export. Targets that share their addresses are one resource together, "iscsi:ADDRESS".
+// Others are added by an administrator.
 type Resource struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -952,6 +961,7 @@ type Resource struct {
 	Reason        string          `protobuf:"bytes,24,opt,name=reason,proto3" json:"reason,omitempty"`                     // of BROKEN, WAITING and STARTING: why
 	Events        []*Event        `protobuf:"bytes,25,rep,name=events,proto3" json:"events,omitempty"`                     // the last ones, oldest first
 	MovingTo      string          `protobuf:"bytes,26,opt,name=moving_to,json=movingTo,proto3" json:"moving_to,omitempty"` // identity of the node of a planned move under way
+	Targets       []string        `protobuf:"bytes,30,rep,name=targets,proto3" json:"targets,omitempty"`                   // the iSCSI targets that share its addresses; not in orders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1077,6 +1087,13 @@ func (x *Resource) GetMovingTo() string {
 	return ""
 }
 
+func (x *Resource) GetTargets() []string {
+	if x != nil {
+		return x.Targets
+	}
+	return nil
+}
+
 type Part struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Part:
@@ -1088,6 +1105,7 @@ type Part struct {
 	//	*Part_Address
 	//	*Part_Unit
 	//	*Part_Script
+	//	*Part_TargetsAt
 	Part          isPart_Part `protobuf_oneof:"part"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1193,6 +1211,15 @@ func (x *Part) GetScript() string {
 	return ""
 }
 
+func (x *Part) GetTargetsAt() string {
+	if x != nil {
+		if x, ok := x.Part.(*Part_TargetsAt); ok {
+			return x.TargetsAt
+		}
+	}
+	return ""
+}
+
 type isPart_Part interface {
 	isPart_Part()
 }
@@ -1225,6 +1252,10 @@ type Part_Script struct {
 	Script string `protobuf:"bytes,7,opt,name=script,proto3,oneof"` // the path of a program that is called with start, stop and check
 }
 
+type Part_TargetsAt struct {
+	TargetsAt string `protobuf:"bytes,8,opt,name=targets_at,json=targetsAt,proto3,oneof"` // all started iSCSI targets that share this IP address
+}
+
 func (*Part_Volume) isPart_Part() {}
 
 func (*Part_Target) isPart_Part() {}
@@ -1238,6 +1269,8 @@ func (*Part_Address) isPart_Part() {}
 func (*Part_Unit) isPart_Part() {}
 
 func (*Part_Script) isPart_Part() {}
+
+func (*Part_TargetsAt) isPart_Part() {}
 
 type Mount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2150,14 +2183,16 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x15.pstorage.ha.v1.HelloR\x05hello\x12+\n" +
 	"\x05links\x18\x03 \x01(\v2\x15.pstorage.ha.v1.LinksR\x05links\x12(\n" +
 	"\x04load\x18\x04 \x01(\v2\x14.pstorage.ha.v1.LoadR\x04load\x12.\n" +
-	"\x06report\x18\x05 \x01(\v2\x16.pstorage.ha.v1.ReportR\x06report\"\x9e\x01\n" +
+	"\x06report\x18\x05 \x01(\v2\x16.pstorage.ha.v1.ReportR\x06report\"\xbd\x01\n" +
 	"\x05Hello\x12\x17\n" +
 	"\ahost_id\x18\x01 \x01(\tR\x06hostId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05place\x18\x03 \x01(\tR\x05place\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x16\n" +
 	"\x06client\x18\x05 \x01(\fR\x06client\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\tR\aversion\"3\n" +
+	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1d\n" +
+	"\n" +
+	"any_volume\x18\x1e \x01(\bR\tanyVolume\"3\n" +
 	"\x05Links\x12*\n" +
 	"\x05links\x18\x01 \x03(\v2\x14.pstorage.ha.v1.LinkR\x05links\"b\n" +
 	"\x04Link\x12\x12\n" +
@@ -2214,7 +2249,7 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x05SERVE\x10\x00\x12\v\n" +
 	"\aPREPARE\x10\x01\x12\r\n" +
 	"\tHAND_OVER\x10\x02\x12\b\n" +
-	"\x04STOP\x10\x03\"\xee\x03\n" +
+	"\x04STOP\x10\x03\"\x88\x04\n" +
 	"\bResource\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x05parts\x18\x02 \x03(\v2\x14.pstorage.ha.v1.PartR\x05parts\x12\x14\n" +
@@ -2230,7 +2265,8 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06status\x18\x17 \x01(\x0e2\x1f.pstorage.ha.v1.Resource.StatusR\x06status\x12\x16\n" +
 	"\x06reason\x18\x18 \x01(\tR\x06reason\x12-\n" +
 	"\x06events\x18\x19 \x03(\v2\x15.pstorage.ha.v1.EventR\x06events\x12\x1b\n" +
-	"\tmoving_to\x18\x1a \x01(\tR\bmovingTo\"T\n" +
+	"\tmoving_to\x18\x1a \x01(\tR\bmovingTo\x12\x18\n" +
+	"\atargets\x18\x1e \x03(\tR\atargets\"T\n" +
 	"\x06Status\x12\v\n" +
 	"\aSTOPPED\x10\x00\x12\f\n" +
 	"\bSTARTING\x10\x01\x12\n" +
@@ -2240,7 +2276,7 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x06MOVING\x10\x03\x12\v\n" +
 	"\aWAITING\x10\x04\x12\n" +
 	"\n" +
-	"\x06BROKEN\x10\x05\"\xd7\x01\n" +
+	"\x06BROKEN\x10\x05\"\xf8\x01\n" +
 	"\x04Part\x12\x18\n" +
 	"\x06volume\x18\x01 \x01(\tH\x00R\x06volume\x12\x18\n" +
 	"\x06target\x18\x02 \x01(\tH\x00R\x06target\x12\x18\n" +
@@ -2248,7 +2284,9 @@ const file_meta_hapb_ha_proto_rawDesc = "" +
 	"\x05mount\x18\x04 \x01(\v2\x15.pstorage.ha.v1.MountH\x00R\x05mount\x12\x1a\n" +
 	"\aaddress\x18\x05 \x01(\tH\x00R\aaddress\x12\x14\n" +
 	"\x04unit\x18\x06 \x01(\tH\x00R\x04unit\x12\x18\n" +
-	"\x06script\x18\a \x01(\tH\x00R\x06scriptB\x06\n" +
+	"\x06script\x18\a \x01(\tH\x00R\x06script\x12\x1f\n" +
+	"\n" +
+	"targets_at\x18\b \x01(\tH\x00R\ttargetsAtB\x06\n" +
 	"\x04part\"]\n" +
 	"\x05Mount\x12\x16\n" +
 	"\x06volume\x18\x01 \x01(\tR\x06volume\x12\x0e\n" +
@@ -2439,6 +2477,7 @@ func file_meta_hapb_ha_proto_init() {
 		(*Part_Address)(nil),
 		(*Part_Unit)(nil),
 		(*Part_Script)(nil),
+		(*Part_TargetsAt)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -452,6 +452,7 @@ type FileInfo struct {
 	Disk             string                 `protobuf:"bytes,70,opt,name=disk,proto3" json:"disk,omitempty"`                                                  // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data
 	Uuid             []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`                                                 // of a volume; it stays the same through rename and rollback
 	Labels           map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"` // the iSCSI target of which it is a LUN; empty: none
 	// Scrubbing, on the servers that are up: the oldest time at which a replica was last verified (0: none ever was), and how many never were.
 	VerifiedUnix  int64    `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
 	NeverVerified uint64   `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
@@ -726,6 +727,13 @@ func (x *FileInfo) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *FileInfo) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
 }
 
 func (x *FileInfo) GetVerifiedUnix() int64 {
@@ -12113,7 +12121,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xd3\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xeb\n" +
 	"\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
@@ -12157,7 +12165,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04link\x18> \x01(\tR\x04link\x12\x12\n" +
 	"\x04disk\x18F \x01(\tR\x04disk\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12?\n" +
-	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12#\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12\x16\n" +
+	"\x06target\x18G \x01(\tR\x06target\x12#\n" +
 	"\rverified_unix\x18\x1e \x01(\x03R\fverifiedUnix\x12%\n" +
 	"\x0enever_verified\x18\x1f \x01(\x04R\rneverVerified\x124\n" +
 	"\asharing\x18\xc0\x02 \x01(\v2\x19.pstorage.meta.v1.SharingR\asharing\x1a9\n" +

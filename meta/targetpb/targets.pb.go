@@ -93,6 +93,7 @@ type Lun struct {
 	File          uint64                 `protobuf:"varint,7,opt,name=file,proto3" json:"file,omitempty"`                     // the volume's file; in answers only
 	CloneOf       string                 `protobuf:"bytes,8,opt,name=clone_of,json=cloneOf,proto3" json:"clone_of,omitempty"` // VOLUME@SNAPSHOT of another volume, from which it reads blocks that it does not have; in answers only
 	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`                     // the ploop disk that it shows in place of its own data: path, or PATH@UUID; in answers only
+	Kept          bool                   `protobuf:"varint,21,opt,name=kept,proto3" json:"kept,omitempty"`                    // the volume existed before the LUN and is not deleted with it; in answers only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -188,6 +189,13 @@ func (x *Lun) GetDisk() string {
 		return x.Disk
 	}
 	return ""
+}
+
+func (x *Lun) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
 }
 
 type Group struct {
@@ -404,7 +412,9 @@ type Target struct {
 	Sessions      []*Session    `protobuf:"bytes,21,rep,name=sessions,proto3" json:"sessions,omitempty"`
 	Failure       string        `protobuf:"bytes,22,opt,name=failure,proto3" json:"failure,omitempty"` // why it is not served (FAILED), or not on all of its portals (RUNNING)
 	HostName      string        `protobuf:"bytes,23,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"`
-	HostId        string        `protobuf:"bytes,24,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"` // the node's identity; empty: it is registered by its name alone
+	HostId        string        `protobuf:"bytes,24,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`                      // the node's identity; empty: it is registered by its name alone
+	SharedAddress string        `protobuf:"bytes,30,opt,name=shared_address,json=sharedAddress,proto3" json:"shared_address,omitempty"` // the address that identifies the targets with which it shares its addresses; empty: they are its own
+	Enforced      *uint64       `protobuf:"varint,31,opt,name=enforced,proto3,oneof" json:"enforced,omitempty"`                         // no initiator or LUN that was removed up to this revision can write any more; absent: the leader is too old to know
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -551,6 +561,20 @@ func (x *Target) GetHostId() string {
 	return ""
 }
 
+func (x *Target) GetSharedAddress() string {
+	if x != nil {
+		return x.SharedAddress
+	}
+	return ""
+}
+
+func (x *Target) GetEnforced() uint64 {
+	if x != nil && x.Enforced != nil {
+		return *x.Enforced
+	}
+	return 0
+}
+
 // Nodes have an identity of their own (host_id) and a name (host). A node of an earlier version sends only its name, and is identified by that. Commands send an id of their host's
 // present boot, with which the place of its daemon begins (boot), since a copy of the host has the same identity.
 type CreateTargetRequest struct {
@@ -662,17 +686,19 @@ func (x *CreateTargetRequest) GetBoot() string {
 }
 
 type SetTargetRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Portals       []*Portal              `protobuf:"bytes,3,rep,name=portals,proto3" json:"portals,omitempty"` // empty: as they are
-	Account       *string                `protobuf:"bytes,4,opt,name=account,proto3,oneof" json:"account,omitempty"`
-	Mutual        *string                `protobuf:"bytes,5,opt,name=mutual,proto3,oneof" json:"mutual,omitempty"`
-	Comment       *string                `protobuf:"bytes,6,opt,name=comment,proto3,oneof" json:"comment,omitempty"`
-	Initiators    *InitiatorList         `protobuf:"bytes,7,opt,name=initiators,proto3" json:"initiators,omitempty"` // absent: as they are
-	Groups        *GroupList             `protobuf:"bytes,8,opt,name=groups,proto3" json:"groups,omitempty"`         // absent: as they are
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision         uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Portals          []*Portal              `protobuf:"bytes,3,rep,name=portals,proto3" json:"portals,omitempty"` // empty: as they are
+	Account          *string                `protobuf:"bytes,4,opt,name=account,proto3,oneof" json:"account,omitempty"`
+	Mutual           *string                `protobuf:"bytes,5,opt,name=mutual,proto3,oneof" json:"mutual,omitempty"`
+	Comment          *string                `protobuf:"bytes,6,opt,name=comment,proto3,oneof" json:"comment,omitempty"`
+	Initiators       *InitiatorList         `protobuf:"bytes,7,opt,name=initiators,proto3" json:"initiators,omitempty"` // absent: as they are
+	Groups           *GroupList             `protobuf:"bytes,8,opt,name=groups,proto3" json:"groups,omitempty"`         // absent: as they are
+	AddInitiators    []string               `protobuf:"bytes,30,rep,name=add_initiators,json=addInitiators,proto3" json:"add_initiators,omitempty"`
+	RemoveInitiators []string               `protobuf:"bytes,31,rep,name=remove_initiators,json=removeInitiators,proto3" json:"remove_initiators,omitempty"` // applied to the list; removing the last one admits no initiator
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SetTargetRequest) Reset() {
@@ -757,6 +783,20 @@ func (x *SetTargetRequest) GetInitiators() *InitiatorList {
 func (x *SetTargetRequest) GetGroups() *GroupList {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *SetTargetRequest) GetAddInitiators() []string {
+	if x != nil {
+		return x.AddInitiators
+	}
+	return nil
+}
+
+func (x *SetTargetRequest) GetRemoveInitiators() []string {
+	if x != nil {
+		return x.RemoveInitiators
 	}
 	return nil
 }
@@ -2094,11 +2134,13 @@ type SyncRequest struct {
 	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // of the assignment that the node has; 0: none
 	Served        []*Served              `protobuf:"bytes,5,rep,name=served,proto3" json:"served,omitempty"`      // all that it serves, or fails to
 	WaitMs        uint32                 `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	Client        []byte                 `protobuf:"bytes,7,opt,name=client,proto3" json:"client,omitempty"`               // the UUID of the client (metapb.Client) that has the leases on the served volumes
-	HostId        string                 `protobuf:"bytes,8,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"` // the node's identity, kept in its folder, and in copies of it
-	Place         string                 `protobuf:"bytes,9,opt,name=place,proto3" json:"place,omitempty"`                 // different for each boot and each copy of the machine
-	Beside        string                 `protobuf:"bytes,10,opt,name=beside,proto3" json:"beside,omitempty"`              // if this node was refused, the place of the other one, as long as this process runs
-	Leaving       bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`           // the node's daemon ends in order
+	Client        []byte                 `protobuf:"bytes,7,opt,name=client,proto3" json:"client,omitempty"`                                                                                 // the UUID of the client (metapb.Client) that has the leases on the served volumes
+	HostId        string                 `protobuf:"bytes,8,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`                                                                   // the node's identity, kept in its folder, and in copies of it
+	Place         string                 `protobuf:"bytes,9,opt,name=place,proto3" json:"place,omitempty"`                                                                                   // different for each boot and each copy of the machine
+	Beside        string                 `protobuf:"bytes,10,opt,name=beside,proto3" json:"beside,omitempty"`                                                                                // if this node was refused, the place of the other one, as long as this process runs
+	Leaving       bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                                             // the node's daemon ends in order
+	AnyVolume     bool                   `protobuf:"varint,30,opt,name=any_volume,json=anyVolume,proto3" json:"any_volume,omitempty"`                                                        // the node serves kept LUNs and shared addresses, ends the sessions of removed initiators, and reports enforced
+	Enforced      map[string]uint64      `protobuf:"bytes,31,rep,name=enforced,proto3" json:"enforced,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // Target.enforced of the targets that are registered on the node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2208,6 +2250,20 @@ func (x *SyncRequest) GetLeaving() bool {
 		return x.Leaving
 	}
 	return false
+}
+
+func (x *SyncRequest) GetAnyVolume() bool {
+	if x != nil {
+		return x.AnyVolume
+	}
+	return false
+}
+
+func (x *SyncRequest) GetEnforced() map[string]uint64 {
+	if x != nil {
+		return x.Enforced
+	}
+	return nil
 }
 
 type Served struct {
@@ -2720,7 +2776,7 @@ var File_meta_targetpb_targets_proto protoreflect.FileDescriptor
 
 const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
-	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xd8\x01\n" +
+	"\x1bmeta/targetpb/targets.proto\x12\x13pstorage.targets.v1\x1a\x16meta/metapb/meta.proto\"\xec\x01\n" +
 	"\x03Lun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1d\n" +
@@ -2731,7 +2787,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04used\x18\x06 \x01(\x04R\x04used\x12\x12\n" +
 	"\x04file\x18\a \x01(\x04R\x04file\x12\x19\n" +
 	"\bclone_of\x18\b \x01(\tR\acloneOf\x12\x12\n" +
-	"\x04disk\x18\x14 \x01(\tR\x04disk\"K\n" +
+	"\x04disk\x18\x14 \x01(\tR\x04disk\x12\x12\n" +
+	"\x04kept\x18\x15 \x01(\bR\x04kept\"K\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\rR\x05state\x12\x1c\n" +
@@ -2746,7 +2803,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"since_unix\x18\x03 \x01(\x03R\tsinceUnix\x12\x18\n" +
 	"\aaccount\x18\x04 \x01(\tR\aaccount\x12\x16\n" +
 	"\x06portal\x18\x05 \x01(\tR\x06portal\x12\x12\n" +
-	"\x04isid\x18\x06 \x01(\fR\x04isid\"\x8f\x05\n" +
+	"\x04isid\x18\x06 \x01(\fR\x04isid\"\xe4\x05\n" +
 	"\x06Target\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x125\n" +
@@ -2766,7 +2823,9 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\bsessions\x18\x15 \x03(\v2\x1c.pstorage.targets.v1.SessionR\bsessions\x12\x18\n" +
 	"\afailure\x18\x16 \x01(\tR\afailure\x12\x1b\n" +
 	"\thost_name\x18\x17 \x01(\tR\bhostName\x12\x17\n" +
-	"\ahost_id\x18\x18 \x01(\tR\x06hostId\"\\\n" +
+	"\ahost_id\x18\x18 \x01(\tR\x06hostId\x12%\n" +
+	"\x0eshared_address\x18\x1e \x01(\tR\rsharedAddress\x12\x1f\n" +
+	"\benforced\x18\x1f \x01(\x04H\x00R\benforced\x88\x01\x01\"\\\n" +
 	"\x06Status\x12\v\n" +
 	"\aSTOPPED\x10\x00\x12\f\n" +
 	"\bSTARTING\x10\x01\x12\v\n" +
@@ -2774,7 +2833,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
 	"\x06FAILED\x10\x03\x12\x10\n" +
 	"\fUNREGISTERED\x10\x04\x12\f\n" +
-	"\bSTOPPING\x10\x05\"\x8d\x02\n" +
+	"\bSTOPPING\x10\x05B\v\n" +
+	"\t_enforced\"\x8d\x02\n" +
 	"\x13CreateTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x125\n" +
 	"\aportals\x18\x02 \x03(\v2\x1b.pstorage.targets.v1.PortalR\aportals\x12\x18\n" +
@@ -2786,7 +2846,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x04host\x18\x06 \x01(\tR\x04host\x12\x18\n" +
 	"\acomment\x18\a \x01(\tR\acomment\x12\x17\n" +
 	"\ahost_id\x18\b \x01(\tR\x06hostId\x12\x12\n" +
-	"\x04boot\x18\t \x01(\tR\x04boot\"\xf3\x02\n" +
+	"\x04boot\x18\t \x01(\tR\x04boot\"\xc7\x03\n" +
 	"\x10SetTargetRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x125\n" +
@@ -2797,7 +2857,9 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\n" +
 	"initiators\x18\a \x01(\v2\".pstorage.targets.v1.InitiatorListR\n" +
 	"initiators\x126\n" +
-	"\x06groups\x18\b \x01(\v2\x1e.pstorage.targets.v1.GroupListR\x06groupsB\n" +
+	"\x06groups\x18\b \x01(\v2\x1e.pstorage.targets.v1.GroupListR\x06groups\x12%\n" +
+	"\x0eadd_initiators\x18\x1e \x03(\tR\raddInitiators\x12+\n" +
+	"\x11remove_initiators\x18\x1f \x03(\tR\x10removeInitiatorsB\n" +
 	"\n" +
 	"\b_accountB\t\n" +
 	"\a_mutualB\n" +
@@ -2896,7 +2958,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x13ListAccountsRequest\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\"M\n" +
 	"\x11ListAccountsReply\x128\n" +
-	"\baccounts\x18\x01 \x03(\v2\x1c.pstorage.targets.v1.AccountR\baccounts\"\xc3\x02\n" +
+	"\baccounts\x18\x01 \x03(\v2\x1c.pstorage.targets.v1.AccountR\baccounts\"\xeb\x03\n" +
 	"\vSyncRequest\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\thost_name\x18\x02 \x01(\tR\bhostName\x12 \n" +
@@ -2909,7 +2971,13 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x05place\x18\t \x01(\tR\x05place\x12\x16\n" +
 	"\x06beside\x18\n" +
 	" \x01(\tR\x06beside\x12\x18\n" +
-	"\aleaving\x18\v \x01(\bR\aleaving\"\xa6\x01\n" +
+	"\aleaving\x18\v \x01(\bR\aleaving\x12\x1d\n" +
+	"\n" +
+	"any_volume\x18\x1e \x01(\bR\tanyVolume\x12J\n" +
+	"\benforced\x18\x1f \x03(\v2..pstorage.targets.v1.SyncRequest.EnforcedEntryR\benforced\x1a;\n" +
+	"\rEnforcedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa6\x01\n" +
 	"\x06Served\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x18\n" +
@@ -2980,7 +3048,7 @@ func file_meta_targetpb_targets_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_targetpb_targets_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_targetpb_targets_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_meta_targetpb_targets_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_meta_targetpb_targets_proto_goTypes = []any{
 	(Target_Status)(0),              // 0: pstorage.targets.v1.Target.Status
 	(*Lun)(nil),                     // 1: pstorage.targets.v1.Lun
@@ -3020,7 +3088,8 @@ var file_meta_targetpb_targets_proto_goTypes = []any{
 	(*OutsiderList)(nil),            // 35: pstorage.targets.v1.OutsiderList
 	(*KnownInitiators)(nil),         // 36: pstorage.targets.v1.KnownInitiators
 	(*Reservations)(nil),            // 37: pstorage.targets.v1.Reservations
-	(*metapb.Attributes)(nil),       // 38: pstorage.meta.v1.Attributes
+	nil,                             // 38: pstorage.targets.v1.SyncRequest.EnforcedEntry
+	(*metapb.Attributes)(nil),       // 39: pstorage.meta.v1.Attributes
 }
 var file_meta_targetpb_targets_proto_depIdxs = []int32{
 	3,  // 0: pstorage.targets.v1.Target.portals:type_name -> pstorage.targets.v1.Portal
@@ -3037,56 +3106,57 @@ var file_meta_targetpb_targets_proto_depIdxs = []int32{
 	14, // 11: pstorage.targets.v1.ListTargetsReply.refused:type_name -> pstorage.targets.v1.RefusedHost
 	15, // 12: pstorage.targets.v1.RefusedHost.host:type_name -> pstorage.targets.v1.Host
 	15, // 13: pstorage.targets.v1.RefusedHost.live:type_name -> pstorage.targets.v1.Host
-	38, // 14: pstorage.targets.v1.AddLunRequest.serving:type_name -> pstorage.meta.v1.Attributes
+	39, // 14: pstorage.targets.v1.AddLunRequest.serving:type_name -> pstorage.meta.v1.Attributes
 	5,  // 15: pstorage.targets.v1.StopTargetReply.target:type_name -> pstorage.targets.v1.Target
 	23, // 16: pstorage.targets.v1.ListAccountsReply.accounts:type_name -> pstorage.targets.v1.Account
 	30, // 17: pstorage.targets.v1.SyncRequest.served:type_name -> pstorage.targets.v1.Served
-	4,  // 18: pstorage.targets.v1.Served.sessions:type_name -> pstorage.targets.v1.Session
-	5,  // 19: pstorage.targets.v1.SyncReply.targets:type_name -> pstorage.targets.v1.Target
-	32, // 20: pstorage.targets.v1.SyncReply.credentials:type_name -> pstorage.targets.v1.Credential
-	14, // 21: pstorage.targets.v1.SyncReply.refused:type_name -> pstorage.targets.v1.RefusedHost
-	35, // 22: pstorage.targets.v1.SaveReservationsRequest.outsiders:type_name -> pstorage.targets.v1.OutsiderList
-	36, // 23: pstorage.targets.v1.SaveReservationsRequest.known:type_name -> pstorage.targets.v1.KnownInitiators
-	36, // 24: pstorage.targets.v1.Reservations.known:type_name -> pstorage.targets.v1.KnownInitiators
-	6,  // 25: pstorage.targets.v1.Targets.CreateTarget:input_type -> pstorage.targets.v1.CreateTargetRequest
-	7,  // 26: pstorage.targets.v1.Targets.SetTarget:input_type -> pstorage.targets.v1.SetTargetRequest
-	10, // 27: pstorage.targets.v1.Targets.DeleteTarget:input_type -> pstorage.targets.v1.DeleteTargetRequest
-	12, // 28: pstorage.targets.v1.Targets.ListTargets:input_type -> pstorage.targets.v1.ListTargetsRequest
-	16, // 29: pstorage.targets.v1.Targets.AddLun:input_type -> pstorage.targets.v1.AddLunRequest
-	17, // 30: pstorage.targets.v1.Targets.RemoveLun:input_type -> pstorage.targets.v1.RemoveLunRequest
-	18, // 31: pstorage.targets.v1.Targets.GrowLun:input_type -> pstorage.targets.v1.GrowLunRequest
-	19, // 32: pstorage.targets.v1.Targets.RegisterTarget:input_type -> pstorage.targets.v1.RegisterTargetRequest
-	20, // 33: pstorage.targets.v1.Targets.StartTarget:input_type -> pstorage.targets.v1.StartTargetRequest
-	21, // 34: pstorage.targets.v1.Targets.StopTarget:input_type -> pstorage.targets.v1.StopTargetRequest
-	24, // 35: pstorage.targets.v1.Targets.CreateAccount:input_type -> pstorage.targets.v1.AccountRequest
-	24, // 36: pstorage.targets.v1.Targets.SetAccount:input_type -> pstorage.targets.v1.AccountRequest
-	25, // 37: pstorage.targets.v1.Targets.DeleteAccount:input_type -> pstorage.targets.v1.DeleteAccountRequest
-	27, // 38: pstorage.targets.v1.Targets.ListAccounts:input_type -> pstorage.targets.v1.ListAccountsRequest
-	29, // 39: pstorage.targets.v1.Targets.Sync:input_type -> pstorage.targets.v1.SyncRequest
-	33, // 40: pstorage.targets.v1.Targets.LoadReservations:input_type -> pstorage.targets.v1.LoadReservationsRequest
-	34, // 41: pstorage.targets.v1.Targets.SaveReservations:input_type -> pstorage.targets.v1.SaveReservationsRequest
-	5,  // 42: pstorage.targets.v1.Targets.CreateTarget:output_type -> pstorage.targets.v1.Target
-	5,  // 43: pstorage.targets.v1.Targets.SetTarget:output_type -> pstorage.targets.v1.Target
-	11, // 44: pstorage.targets.v1.Targets.DeleteTarget:output_type -> pstorage.targets.v1.DeleteTargetReply
-	13, // 45: pstorage.targets.v1.Targets.ListTargets:output_type -> pstorage.targets.v1.ListTargetsReply
-	5,  // 46: pstorage.targets.v1.Targets.AddLun:output_type -> pstorage.targets.v1.Target
-	5,  // 47: pstorage.targets.v1.Targets.RemoveLun:output_type -> pstorage.targets.v1.Target
-	5,  // 48: pstorage.targets.v1.Targets.GrowLun:output_type -> pstorage.targets.v1.Target
-	5,  // 49: pstorage.targets.v1.Targets.RegisterTarget:output_type -> pstorage.targets.v1.Target
-	5,  // 50: pstorage.targets.v1.Targets.StartTarget:output_type -> pstorage.targets.v1.Target
-	22, // 51: pstorage.targets.v1.Targets.StopTarget:output_type -> pstorage.targets.v1.StopTargetReply
-	23, // 52: pstorage.targets.v1.Targets.CreateAccount:output_type -> pstorage.targets.v1.Account
-	23, // 53: pstorage.targets.v1.Targets.SetAccount:output_type -> pstorage.targets.v1.Account
-	26, // 54: pstorage.targets.v1.Targets.DeleteAccount:output_type -> pstorage.targets.v1.DeleteAccountReply
-	28, // 55: pstorage.targets.v1.Targets.ListAccounts:output_type -> pstorage.targets.v1.ListAccountsReply
-	31, // 56: pstorage.targets.v1.Targets.Sync:output_type -> pstorage.targets.v1.SyncReply
-	37, // 57: pstorage.targets.v1.Targets.LoadReservations:output_type -> pstorage.targets.v1.Reservations
-	37, // 58: pstorage.targets.v1.Targets.SaveReservations:output_type -> pstorage.targets.v1.Reservations
-	42, // [42:59] is the sub-list for method output_type
-	25, // [25:42] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	38, // 18: pstorage.targets.v1.SyncRequest.enforced:type_name -> pstorage.targets.v1.SyncRequest.EnforcedEntry
+	4,  // 19: pstorage.targets.v1.Served.sessions:type_name -> pstorage.targets.v1.Session
+	5,  // 20: pstorage.targets.v1.SyncReply.targets:type_name -> pstorage.targets.v1.Target
+	32, // 21: pstorage.targets.v1.SyncReply.credentials:type_name -> pstorage.targets.v1.Credential
+	14, // 22: pstorage.targets.v1.SyncReply.refused:type_name -> pstorage.targets.v1.RefusedHost
+	35, // 23: pstorage.targets.v1.SaveReservationsRequest.outsiders:type_name -> pstorage.targets.v1.OutsiderList
+	36, // 24: pstorage.targets.v1.SaveReservationsRequest.known:type_name -> pstorage.targets.v1.KnownInitiators
+	36, // 25: pstorage.targets.v1.Reservations.known:type_name -> pstorage.targets.v1.KnownInitiators
+	6,  // 26: pstorage.targets.v1.Targets.CreateTarget:input_type -> pstorage.targets.v1.CreateTargetRequest
+	7,  // 27: pstorage.targets.v1.Targets.SetTarget:input_type -> pstorage.targets.v1.SetTargetRequest
+	10, // 28: pstorage.targets.v1.Targets.DeleteTarget:input_type -> pstorage.targets.v1.DeleteTargetRequest
+	12, // 29: pstorage.targets.v1.Targets.ListTargets:input_type -> pstorage.targets.v1.ListTargetsRequest
+	16, // 30: pstorage.targets.v1.Targets.AddLun:input_type -> pstorage.targets.v1.AddLunRequest
+	17, // 31: pstorage.targets.v1.Targets.RemoveLun:input_type -> pstorage.targets.v1.RemoveLunRequest
+	18, // 32: pstorage.targets.v1.Targets.GrowLun:input_type -> pstorage.targets.v1.GrowLunRequest
+	19, // 33: pstorage.targets.v1.Targets.RegisterTarget:input_type -> pstorage.targets.v1.RegisterTargetRequest
+	20, // 34: pstorage.targets.v1.Targets.StartTarget:input_type -> pstorage.targets.v1.StartTargetRequest
+	21, // 35: pstorage.targets.v1.Targets.StopTarget:input_type -> pstorage.targets.v1.StopTargetRequest
+	24, // 36: pstorage.targets.v1.Targets.CreateAccount:input_type -> pstorage.targets.v1.AccountRequest
+	24, // 37: pstorage.targets.v1.Targets.SetAccount:input_type -> pstorage.targets.v1.AccountRequest
+	25, // 38: pstorage.targets.v1.Targets.DeleteAccount:input_type -> pstorage.targets.v1.DeleteAccountRequest
+	27, // 39: pstorage.targets.v1.Targets.ListAccounts:input_type -> pstorage.targets.v1.ListAccountsRequest
+	29, // 40: pstorage.targets.v1.Targets.Sync:input_type -> pstorage.targets.v1.SyncRequest
+	33, // 41: pstorage.targets.v1.Targets.LoadReservations:input_type -> pstorage.targets.v1.LoadReservationsRequest
+	34, // 42: pstorage.targets.v1.Targets.SaveReservations:input_type -> pstorage.targets.v1.SaveReservationsRequest
+	5,  // 43: pstorage.targets.v1.Targets.CreateTarget:output_type -> pstorage.targets.v1.Target
+	5,  // 44: pstorage.targets.v1.Targets.SetTarget:output_type -> pstorage.targets.v1.Target
+	11, // 45: pstorage.targets.v1.Targets.DeleteTarget:output_type -> pstorage.targets.v1.DeleteTargetReply
+	13, // 46: pstorage.targets.v1.Targets.ListTargets:output_type -> pstorage.targets.v1.ListTargetsReply
+	5,  // 47: pstorage.targets.v1.Targets.AddLun:output_type -> pstorage.targets.v1.Target
+	5,  // 48: pstorage.targets.v1.Targets.RemoveLun:output_type -> pstorage.targets.v1.Target
+	5,  // 49: pstorage.targets.v1.Targets.GrowLun:output_type -> pstorage.targets.v1.Target
+	5,  // 50: pstorage.targets.v1.Targets.RegisterTarget:output_type -> pstorage.targets.v1.Target
+	5,  // 51: pstorage.targets.v1.Targets.StartTarget:output_type -> pstorage.targets.v1.Target
+	22, // 52: pstorage.targets.v1.Targets.StopTarget:output_type -> pstorage.targets.v1.StopTargetReply
+	23, // 53: pstorage.targets.v1.Targets.CreateAccount:output_type -> pstorage.targets.v1.Account
+	23, // 54: pstorage.targets.v1.Targets.SetAccount:output_type -> pstorage.targets.v1.Account
+	26, // 55: pstorage.targets.v1.Targets.DeleteAccount:output_type -> pstorage.targets.v1.DeleteAccountReply
+	28, // 56: pstorage.targets.v1.Targets.ListAccounts:output_type -> pstorage.targets.v1.ListAccountsReply
+	31, // 57: pstorage.targets.v1.Targets.Sync:output_type -> pstorage.targets.v1.SyncReply
+	37, // 58: pstorage.targets.v1.Targets.LoadReservations:output_type -> pstorage.targets.v1.Reservations
+	37, // 59: pstorage.targets.v1.Targets.SaveReservations:output_type -> pstorage.targets.v1.Reservations
+	43, // [43:60] is the sub-list for method output_type
+	26, // [26:43] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_meta_targetpb_targets_proto_init() }
@@ -3094,6 +3164,7 @@ func file_meta_targetpb_targets_proto_init() {
 	if File_meta_targetpb_targets_proto != nil {
 		return
 	}
+	file_meta_targetpb_targets_proto_msgTypes[4].OneofWrappers = []any{}
 	file_meta_targetpb_targets_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3101,7 +3172,7 @@ func file_meta_targetpb_targets_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_targetpb_targets_proto_rawDesc), len(file_meta_targetpb_targets_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   37,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
