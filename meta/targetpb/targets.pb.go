@@ -1296,6 +1296,7 @@ type AddLunRequest struct {
 	FailureDomain string                 `protobuf:"bytes,10,opt,name=failure_domain,json=failureDomain,proto3" json:"failure_domain,omitempty"`
 	Snapshot      []byte                 `protobuf:"bytes,11,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`
+	Volume        string                 `protobuf:"bytes,21,opt,name=volume,proto3" json:"volume,omitempty"`
 	Serving       *metapb.Attributes     `protobuf:"bytes,300,opt,name=serving,proto3" json:"serving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1411,6 +1412,13 @@ func (x *AddLunRequest) GetSnapshot() []byte {
 func (x *AddLunRequest) GetDisk() string {
 	if x != nil {
 		return x.Disk
+	}
+	return ""
+}
+
+func (x *AddLunRequest) GetVolume() string {
+	if x != nil {
+		return x.Volume
 	}
 	return ""
 }
@@ -2896,7 +2904,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05place\x18\x04 \x01(\tR\x05place\"\x93\x03\n" +
+	"\x05place\x18\x04 \x01(\tR\x05place\"\xab\x03\n" +
 	"\rAddLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -2911,7 +2919,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x0efailure_domain\x18\n" +
 	" \x01(\tR\rfailureDomain\x12\x1a\n" +
 	"\bsnapshot\x18\v \x01(\fR\bsnapshot\x12\x12\n" +
-	"\x04disk\x18\x14 \x01(\tR\x04disk\x127\n" +
+	"\x04disk\x18\x14 \x01(\tR\x04disk\x12\x16\n" +
+	"\x06volume\x18\x15 \x01(\tR\x06volume\x127\n" +
 	"\aserving\x18\xac\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\aserving\"p\n" +
 	"\x10RemoveLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
