@@ -93,6 +93,8 @@ type Client struct {
 	config  Config
 	silence atomic.Pointer[string] // why the metadata servers do not answer, until a call succeeds
 
+	provisions atomic.Bool // the cluster has reached provisioningLevel
+
 	mu   sync.Mutex
 	conn *Conn
 }

@@ -10,15 +10,6 @@ import (
 	"pstorage/meta/topology"
 )
 
-// protoAttributes validates attributes, and converts them for the metadata servers.
-func protoAttributes(values attr.Values) (*metapb.Attributes, error) {
-	attributes, err := values.Proto()
-	if err != nil {
-		return nil, &Error{Invalid, err}
-	}
-	return attributes, nil
-}
-
 // AttributeOptions are the options of SetAttributes.
 type AttributeOptions struct {
 	Values    attr.Values
@@ -27,7 +18,7 @@ type AttributeOptions struct {
 
 // SetAttributes sets attributes of a volume or directory. It warns if writes have to wait then.
 func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOptions) (views.Volume, error) {
-	attributes, err := protoAttributes(o.Values)
+	attributes, err := c.protoAttributes(ctx, o.Values)
 	if err != nil {
 		return views.Volume{}, err
 	}

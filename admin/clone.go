@@ -30,7 +30,7 @@ func (c *Client) Clone(ctx context.Context, snapshot string, names []string, att
 	if err != nil {
 		return nil, err
 	}
-	own, err := protoAttributes(attributes)
+	own, err := c.protoAttributes(ctx, attributes)
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func (c *Client) Convert(ctx context.Context, from, to string, o ConvertOptions)
 			return err
 		}
 	}
-	if t.attributes, err = protoAttributes(o.Attributes); err != nil {
+	if t.attributes, err = c.protoAttributes(ctx, o.Attributes); err != nil {
 		return err
 	}
 	switch {

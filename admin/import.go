@@ -56,7 +56,7 @@ func (c *Client) Import(ctx context.Context, volume string, in io.Reader, o Impo
 	if i.path, err = volumePath(volume); err != nil {
 		return nil, err
 	}
-	if i.attributes, err = protoAttributes(o.Attributes); err != nil {
+	if i.attributes, err = c.protoAttributes(ctx, o.Attributes); err != nil {
 		return nil, err
 	}
 	r, err := stream.NewReader(in)

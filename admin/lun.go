@@ -122,7 +122,7 @@ func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o Add
 		if err := c.setLUNSource(ctx, r, o); err != nil {
 			return nil, err
 		}
-		a, err := protoAttributes(o.Attributes)
+		a, err := c.protoAttributes(ctx, o.Attributes)
 		if err != nil {
 			return nil, err
 		}
@@ -130,6 +130,7 @@ func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o Add
 			return nil, Errorf(Invalid, "the chunk size of a LUN cannot be set")
 		}
 		r.ReplicasNorm, r.ReplicasMin, r.Tier, r.FailureDomain = a.GetReplicasNorm(), a.GetReplicasMin(), a.GetTier(), a.GetFailureDomain()
+		r.Serving = a
 		t, err := callTargets(ctx, c, fmt.Sprintf("add LUN %d to %s", number, iqn), targetpb.TargetsClient.AddLun, r)
 		if i := slices.IndexFunc(t.GetLuns(), func(l *targetpb.Lun) bool { return l.GetNumber() == number }); i >= 0 {
 			if file, err := c.lookup(ctx, t.Luns[i].GetPath()); err == nil { // the LUN was added in any case

@@ -93,7 +93,7 @@ func (c *Client) createFile(ctx context.Context, name string, attributes attr.Va
 	if r.Path, err = newPath(name); err != nil {
 		return views.Volume{}, err
 	}
-	if r.Attributes, err = protoAttributes(attributes); err != nil {
+	if r.Attributes, err = c.protoAttributes(ctx, attributes); err != nil {
 		return views.Volume{}, err
 	}
 	file, err := callMeta(ctx, c, metapb.MetaClient.Create, r)

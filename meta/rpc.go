@@ -130,7 +130,7 @@ func (s *Server) members() (*metapb.MembersReply, error) {
 		out.Leader = s.ClientAddr()
 	}
 	err = s.node.machine.View(func(v *fsm.View) error {
-		out.ClientAddresses = clientAddresses(v)
+		out.ClientAddresses, out.Level = clientAddresses(v), v.Level()
 		t := s.networksNow(v)
 		out.Back, out.Front = t.Back, t.Front
 		return nil

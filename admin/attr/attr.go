@@ -27,6 +27,14 @@ type View struct {
 	FailureDomain string `json:"failure_domain,omitempty"`
 	ChunkSize     uint64 `json:"chunk_size,omitempty"`
 	Tier          *int   `json:"tier,omitempty"`
+	MultiAttach   *bool  `json:"multi_attach,omitempty"`
+
+	// A limit of 0 was set to none. Bandwidths are in bytes per second.
+	MaxIOPS        *uint64 `json:"max_iops,omitempty"`
+	MaxBandwidth   *uint64 `json:"max_bandwidth,omitempty"`
+	BurstIOPS      *uint64 `json:"burst_iops,omitempty"`
+	BurstBandwidth *uint64 `json:"burst_bandwidth,omitempty"`
+	BurstSeconds   uint32  `json:"burst_seconds,omitempty"`
 }
 
 // Attribute describes one attribute.
@@ -45,7 +53,10 @@ type Attribute struct {
 }
 
 // Table lists the attributes in the order of output.
-var Table = []Attribute{{
+var Table = slices.Concat(placement, serving)
+
+// placement lists the attributes that decide where and how data is stored.
+var placement = []Attribute{{
 	Name: "replicas", Usage: "number of replicas, as `NORM[:MIN]`; writes block below MIN",
 	Syntax: "NORM[:MIN]", Help: "number of replicas; writes block below MIN (3 means 3:2)",
 	Label: "Replicas", Hint: "The number of replicas to keep, and the minimum that writes require.", Example: "3:2",

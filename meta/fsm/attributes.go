@@ -37,7 +37,7 @@ func checkAttributes(a *fsmpb.Attributes) error {
 	if c := a.GetChunkSize(); c != 0 && (c < MinChunkSize || c > MaxChunkSize || c&(c-1) != 0) {
 		return fmt.Errorf("chunk-size %d: must be a power of two between 1 MiB and 256 MiB: %w", c, ErrInvalid)
 	}
-	return nil
+	return checkServingAttributes(a)
 }
 
 // inherit fills the attributes that a does not set from b.
@@ -54,6 +54,7 @@ func inherit(a, b *fsmpb.Attributes) {
 	if a.Tier == 0 {
 		a.Tier = b.GetTier()
 	}
+	inheritServing(a, b)
 }
 
 // override returns a, changed by the attributes that b sets.
@@ -66,6 +67,12 @@ func override(a, b *fsmpb.Attributes) *fsmpb.Attributes {
 
 // policyFrom computes a policy on the way up from a node that may not be stored yet.
 func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
+	a := tx.inherited(own, parent)
+	return Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier}
+}
+
+// inherited completes attributes with those of the directories above, and with the defaults.
+func (tx *txn) inherited(own *fsmpb.Attributes, parent uint64) *fsmpb.Attributes {
 	a := &fsmpb.Attributes{}
 	inherit(a, own)
 	for depth := 0; parent != 0; depth++ {
@@ -78,7 +85,7 @@ func (tx *txn) policyFrom(own *fsmpb.Attributes, parent uint64) Policy {
 		parent = n.Parent
 	}
 	inherit(a, &defaults)
-	return Policy{Norm: a.Norm, Min: a.Min, Domain: a.FailureDomain, ChunkSize: a.ChunkSize, Tier: a.Tier}
+	return a
 }
 
 // policy returns the attributes that hold for a stored node. Those of a retired state are those of

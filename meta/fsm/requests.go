@@ -151,9 +151,7 @@ func encodeFile(f *File) *fsmpb.FileResult {
 	if f == nil {
 		return nil
 	}
-	p := f.Policy
-	out := &fsmpb.FileResult{Id: f.ID, Path: f.Path, Node: f.Node, Counts: encodeCounts(f.Counts), Snapshots: uint32(f.Snapshots),
-		Policy: &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier}}
+	out := &fsmpb.FileResult{Id: f.ID, Path: f.Path, Node: f.Node, Counts: encodeCounts(f.Counts), Snapshots: uint32(f.Snapshots), Policy: f.Effective()}
 	if f.Parent != nil {
 		out.Parent, out.ParentPath = f.Parent.Snapshot, f.Parent.Path
 	}
@@ -172,7 +170,7 @@ func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
 		tx.fail(fmt.Errorf("remembered file %d: %w", r.Id, err))
 	}
 	p := r.Policy
-	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots),
+	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Serving: servingOf(p),
 		Policy: Policy{Norm: p.GetNorm(), Min: p.GetMin(), Domain: p.GetFailureDomain(), ChunkSize: p.GetChunkSize(), Tier: p.GetTier()}}
 	if r.Parent != nil {
 		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}

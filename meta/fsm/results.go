@@ -16,6 +16,7 @@ type File struct {
 	Parent *ParentSnapshot // nil: the file is no clone
 	// Snapshots is the number of the volume's snapshots, those being deleted included.
 	Snapshots int
+	Serving   Serving
 	Quotas    []Quota // of the file and of the directories above it, the nearest first
 }
 

@@ -14,13 +14,21 @@ import (
 )
 
 func attributesIn(a *metapb.Attributes) *fsmpb.Attributes {
-	return &fsmpb.Attributes{Norm: a.GetReplicasNorm(), Min: a.GetReplicasMin(), FailureDomain: a.GetFailureDomain(),
-		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}
+	return WithServing(&fsmpb.Attributes{Norm: a.GetReplicasNorm(), Min: a.GetReplicasMin(), FailureDomain: a.GetFailureDomain(),
+		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}, a)
+}
+
+// WithServing copies multi-attach and the I/O limits of a request to a, and returns a.
+func WithServing(a *fsmpb.Attributes, from *metapb.Attributes) *fsmpb.Attributes {
+	a.MultiAttach, a.MaxIops, a.MaxBandwidth = from.GetMultiAttach(), from.GetMaxIops(), from.GetMaxBandwidth()
+	a.BurstIops, a.BurstBandwidth, a.BurstSeconds = from.GetBurstIops(), from.GetBurstBandwidth(), from.GetBurstSeconds()
+	return a
 }
 
 func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 	return &metapb.Attributes{ReplicasNorm: a.GetNorm(), ReplicasMin: a.GetMin(), FailureDomain: a.GetFailureDomain(),
-		ChunkSize: a.GetChunkSize(), Tier: a.GetTier()}
+		ChunkSize: a.GetChunkSize(), Tier: a.GetTier(), MultiAttach: a.GetMultiAttach(), MaxIops: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
+		BurstIops: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds()}
 }
 
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
@@ -44,9 +52,7 @@ func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileIn
 // info describes a file or directory to clients.
 func info(f *fsm.File) *metapb.FileInfo {
 	out := &metapb.FileInfo{
-		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Own: attributesOut(f.Node.Own),
-		Effective: &metapb.Attributes{ReplicasNorm: f.Policy.Norm, ReplicasMin: f.Policy.Min, FailureDomain: f.Policy.Domain,
-			ChunkSize: f.Policy.ChunkSize, Tier: f.Policy.Tier},
+		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Own: attributesOut(f.Node.Own), Effective: attributesOut(f.Effective()),
 		Layers: f.Node.Layers, Epoch: f.Node.Epoch, Clean: f.Node.Clean, CreatedUnix: f.Node.Created,
 		Chunks: f.Counts.Chunks, DegradedChunks: f.Counts.Degraded, UnwritableChunks: f.Counts.Unwritable,
 		Losses: f.Node.Losses, LostBlocks: f.Node.LostBlocks, Identity: f.Identity(),

@@ -19,7 +19,7 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 			Name: now.Name, Revision: now.Revision, Number: in.Number, Size: in.Size, BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Created: time.Now().Unix(),
 			Snapshot:   in.Snapshot,
 			Disk:       in.Disk,
-			Attributes: &fsmpb.Attributes{Norm: in.ReplicasNorm, Min: in.ReplicasMin, FailureDomain: in.FailureDomain, Tier: in.Tier},
+			Attributes: leader.WithServing(&fsmpb.Attributes{Norm: in.ReplicasNorm, Min: in.ReplicasMin, FailureDomain: in.FailureDomain, Tier: in.Tier}, in.Serving),
 		}}}, nil
 	})
 }

@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"context"
+
+	"pstorage/admin/attr"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// provisioningLevel is the metadata level that introduced labels, UUIDs chosen by the caller,
+// clones of volumes, multi-attach and I/O limits.
+const provisioningLevel = 12
+
+// requireProvisioning fails unless all metadata servers know provisioningLevel. An older leader
+// would ignore the fields that it does not know, and report success.
+func (c *Client) requireProvisioning(ctx context.Context, feature string) error {
+	if c.provisions.Load() {
+		return nil
+	}
+	reply, err := callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{})
+	if err != nil {
+		return c.Explain("check the metadata level", err)
+	}
+	if reply.GetLevel() < provisioningLevel {
+		return Errorf(Refused, "cannot use %s below metadata level %d; %w", feature, provisioningLevel, fsm.ErrLevel)
+	}
+	c.provisions.Store(true)
+	return nil
+}
+
+// protoAttributes validates attributes, and converts them for the metadata servers.
+func (c *Client) protoAttributes(ctx context.Context, values attr.Values) (*metapb.Attributes, error) {
+	attributes, err := values.Proto()
+	if err != nil {
+		return nil, &Error{Invalid, err}
+	}
+	if attr.SetsServing(attributes) {
+		err = c.requireProvisioning(ctx, "multi-attach or I/O limits")
+	}
+	return attributes, err
+}

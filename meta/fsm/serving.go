@@ -1,0 +1,75 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+)
+
+// Serving is the effective attributes that tell front ends how to serve a volume. Unlike a Policy,
+// they do not affect placement. A limit is 0 if no directory sets it, and metapb.NoLimit if the
+// nearest setting is "none".
+type Serving struct {
+	MultiAttach               bool
+	MaxIOPS, MaxBandwidth     uint64
+	BurstIOPS, BurstBandwidth uint64
+	BurstSeconds              uint32
+}
+
+func servingOf(a *fsmpb.Attributes) Serving {
+	return Serving{MultiAttach: a.GetMultiAttach() == metapb.MultiAttachOn, MaxIOPS: a.GetMaxIops(), MaxBandwidth: a.GetMaxBandwidth(),
+		BurstIOPS: a.GetBurstIops(), BurstBandwidth: a.GetBurstBandwidth(), BurstSeconds: a.GetBurstSeconds()}
+}
+
+// Effective returns all attributes that hold for the file.
+func (f *File) Effective() *fsmpb.Attributes {
+	p, s := f.Policy, f.Serving
+	a := &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, ChunkSize: p.ChunkSize, Tier: p.Tier, MultiAttach: metapb.MultiAttachOff,
+		MaxIops: s.MaxIOPS, MaxBandwidth: s.MaxBandwidth, BurstIops: s.BurstIOPS, BurstBandwidth: s.BurstBandwidth, BurstSeconds: s.BurstSeconds}
+	if s.MultiAttach {
+		a.MultiAttach = metapb.MultiAttachOn
+	}
+	return a
+}
+
+// servingAttributes returns the attributes by which a stored node is served.
+func (tx *txn) servingAttributes(n *fsmpb.Node) Serving {
+	return servingOf(tx.inherited(n.Own, n.Parent))
+}
+
+// inheritServing is the part of inherit for these attributes.
+func inheritServing(a, b *fsmpb.Attributes) {
+	a.MultiAttach = cmp.Or(a.MultiAttach, b.GetMultiAttach())
+	a.MaxIops = cmp.Or(a.MaxIops, b.GetMaxIops())
+	a.MaxBandwidth = cmp.Or(a.MaxBandwidth, b.GetMaxBandwidth())
+	a.BurstIops = cmp.Or(a.BurstIops, b.GetBurstIops())
+	a.BurstBandwidth = cmp.Or(a.BurstBandwidth, b.GetBurstBandwidth())
+	a.BurstSeconds = cmp.Or(a.BurstSeconds, b.GetBurstSeconds())
+}
+
+func setsServing(a *fsmpb.Attributes) bool {
+	return a.GetMultiAttach() != 0 || servingOf(a) != Serving{}
+}
+
+func checkServingAttributes(a *fsmpb.Attributes) error {
+	if a.GetMultiAttach() > metapb.MultiAttachOn {
+		return fmt.Errorf("multi-attach must be on or off: %w", ErrInvalid)
+	}
+	for _, limit := range []struct {
+		name            string
+		value, min, max uint64
+	}{
+		{"max-iops", a.GetMaxIops(), 1, metapb.MaxIOPSLimit},
+		{"burst-iops", a.GetBurstIops(), 1, metapb.MaxIOPSLimit},
+		{"max-bandwidth", a.GetMaxBandwidth(), metapb.MinBandwidthLimit, metapb.MaxBandwidthLimit},
+		{"burst-bandwidth", a.GetBurstBandwidth(), metapb.MinBandwidthLimit, metapb.MaxBandwidthLimit},
+		{"burst-seconds", uint64(a.GetBurstSeconds()), 1, metapb.MaxBurstSeconds},
+	} {
+		if v := limit.value; v != 0 && v != metapb.NoLimit && (v < limit.min || v > limit.max) {
+			return fmt.Errorf("%s %d: must be between %d and %d: %w", limit.name, v, limit.min, limit.max, ErrInvalid)
+		}
+	}
+	return nil
+}
