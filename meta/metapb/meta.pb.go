@@ -139,7 +139,7 @@ func (x Condition_Severity) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Severity.Descriptor instead.
 func (Condition_Severity) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89, 0}
 }
 
 type Mds_State int32
@@ -191,7 +191,7 @@ func (x Mds_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Mds_State.Descriptor instead.
 func (Mds_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91, 0}
 }
 
 type RemoveServersRequest_Action int32
@@ -243,7 +243,7 @@ func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RemoveServersRequest_Action.Descriptor instead.
 func (RemoveServersRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128, 0}
 }
 
 type NotLeader struct {
@@ -1472,11 +1472,15 @@ func (x *LabelSelector) GetValue() string {
 	return ""
 }
 
+// defer: the data that clones need stays without a name. FAILED_PRECONDITION with NoHolder: the volume has to be opened and closed first.
+// keep_snapshots: so do its snapshots, which are then found by their IDs. Earlier versions ignore this and delete them, so the caller must check the level first.
 type RemoveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	Identity      uint64                 `protobuf:"varint,3,opt,name=identity,proto3" json:"identity,omitempty"`
+	Defer         bool                   `protobuf:"varint,340,opt,name=defer,proto3" json:"defer,omitempty"`
+	KeepSnapshots bool                   `protobuf:"varint,341,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1530,6 +1534,20 @@ func (x *RemoveRequest) GetIdentity() uint64 {
 		return x.Identity
 	}
 	return 0
+}
+
+func (x *RemoveRequest) GetDefer() bool {
+	if x != nil {
+		return x.Defer
+	}
+	return false
+}
+
+func (x *RemoveRequest) GetKeepSnapshots() bool {
+	if x != nil {
+		return x.KeepSnapshots
+	}
+	return false
 }
 
 type RemoveReply struct {
@@ -1972,9 +1990,10 @@ type OpenRequest struct {
 	SetsLength    bool                   `protobuf:"varint,41,opt,name=sets_length,json=setsLength,proto3" json:"sets_length,omitempty"`
 	File          uint64                 `protobuf:"varint,42,opt,name=file,proto3" json:"file,omitempty"`
 	Now           bool                   `protobuf:"varint,43,opt,name=now,proto3" json:"now,omitempty"`
-	Resumes       uint64                 `protobuf:"varint,60,opt,name=resumes,proto3" json:"resumes,omitempty"`    // the data epoch under which the client has held the file before
-	Forwards      bool                   `protobuf:"varint,320,opt,name=forwards,proto3" json:"forwards,omitempty"` // the client is a front end that forwards requests and accepts forwarded ones: it may get FAILED_PRECONDITION with a Route
-	Since         *uint64                `protobuf:"varint,321,opt,name=since,proto3,oneof" json:"since,omitempty"` // the client is forwarding, for users that opened the volume under this revision of its attachments
+	FollowsCopies bool                   `protobuf:"varint,340,opt,name=follows_copies,json=followsCopies,proto3" json:"follows_copies,omitempty"` // the client reopens a parent that was replaced by a copy. No parent is replaced below a volume whose holder does not
+	Resumes       uint64                 `protobuf:"varint,60,opt,name=resumes,proto3" json:"resumes,omitempty"`                                   // the data epoch under which the client has held the file before
+	Forwards      bool                   `protobuf:"varint,320,opt,name=forwards,proto3" json:"forwards,omitempty"`                                // the client is a front end that forwards requests and accepts forwarded ones: it may get FAILED_PRECONDITION with a Route
+	Since         *uint64                `protobuf:"varint,321,opt,name=since,proto3,oneof" json:"since,omitempty"`                                // the client is forwarding, for users that opened the volume under this revision of its attachments
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2075,6 +2094,13 @@ func (x *OpenRequest) GetFile() uint64 {
 func (x *OpenRequest) GetNow() bool {
 	if x != nil {
 		return x.Now
+	}
+	return false
+}
+
+func (x *OpenRequest) GetFollowsCopies() bool {
+	if x != nil {
+		return x.FollowsCopies
 	}
 	return false
 }
@@ -4659,6 +4685,7 @@ func (x *SnapshotPosition) GetLayer() uint32 {
 type DeleteSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Defer         bool                   `protobuf:"varint,340,opt,name=defer,proto3" json:"defer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4698,6 +4725,13 @@ func (x *DeleteSnapshotRequest) GetId() []byte {
 		return x.Id
 	}
 	return nil
+}
+
+func (x *DeleteSnapshotRequest) GetDefer() bool {
+	if x != nil {
+		return x.Defer
+	}
+	return false
 }
 
 type DeleteSnapshotReply struct {
@@ -5264,6 +5298,317 @@ func (*FlattenedReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{66}
 }
 
+type ListPendingRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPendingRequest) Reset() {
+	*x = ListPendingRequest{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingRequest) ProtoMessage() {}
+
+func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingRequest.ProtoReflect.Descriptor instead.
+func (*ListPendingRequest) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *ListPendingRequest) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+type ListPendingReply struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Deletions      []*PendingDeletion     `protobuf:"bytes,1,rep,name=deletions,proto3" json:"deletions,omitempty"`
+	Consolidations []*Consolidation       `protobuf:"bytes,2,rep,name=consolidations,proto3" json:"consolidations,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListPendingReply) Reset() {
+	*x = ListPendingReply{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPendingReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPendingReply) ProtoMessage() {}
+
+func (x *ListPendingReply) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPendingReply.ProtoReflect.Descriptor instead.
+func (*ListPendingReply) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *ListPendingReply) GetDeletions() []*PendingDeletion {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
+}
+
+func (x *ListPendingReply) GetConsolidations() []*Consolidation {
+	if x != nil {
+		return x.Consolidations
+	}
+	return nil
+}
+
+// PendingDeletion is a deleted volume, or a deleted snapshot of an existing volume, whose data is still needed.
+type PendingDeletion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`         // of the volume
+	Snapshot      []byte                 `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // empty: the volume itself was deleted
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`         // of the snapshot, or its UUID
+	DeletedUnix   int64                  `protobuf:"varint,4,opt,name=deleted_unix,json=deletedUnix,proto3" json:"deleted_unix,omitempty"`
+	Allocated     uint64                 `protobuf:"varint,5,opt,name=allocated,proto3" json:"allocated,omitempty"` // bytes of the chunks that hold its data, each counted once; a snapshot shares them with its volume
+	Clones        []string               `protobuf:"bytes,6,rep,name=clones,proto3" json:"clones,omitempty"`        // paths of the volumes that read from it
+	Kept          [][]byte               `protobuf:"bytes,7,rep,name=kept,proto3" json:"kept,omitempty"`            // IDs of the volume's snapshots that outlive it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PendingDeletion) Reset() {
+	*x = PendingDeletion{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PendingDeletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PendingDeletion) ProtoMessage() {}
+
+func (x *PendingDeletion) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PendingDeletion.ProtoReflect.Descriptor instead.
+func (*PendingDeletion) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *PendingDeletion) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *PendingDeletion) GetSnapshot() []byte {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *PendingDeletion) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PendingDeletion) GetDeletedUnix() int64 {
+	if x != nil {
+		return x.DeletedUnix
+	}
+	return 0
+}
+
+func (x *PendingDeletion) GetAllocated() uint64 {
+	if x != nil {
+		return x.Allocated
+	}
+	return 0
+}
+
+func (x *PendingDeletion) GetClones() []string {
+	if x != nil {
+		return x.Clones
+	}
+	return nil
+}
+
+func (x *PendingDeletion) GetKept() [][]byte {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+// Consolidation is a chain of parents that is being shortened, or waits for that.
+type Consolidation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`      // of the volume that has the chain's top level
+	Depth         uint32                 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`   // levels of the chain
+	Merged        uint32                 `protobuf:"varint,3,opt,name=merged,proto3" json:"merged,omitempty"` // how many of them become one
+	Done          uint64                 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
+	Size          uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`      // progress, in bytes of the volume
+	Blocked       string                 `protobuf:"bytes,6,opt,name=blocked,proto3" json:"blocked,omitempty"` // why it cannot continue; empty: it can
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Consolidation) Reset() {
+	*x = Consolidation{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Consolidation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Consolidation) ProtoMessage() {}
+
+func (x *Consolidation) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Consolidation.ProtoReflect.Descriptor instead.
+func (*Consolidation) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *Consolidation) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Consolidation) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *Consolidation) GetMerged() uint32 {
+	if x != nil {
+		return x.Merged
+	}
+	return 0
+}
+
+func (x *Consolidation) GetDone() uint64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *Consolidation) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Consolidation) GetBlocked() string {
+	if x != nil {
+		return x.Blocked
+	}
+	return ""
+}
+
+// TooDeep is a detail of FAILED_PRECONDITION: the request can be repeated when a chain of parents has been shortened (ListPending).
+type TooDeep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TooDeep) Reset() {
+	*x = TooDeep{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TooDeep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TooDeep) ProtoMessage() {}
+
+func (x *TooDeep) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TooDeep.ProtoReflect.Descriptor instead.
+func (*TooDeep) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{71}
+}
+
 type OrdersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -5273,7 +5618,7 @@ type OrdersRequest struct {
 
 func (x *OrdersRequest) Reset() {
 	*x = OrdersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	mi := &file_meta_metapb_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5630,7 @@ func (x *OrdersRequest) String() string {
 func (*OrdersRequest) ProtoMessage() {}
 
 func (x *OrdersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	mi := &file_meta_metapb_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5643,7 @@ func (x *OrdersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrdersRequest.ProtoReflect.Descriptor instead.
 func (*OrdersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OrdersRequest) GetClient() *Client {
@@ -5328,7 +5673,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	mi := &file_meta_metapb_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5685,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	mi := &file_meta_metapb_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5698,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Order) GetRequest() []byte {
@@ -5412,7 +5757,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	mi := &file_meta_metapb_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5769,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	mi := &file_meta_metapb_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5782,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *HoldRequest) GetClient() *Client {
@@ -5493,7 +5838,7 @@ type HoldReply struct {
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	mi := &file_meta_metapb_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5850,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	mi := &file_meta_metapb_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5863,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *HoldReply) GetTaken() bool {
@@ -5548,7 +5893,7 @@ type SnapshotFlushedRequest struct {
 
 func (x *SnapshotFlushedRequest) Reset() {
 	*x = SnapshotFlushedRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	mi := &file_meta_metapb_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5905,7 @@ func (x *SnapshotFlushedRequest) String() string {
 func (*SnapshotFlushedRequest) ProtoMessage() {}
 
 func (x *SnapshotFlushedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	mi := &file_meta_metapb_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5918,7 @@ func (x *SnapshotFlushedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushedRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushedRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SnapshotFlushedRequest) GetClient() *Client {
@@ -5612,7 +5957,7 @@ type SnapshotFlushedReply struct {
 
 func (x *SnapshotFlushedReply) Reset() {
 	*x = SnapshotFlushedReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[72]
+	mi := &file_meta_metapb_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5969,7 @@ func (x *SnapshotFlushedReply) String() string {
 func (*SnapshotFlushedReply) ProtoMessage() {}
 
 func (x *SnapshotFlushedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[72]
+	mi := &file_meta_metapb_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5982,7 @@ func (x *SnapshotFlushedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushedReply.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushedReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{77}
 }
 
 // IO is what a client, a file or a chunk server did lately: over the last 20 s, or since it began, if that is later. Whoever sends it has computed the averages, so that the
@@ -5657,7 +6002,7 @@ type IO struct {
 
 func (x *IO) Reset() {
 	*x = IO{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[73]
+	mi := &file_meta_metapb_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5669,7 +6014,7 @@ func (x *IO) String() string {
 func (*IO) ProtoMessage() {}
 
 func (x *IO) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[73]
+	mi := &file_meta_metapb_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5682,7 +6027,7 @@ func (x *IO) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IO.ProtoReflect.Descriptor instead.
 func (*IO) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *IO) GetReadBytes() uint64 {
@@ -5748,7 +6093,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[74]
+	mi := &file_meta_metapb_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5760,7 +6105,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[74]
+	mi := &file_meta_metapb_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5773,7 +6118,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Activity) GetIo() *IO {
@@ -5819,7 +6164,7 @@ type DiskLoad struct {
 
 func (x *DiskLoad) Reset() {
 	*x = DiskLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[75]
+	mi := &file_meta_metapb_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +6176,7 @@ func (x *DiskLoad) String() string {
 func (*DiskLoad) ProtoMessage() {}
 
 func (x *DiskLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[75]
+	mi := &file_meta_metapb_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +6189,7 @@ func (x *DiskLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskLoad.ProtoReflect.Descriptor instead.
 func (*DiskLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DiskLoad) GetBusy() float32 {
@@ -5901,7 +6246,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[76]
+	mi := &file_meta_metapb_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5913,7 +6258,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[76]
+	mi := &file_meta_metapb_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5926,7 +6271,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *StatusRequest) GetClients() bool {
@@ -5991,7 +6336,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[77]
+	mi := &file_meta_metapb_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6003,7 +6348,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[77]
+	mi := &file_meta_metapb_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6016,7 +6361,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -6306,7 +6651,7 @@ type ActiveClient struct {
 
 func (x *ActiveClient) Reset() {
 	*x = ActiveClient{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[78]
+	mi := &file_meta_metapb_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6318,7 +6663,7 @@ func (x *ActiveClient) String() string {
 func (*ActiveClient) ProtoMessage() {}
 
 func (x *ActiveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[78]
+	mi := &file_meta_metapb_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6331,7 +6676,7 @@ func (x *ActiveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveClient.ProtoReflect.Descriptor instead.
 func (*ActiveClient) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ActiveClient) GetId() string {
@@ -6379,7 +6724,7 @@ type ActiveVolume struct {
 
 func (x *ActiveVolume) Reset() {
 	*x = ActiveVolume{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[79]
+	mi := &file_meta_metapb_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6391,7 +6736,7 @@ func (x *ActiveVolume) String() string {
 func (*ActiveVolume) ProtoMessage() {}
 
 func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[79]
+	mi := &file_meta_metapb_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6404,7 +6749,7 @@ func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveVolume.ProtoReflect.Descriptor instead.
 func (*ActiveVolume) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ActiveVolume) GetPath() string {
@@ -6433,7 +6778,7 @@ type Replication struct {
 
 func (x *Replication) Reset() {
 	*x = Replication{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[80]
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6445,7 +6790,7 @@ func (x *Replication) String() string {
 func (*Replication) ProtoMessage() {}
 
 func (x *Replication) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[80]
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6458,7 +6803,7 @@ func (x *Replication) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replication.ProtoReflect.Descriptor instead.
 func (*Replication) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Replication) GetNorm() uint32 {
@@ -6495,7 +6840,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[81]
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6507,7 +6852,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[81]
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6520,7 +6865,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Room) GetTier() uint32 {
@@ -6571,7 +6916,7 @@ type ChunkStates struct {
 
 func (x *ChunkStates) Reset() {
 	*x = ChunkStates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[82]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6583,7 +6928,7 @@ func (x *ChunkStates) String() string {
 func (*ChunkStates) ProtoMessage() {}
 
 func (x *ChunkStates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[82]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6596,7 +6941,7 @@ func (x *ChunkStates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkStates.ProtoReflect.Descriptor instead.
 func (*ChunkStates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ChunkStates) GetOffline() uint64 {
@@ -6688,7 +7033,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[83]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6700,7 +7045,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[83]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6713,7 +7058,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Network) GetName() string {
@@ -6756,7 +7101,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[84]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6768,7 +7113,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[84]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6781,7 +7126,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Condition) GetCode() string {
@@ -6873,7 +7218,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6885,7 +7230,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6898,7 +7243,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Recovery) GetQueued() uint64 {
@@ -6987,7 +7332,7 @@ type Mds struct {
 
 func (x *Mds) Reset() {
 	*x = Mds{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6999,7 +7344,7 @@ func (x *Mds) String() string {
 func (*Mds) ProtoMessage() {}
 
 func (x *Mds) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7012,7 +7357,7 @@ func (x *Mds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mds.ProtoReflect.Descriptor instead.
 func (*Mds) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Mds) GetId() uint64 {
@@ -7085,7 +7430,7 @@ type MdsLoad struct {
 
 func (x *MdsLoad) Reset() {
 	*x = MdsLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7097,7 +7442,7 @@ func (x *MdsLoad) String() string {
 func (*MdsLoad) ProtoMessage() {}
 
 func (x *MdsLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7110,7 +7455,7 @@ func (x *MdsLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MdsLoad.ProtoReflect.Descriptor instead.
 func (*MdsLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *MdsLoad) GetUptimeSeconds() uint64 {
@@ -7156,7 +7501,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7168,7 +7513,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7181,7 +7526,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
 }
 
 type MembersReply struct {
@@ -7204,7 +7549,7 @@ type MembersReply struct {
 
 func (x *MembersReply) Reset() {
 	*x = MembersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7216,7 +7561,7 @@ func (x *MembersReply) String() string {
 func (*MembersReply) ProtoMessage() {}
 
 func (x *MembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7229,7 +7574,7 @@ func (x *MembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersReply.ProtoReflect.Descriptor instead.
 func (*MembersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *MembersReply) GetClientAddresses() []string {
@@ -7325,7 +7670,7 @@ type JoinMdsRequest struct {
 
 func (x *JoinMdsRequest) Reset() {
 	*x = JoinMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7337,7 +7682,7 @@ func (x *JoinMdsRequest) String() string {
 func (*JoinMdsRequest) ProtoMessage() {}
 
 func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7350,7 +7695,7 @@ func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsRequest.ProtoReflect.Descriptor instead.
 func (*JoinMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *JoinMdsRequest) GetCluster() string {
@@ -7415,7 +7760,7 @@ type JoinMdsReply struct {
 
 func (x *JoinMdsReply) Reset() {
 	*x = JoinMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7427,7 +7772,7 @@ func (x *JoinMdsReply) String() string {
 func (*JoinMdsReply) ProtoMessage() {}
 
 func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7440,7 +7785,7 @@ func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsReply.ProtoReflect.Descriptor instead.
 func (*JoinMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *JoinMdsReply) GetId() uint64 {
@@ -7501,7 +7846,7 @@ type PresentMdsRequest struct {
 
 func (x *PresentMdsRequest) Reset() {
 	*x = PresentMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7513,7 +7858,7 @@ func (x *PresentMdsRequest) String() string {
 func (*PresentMdsRequest) ProtoMessage() {}
 
 func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7526,7 +7871,7 @@ func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsRequest.ProtoReflect.Descriptor instead.
 func (*PresentMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PresentMdsRequest) GetId() uint64 {
@@ -7644,7 +7989,7 @@ type DiskSpace struct {
 
 func (x *DiskSpace) Reset() {
 	*x = DiskSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7656,7 +8001,7 @@ func (x *DiskSpace) String() string {
 func (*DiskSpace) ProtoMessage() {}
 
 func (x *DiskSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7669,7 +8014,7 @@ func (x *DiskSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
 func (*DiskSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DiskSpace) GetFree() uint64 {
@@ -7698,7 +8043,7 @@ type PresentMdsReply struct {
 
 func (x *PresentMdsReply) Reset() {
 	*x = PresentMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7710,7 +8055,7 @@ func (x *PresentMdsReply) String() string {
 func (*PresentMdsReply) ProtoMessage() {}
 
 func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7723,7 +8068,7 @@ func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsReply.ProtoReflect.Descriptor instead.
 func (*PresentMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PresentMdsReply) GetRemoved() bool {
@@ -7762,7 +8107,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7774,7 +8119,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7787,7 +8132,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
 }
 
 type ListNodesReply struct {
@@ -7802,7 +8147,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7814,7 +8159,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7827,7 +8172,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListNodesReply) GetNodes() []*CertifiedNode {
@@ -7872,7 +8217,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7884,7 +8229,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7897,7 +8242,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -7952,7 +8297,7 @@ type RevokeNodeRequest struct {
 
 func (x *RevokeNodeRequest) Reset() {
 	*x = RevokeNodeRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7964,7 +8309,7 @@ func (x *RevokeNodeRequest) String() string {
 func (*RevokeNodeRequest) ProtoMessage() {}
 
 func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7977,7 +8322,7 @@ func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RevokeNodeRequest) GetId() []byte {
@@ -8005,7 +8350,7 @@ type RevokeNodeReply struct {
 
 func (x *RevokeNodeReply) Reset() {
 	*x = RevokeNodeReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8017,7 +8362,7 @@ func (x *RevokeNodeReply) String() string {
 func (*RevokeNodeReply) ProtoMessage() {}
 
 func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8030,7 +8375,7 @@ func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeReply.ProtoReflect.Descriptor instead.
 func (*RevokeNodeReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RevokeNodeReply) GetServers() []*Removal {
@@ -8066,7 +8411,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8078,7 +8423,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8091,7 +8436,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CreateTokenRequest) GetId() []byte {
@@ -8130,7 +8475,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8487,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8500,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
 }
 
 type ListTokensRequest struct {
@@ -8166,7 +8511,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8178,7 +8523,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8191,7 +8536,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
 }
 
 type ListTokensReply struct {
@@ -8203,7 +8548,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +8560,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +8573,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ListTokensReply) GetTokens() []*JoinToken {
@@ -8252,7 +8597,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8264,7 +8609,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8277,7 +8622,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -8331,7 +8676,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8343,7 +8688,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8356,7 +8701,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RevokeTokenRequest) GetId() []byte {
@@ -8374,7 +8719,7 @@ type RevokeTokenReply struct {
 
 func (x *RevokeTokenReply) Reset() {
 	*x = RevokeTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8386,7 +8731,7 @@ func (x *RevokeTokenReply) String() string {
 func (*RevokeTokenReply) ProtoMessage() {}
 
 func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8399,7 +8744,7 @@ func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenReply.ProtoReflect.Descriptor instead.
 func (*RevokeTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
 }
 
 type SetProtectionRequest struct {
@@ -8413,7 +8758,7 @@ type SetProtectionRequest struct {
 
 func (x *SetProtectionRequest) Reset() {
 	*x = SetProtectionRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8425,7 +8770,7 @@ func (x *SetProtectionRequest) String() string {
 func (*SetProtectionRequest) ProtoMessage() {}
 
 func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8438,7 +8783,7 @@ func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionRequest.ProtoReflect.Descriptor instead.
 func (*SetProtectionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetProtectionRequest) GetMode() uint32 {
@@ -8470,7 +8815,7 @@ type SetProtectionReply struct {
 
 func (x *SetProtectionReply) Reset() {
 	*x = SetProtectionReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8482,7 +8827,7 @@ func (x *SetProtectionReply) String() string {
 func (*SetProtectionReply) ProtoMessage() {}
 
 func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8495,7 +8840,7 @@ func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionReply.ProtoReflect.Descriptor instead.
 func (*SetProtectionReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
 }
 
 type RotateAuthorityRequest struct {
@@ -8506,7 +8851,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8518,7 +8863,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8531,7 +8876,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
 }
 
 type RotateAuthorityReply struct {
@@ -8542,7 +8887,7 @@ type RotateAuthorityReply struct {
 
 func (x *RotateAuthorityReply) Reset() {
 	*x = RotateAuthorityReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8554,7 +8899,7 @@ func (x *RotateAuthorityReply) String() string {
 func (*RotateAuthorityReply) ProtoMessage() {}
 
 func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8567,7 +8912,7 @@ func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityReply.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
 }
 
 type RemoveMdsRequest struct {
@@ -8580,7 +8925,7 @@ type RemoveMdsRequest struct {
 
 func (x *RemoveMdsRequest) Reset() {
 	*x = RemoveMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8592,7 +8937,7 @@ func (x *RemoveMdsRequest) String() string {
 func (*RemoveMdsRequest) ProtoMessage() {}
 
 func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8605,7 +8950,7 @@ func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RemoveMdsRequest) GetId() uint64 {
@@ -8630,7 +8975,7 @@ type RemoveMdsReply struct {
 
 func (x *RemoveMdsReply) Reset() {
 	*x = RemoveMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8642,7 +8987,7 @@ func (x *RemoveMdsReply) String() string {
 func (*RemoveMdsReply) ProtoMessage() {}
 
 func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8655,7 +9000,7 @@ func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsReply.ProtoReflect.Descriptor instead.
 func (*RemoveMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
 }
 
 // Export of a volume, or of its snapshot (by name or UUID), over NBD. hosts: the hosts whose front ends serve it, by identity or name; clients: "cert:NAME", an address or a
@@ -8676,7 +9021,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8688,7 +9033,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8701,7 +9046,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Export) GetName() string {
@@ -8769,7 +9114,7 @@ type SetExportRequest struct {
 
 func (x *SetExportRequest) Reset() {
 	*x = SetExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8781,7 +9126,7 @@ func (x *SetExportRequest) String() string {
 func (*SetExportRequest) ProtoMessage() {}
 
 func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8794,7 +9139,7 @@ func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExportRequest.ProtoReflect.Descriptor instead.
 func (*SetExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SetExportRequest) GetExport() *Export {
@@ -8813,7 +9158,7 @@ type DeleteExportRequest struct {
 
 func (x *DeleteExportRequest) Reset() {
 	*x = DeleteExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8825,7 +9170,7 @@ func (x *DeleteExportRequest) String() string {
 func (*DeleteExportRequest) ProtoMessage() {}
 
 func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8838,7 +9183,7 @@ func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportRequest.ProtoReflect.Descriptor instead.
 func (*DeleteExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *DeleteExportRequest) GetName() string {
@@ -8856,7 +9201,7 @@ type DeleteExportReply struct {
 
 func (x *DeleteExportReply) Reset() {
 	*x = DeleteExportReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8868,7 +9213,7 @@ func (x *DeleteExportReply) String() string {
 func (*DeleteExportReply) ProtoMessage() {}
 
 func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8881,7 +9226,7 @@ func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportReply.ProtoReflect.Descriptor instead.
 func (*DeleteExportReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
 }
 
 type ListExportsRequest struct {
@@ -8892,7 +9237,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8904,7 +9249,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8917,7 +9262,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
 }
 
 type ListExportsReply struct {
@@ -8929,7 +9274,7 @@ type ListExportsReply struct {
 
 func (x *ListExportsReply) Reset() {
 	*x = ListExportsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8941,7 +9286,7 @@ func (x *ListExportsReply) String() string {
 func (*ListExportsReply) ProtoMessage() {}
 
 func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8954,7 +9299,7 @@ func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsReply.ProtoReflect.Descriptor instead.
 func (*ListExportsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListExportsReply) GetExports() []*Export {
@@ -8973,7 +9318,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8985,7 +9330,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8998,7 +9343,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SetConfigRequest) GetSet() map[string]string {
@@ -9018,7 +9363,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9030,7 +9375,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9043,7 +9388,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SetConfigReply) GetConfig() map[string]string {
@@ -9072,7 +9417,7 @@ type CreateServerRequest struct {
 
 func (x *CreateServerRequest) Reset() {
 	*x = CreateServerRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9084,7 +9429,7 @@ func (x *CreateServerRequest) String() string {
 func (*CreateServerRequest) ProtoMessage() {}
 
 func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9097,7 +9442,7 @@ func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerRequest.ProtoReflect.Descriptor instead.
 func (*CreateServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CreateServerRequest) GetAddress() string {
@@ -9140,7 +9485,7 @@ type CreateServerReply struct {
 
 func (x *CreateServerReply) Reset() {
 	*x = CreateServerReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9152,7 +9497,7 @@ func (x *CreateServerReply) String() string {
 func (*CreateServerReply) ProtoMessage() {}
 
 func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9165,7 +9510,7 @@ func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerReply.ProtoReflect.Descriptor instead.
 func (*CreateServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CreateServerReply) GetId() uint32 {
@@ -9208,7 +9553,7 @@ type RemoveServersRequest struct {
 
 func (x *RemoveServersRequest) Reset() {
 	*x = RemoveServersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9220,7 +9565,7 @@ func (x *RemoveServersRequest) String() string {
 func (*RemoveServersRequest) ProtoMessage() {}
 
 func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9233,7 +9578,7 @@ func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *RemoveServersRequest) GetIds() []uint32 {
@@ -9259,7 +9604,7 @@ type RemoveServersReply struct {
 
 func (x *RemoveServersReply) Reset() {
 	*x = RemoveServersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9271,7 +9616,7 @@ func (x *RemoveServersReply) String() string {
 func (*RemoveServersReply) ProtoMessage() {}
 
 func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9284,7 +9629,7 @@ func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersReply.ProtoReflect.Descriptor instead.
 func (*RemoveServersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RemoveServersReply) GetServers() []*Removal {
@@ -9307,7 +9652,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9319,7 +9664,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9332,7 +9677,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Removal) GetId() uint32 {
@@ -9381,7 +9726,7 @@ type StartingRequest struct {
 
 func (x *StartingRequest) Reset() {
 	*x = StartingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9393,7 +9738,7 @@ func (x *StartingRequest) String() string {
 func (*StartingRequest) ProtoMessage() {}
 
 func (x *StartingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9406,7 +9751,7 @@ func (x *StartingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingRequest.ProtoReflect.Descriptor instead.
 func (*StartingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *StartingRequest) GetId() uint32 {
@@ -9438,7 +9783,7 @@ type StartingReply struct {
 
 func (x *StartingReply) Reset() {
 	*x = StartingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9450,7 +9795,7 @@ func (x *StartingReply) String() string {
 func (*StartingReply) ProtoMessage() {}
 
 func (x *StartingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9463,7 +9808,7 @@ func (x *StartingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingReply.ProtoReflect.Descriptor instead.
 func (*StartingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
 }
 
 type FromServer struct {
@@ -9485,7 +9830,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9497,7 +9842,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9510,7 +9855,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -9654,7 +9999,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9666,7 +10011,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9679,7 +10024,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -9707,7 +10052,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9719,7 +10064,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9732,7 +10077,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Register) GetId() uint32 {
@@ -9825,7 +10170,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9837,7 +10182,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9850,7 +10195,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -9940,7 +10285,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9952,7 +10297,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9965,7 +10310,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -10000,7 +10345,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10012,7 +10357,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10025,7 +10370,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -10127,7 +10472,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10139,7 +10484,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10152,7 +10497,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -10313,7 +10658,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10325,7 +10670,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10338,7 +10683,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -10366,7 +10711,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10378,7 +10723,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10391,7 +10736,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -10429,7 +10774,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10441,7 +10786,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10454,7 +10799,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -10511,7 +10856,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10523,7 +10868,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10536,7 +10881,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -10638,7 +10983,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10650,7 +10995,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10663,7 +11008,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -10721,7 +11066,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10733,7 +11078,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10746,7 +11091,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -10795,7 +11140,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10807,7 +11152,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10820,7 +11165,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -10891,7 +11236,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10903,7 +11248,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10916,7 +11261,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -10971,7 +11316,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10983,7 +11328,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10996,7 +11341,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Command) GetId() uint64 {
@@ -11206,7 +11551,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11218,7 +11563,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11231,7 +11576,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -11256,7 +11601,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11268,7 +11613,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11281,7 +11626,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -11342,7 +11687,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11354,7 +11699,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11367,7 +11712,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -11386,7 +11731,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11398,7 +11743,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11411,7 +11756,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -11430,7 +11775,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11442,7 +11787,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11455,7 +11800,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -11482,7 +11827,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11494,7 +11839,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11507,7 +11852,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -11568,7 +11913,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11580,7 +11925,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11593,7 +11938,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -11612,7 +11957,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11624,7 +11969,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11637,7 +11982,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -11662,7 +12007,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11674,7 +12019,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11687,7 +12032,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -11731,7 +12076,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11743,7 +12088,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11756,7 +12101,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -11796,7 +12141,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11808,7 +12153,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11821,7 +12166,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -11875,7 +12220,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11887,7 +12232,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11900,7 +12245,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -11954,7 +12299,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11966,7 +12311,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11979,7 +12324,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Result) GetId() uint64 {
@@ -12043,7 +12388,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12055,7 +12400,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12068,7 +12413,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -12231,11 +12576,13 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\rLabelSelector\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"U\n" +
+	"\x06_value\"\x94\x01\n" +
 	"\rRemoveRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1a\n" +
-	"\bidentity\x18\x03 \x01(\x04R\bidentity\"\r\n" +
+	"\bidentity\x18\x03 \x01(\x04R\bidentity\x12\x15\n" +
+	"\x05defer\x18\xd4\x02 \x01(\bR\x05defer\x12&\n" +
+	"\x0ekeep_snapshots\x18\xd5\x02 \x01(\bR\rkeepSnapshots\"\r\n" +
 	"\vRemoveReply\"\xbf\x01\n" +
 	"\vListRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
@@ -12265,7 +12612,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x14\n" +
 	"\x05mount\x18\x04 \x01(\bR\x05mount\x12\x18\n" +
-	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\"\x8d\x03\n" +
+	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\"\xb5\x03\n" +
 	"\vOpenRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1b\n" +
@@ -12279,7 +12626,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vsets_length\x18) \x01(\bR\n" +
 	"setsLength\x12\x12\n" +
 	"\x04file\x18* \x01(\x04R\x04file\x12\x10\n" +
-	"\x03now\x18+ \x01(\bR\x03now\x12\x18\n" +
+	"\x03now\x18+ \x01(\bR\x03now\x12&\n" +
+	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12\x18\n" +
 	"\aresumes\x18< \x01(\x04R\aresumes\x12\x1b\n" +
 	"\bforwards\x18\xc0\x02 \x01(\bR\bforwards\x12\x1a\n" +
 	"\x05since\x18\xc1\x02 \x01(\x04H\x00R\x05since\x88\x01\x01B\b\n" +
@@ -12527,9 +12875,10 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x10SnapshotPosition\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
-	"\x05layer\x18\x03 \x01(\rR\x05layer\"'\n" +
+	"\x05layer\x18\x03 \x01(\rR\x05layer\">\n" +
 	"\x15DeleteSnapshotRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\"\x15\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x15\n" +
+	"\x05defer\x18\xd4\x02 \x01(\bR\x05defer\"\x15\n" +
 	"\x13DeleteSnapshotReply\"F\n" +
 	"\x16ProtectSnapshotRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1c\n" +
@@ -12569,7 +12918,28 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x10\n" +
-	"\x0eFlattenedReply\"A\n" +
+	"\x0eFlattenedReply\"(\n" +
+	"\x12ListPendingRequest\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\"\x9c\x01\n" +
+	"\x10ListPendingReply\x12?\n" +
+	"\tdeletions\x18\x01 \x03(\v2!.pstorage.meta.v1.PendingDeletionR\tdeletions\x12G\n" +
+	"\x0econsolidations\x18\x02 \x03(\v2\x1f.pstorage.meta.v1.ConsolidationR\x0econsolidations\"\xc2\x01\n" +
+	"\x0fPendingDeletion\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
+	"\bsnapshot\x18\x02 \x01(\fR\bsnapshot\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12!\n" +
+	"\fdeleted_unix\x18\x04 \x01(\x03R\vdeletedUnix\x12\x1c\n" +
+	"\tallocated\x18\x05 \x01(\x04R\tallocated\x12\x16\n" +
+	"\x06clones\x18\x06 \x03(\tR\x06clones\x12\x12\n" +
+	"\x04kept\x18\a \x03(\fR\x04kept\"\x93\x01\n" +
+	"\rConsolidation\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
+	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
+	"\x06merged\x18\x03 \x01(\rR\x06merged\x12\x12\n" +
+	"\x04done\x18\x04 \x01(\x04R\x04done\x12\x12\n" +
+	"\x04size\x18\x05 \x01(\x04R\x04size\x12\x18\n" +
+	"\ablocked\x18\x06 \x01(\tR\ablocked\"\t\n" +
+	"\aTooDeep\"A\n" +
 	"\rOrdersRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\"\x97\x01\n" +
 	"\x05Order\x12\x18\n" +
@@ -13172,7 +13542,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"doneBlocks\x12\x1f\n" +
 	"\vmoved_bytes\x18\x03 \x01(\x04R\n" +
 	"movedBytes\x12\x16\n" +
-	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xd1 \n" +
+	"\x06pulled\x18\x04 \x01(\bR\x06pulled2\xaa!\n" +
 	"\x04Meta\x12E\n" +
 	"\x06Create\x12\x1f.pstorage.meta.v1.CreateRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12H\n" +
 	"\x06Remove\x12\x1f.pstorage.meta.v1.RemoveRequest\x1a\x1d.pstorage.meta.v1.RemoveReply\x12B\n" +
@@ -13200,7 +13570,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\vCloneVolume\x12\x1e.pstorage.meta.v1.CloneRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12U\n" +
 	"\x0eSwitchSnapshot\x12'.pstorage.meta.v1.SwitchSnapshotRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12G\n" +
 	"\aFlatten\x12 .pstorage.meta.v1.FlattenRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12Q\n" +
-	"\tFlattened\x12\".pstorage.meta.v1.FlattenedRequest\x1a .pstorage.meta.v1.FlattenedReply\x12O\n" +
+	"\tFlattened\x12\".pstorage.meta.v1.FlattenedRequest\x1a .pstorage.meta.v1.FlattenedReply\x12W\n" +
+	"\vListPending\x12$.pstorage.meta.v1.ListPendingRequest\x1a\".pstorage.meta.v1.ListPendingReply\x12O\n" +
 	"\vSetIncoming\x12$.pstorage.meta.v1.SetIncomingRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12O\n" +
 	"\vSetSchedule\x12$.pstorage.meta.v1.SetScheduleRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12I\n" +
 	"\bSetQuota\x12!.pstorage.meta.v1.SetQuotaRequest\x1a\x1a.pstorage.meta.v1.FileInfo\x12D\n" +
@@ -13245,7 +13616,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 168)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 173)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(Server_State)(0),                // 0: pstorage.meta.v1.Server.State
 	(Condition_Severity)(0),          // 1: pstorage.meta.v1.Condition.Severity
@@ -13318,111 +13689,116 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*FlattenRequest)(nil),           // 68: pstorage.meta.v1.FlattenRequest
 	(*FlattenedRequest)(nil),         // 69: pstorage.meta.v1.FlattenedRequest
 	(*FlattenedReply)(nil),           // 70: pstorage.meta.v1.FlattenedReply
-	(*OrdersRequest)(nil),            // 71: pstorage.meta.v1.OrdersRequest
-	(*Order)(nil),                    // 72: pstorage.meta.v1.Order
-	(*HoldRequest)(nil),              // 73: pstorage.meta.v1.HoldRequest
-	(*HoldReply)(nil),                // 74: pstorage.meta.v1.HoldReply
-	(*SnapshotFlushedRequest)(nil),   // 75: pstorage.meta.v1.SnapshotFlushedRequest
-	(*SnapshotFlushedReply)(nil),     // 76: pstorage.meta.v1.SnapshotFlushedReply
-	(*IO)(nil),                       // 77: pstorage.meta.v1.IO
-	(*Activity)(nil),                 // 78: pstorage.meta.v1.Activity
-	(*DiskLoad)(nil),                 // 79: pstorage.meta.v1.DiskLoad
-	(*StatusRequest)(nil),            // 80: pstorage.meta.v1.StatusRequest
-	(*StatusReply)(nil),              // 81: pstorage.meta.v1.StatusReply
-	(*ActiveClient)(nil),             // 82: pstorage.meta.v1.ActiveClient
-	(*ActiveVolume)(nil),             // 83: pstorage.meta.v1.ActiveVolume
-	(*Replication)(nil),              // 84: pstorage.meta.v1.Replication
-	(*Room)(nil),                     // 85: pstorage.meta.v1.Room
-	(*ChunkStates)(nil),              // 86: pstorage.meta.v1.ChunkStates
-	(*Network)(nil),                  // 87: pstorage.meta.v1.Network
-	(*Condition)(nil),                // 88: pstorage.meta.v1.Condition
-	(*Recovery)(nil),                 // 89: pstorage.meta.v1.Recovery
-	(*Mds)(nil),                      // 90: pstorage.meta.v1.Mds
-	(*MdsLoad)(nil),                  // 91: pstorage.meta.v1.MdsLoad
-	(*MembersRequest)(nil),           // 92: pstorage.meta.v1.MembersRequest
-	(*MembersReply)(nil),             // 93: pstorage.meta.v1.MembersReply
-	(*JoinMdsRequest)(nil),           // 94: pstorage.meta.v1.JoinMdsRequest
-	(*JoinMdsReply)(nil),             // 95: pstorage.meta.v1.JoinMdsReply
-	(*PresentMdsRequest)(nil),        // 96: pstorage.meta.v1.PresentMdsRequest
-	(*DiskSpace)(nil),                // 97: pstorage.meta.v1.DiskSpace
-	(*PresentMdsReply)(nil),          // 98: pstorage.meta.v1.PresentMdsReply
-	(*ListNodesRequest)(nil),         // 99: pstorage.meta.v1.ListNodesRequest
-	(*ListNodesReply)(nil),           // 100: pstorage.meta.v1.ListNodesReply
-	(*CertifiedNode)(nil),            // 101: pstorage.meta.v1.CertifiedNode
-	(*RevokeNodeRequest)(nil),        // 102: pstorage.meta.v1.RevokeNodeRequest
-	(*RevokeNodeReply)(nil),          // 103: pstorage.meta.v1.RevokeNodeReply
-	(*CreateTokenRequest)(nil),       // 104: pstorage.meta.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),         // 105: pstorage.meta.v1.CreateTokenReply
-	(*ListTokensRequest)(nil),        // 106: pstorage.meta.v1.ListTokensRequest
-	(*ListTokensReply)(nil),          // 107: pstorage.meta.v1.ListTokensReply
-	(*JoinToken)(nil),                // 108: pstorage.meta.v1.JoinToken
-	(*RevokeTokenRequest)(nil),       // 109: pstorage.meta.v1.RevokeTokenRequest
-	(*RevokeTokenReply)(nil),         // 110: pstorage.meta.v1.RevokeTokenReply
-	(*SetProtectionRequest)(nil),     // 111: pstorage.meta.v1.SetProtectionRequest
-	(*SetProtectionReply)(nil),       // 112: pstorage.meta.v1.SetProtectionReply
-	(*RotateAuthorityRequest)(nil),   // 113: pstorage.meta.v1.RotateAuthorityRequest
-	(*RotateAuthorityReply)(nil),     // 114: pstorage.meta.v1.RotateAuthorityReply
-	(*RemoveMdsRequest)(nil),         // 115: pstorage.meta.v1.RemoveMdsRequest
-	(*RemoveMdsReply)(nil),           // 116: pstorage.meta.v1.RemoveMdsReply
-	(*Export)(nil),                   // 117: pstorage.meta.v1.Export
-	(*SetExportRequest)(nil),         // 118: pstorage.meta.v1.SetExportRequest
-	(*DeleteExportRequest)(nil),      // 119: pstorage.meta.v1.DeleteExportRequest
-	(*DeleteExportReply)(nil),        // 120: pstorage.meta.v1.DeleteExportReply
-	(*ListExportsRequest)(nil),       // 121: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 122: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 123: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 124: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 125: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 126: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 127: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 128: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 129: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 130: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 131: pstorage.meta.v1.StartingReply
-	(*FromServer)(nil),               // 132: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 133: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 134: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 135: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 136: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 137: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 138: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 139: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 140: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 141: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 142: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 143: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 144: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 145: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 146: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 147: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 148: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 149: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 150: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 151: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 152: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 153: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 154: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 155: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 156: pstorage.meta.v1.ClearUnverified
-	(*Verify)(nil),                   // 157: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 158: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 159: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 160: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 161: pstorage.meta.v1.Progress
-	nil,                              // 162: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 163: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 164: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 165: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 166: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 167: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 168: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 169: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 170: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 171: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 172: pstorage.meta.v1.Sharing
-	(*Disk)(nil),                     // 173: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 174: pstorage.meta.v1.Event
-	(*License)(nil),                  // 175: pstorage.meta.v1.License
+	(*ListPendingRequest)(nil),       // 71: pstorage.meta.v1.ListPendingRequest
+	(*ListPendingReply)(nil),         // 72: pstorage.meta.v1.ListPendingReply
+	(*PendingDeletion)(nil),          // 73: pstorage.meta.v1.PendingDeletion
+	(*Consolidation)(nil),            // 74: pstorage.meta.v1.Consolidation
+	(*TooDeep)(nil),                  // 75: pstorage.meta.v1.TooDeep
+	(*OrdersRequest)(nil),            // 76: pstorage.meta.v1.OrdersRequest
+	(*Order)(nil),                    // 77: pstorage.meta.v1.Order
+	(*HoldRequest)(nil),              // 78: pstorage.meta.v1.HoldRequest
+	(*HoldReply)(nil),                // 79: pstorage.meta.v1.HoldReply
+	(*SnapshotFlushedRequest)(nil),   // 80: pstorage.meta.v1.SnapshotFlushedRequest
+	(*SnapshotFlushedReply)(nil),     // 81: pstorage.meta.v1.SnapshotFlushedReply
+	(*IO)(nil),                       // 82: pstorage.meta.v1.IO
+	(*Activity)(nil),                 // 83: pstorage.meta.v1.Activity
+	(*DiskLoad)(nil),                 // 84: pstorage.meta.v1.DiskLoad
+	(*StatusRequest)(nil),            // 85: pstorage.meta.v1.StatusRequest
+	(*StatusReply)(nil),              // 86: pstorage.meta.v1.StatusReply
+	(*ActiveClient)(nil),             // 87: pstorage.meta.v1.ActiveClient
+	(*ActiveVolume)(nil),             // 88: pstorage.meta.v1.ActiveVolume
+	(*Replication)(nil),              // 89: pstorage.meta.v1.Replication
+	(*Room)(nil),                     // 90: pstorage.meta.v1.Room
+	(*ChunkStates)(nil),              // 91: pstorage.meta.v1.ChunkStates
+	(*Network)(nil),                  // 92: pstorage.meta.v1.Network
+	(*Condition)(nil),                // 93: pstorage.meta.v1.Condition
+	(*Recovery)(nil),                 // 94: pstorage.meta.v1.Recovery
+	(*Mds)(nil),                      // 95: pstorage.meta.v1.Mds
+	(*MdsLoad)(nil),                  // 96: pstorage.meta.v1.MdsLoad
+	(*MembersRequest)(nil),           // 97: pstorage.meta.v1.MembersRequest
+	(*MembersReply)(nil),             // 98: pstorage.meta.v1.MembersReply
+	(*JoinMdsRequest)(nil),           // 99: pstorage.meta.v1.JoinMdsRequest
+	(*JoinMdsReply)(nil),             // 100: pstorage.meta.v1.JoinMdsReply
+	(*PresentMdsRequest)(nil),        // 101: pstorage.meta.v1.PresentMdsRequest
+	(*DiskSpace)(nil),                // 102: pstorage.meta.v1.DiskSpace
+	(*PresentMdsReply)(nil),          // 103: pstorage.meta.v1.PresentMdsReply
+	(*ListNodesRequest)(nil),         // 104: pstorage.meta.v1.ListNodesRequest
+	(*ListNodesReply)(nil),           // 105: pstorage.meta.v1.ListNodesReply
+	(*CertifiedNode)(nil),            // 106: pstorage.meta.v1.CertifiedNode
+	(*RevokeNodeRequest)(nil),        // 107: pstorage.meta.v1.RevokeNodeRequest
+	(*RevokeNodeReply)(nil),          // 108: pstorage.meta.v1.RevokeNodeReply
+	(*CreateTokenRequest)(nil),       // 109: pstorage.meta.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),         // 110: pstorage.meta.v1.CreateTokenReply
+	(*ListTokensRequest)(nil),        // 111: pstorage.meta.v1.ListTokensRequest
+	(*ListTokensReply)(nil),          // 112: pstorage.meta.v1.ListTokensReply
+	(*JoinToken)(nil),                // 113: pstorage.meta.v1.JoinToken
+	(*RevokeTokenRequest)(nil),       // 114: pstorage.meta.v1.RevokeTokenRequest
+	(*RevokeTokenReply)(nil),         // 115: pstorage.meta.v1.RevokeTokenReply
+	(*SetProtectionRequest)(nil),     // 116: pstorage.meta.v1.SetProtectionRequest
+	(*SetProtectionReply)(nil),       // 117: pstorage.meta.v1.SetProtectionReply
+	(*RotateAuthorityRequest)(nil),   // 118: pstorage.meta.v1.RotateAuthorityRequest
+	(*RotateAuthorityReply)(nil),     // 119: pstorage.meta.v1.RotateAuthorityReply
+	(*RemoveMdsRequest)(nil),         // 120: pstorage.meta.v1.RemoveMdsRequest
+	(*RemoveMdsReply)(nil),           // 121: pstorage.meta.v1.RemoveMdsReply
+	(*Export)(nil),                   // 122: pstorage.meta.v1.Export
+	(*SetExportRequest)(nil),         // 123: pstorage.meta.v1.SetExportRequest
+	(*DeleteExportRequest)(nil),      // 124: pstorage.meta.v1.DeleteExportRequest
+	(*DeleteExportReply)(nil),        // 125: pstorage.meta.v1.DeleteExportReply
+	(*ListExportsRequest)(nil),       // 126: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 127: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 128: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 129: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 130: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 131: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 132: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 133: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 134: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 135: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 136: pstorage.meta.v1.StartingReply
+	(*FromServer)(nil),               // 137: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 138: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 139: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 140: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 141: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 142: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 143: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 144: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 145: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 146: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 147: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 148: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 149: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 150: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 151: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 152: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 153: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 154: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 155: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 156: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 157: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 158: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 159: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 160: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 161: pstorage.meta.v1.ClearUnverified
+	(*Verify)(nil),                   // 162: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 163: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 164: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 165: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 166: pstorage.meta.v1.Progress
+	nil,                              // 167: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 168: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 169: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 170: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 171: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 172: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 173: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 174: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 175: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 176: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 177: pstorage.meta.v1.Sharing
+	(*Disk)(nil),                     // 178: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 179: pstorage.meta.v1.Event
+	(*License)(nil),                  // 180: pstorage.meta.v1.License
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -13431,17 +13807,17 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	8,   // 3: pstorage.meta.v1.FileInfo.incoming:type_name -> pstorage.meta.v1.Incoming
 	9,   // 4: pstorage.meta.v1.FileInfo.schedule:type_name -> pstorage.meta.v1.Schedule
 	11,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
-	77,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
-	88,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	162, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	172, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	82,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
+	93,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
+	167, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	177, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	9,   // 10: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	25,  // 11: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	8,   // 12: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	5,   // 13: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	8,   // 14: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	163, // 15: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	164, // 16: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	168, // 15: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	169, // 16: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	6,   // 17: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	53,  // 18: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	17,  // 19: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
@@ -13454,13 +13830,13 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	30,  // 26: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	0,   // 27: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
 	32,  // 28: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	143, // 29: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	148, // 29: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
 	31,  // 30: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
-	78,  // 31: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
-	77,  // 32: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
+	83,  // 31: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
+	82,  // 32: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
 	25,  // 33: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
 	33,  // 34: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
-	77,  // 35: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
+	82,  // 35: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
 	6,   // 36: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
 	29,  // 37: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
 	25,  // 38: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
@@ -13477,8 +13853,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	43,  // 49: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
 	43,  // 50: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
 	52,  // 51: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	165, // 52: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	166, // 53: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	170, // 52: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	171, // 53: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	53,  // 54: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	17,  // 55: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	59,  // 56: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -13489,207 +13865,211 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 61: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
 	30,  // 62: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
 	5,   // 63: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	167, // 64: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	172, // 64: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
 	25,  // 65: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	25,  // 66: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
-	25,  // 67: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
-	25,  // 68: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	77,  // 69: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	79,  // 70: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
-	30,  // 71: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	90,  // 72: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	168, // 73: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
-	32,  // 74: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	89,  // 75: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	88,  // 76: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
-	1,   // 77: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	52,  // 78: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
-	29,  // 79: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	87,  // 80: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	77,  // 81: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	82,  // 82: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	86,  // 83: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	84,  // 84: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	173, // 85: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	85,  // 86: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	174, // 87: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	175, // 88: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	77,  // 89: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	83,  // 90: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	77,  // 91: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 92: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 93: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	91,  // 94: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	144, // 95: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	91,  // 96: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	97,  // 97: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	101, // 98: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	129, // 99: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	108, // 100: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	117, // 101: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	117, // 102: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	169, // 103: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	170, // 104: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	171, // 105: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	29,  // 106: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 107: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	129, // 108: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 109: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	31,  // 110: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	134, // 111: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	136, // 112: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	138, // 113: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	160, // 114: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	161, // 115: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	141, // 116: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	139, // 117: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	133, // 118: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	135, // 119: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	137, // 120: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	78,  // 121: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	32,  // 122: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	140, // 123: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	145, // 124: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	147, // 125: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	143, // 126: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	29,  // 127: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	144, // 128: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	146, // 129: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 130: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 131: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	148, // 132: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	150, // 133: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	151, // 134: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	152, // 135: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	153, // 136: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	156, // 137: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	154, // 138: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	155, // 139: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	157, // 140: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	158, // 141: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	159, // 142: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	148, // 143: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	149, // 144: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	146, // 145: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 146: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 147: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 148: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 149: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 150: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 151: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 152: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	146, // 153: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	14,  // 154: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	18,  // 155: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	20,  // 156: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	22,  // 157: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	23,  // 158: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	15,  // 159: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	24,  // 160: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	26,  // 161: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	34,  // 162: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	36,  // 163: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	38,  // 164: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	40,  // 165: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	41,  // 166: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	44,  // 167: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	46,  // 168: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	48,  // 169: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	50,  // 170: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	54,  // 171: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	57,  // 172: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	60,  // 173: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	62,  // 174: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	64,  // 175: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	66,  // 176: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	66,  // 177: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	67,  // 178: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	68,  // 179: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	69,  // 180: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	13,  // 181: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	10,  // 182: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	12,  // 183: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	71,  // 184: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	73,  // 185: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	75,  // 186: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	80,  // 187: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	118, // 188: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	119, // 189: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	121, // 190: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	123, // 191: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	125, // 192: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	92,  // 193: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	94,  // 194: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	96,  // 195: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	115, // 196: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	99,  // 197: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	102, // 198: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	104, // 199: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	106, // 200: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	109, // 201: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	113, // 202: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	111, // 203: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	127, // 204: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	132, // 205: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	130, // 206: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 207: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	19,  // 208: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	21,  // 209: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 210: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 211: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	16,  // 212: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 213: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	28,  // 214: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	35,  // 215: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	37,  // 216: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	39,  // 217: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 218: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	42,  // 219: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	45,  // 220: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	47,  // 221: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	49,  // 222: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	51,  // 223: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	56,  // 224: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	58,  // 225: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	61,  // 226: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	63,  // 227: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	65,  // 228: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 229: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 230: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 231: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 232: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	70,  // 233: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	6,   // 234: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 235: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 236: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	72,  // 237: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	74,  // 238: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	76,  // 239: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	81,  // 240: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	117, // 241: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	120, // 242: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	122, // 243: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	124, // 244: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	126, // 245: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	93,  // 246: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	95,  // 247: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	98,  // 248: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	116, // 249: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	100, // 250: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	103, // 251: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	105, // 252: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	107, // 253: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	110, // 254: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	114, // 255: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	112, // 256: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	128, // 257: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	142, // 258: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	131, // 259: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	207, // [207:260] is the sub-list for method output_type
-	154, // [154:207] is the sub-list for method input_type
-	154, // [154:154] is the sub-list for extension type_name
-	154, // [154:154] is the sub-list for extension extendee
-	0,   // [0:154] is the sub-list for field type_name
+	73,  // 66: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	74,  // 67: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	25,  // 68: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
+	25,  // 69: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
+	25,  // 70: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
+	82,  // 71: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	84,  // 72: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	30,  // 73: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
+	95,  // 74: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	173, // 75: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	32,  // 76: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	94,  // 77: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	93,  // 78: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	1,   // 79: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
+	52,  // 80: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	29,  // 81: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
+	92,  // 82: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	82,  // 83: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	87,  // 84: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	91,  // 85: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	89,  // 86: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	178, // 87: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	90,  // 88: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	179, // 89: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	180, // 90: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	82,  // 91: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	88,  // 92: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	82,  // 93: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	1,   // 94: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	2,   // 95: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	96,  // 96: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	149, // 97: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	96,  // 98: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	102, // 99: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	106, // 100: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	134, // 101: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	113, // 102: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	122, // 103: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	122, // 104: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	174, // 105: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	175, // 106: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	176, // 107: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	29,  // 108: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	3,   // 109: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	134, // 110: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	0,   // 111: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	31,  // 112: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	139, // 113: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	141, // 114: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	143, // 115: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	165, // 116: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	166, // 117: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	146, // 118: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	144, // 119: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	138, // 120: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	140, // 121: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	142, // 122: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	83,  // 123: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	32,  // 124: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	145, // 125: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	150, // 126: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	152, // 127: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	148, // 128: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	29,  // 129: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	149, // 130: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	151, // 131: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 132: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 133: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 134: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	155, // 135: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	156, // 136: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	157, // 137: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	158, // 138: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	161, // 139: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	159, // 140: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	160, // 141: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	162, // 142: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	163, // 143: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	164, // 144: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	153, // 145: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	154, // 146: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	151, // 147: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 148: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 149: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 150: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 151: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 152: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 153: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 154: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	151, // 155: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	14,  // 156: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	18,  // 157: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	20,  // 158: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	22,  // 159: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	23,  // 160: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	15,  // 161: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	24,  // 162: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	26,  // 163: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	34,  // 164: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	36,  // 165: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	38,  // 166: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	40,  // 167: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	41,  // 168: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	44,  // 169: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	46,  // 170: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	48,  // 171: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	50,  // 172: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	54,  // 173: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	57,  // 174: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	60,  // 175: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	62,  // 176: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	64,  // 177: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	66,  // 178: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	66,  // 179: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	67,  // 180: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	68,  // 181: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	69,  // 182: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	71,  // 183: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	13,  // 184: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	10,  // 185: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	12,  // 186: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	76,  // 187: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	78,  // 188: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	80,  // 189: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	85,  // 190: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	123, // 191: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	124, // 192: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	126, // 193: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	128, // 194: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	130, // 195: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	97,  // 196: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	99,  // 197: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	101, // 198: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	120, // 199: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	104, // 200: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	107, // 201: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	109, // 202: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	111, // 203: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	114, // 204: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	118, // 205: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	116, // 206: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	132, // 207: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	137, // 208: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	135, // 209: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 210: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	19,  // 211: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	21,  // 212: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 213: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 214: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	16,  // 215: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 216: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	28,  // 217: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	35,  // 218: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	37,  // 219: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	39,  // 220: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 221: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	42,  // 222: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	45,  // 223: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	47,  // 224: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	49,  // 225: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	51,  // 226: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	56,  // 227: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	58,  // 228: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	61,  // 229: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	63,  // 230: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	65,  // 231: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 232: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 233: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 234: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 235: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	70,  // 236: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	72,  // 237: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 238: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 239: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 240: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	77,  // 241: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	79,  // 242: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	81,  // 243: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	86,  // 244: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	122, // 245: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	125, // 246: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	127, // 247: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	129, // 248: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	131, // 249: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	98,  // 250: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	100, // 251: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	103, // 252: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	121, // 253: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	105, // 254: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	108, // 255: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	110, // 256: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	112, // 257: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	115, // 258: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	119, // 259: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	117, // 260: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	133, // 261: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	147, // 262: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	136, // 263: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	210, // [210:264] is the sub-list for method output_type
+	156, // [156:210] is the sub-list for method input_type
+	156, // [156:156] is the sub-list for extension type_name
+	156, // [156:156] is the sub-list for extension extendee
+	0,   // [0:156] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -13705,10 +14085,10 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_meta_proto_msgTypes[22].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[29].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[30].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[69].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[81].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[107].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[128].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[74].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[86].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[112].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[133].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -13718,13 +14098,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[130].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[138].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[135].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[143].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[143].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[148].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),
@@ -13744,7 +14124,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   168,
+			NumMessages:   173,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -49,6 +49,7 @@ const (
 	Meta_SwitchSnapshot_FullMethodName  = "/pstorage.meta.v1.Meta/SwitchSnapshot"
 	Meta_Flatten_FullMethodName         = "/pstorage.meta.v1.Meta/Flatten"
 	Meta_Flattened_FullMethodName       = "/pstorage.meta.v1.Meta/Flattened"
+	Meta_ListPending_FullMethodName     = "/pstorage.meta.v1.Meta/ListPending"
 	Meta_SetIncoming_FullMethodName     = "/pstorage.meta.v1.Meta/SetIncoming"
 	Meta_SetSchedule_FullMethodName     = "/pstorage.meta.v1.Meta/SetSchedule"
 	Meta_SetQuota_FullMethodName        = "/pstorage.meta.v1.Meta/SetQuota"
@@ -119,6 +120,7 @@ type MetaClient interface {
 	SwitchSnapshot(ctx context.Context, in *SwitchSnapshotRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	Flatten(ctx context.Context, in *FlattenRequest, opts ...grpc.CallOption) (*FileInfo, error)
 	Flattened(ctx context.Context, in *FlattenedRequest, opts ...grpc.CallOption) (*FlattenedReply, error)
+	ListPending(ctx context.Context, in *ListPendingRequest, opts ...grpc.CallOption) (*ListPendingReply, error)
 	// SetIncoming is for the holder of a file that is being imported: it closes the file to all other clients, or reports how far the import has come. A snapshot with the
 	// origin ends the import.
 	SetIncoming(ctx context.Context, in *SetIncomingRequest, opts ...grpc.CallOption) (*FileInfo, error)
@@ -430,6 +432,16 @@ func (c *metaClient) Flattened(ctx context.Context, in *FlattenedRequest, opts .
 	return out, nil
 }
 
+func (c *metaClient) ListPending(ctx context.Context, in *ListPendingRequest, opts ...grpc.CallOption) (*ListPendingReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPendingReply)
+	err := c.cc.Invoke(ctx, Meta_ListPending_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *metaClient) SetIncoming(ctx context.Context, in *SetIncomingRequest, opts ...grpc.CallOption) (*FileInfo, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FileInfo)
@@ -723,6 +735,7 @@ type MetaServer interface {
 	SwitchSnapshot(context.Context, *SwitchSnapshotRequest) (*FileInfo, error)
 	Flatten(context.Context, *FlattenRequest) (*FileInfo, error)
 	Flattened(context.Context, *FlattenedRequest) (*FlattenedReply, error)
+	ListPending(context.Context, *ListPendingRequest) (*ListPendingReply, error)
 	// SetIncoming is for the holder of a file that is being imported: it closes the file to all other clients, or reports how far the import has come. A snapshot with the
 	// origin ends the import.
 	SetIncoming(context.Context, *SetIncomingRequest) (*FileInfo, error)
@@ -844,6 +857,9 @@ func (UnimplementedMetaServer) Flatten(context.Context, *FlattenRequest) (*FileI
 }
 func (UnimplementedMetaServer) Flattened(context.Context, *FlattenedRequest) (*FlattenedReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Flattened not implemented")
+}
+func (UnimplementedMetaServer) ListPending(context.Context, *ListPendingRequest) (*ListPendingReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPending not implemented")
 }
 func (UnimplementedMetaServer) SetIncoming(context.Context, *SetIncomingRequest) (*FileInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetIncoming not implemented")
@@ -1424,6 +1440,24 @@ func _Meta_Flattened_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Meta_ListPending_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPendingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetaServer).ListPending(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Meta_ListPending_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetaServer).ListPending(ctx, req.(*ListPendingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Meta_SetIncoming_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SetIncomingRequest)
 	if err := dec(in); err != nil {
@@ -1963,6 +1997,10 @@ var Meta_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Flattened",
 			Handler:    _Meta_Flattened_Handler,
+		},
+		{
+			MethodName: "ListPending",
+			Handler:    _Meta_ListPending_Handler,
 		},
 		{
 			MethodName: "SetIncoming",

@@ -159,6 +159,8 @@ type Command struct {
 	//	*Command_SetConsoleAccount
 	//	*Command_DeleteConsoleAccount
 	//	*Command_SetLicense
+	//	*Command_BeginCopy
+	//	*Command_EndCopy
 	//	*Command_SetAttachment
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
@@ -909,6 +911,24 @@ func (x *Command) GetSetLicense() *SetLicense {
 	return nil
 }
 
+func (x *Command) GetBeginCopy() *BeginCopy {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginCopy); ok {
+			return x.BeginCopy
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEndCopy() *EndCopy {
+	if x != nil {
+		if x, ok := x.Command.(*Command_EndCopy); ok {
+			return x.EndCopy
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetAttachment() *SetAttachment {
 	if x != nil {
 		if x, ok := x.Command.(*Command_SetAttachment); ok {
@@ -1230,6 +1250,14 @@ type Command_SetLicense struct {
 	SetLicense *SetLicense `protobuf:"bytes,200,opt,name=set_license,json=setLicense,proto3,oneof"`
 }
 
+type Command_BeginCopy struct {
+	BeginCopy *BeginCopy `protobuf:"bytes,340,opt,name=begin_copy,json=beginCopy,proto3,oneof"`
+}
+
+type Command_EndCopy struct {
+	EndCopy *EndCopy `protobuf:"bytes,341,opt,name=end_copy,json=endCopy,proto3,oneof"`
+}
+
 type Command_SetAttachment struct {
 	SetAttachment *SetAttachment `protobuf:"bytes,320,opt,name=set_attachment,json=setAttachment,proto3,oneof"`
 }
@@ -1387,6 +1415,10 @@ func (*Command_SetConsoleAccount) isCommand_Command() {}
 func (*Command_DeleteConsoleAccount) isCommand_Command() {}
 
 func (*Command_SetLicense) isCommand_Command() {}
+
+func (*Command_BeginCopy) isCommand_Command() {}
+
+func (*Command_EndCopy) isCommand_Command() {}
 
 func (*Command_SetAttachment) isCommand_Command() {}
 
@@ -2180,7 +2212,9 @@ type RemoveNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
+	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`                                        // epoch: that of the file when the leader found that it had no live lease
+	Deferred      int64                  `protobuf:"varint,340,opt,name=deferred,proto3" json:"deferred,omitempty"`                                // not 0: the unix time of the request; the data that clones need stays without a name
+	KeepSnapshots bool                   `protobuf:"varint,341,opt,name=keep_snapshots,json=keepSnapshots,proto3" json:"keep_snapshots,omitempty"` // with deferred: the snapshots stay too, and are found by their IDs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2232,6 +2266,20 @@ func (x *RemoveNode) GetEpoch() uint64 {
 func (x *RemoveNode) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *RemoveNode) GetDeferred() int64 {
+	if x != nil {
+		return x.Deferred
+	}
+	return 0
+}
+
+func (x *RemoveNode) GetKeepSnapshots() bool {
+	if x != nil {
+		return x.KeepSnapshots
 	}
 	return false
 }
@@ -2341,12 +2389,14 @@ func (x *Resize) GetSize() uint64 {
 }
 
 // lengths: the holder sets the file's length (SetLength), so nobody else does.
+// follows_copies: the holder reopens a parent that was replaced by a copy (EndCopy).
 type Holder struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Incarnation   uint64                 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
 	Lengths       bool                   `protobuf:"varint,20,opt,name=lengths,proto3" json:"lengths,omitempty"`
+	FollowsCopies bool                   `protobuf:"varint,340,opt,name=follows_copies,json=followsCopies,proto3" json:"follows_copies,omitempty"`
 	HostId        string                 `protobuf:"bytes,320,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
 	Revoked       bool                   `protobuf:"varint,321,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2407,6 +2457,13 @@ func (x *Holder) GetHost() string {
 func (x *Holder) GetLengths() bool {
 	if x != nil {
 		return x.Lengths
+	}
+	return false
+}
+
+func (x *Holder) GetFollowsCopies() bool {
+	if x != nil {
+		return x.FollowsCopies
 	}
 	return false
 }
@@ -4406,6 +4463,7 @@ func (x *GiveUpSnapshots) GetIds() [][]byte {
 type DeleteSnapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Deferred      int64                  `protobuf:"varint,340,opt,name=deferred,proto3" json:"deferred,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4445,6 +4503,13 @@ func (x *DeleteSnapshot) GetId() []byte {
 		return x.Id
 	}
 	return nil
+}
+
+func (x *DeleteSnapshot) GetDeferred() int64 {
+	if x != nil {
+		return x.Deferred
+	}
+	return 0
 }
 
 // Merged: no replica has the layer any more.
@@ -4867,6 +4932,128 @@ func (x *Emptied) GetFile() uint64 {
 	return 0
 }
 
+// BeginCopy creates the file for a copy of a snapshot that needs fewer parents: base, or none if that is empty.
+type BeginCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot      []byte                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Base          []byte                 `protobuf:"bytes,2,opt,name=base,proto3" json:"base,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginCopy) Reset() {
+	*x = BeginCopy{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginCopy) ProtoMessage() {}
+
+func (x *BeginCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginCopy.ProtoReflect.Descriptor instead.
+func (*BeginCopy) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *BeginCopy) GetSnapshot() []byte {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *BeginCopy) GetBase() []byte {
+	if x != nil {
+		return x.Base
+	}
+	return nil
+}
+
+// EndCopy makes the file's contents a hidden snapshot with the ID, and the parent of the original's children. epoch is that of the holder that has filled the file. With abort, the file is deleted.
+type EndCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Id            []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	Abort         bool                   `protobuf:"varint,4,opt,name=abort,proto3" json:"abort,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndCopy) Reset() {
+	*x = EndCopy{}
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndCopy) ProtoMessage() {}
+
+func (x *EndCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndCopy.ProtoReflect.Descriptor instead.
+func (*EndCopy) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *EndCopy) GetFile() uint64 {
+	if x != nil {
+		return x.File
+	}
+	return 0
+}
+
+func (x *EndCopy) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *EndCopy) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *EndCopy) GetAbort() bool {
+	if x != nil {
+		return x.Abort
+	}
+	return false
+}
+
 // SetIncoming comes from the holder. It closes a file that equals the base, its newest snapshot, until the import has ended; or it reports how far the import has come.
 type SetIncoming struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4880,7 +5067,7 @@ type SetIncoming struct {
 
 func (x *SetIncoming) Reset() {
 	*x = SetIncoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4892,7 +5079,7 @@ func (x *SetIncoming) String() string {
 func (*SetIncoming) ProtoMessage() {}
 
 func (x *SetIncoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[52]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4905,7 +5092,7 @@ func (x *SetIncoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIncoming.ProtoReflect.Descriptor instead.
 func (*SetIncoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{52}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetIncoming) GetFile() uint64 {
@@ -4947,7 +5134,7 @@ type SetSchedule struct {
 
 func (x *SetSchedule) Reset() {
 	*x = SetSchedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4959,7 +5146,7 @@ func (x *SetSchedule) String() string {
 func (*SetSchedule) ProtoMessage() {}
 
 func (x *SetSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[53]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4972,7 +5159,7 @@ func (x *SetSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSchedule.ProtoReflect.Descriptor instead.
 func (*SetSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{53}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetSchedule) GetPath() string {
@@ -5000,7 +5187,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5012,7 +5199,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[54]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5025,7 +5212,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{54}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Schedule) GetHourly() uint32 {
@@ -5060,7 +5247,7 @@ type SetQuota struct {
 
 func (x *SetQuota) Reset() {
 	*x = SetQuota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5072,7 +5259,7 @@ func (x *SetQuota) String() string {
 func (*SetQuota) ProtoMessage() {}
 
 func (x *SetQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[55]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5085,7 +5272,7 @@ func (x *SetQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuota.ProtoReflect.Descriptor instead.
 func (*SetQuota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{55}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SetQuota) GetPath() string {
@@ -5113,7 +5300,7 @@ type ReleaseServer struct {
 
 func (x *ReleaseServer) Reset() {
 	*x = ReleaseServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5125,7 +5312,7 @@ func (x *ReleaseServer) String() string {
 func (*ReleaseServer) ProtoMessage() {}
 
 func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[56]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5138,7 +5325,7 @@ func (x *ReleaseServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseServer.ProtoReflect.Descriptor instead.
 func (*ReleaseServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{56}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReleaseServer) GetId() uint32 {
@@ -5166,7 +5353,7 @@ type DropServer struct {
 
 func (x *DropServer) Reset() {
 	*x = DropServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5178,7 +5365,7 @@ func (x *DropServer) String() string {
 func (*DropServer) ProtoMessage() {}
 
 func (x *DropServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[57]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5191,7 +5378,7 @@ func (x *DropServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropServer.ProtoReflect.Descriptor instead.
 func (*DropServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{57}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DropServer) GetId() uint32 {
@@ -5218,7 +5405,7 @@ type CreateTarget struct {
 
 func (x *CreateTarget) Reset() {
 	*x = CreateTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5230,7 +5417,7 @@ func (x *CreateTarget) String() string {
 func (*CreateTarget) ProtoMessage() {}
 
 func (x *CreateTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[58]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5243,7 +5430,7 @@ func (x *CreateTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTarget.ProtoReflect.Descriptor instead.
 func (*CreateTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{58}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CreateTarget) GetTarget() *Target {
@@ -5263,7 +5450,7 @@ type SetTarget struct {
 
 func (x *SetTarget) Reset() {
 	*x = SetTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5275,7 +5462,7 @@ func (x *SetTarget) String() string {
 func (*SetTarget) ProtoMessage() {}
 
 func (x *SetTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[59]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5288,7 +5475,7 @@ func (x *SetTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTarget.ProtoReflect.Descriptor instead.
 func (*SetTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{59}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetTarget) GetRevision() uint64 {
@@ -5316,7 +5503,7 @@ type DeleteTarget struct {
 
 func (x *DeleteTarget) Reset() {
 	*x = DeleteTarget{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5328,7 +5515,7 @@ func (x *DeleteTarget) String() string {
 func (*DeleteTarget) ProtoMessage() {}
 
 func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[60]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5341,7 +5528,7 @@ func (x *DeleteTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTarget.ProtoReflect.Descriptor instead.
 func (*DeleteTarget) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{60}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DeleteTarget) GetName() string {
@@ -5384,7 +5571,7 @@ type AddLun struct {
 
 func (x *AddLun) Reset() {
 	*x = AddLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5396,7 +5583,7 @@ func (x *AddLun) String() string {
 func (*AddLun) ProtoMessage() {}
 
 func (x *AddLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[61]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5409,7 +5596,7 @@ func (x *AddLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLun.ProtoReflect.Descriptor instead.
 func (*AddLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{61}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AddLun) GetName() string {
@@ -5501,7 +5688,7 @@ type RemoveLun struct {
 
 func (x *RemoveLun) Reset() {
 	*x = RemoveLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5513,7 +5700,7 @@ func (x *RemoveLun) String() string {
 func (*RemoveLun) ProtoMessage() {}
 
 func (x *RemoveLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[62]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5526,7 +5713,7 @@ func (x *RemoveLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLun.ProtoReflect.Descriptor instead.
 func (*RemoveLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{62}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RemoveLun) GetName() string {
@@ -5569,7 +5756,7 @@ type GrowLun struct {
 
 func (x *GrowLun) Reset() {
 	*x = GrowLun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5581,7 +5768,7 @@ func (x *GrowLun) String() string {
 func (*GrowLun) ProtoMessage() {}
 
 func (x *GrowLun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[63]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5594,7 +5781,7 @@ func (x *GrowLun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowLun.ProtoReflect.Descriptor instead.
 func (*GrowLun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{63}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *GrowLun) GetName() string {
@@ -5635,7 +5822,7 @@ type VolumeEpoch struct {
 
 func (x *VolumeEpoch) Reset() {
 	*x = VolumeEpoch{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +5834,7 @@ func (x *VolumeEpoch) String() string {
 func (*VolumeEpoch) ProtoMessage() {}
 
 func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[64]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +5847,7 @@ func (x *VolumeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VolumeEpoch.ProtoReflect.Descriptor instead.
 func (*VolumeEpoch) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{64}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *VolumeEpoch) GetFile() uint64 {
@@ -5689,7 +5876,7 @@ type SetAccount struct {
 
 func (x *SetAccount) Reset() {
 	*x = SetAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5701,7 +5888,7 @@ func (x *SetAccount) String() string {
 func (*SetAccount) ProtoMessage() {}
 
 func (x *SetAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[65]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5714,7 +5901,7 @@ func (x *SetAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccount.ProtoReflect.Descriptor instead.
 func (*SetAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{65}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetAccount) GetUser() string {
@@ -5754,7 +5941,7 @@ type DeleteAccount struct {
 
 func (x *DeleteAccount) Reset() {
 	*x = DeleteAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5766,7 +5953,7 @@ func (x *DeleteAccount) String() string {
 func (*DeleteAccount) ProtoMessage() {}
 
 func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[66]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5779,7 +5966,7 @@ func (x *DeleteAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAccount.ProtoReflect.Descriptor instead.
 func (*DeleteAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{66}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DeleteAccount) GetUser() string {
@@ -5805,7 +5992,7 @@ type SaveReservations struct {
 
 func (x *SaveReservations) Reset() {
 	*x = SaveReservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5817,7 +6004,7 @@ func (x *SaveReservations) String() string {
 func (*SaveReservations) ProtoMessage() {}
 
 func (x *SaveReservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[67]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5830,7 +6017,7 @@ func (x *SaveReservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveReservations.ProtoReflect.Descriptor instead.
 func (*SaveReservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{67}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SaveReservations) GetFile() uint64 {
@@ -5891,7 +6078,7 @@ type OutsiderList struct {
 
 func (x *OutsiderList) Reset() {
 	*x = OutsiderList{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5903,7 +6090,7 @@ func (x *OutsiderList) String() string {
 func (*OutsiderList) ProtoMessage() {}
 
 func (x *OutsiderList) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[68]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5916,7 +6103,7 @@ func (x *OutsiderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutsiderList.ProtoReflect.Descriptor instead.
 func (*OutsiderList) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{68}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *OutsiderList) GetPorts() []string {
@@ -5936,7 +6123,7 @@ type KnownInitiators struct {
 
 func (x *KnownInitiators) Reset() {
 	*x = KnownInitiators{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5948,7 +6135,7 @@ func (x *KnownInitiators) String() string {
 func (*KnownInitiators) ProtoMessage() {}
 
 func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[69]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5961,7 +6148,7 @@ func (x *KnownInitiators) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownInitiators.ProtoReflect.Descriptor instead.
 func (*KnownInitiators) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{69}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *KnownInitiators) GetPorts() []string {
@@ -5988,7 +6175,7 @@ type SetKey struct {
 
 func (x *SetKey) Reset() {
 	*x = SetKey{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6000,7 +6187,7 @@ func (x *SetKey) String() string {
 func (*SetKey) ProtoMessage() {}
 
 func (x *SetKey) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[70]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6013,7 +6200,7 @@ func (x *SetKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKey.ProtoReflect.Descriptor instead.
 func (*SetKey) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{70}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetKey) GetMark() []byte {
@@ -6033,7 +6220,7 @@ type SetHost struct {
 
 func (x *SetHost) Reset() {
 	*x = SetHost{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6045,7 +6232,7 @@ func (x *SetHost) String() string {
 func (*SetHost) ProtoMessage() {}
 
 func (x *SetHost) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[71]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6058,7 +6245,7 @@ func (x *SetHost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHost.ProtoReflect.Descriptor instead.
 func (*SetHost) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{71}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SetHost) GetHost() *Host {
@@ -6078,7 +6265,7 @@ type SetExport struct {
 
 func (x *SetExport) Reset() {
 	*x = SetExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6090,7 +6277,7 @@ func (x *SetExport) String() string {
 func (*SetExport) ProtoMessage() {}
 
 func (x *SetExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[72]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6103,7 +6290,7 @@ func (x *SetExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExport.ProtoReflect.Descriptor instead.
 func (*SetExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{72}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SetExport) GetExport() *Export {
@@ -6122,7 +6309,7 @@ type DeleteExport struct {
 
 func (x *DeleteExport) Reset() {
 	*x = DeleteExport{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6134,7 +6321,7 @@ func (x *DeleteExport) String() string {
 func (*DeleteExport) ProtoMessage() {}
 
 func (x *DeleteExport) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[73]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6147,7 +6334,7 @@ func (x *DeleteExport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExport.ProtoReflect.Descriptor instead.
 func (*DeleteExport) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{73}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeleteExport) GetName() string {
@@ -6168,7 +6355,7 @@ type SetAuthority struct {
 
 func (x *SetAuthority) Reset() {
 	*x = SetAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6180,7 +6367,7 @@ func (x *SetAuthority) String() string {
 func (*SetAuthority) ProtoMessage() {}
 
 func (x *SetAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[74]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6193,7 +6380,7 @@ func (x *SetAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAuthority.ProtoReflect.Descriptor instead.
 func (*SetAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{74}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SetAuthority) GetAuthority() *Authority {
@@ -6221,7 +6408,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6420,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[75]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6433,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{75}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SetProtection) GetMode() uint32 {
@@ -6277,7 +6464,7 @@ type AdmitNode struct {
 
 func (x *AdmitNode) Reset() {
 	*x = AdmitNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6289,7 +6476,7 @@ func (x *AdmitNode) String() string {
 func (*AdmitNode) ProtoMessage() {}
 
 func (x *AdmitNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[76]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6302,7 +6489,7 @@ func (x *AdmitNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitNode.ProtoReflect.Descriptor instead.
 func (*AdmitNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{76}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *AdmitNode) GetNode() *CertifiedNode {
@@ -6351,7 +6538,7 @@ type RevokeNode struct {
 
 func (x *RevokeNode) Reset() {
 	*x = RevokeNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6363,7 +6550,7 @@ func (x *RevokeNode) String() string {
 func (*RevokeNode) ProtoMessage() {}
 
 func (x *RevokeNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[77]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6376,7 +6563,7 @@ func (x *RevokeNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNode.ProtoReflect.Descriptor instead.
 func (*RevokeNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{77}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *RevokeNode) GetId() []byte {
@@ -6409,7 +6596,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6421,7 +6608,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[78]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6434,7 +6621,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{78}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *RevokeToken) GetId() []byte {
@@ -6456,7 +6643,7 @@ type BindServer struct {
 
 func (x *BindServer) Reset() {
 	*x = BindServer{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6468,7 +6655,7 @@ func (x *BindServer) String() string {
 func (*BindServer) ProtoMessage() {}
 
 func (x *BindServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[79]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6481,7 +6668,7 @@ func (x *BindServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindServer.ProtoReflect.Descriptor instead.
 func (*BindServer) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{79}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BindServer) GetId() uint32 {
@@ -6515,7 +6702,7 @@ type AddToken struct {
 
 func (x *AddToken) Reset() {
 	*x = AddToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6527,7 +6714,7 @@ func (x *AddToken) String() string {
 func (*AddToken) ProtoMessage() {}
 
 func (x *AddToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[80]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6540,7 +6727,7 @@ func (x *AddToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddToken.ProtoReflect.Descriptor instead.
 func (*AddToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{80}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AddToken) GetToken() *JoinToken {
@@ -6569,7 +6756,7 @@ type RotateAuthority struct {
 
 func (x *RotateAuthority) Reset() {
 	*x = RotateAuthority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6581,7 +6768,7 @@ func (x *RotateAuthority) String() string {
 func (*RotateAuthority) ProtoMessage() {}
 
 func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[81]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6594,7 +6781,7 @@ func (x *RotateAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthority.ProtoReflect.Descriptor instead.
 func (*RotateAuthority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{81}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RotateAuthority) GetGeneration() uint64 {
@@ -6622,7 +6809,7 @@ type BindMember struct {
 
 func (x *BindMember) Reset() {
 	*x = BindMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6634,7 +6821,7 @@ func (x *BindMember) String() string {
 func (*BindMember) ProtoMessage() {}
 
 func (x *BindMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[82]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6647,7 +6834,7 @@ func (x *BindMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindMember.ProtoReflect.Descriptor instead.
 func (*BindMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{82}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *BindMember) GetId() uint64 {
@@ -6679,7 +6866,7 @@ type MakeInode struct {
 
 func (x *MakeInode) Reset() {
 	*x = MakeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6691,7 +6878,7 @@ func (x *MakeInode) String() string {
 func (*MakeInode) ProtoMessage() {}
 
 func (x *MakeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[83]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6704,7 +6891,7 @@ func (x *MakeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MakeInode.ProtoReflect.Descriptor instead.
 func (*MakeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{83}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *MakeInode) GetFolder() uint64 {
@@ -6767,7 +6954,7 @@ type ChangeInode struct {
 
 func (x *ChangeInode) Reset() {
 	*x = ChangeInode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6779,7 +6966,7 @@ func (x *ChangeInode) String() string {
 func (*ChangeInode) ProtoMessage() {}
 
 func (x *ChangeInode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[84]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6792,7 +6979,7 @@ func (x *ChangeInode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeInode.ProtoReflect.Descriptor instead.
 func (*ChangeInode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{84}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ChangeInode) GetId() uint64 {
@@ -6883,7 +7070,7 @@ type RemoveName struct {
 
 func (x *RemoveName) Reset() {
 	*x = RemoveName{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6895,7 +7082,7 @@ func (x *RemoveName) String() string {
 func (*RemoveName) ProtoMessage() {}
 
 func (x *RemoveName) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[85]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6908,7 +7095,7 @@ func (x *RemoveName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveName.ProtoReflect.Descriptor instead.
 func (*RemoveName) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{85}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *RemoveName) GetRestricted() bool {
@@ -6984,7 +7171,7 @@ type Rename struct {
 
 func (x *Rename) Reset() {
 	*x = Rename{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6996,7 +7183,7 @@ func (x *Rename) String() string {
 func (*Rename) ProtoMessage() {}
 
 func (x *Rename) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[86]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7009,7 +7196,7 @@ func (x *Rename) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rename.ProtoReflect.Descriptor instead.
 func (*Rename) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{86}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Rename) GetFolder() uint64 {
@@ -7089,7 +7276,7 @@ type WriteContent struct {
 
 func (x *WriteContent) Reset() {
 	*x = WriteContent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7101,7 +7288,7 @@ func (x *WriteContent) String() string {
 func (*WriteContent) ProtoMessage() {}
 
 func (x *WriteContent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[87]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7114,7 +7301,7 @@ func (x *WriteContent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteContent.ProtoReflect.Descriptor instead.
 func (*WriteContent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{87}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WriteContent) GetId() uint64 {
@@ -7168,7 +7355,7 @@ type SetLength struct {
 
 func (x *SetLength) Reset() {
 	*x = SetLength{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7180,7 +7367,7 @@ func (x *SetLength) String() string {
 func (*SetLength) ProtoMessage() {}
 
 func (x *SetLength) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[88]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7193,7 +7380,7 @@ func (x *SetLength) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLength.ProtoReflect.Descriptor instead.
 func (*SetLength) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{88}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetLength) GetFile() uint64 {
@@ -7258,7 +7445,7 @@ type SetServingNode struct {
 
 func (x *SetServingNode) Reset() {
 	*x = SetServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7270,7 +7457,7 @@ func (x *SetServingNode) String() string {
 func (*SetServingNode) ProtoMessage() {}
 
 func (x *SetServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[89]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7283,7 +7470,7 @@ func (x *SetServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetServingNode.ProtoReflect.Descriptor instead.
 func (*SetServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{89}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetServingNode) GetId() string {
@@ -7323,7 +7510,7 @@ type RemoveServingNode struct {
 
 func (x *RemoveServingNode) Reset() {
 	*x = RemoveServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7335,7 +7522,7 @@ func (x *RemoveServingNode) String() string {
 func (*RemoveServingNode) ProtoMessage() {}
 
 func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[90]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7348,7 +7535,7 @@ func (x *RemoveServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServingNode.ProtoReflect.Descriptor instead.
 func (*RemoveServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{90}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RemoveServingNode) GetId() string {
@@ -7369,7 +7556,7 @@ type SetResource struct {
 
 func (x *SetResource) Reset() {
 	*x = SetResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7381,7 +7568,7 @@ func (x *SetResource) String() string {
 func (*SetResource) ProtoMessage() {}
 
 func (x *SetResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[91]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7394,7 +7581,7 @@ func (x *SetResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetResource.ProtoReflect.Descriptor instead.
 func (*SetResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{91}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SetResource) GetName() string {
@@ -7427,7 +7614,7 @@ type DeleteResource struct {
 
 func (x *DeleteResource) Reset() {
 	*x = DeleteResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7439,7 +7626,7 @@ func (x *DeleteResource) String() string {
 func (*DeleteResource) ProtoMessage() {}
 
 func (x *DeleteResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[92]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7452,7 +7639,7 @@ func (x *DeleteResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResource.ProtoReflect.Descriptor instead.
 func (*DeleteResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{92}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteResource) GetName() string {
@@ -7476,7 +7663,7 @@ type PlaceResource struct {
 
 func (x *PlaceResource) Reset() {
 	*x = PlaceResource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7488,7 +7675,7 @@ func (x *PlaceResource) String() string {
 func (*PlaceResource) ProtoMessage() {}
 
 func (x *PlaceResource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[93]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7501,7 +7688,7 @@ func (x *PlaceResource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResource.ProtoReflect.Descriptor instead.
 func (*PlaceResource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{93}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PlaceResource) GetName() string {
@@ -7544,7 +7731,7 @@ type SetLicense struct {
 
 func (x *SetLicense) Reset() {
 	*x = SetLicense{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7556,7 +7743,7 @@ func (x *SetLicense) String() string {
 func (*SetLicense) ProtoMessage() {}
 
 func (x *SetLicense) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[94]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7569,7 +7756,7 @@ func (x *SetLicense) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLicense.ProtoReflect.Descriptor instead.
 func (*SetLicense) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{94}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SetLicense) GetText() string {
@@ -7604,7 +7791,7 @@ type SetConsoleAccount struct {
 
 func (x *SetConsoleAccount) Reset() {
 	*x = SetConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7616,7 +7803,7 @@ func (x *SetConsoleAccount) String() string {
 func (*SetConsoleAccount) ProtoMessage() {}
 
 func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[95]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7629,7 +7816,7 @@ func (x *SetConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConsoleAccount.ProtoReflect.Descriptor instead.
 func (*SetConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{95}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SetConsoleAccount) GetAccount() *ConsoleAccount {
@@ -7655,7 +7842,7 @@ type DeleteConsoleAccount struct {
 
 func (x *DeleteConsoleAccount) Reset() {
 	*x = DeleteConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7667,7 +7854,7 @@ func (x *DeleteConsoleAccount) String() string {
 func (*DeleteConsoleAccount) ProtoMessage() {}
 
 func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[96]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7680,7 +7867,7 @@ func (x *DeleteConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsoleAccount.ProtoReflect.Descriptor instead.
 func (*DeleteConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{96}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeleteConsoleAccount) GetName() string {
@@ -7702,7 +7889,7 @@ type ConsoleAccount struct {
 
 func (x *ConsoleAccount) Reset() {
 	*x = ConsoleAccount{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7714,7 +7901,7 @@ func (x *ConsoleAccount) String() string {
 func (*ConsoleAccount) ProtoMessage() {}
 
 func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[97]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7727,7 +7914,7 @@ func (x *ConsoleAccount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleAccount.ProtoReflect.Descriptor instead.
 func (*ConsoleAccount) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{97}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ConsoleAccount) GetName() string {
@@ -7769,7 +7956,7 @@ type RecordSample struct {
 
 func (x *RecordSample) Reset() {
 	*x = RecordSample{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7781,7 +7968,7 @@ func (x *RecordSample) String() string {
 func (*RecordSample) ProtoMessage() {}
 
 func (x *RecordSample) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[98]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7794,7 +7981,7 @@ func (x *RecordSample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSample.ProtoReflect.Descriptor instead.
 func (*RecordSample) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{98}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RecordSample) GetSlot() uint32 {
@@ -7824,7 +8011,7 @@ type RecordEvents struct {
 
 func (x *RecordEvents) Reset() {
 	*x = RecordEvents{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7836,7 +8023,7 @@ func (x *RecordEvents) String() string {
 func (*RecordEvents) ProtoMessage() {}
 
 func (x *RecordEvents) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[99]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7849,7 +8036,7 @@ func (x *RecordEvents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvents.ProtoReflect.Descriptor instead.
 func (*RecordEvents) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{99}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RecordEvents) GetEvents() []*Event {
@@ -7891,7 +8078,7 @@ type Delivered struct {
 
 func (x *Delivered) Reset() {
 	*x = Delivered{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7903,7 +8090,7 @@ func (x *Delivered) String() string {
 func (*Delivered) ProtoMessage() {}
 
 func (x *Delivered) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[100]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7916,7 +8103,7 @@ func (x *Delivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delivered.ProtoReflect.Descriptor instead.
 func (*Delivered) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{100}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Delivered) GetTo() string {
@@ -7946,7 +8133,7 @@ type SetMember struct {
 
 func (x *SetMember) Reset() {
 	*x = SetMember{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7958,7 +8145,7 @@ func (x *SetMember) String() string {
 func (*SetMember) ProtoMessage() {}
 
 func (x *SetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[101]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7971,7 +8158,7 @@ func (x *SetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMember.ProtoReflect.Descriptor instead.
 func (*SetMember) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{101}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SetMember) GetId() string {
@@ -8042,6 +8229,9 @@ type Node struct {
 	Small           uint64                 `protobuf:"varint,43,opt,name=small,proto3" json:"small,omitempty"`                                           // not 0: the file's content is in the bucket "contents", with this revision
 	Token           uint64                 `protobuf:"fixed64,44,opt,name=token,proto3" json:"token,omitempty"`                                          // of the command that has made it
 	Removed         bool                   `protobuf:"varint,45,opt,name=removed,proto3" json:"removed,omitempty"`                                       // it has lost its name, and is deleted when its holder closes it
+	Deleted         int64                  `protobuf:"varint,340,opt,name=deleted,proto3" json:"deleted,omitempty"`                                      // of a tombstone: when its volume was deleted. A tombstone has no data, and replaces itself and the volume's states
+	Copying         bool                   `protobuf:"varint,341,opt,name=copying,proto3" json:"copying,omitempty"`                                      // of a retired state: it is being filled with a copy of its parent ...
+	CopyBase        []byte                 `protobuf:"bytes,342,opt,name=copy_base,json=copyBase,proto3" json:"copy_base,omitempty"`                     // ... except for what this snapshot has; empty: none
 	Disk            string                 `protobuf:"bytes,60,opt,name=disk,proto3" json:"disk,omitempty"`                                              // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data; empty: none
 	DataEpoch       uint64                 `protobuf:"varint,61,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`                  // epoch of the grant with which the last writer began (R18); 0: not known
 	PriorDataEpoch  uint64                 `protobuf:"varint,62,opt,name=prior_data_epoch,json=priorDataEpoch,proto3" json:"prior_data_epoch,omitempty"` // the one before it
@@ -8055,7 +8245,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8067,7 +8257,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[102]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8080,7 +8270,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{102}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Node) GetParent() uint64 {
@@ -8293,6 +8483,27 @@ func (x *Node) GetRemoved() bool {
 	return false
 }
 
+func (x *Node) GetDeleted() int64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *Node) GetCopying() bool {
+	if x != nil {
+		return x.Copying
+	}
+	return false
+}
+
+func (x *Node) GetCopyBase() []byte {
+	if x != nil {
+		return x.CopyBase
+	}
+	return nil
+}
+
 func (x *Node) GetDisk() string {
 	if x != nil {
 		return x.Disk
@@ -8358,7 +8569,7 @@ type Posix struct {
 
 func (x *Posix) Reset() {
 	*x = Posix{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8370,7 +8581,7 @@ func (x *Posix) String() string {
 func (*Posix) ProtoMessage() {}
 
 func (x *Posix) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[103]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8383,7 +8594,7 @@ func (x *Posix) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Posix.ProtoReflect.Descriptor instead.
 func (*Posix) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{103}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Posix) GetMode() uint32 {
@@ -8446,7 +8657,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8458,7 +8669,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[104]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8471,7 +8682,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{104}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Quota) GetLimit() uint64 {
@@ -8507,7 +8718,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8519,7 +8730,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[105]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8532,7 +8743,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{105}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Server) GetId() uint32 {
@@ -8628,7 +8839,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8640,7 +8851,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[106]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8653,7 +8864,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{106}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -8720,7 +8931,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8732,7 +8943,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[107]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8745,7 +8956,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{107}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Member) GetId() string {
@@ -8817,7 +9028,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8829,7 +9040,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[108]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8842,7 +9053,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{108}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Target) GetName() string {
@@ -8939,7 +9150,7 @@ type Portal struct {
 
 func (x *Portal) Reset() {
 	*x = Portal{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8951,7 +9162,7 @@ func (x *Portal) String() string {
 func (*Portal) ProtoMessage() {}
 
 func (x *Portal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[109]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8964,7 +9175,7 @@ func (x *Portal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Portal.ProtoReflect.Descriptor instead.
 func (*Portal) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{109}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Portal) GetAddress() string {
@@ -8992,7 +9203,7 @@ type PortGroup struct {
 
 func (x *PortGroup) Reset() {
 	*x = PortGroup{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9004,7 +9215,7 @@ func (x *PortGroup) String() string {
 func (*PortGroup) ProtoMessage() {}
 
 func (x *PortGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[110]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9017,7 +9228,7 @@ func (x *PortGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortGroup.ProtoReflect.Descriptor instead.
 func (*PortGroup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{110}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PortGroup) GetId() uint32 {
@@ -9054,7 +9265,7 @@ type Lun struct {
 
 func (x *Lun) Reset() {
 	*x = Lun{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9066,7 +9277,7 @@ func (x *Lun) String() string {
 func (*Lun) ProtoMessage() {}
 
 func (x *Lun) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[111]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9079,7 +9290,7 @@ func (x *Lun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lun.ProtoReflect.Descriptor instead.
 func (*Lun) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{111}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Lun) GetNumber() uint32 {
@@ -9129,7 +9340,7 @@ type Account struct {
 
 func (x *Account) Reset() {
 	*x = Account{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9141,7 +9352,7 @@ func (x *Account) String() string {
 func (*Account) ProtoMessage() {}
 
 func (x *Account) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[112]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9154,7 +9365,7 @@ func (x *Account) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Account.ProtoReflect.Descriptor instead.
 func (*Account) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{112}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Account) GetUser() string {
@@ -9197,7 +9408,7 @@ type Reservations struct {
 
 func (x *Reservations) Reset() {
 	*x = Reservations{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9209,7 +9420,7 @@ func (x *Reservations) String() string {
 func (*Reservations) ProtoMessage() {}
 
 func (x *Reservations) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[113]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9222,7 +9433,7 @@ func (x *Reservations) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservations.ProtoReflect.Descriptor instead.
 func (*Reservations) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{113}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Reservations) GetRevision() uint64 {
@@ -9266,7 +9477,7 @@ type Incoming struct {
 
 func (x *Incoming) Reset() {
 	*x = Incoming{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9278,7 +9489,7 @@ func (x *Incoming) String() string {
 func (*Incoming) ProtoMessage() {}
 
 func (x *Incoming) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[114]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9291,7 +9502,7 @@ func (x *Incoming) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Incoming.ProtoReflect.Descriptor instead.
 func (*Incoming) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{114}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Incoming) GetSnapshot() []byte {
@@ -9335,7 +9546,7 @@ type Host struct {
 
 func (x *Host) Reset() {
 	*x = Host{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9347,7 +9558,7 @@ func (x *Host) String() string {
 func (*Host) ProtoMessage() {}
 
 func (x *Host) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[115]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9360,7 +9571,7 @@ func (x *Host) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Host.ProtoReflect.Descriptor instead.
 func (*Host) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{115}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Host) GetId() string {
@@ -9414,7 +9625,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9426,7 +9637,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[116]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9439,7 +9650,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{116}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Export) GetName() string {
@@ -9515,6 +9726,9 @@ type Snapshot struct {
 	Losses        uint64                 `protobuf:"varint,12,opt,name=losses,proto3" json:"losses,omitempty"`                        // of the file, when it was taken
 	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                  // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
 	IdleEpoch     uint64                 `protobuf:"varint,22,opt,name=idle_epoch,json=idleEpoch,proto3" json:"idle_epoch,omitempty"` // not 0: no client held the file when it was taken. As long as the file has this epoch, none has opened it since
+	Deferred      int64                  `protobuf:"varint,340,opt,name=deferred,proto3" json:"deferred,omitempty"`                   // when it was deleted with deferral; 0: it was not
+	CopyOf        []byte                 `protobuf:"bytes,341,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`          // of a hidden one: the snapshot that it has replaced as a parent
+	Copy          []byte                 `protobuf:"bytes,342,opt,name=copy,proto3" json:"copy,omitempty"`                            // its newest copy, which may no longer exist
 	Group         uint64                 `protobuf:"fixed64,23,opt,name=group,proto3" json:"group,omitempty"`                         // digest of the IDs of the snapshots that were taken together with it; 0: none, or not recorded
 	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	LabelsDigest  uint64                 `protobuf:"fixed64,301,opt,name=labels_digest,json=labelsDigest,proto3" json:"labels_digest,omitempty"` // of the labels that it was taken with; 0: none
@@ -9526,7 +9740,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9538,7 +9752,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[117]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9551,7 +9765,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{117}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -9659,6 +9873,27 @@ func (x *Snapshot) GetIdleEpoch() uint64 {
 	return 0
 }
 
+func (x *Snapshot) GetDeferred() int64 {
+	if x != nil {
+		return x.Deferred
+	}
+	return 0
+}
+
+func (x *Snapshot) GetCopyOf() []byte {
+	if x != nil {
+		return x.CopyOf
+	}
+	return nil
+}
+
+func (x *Snapshot) GetCopy() []byte {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
 func (x *Snapshot) GetGroup() uint64 {
 	if x != nil {
 		return x.Group
@@ -9705,7 +9940,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9717,7 +9952,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[118]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9730,7 +9965,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{118}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Authority) GetCertificate() []byte {
@@ -9764,7 +9999,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9776,7 +10011,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[119]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9789,7 +10024,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{119}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Protection) GetRevision() uint64 {
@@ -9864,7 +10099,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9876,7 +10111,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[120]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9889,7 +10124,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{120}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -9955,7 +10190,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9967,7 +10202,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[121]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9980,7 +10215,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{121}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -10038,7 +10273,7 @@ type ServingNode struct {
 
 func (x *ServingNode) Reset() {
 	*x = ServingNode{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10050,7 +10285,7 @@ func (x *ServingNode) String() string {
 func (*ServingNode) ProtoMessage() {}
 
 func (x *ServingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[122]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10063,7 +10298,7 @@ func (x *ServingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingNode.ProtoReflect.Descriptor instead.
 func (*ServingNode) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{122}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ServingNode) GetId() string {
@@ -10108,7 +10343,7 @@ type NodeSettings struct {
 
 func (x *NodeSettings) Reset() {
 	*x = NodeSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10120,7 +10355,7 @@ func (x *NodeSettings) String() string {
 func (*NodeSettings) ProtoMessage() {}
 
 func (x *NodeSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[123]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10133,7 +10368,7 @@ func (x *NodeSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeSettings.ProtoReflect.Descriptor instead.
 func (*NodeSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{123}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *NodeSettings) GetName() string {
@@ -10184,7 +10419,7 @@ type Attendance struct {
 
 func (x *Attendance) Reset() {
 	*x = Attendance{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10196,7 +10431,7 @@ func (x *Attendance) String() string {
 func (*Attendance) ProtoMessage() {}
 
 func (x *Attendance) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[124]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10209,7 +10444,7 @@ func (x *Attendance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attendance.ProtoReflect.Descriptor instead.
 func (*Attendance) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{124}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Attendance) GetClient() []byte {
@@ -10255,7 +10490,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10267,7 +10502,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[125]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10280,7 +10515,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{125}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Resource) GetName() string {
@@ -10338,7 +10573,7 @@ type ResourceSettings struct {
 
 func (x *ResourceSettings) Reset() {
 	*x = ResourceSettings{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10350,7 +10585,7 @@ func (x *ResourceSettings) String() string {
 func (*ResourceSettings) ProtoMessage() {}
 
 func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[126]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10363,7 +10598,7 @@ func (x *ResourceSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceSettings.ProtoReflect.Descriptor instead.
 func (*ResourceSettings) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{126}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ResourceSettings) GetParts() []*Part {
@@ -10414,7 +10649,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10426,7 +10661,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[127]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10439,7 +10674,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{127}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *Part) GetKind() uint32 {
@@ -10491,7 +10726,7 @@ type ResourceEvent struct {
 
 func (x *ResourceEvent) Reset() {
 	*x = ResourceEvent{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10503,7 +10738,7 @@ func (x *ResourceEvent) String() string {
 func (*ResourceEvent) ProtoMessage() {}
 
 func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[128]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10516,7 +10751,7 @@ func (x *ResourceEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceEvent.ProtoReflect.Descriptor instead.
 func (*ResourceEvent) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{128}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ResourceEvent) GetTime() int64 {
@@ -10581,7 +10816,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10593,7 +10828,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[129]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10606,7 +10841,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{129}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -10701,7 +10936,7 @@ type StandingCondition struct {
 
 func (x *StandingCondition) Reset() {
 	*x = StandingCondition{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10713,7 +10948,7 @@ func (x *StandingCondition) String() string {
 func (*StandingCondition) ProtoMessage() {}
 
 func (x *StandingCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[130]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10726,7 +10961,7 @@ func (x *StandingCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandingCondition.ProtoReflect.Descriptor instead.
 func (*StandingCondition) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{130}
+	return file_meta_fsm_fsmpb_command_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *StandingCondition) GetCode() string {
@@ -10782,7 +11017,7 @@ type FileResult_Quota struct {
 
 func (x *FileResult_Quota) Reset() {
 	*x = FileResult_Quota{}
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10794,7 +11029,7 @@ func (x *FileResult_Quota) String() string {
 func (*FileResult_Quota) ProtoMessage() {}
 
 func (x *FileResult_Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[131]
+	mi := &file_meta_fsm_fsmpb_command_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10835,7 +11070,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xb3+\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xb3,\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x120\n" +
@@ -10935,7 +11170,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x13set_console_account\x18\xbe\x01 \x01(\v2'.pstorage.meta.fsm.v1.SetConsoleAccountH\x00R\x11setConsoleAccount\x12c\n" +
 	"\x16delete_console_account\x18\xbf\x01 \x01(\v2*.pstorage.meta.fsm.v1.DeleteConsoleAccountH\x00R\x14deleteConsoleAccount\x12D\n" +
 	"\vset_license\x18\xc8\x01 \x01(\v2 .pstorage.meta.fsm.v1.SetLicenseH\x00R\n" +
-	"setLicense\x12M\n" +
+	"setLicense\x12A\n" +
+	"\n" +
+	"begin_copy\x18\xd4\x02 \x01(\v2\x1f.pstorage.meta.fsm.v1.BeginCopyH\x00R\tbeginCopy\x12;\n" +
+	"\bend_copy\x18\xd5\x02 \x01(\v2\x1d.pstorage.meta.fsm.v1.EndCopyH\x00R\aendCopy\x12M\n" +
 	"\x0eset_attachment\x18\xc0\x02 \x01(\v2#.pstorage.meta.fsm.v1.SetAttachmentH\x00R\rsetAttachmentB\t\n" +
 	"\acommand\"/\n" +
 	"\aRequest\x12\x10\n" +
@@ -11016,12 +11254,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06labels\x18\xad\x02 \x03(\v2,.pstorage.meta.fsm.v1.CreateNode.LabelsEntryR\x06labels\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x01\n" +
 	"\n" +
 	"RemoveNode\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05force\x18\x03 \x01(\bR\x05force\"e\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\x12\x1b\n" +
+	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\x12&\n" +
+	"\x0ekeep_snapshots\x18\xd5\x02 \x01(\bR\rkeepSnapshots\"e\n" +
 	"\rSetAttributes\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12@\n" +
 	"\n" +
@@ -11029,12 +11269,13 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"attributes\"0\n" +
 	"\x06Resize\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"\x9d\x01\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xc5\x01\n" +
 	"\x06Holder\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x18\n" +
-	"\alengths\x18\x14 \x01(\bR\alengths\x12\x18\n" +
+	"\alengths\x18\x14 \x01(\bR\alengths\x12&\n" +
+	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12\x18\n" +
 	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\x12\x19\n" +
 	"\arevoked\x18\xc1\x02 \x01(\bR\arevoked\"\xfa\x01\n" +
 	"\n" +
@@ -11200,9 +11441,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06client\x18\x03 \x01(\fR\x06client\x12\x14\n" +
 	"\x05layer\x18\x04 \x01(\rR\x05layer\"#\n" +
 	"\x0fGiveUpSnapshots\x12\x10\n" +
-	"\x03ids\x18\x01 \x03(\fR\x03ids\" \n" +
+	"\x03ids\x18\x01 \x03(\fR\x03ids\"=\n" +
 	"\x0eDeleteSnapshot\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\"2\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x1b\n" +
+	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\"2\n" +
 	"\x06Merged\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05layer\x18\x02 \x01(\rR\x05layer\"?\n" +
@@ -11234,7 +11476,15 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06client\x18\x03 \x01(\fR\x06client\"\x1d\n" +
 	"\aEmptied\x12\x12\n" +
-	"\x04file\x18\x01 \x01(\x04R\x04file\"\x8b\x01\n" +
+	"\x04file\x18\x01 \x01(\x04R\x04file\";\n" +
+	"\tBeginCopy\x12\x1a\n" +
+	"\bsnapshot\x18\x01 \x01(\fR\bsnapshot\x12\x12\n" +
+	"\x04base\x18\x02 \x01(\fR\x04base\"Y\n" +
+	"\aEndCopy\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\fR\x02id\x12\x14\n" +
+	"\x05abort\x18\x04 \x01(\bR\x05abort\"\x8b\x01\n" +
 	"\vSetIncoming\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -11480,8 +11730,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xc4\n" +
-	"\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\x98\v\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -11517,7 +11766,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04link\x18* \x01(\tR\x04link\x12\x14\n" +
 	"\x05small\x18+ \x01(\x04R\x05small\x12\x14\n" +
 	"\x05token\x18, \x01(\x06R\x05token\x12\x18\n" +
-	"\aremoved\x18- \x01(\bR\aremoved\x12\x12\n" +
+	"\aremoved\x18- \x01(\bR\aremoved\x12\x19\n" +
+	"\adeleted\x18\xd4\x02 \x01(\x03R\adeleted\x12\x19\n" +
+	"\acopying\x18\xd5\x02 \x01(\bR\acopying\x12\x1c\n" +
+	"\tcopy_base\x18\xd6\x02 \x01(\fR\bcopyBase\x12\x12\n" +
 	"\x04disk\x18< \x01(\tR\x04disk\x12\x1d\n" +
 	"\n" +
 	"data_epoch\x18= \x01(\x04R\tdataEpoch\x12(\n" +
@@ -11637,7 +11889,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x92\x05\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\"\xde\x05\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -11655,7 +11907,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x06losses\x18\f \x01(\x04R\x06losses\x12\x1c\n" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x1d\n" +
 	"\n" +
-	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\x12\x14\n" +
+	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\x12\x1b\n" +
+	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\x12\x18\n" +
+	"\acopy_of\x18\xd5\x02 \x01(\fR\x06copyOf\x12\x13\n" +
+	"\x04copy\x18\xd6\x02 \x01(\fR\x04copy\x12\x14\n" +
 	"\x05group\x18\x17 \x01(\x06R\x05group\x12C\n" +
 	"\x06labels\x18\xac\x02 \x03(\v2*.pstorage.meta.fsm.v1.Snapshot.LabelsEntryR\x06labels\x12$\n" +
 	"\rlabels_digest\x18\xad\x02 \x01(\x06R\flabelsDigest\x12\x1b\n" +
@@ -11781,7 +12036,7 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_fsm_fsmpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
+var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 141)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(Attachment_State)(0),        // 0: pstorage.meta.fsm.v1.Attachment.State
 	(*Command)(nil),              // 1: pstorage.meta.fsm.v1.Command
@@ -11836,93 +12091,95 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	(*Flatten)(nil),              // 50: pstorage.meta.fsm.v1.Flatten
 	(*Flattened)(nil),            // 51: pstorage.meta.fsm.v1.Flattened
 	(*Emptied)(nil),              // 52: pstorage.meta.fsm.v1.Emptied
-	(*SetIncoming)(nil),          // 53: pstorage.meta.fsm.v1.SetIncoming
-	(*SetSchedule)(nil),          // 54: pstorage.meta.fsm.v1.SetSchedule
-	(*Schedule)(nil),             // 55: pstorage.meta.fsm.v1.Schedule
-	(*SetQuota)(nil),             // 56: pstorage.meta.fsm.v1.SetQuota
-	(*ReleaseServer)(nil),        // 57: pstorage.meta.fsm.v1.ReleaseServer
-	(*DropServer)(nil),           // 58: pstorage.meta.fsm.v1.DropServer
-	(*CreateTarget)(nil),         // 59: pstorage.meta.fsm.v1.CreateTarget
-	(*SetTarget)(nil),            // 60: pstorage.meta.fsm.v1.SetTarget
-	(*DeleteTarget)(nil),         // 61: pstorage.meta.fsm.v1.DeleteTarget
-	(*AddLun)(nil),               // 62: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),            // 63: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),              // 64: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),          // 65: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),           // 66: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),        // 67: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),     // 68: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),         // 69: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),      // 70: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),               // 71: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),              // 72: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),            // 73: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),         // 74: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),         // 75: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),        // 76: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),            // 77: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),           // 78: pstorage.meta.fsm.v1.RevokeNode
-	(*RevokeToken)(nil),          // 79: pstorage.meta.fsm.v1.RevokeToken
-	(*BindServer)(nil),           // 80: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),             // 81: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),      // 82: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),           // 83: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),            // 84: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),          // 85: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),           // 86: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),               // 87: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),         // 88: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),            // 89: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),       // 90: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),    // 91: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),          // 92: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),       // 93: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),        // 94: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),           // 95: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),    // 96: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil), // 97: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),       // 98: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),         // 99: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),         // 100: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),            // 101: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),            // 102: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                 // 103: pstorage.meta.fsm.v1.Node
-	(*Posix)(nil),                // 104: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                // 105: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),               // 106: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),           // 107: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),               // 108: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),               // 109: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),               // 110: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),            // 111: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                  // 112: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),              // 113: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),         // 114: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),             // 115: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                 // 116: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),               // 117: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),             // 118: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),            // 119: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),           // 120: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),        // 121: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),            // 122: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),          // 123: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),         // 124: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),           // 125: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),             // 126: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),     // 127: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                 // 128: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),        // 129: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                // 130: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),    // 131: pstorage.meta.fsm.v1.StandingCondition
-	(*FileResult_Quota)(nil),     // 132: pstorage.meta.fsm.v1.FileResult.Quota
-	nil,                          // 133: pstorage.meta.fsm.v1.SetLabels.SetEntry
-	nil,                          // 134: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	nil,                          // 135: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                          // 136: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	nil,                          // 137: pstorage.meta.fsm.v1.Node.LabelsEntry
-	nil,                          // 138: pstorage.meta.fsm.v1.Posix.AttributesEntry
-	nil,                          // 139: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	(*BeginCopy)(nil),            // 53: pstorage.meta.fsm.v1.BeginCopy
+	(*EndCopy)(nil),              // 54: pstorage.meta.fsm.v1.EndCopy
+	(*SetIncoming)(nil),          // 55: pstorage.meta.fsm.v1.SetIncoming
+	(*SetSchedule)(nil),          // 56: pstorage.meta.fsm.v1.SetSchedule
+	(*Schedule)(nil),             // 57: pstorage.meta.fsm.v1.Schedule
+	(*SetQuota)(nil),             // 58: pstorage.meta.fsm.v1.SetQuota
+	(*ReleaseServer)(nil),        // 59: pstorage.meta.fsm.v1.ReleaseServer
+	(*DropServer)(nil),           // 60: pstorage.meta.fsm.v1.DropServer
+	(*CreateTarget)(nil),         // 61: pstorage.meta.fsm.v1.CreateTarget
+	(*SetTarget)(nil),            // 62: pstorage.meta.fsm.v1.SetTarget
+	(*DeleteTarget)(nil),         // 63: pstorage.meta.fsm.v1.DeleteTarget
+	(*AddLun)(nil),               // 64: pstorage.meta.fsm.v1.AddLun
+	(*RemoveLun)(nil),            // 65: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),              // 66: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),          // 67: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),           // 68: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),        // 69: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),     // 70: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),         // 71: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),      // 72: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),               // 73: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),              // 74: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),            // 75: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),         // 76: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),         // 77: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),        // 78: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),            // 79: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),           // 80: pstorage.meta.fsm.v1.RevokeNode
+	(*RevokeToken)(nil),          // 81: pstorage.meta.fsm.v1.RevokeToken
+	(*BindServer)(nil),           // 82: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),             // 83: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),      // 84: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),           // 85: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),            // 86: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),          // 87: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),           // 88: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),               // 89: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),         // 90: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),            // 91: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),       // 92: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),    // 93: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),          // 94: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),       // 95: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),        // 96: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),           // 97: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),    // 98: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil), // 99: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),       // 100: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),         // 101: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),         // 102: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),            // 103: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),            // 104: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                 // 105: pstorage.meta.fsm.v1.Node
+	(*Posix)(nil),                // 106: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                // 107: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),               // 108: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),           // 109: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),               // 110: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),               // 111: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),               // 112: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),            // 113: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                  // 114: pstorage.meta.fsm.v1.Lun
+	(*Account)(nil),              // 115: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),         // 116: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),             // 117: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                 // 118: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),               // 119: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),             // 120: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),            // 121: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),           // 122: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),        // 123: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),            // 124: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),          // 125: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),         // 126: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),           // 127: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),             // 128: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),     // 129: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                 // 130: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),        // 131: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                // 132: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),    // 133: pstorage.meta.fsm.v1.StandingCondition
+	(*FileResult_Quota)(nil),     // 134: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                          // 135: pstorage.meta.fsm.v1.SetLabels.SetEntry
+	nil,                          // 136: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	nil,                          // 137: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                          // 138: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	nil,                          // 139: pstorage.meta.fsm.v1.Node.LabelsEntry
+	nil,                          // 140: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	nil,                          // 141: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	2,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -11940,7 +12197,7 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	29,  // 12: pstorage.meta.fsm.v1.Command.update_server:type_name -> pstorage.meta.fsm.v1.UpdateServer
 	32,  // 13: pstorage.meta.fsm.v1.Command.set_config:type_name -> pstorage.meta.fsm.v1.SetConfig
 	33,  // 14: pstorage.meta.fsm.v1.Command.swept:type_name -> pstorage.meta.fsm.v1.Swept
-	102, // 15: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
+	104, // 15: pstorage.meta.fsm.v1.Command.set_member:type_name -> pstorage.meta.fsm.v1.SetMember
 	35,  // 16: pstorage.meta.fsm.v1.Command.forget:type_name -> pstorage.meta.fsm.v1.Forget
 	3,   // 17: pstorage.meta.fsm.v1.Command.reply:type_name -> pstorage.meta.fsm.v1.Reply
 	37,  // 18: pstorage.meta.fsm.v1.Command.join_member:type_name -> pstorage.meta.fsm.v1.JoinMember
@@ -11956,145 +12213,147 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	50,  // 28: pstorage.meta.fsm.v1.Command.flatten:type_name -> pstorage.meta.fsm.v1.Flatten
 	51,  // 29: pstorage.meta.fsm.v1.Command.flattened:type_name -> pstorage.meta.fsm.v1.Flattened
 	52,  // 30: pstorage.meta.fsm.v1.Command.emptied:type_name -> pstorage.meta.fsm.v1.Emptied
-	53,  // 31: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
+	55,  // 31: pstorage.meta.fsm.v1.Command.set_incoming:type_name -> pstorage.meta.fsm.v1.SetIncoming
 	43,  // 32: pstorage.meta.fsm.v1.Command.snapshot_flushed:type_name -> pstorage.meta.fsm.v1.SnapshotFlushed
 	44,  // 33: pstorage.meta.fsm.v1.Command.give_up_snapshots:type_name -> pstorage.meta.fsm.v1.GiveUpSnapshots
-	73,  // 34: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
-	74,  // 35: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
-	54,  // 36: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
-	56,  // 37: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
+	75,  // 34: pstorage.meta.fsm.v1.Command.set_export:type_name -> pstorage.meta.fsm.v1.SetExport
+	76,  // 35: pstorage.meta.fsm.v1.Command.delete_export:type_name -> pstorage.meta.fsm.v1.DeleteExport
+	56,  // 36: pstorage.meta.fsm.v1.Command.set_schedule:type_name -> pstorage.meta.fsm.v1.SetSchedule
+	58,  // 37: pstorage.meta.fsm.v1.Command.set_quota:type_name -> pstorage.meta.fsm.v1.SetQuota
 	9,   // 38: pstorage.meta.fsm.v1.Command.set_labels:type_name -> pstorage.meta.fsm.v1.SetLabels
-	57,  // 39: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
-	58,  // 40: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
+	59,  // 39: pstorage.meta.fsm.v1.Command.release_server:type_name -> pstorage.meta.fsm.v1.ReleaseServer
+	60,  // 40: pstorage.meta.fsm.v1.Command.drop_server:type_name -> pstorage.meta.fsm.v1.DropServer
 	30,  // 41: pstorage.meta.fsm.v1.Command.servers_changed:type_name -> pstorage.meta.fsm.v1.ServersChanged
-	59,  // 42: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
-	60,  // 43: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
-	61,  // 44: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
-	62,  // 45: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
-	63,  // 46: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
-	64,  // 47: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
-	66,  // 48: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
-	67,  // 49: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
-	68,  // 50: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
-	71,  // 51: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
-	72,  // 52: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
-	75,  // 53: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
-	76,  // 54: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
-	77,  // 55: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
-	78,  // 56: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
-	81,  // 57: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
-	80,  // 58: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
-	83,  // 59: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
-	79,  // 60: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
-	82,  // 61: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
-	84,  // 62: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
-	85,  // 63: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
-	86,  // 64: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
-	87,  // 65: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
-	88,  // 66: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
-	89,  // 67: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
-	90,  // 68: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
-	91,  // 69: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
-	92,  // 70: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
-	93,  // 71: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
-	94,  // 72: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
-	100, // 73: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
-	99,  // 74: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
-	96,  // 75: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
-	97,  // 76: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
-	95,  // 77: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
-	17,  // 78: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
-	5,   // 79: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	106, // 80: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	118, // 81: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	117, // 82: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	114, // 83: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	3,   // 84: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	103, // 85: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	7,   // 86: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	118, // 87: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	132, // 88: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	133, // 89: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	7,   // 90: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	115, // 91: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	8,   // 92: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	134, // 93: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	7,   // 94: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	0,   // 95: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	15,  // 96: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	15,  // 97: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	14,  // 98: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	22,  // 99: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	24,  // 100: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	27,  // 101: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	25,  // 102: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	26,  // 103: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	107, // 104: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	31,  // 105: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	135, // 106: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	34,  // 107: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	36,  // 108: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	42,  // 109: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	118, // 110: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	7,   // 111: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	8,   // 112: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	136, // 113: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	115, // 114: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	55,  // 115: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	109, // 116: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	109, // 117: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	65,  // 118: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	7,   // 119: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	65,  // 120: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	65,  // 121: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	69,  // 122: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	70,  // 123: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	116, // 124: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	117, // 125: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	119, // 126: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	121, // 127: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	122, // 128: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	119, // 129: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	104, // 130: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	86,  // 131: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	124, // 132: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	125, // 133: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	127, // 134: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	129, // 135: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	98,  // 136: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	130, // 137: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	131, // 138: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	131, // 139: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	101, // 140: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	7,   // 141: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	14,  // 142: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	115, // 143: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	55,  // 144: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	105, // 145: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	104, // 146: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	8,   // 147: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	137, // 148: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	16,  // 149: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	138, // 150: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	107, // 151: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	110, // 152: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	112, // 153: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	111, // 154: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	139, // 155: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	48,  // 156: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	119, // 157: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	119, // 158: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	119, // 159: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	124, // 160: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	125, // 161: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	127, // 162: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	129, // 163: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	128, // 164: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	165, // [165:165] is the sub-list for method output_type
-	165, // [165:165] is the sub-list for method input_type
-	165, // [165:165] is the sub-list for extension type_name
-	165, // [165:165] is the sub-list for extension extendee
-	0,   // [0:165] is the sub-list for field type_name
+	61,  // 42: pstorage.meta.fsm.v1.Command.create_target:type_name -> pstorage.meta.fsm.v1.CreateTarget
+	62,  // 43: pstorage.meta.fsm.v1.Command.set_target:type_name -> pstorage.meta.fsm.v1.SetTarget
+	63,  // 44: pstorage.meta.fsm.v1.Command.delete_target:type_name -> pstorage.meta.fsm.v1.DeleteTarget
+	64,  // 45: pstorage.meta.fsm.v1.Command.add_lun:type_name -> pstorage.meta.fsm.v1.AddLun
+	65,  // 46: pstorage.meta.fsm.v1.Command.remove_lun:type_name -> pstorage.meta.fsm.v1.RemoveLun
+	66,  // 47: pstorage.meta.fsm.v1.Command.grow_lun:type_name -> pstorage.meta.fsm.v1.GrowLun
+	68,  // 48: pstorage.meta.fsm.v1.Command.set_account:type_name -> pstorage.meta.fsm.v1.SetAccount
+	69,  // 49: pstorage.meta.fsm.v1.Command.delete_account:type_name -> pstorage.meta.fsm.v1.DeleteAccount
+	70,  // 50: pstorage.meta.fsm.v1.Command.save_reservations:type_name -> pstorage.meta.fsm.v1.SaveReservations
+	73,  // 51: pstorage.meta.fsm.v1.Command.set_key:type_name -> pstorage.meta.fsm.v1.SetKey
+	74,  // 52: pstorage.meta.fsm.v1.Command.set_host:type_name -> pstorage.meta.fsm.v1.SetHost
+	77,  // 53: pstorage.meta.fsm.v1.Command.set_authority:type_name -> pstorage.meta.fsm.v1.SetAuthority
+	78,  // 54: pstorage.meta.fsm.v1.Command.set_protection:type_name -> pstorage.meta.fsm.v1.SetProtection
+	79,  // 55: pstorage.meta.fsm.v1.Command.admit_node:type_name -> pstorage.meta.fsm.v1.AdmitNode
+	80,  // 56: pstorage.meta.fsm.v1.Command.revoke_node:type_name -> pstorage.meta.fsm.v1.RevokeNode
+	83,  // 57: pstorage.meta.fsm.v1.Command.add_token:type_name -> pstorage.meta.fsm.v1.AddToken
+	82,  // 58: pstorage.meta.fsm.v1.Command.bind_server:type_name -> pstorage.meta.fsm.v1.BindServer
+	85,  // 59: pstorage.meta.fsm.v1.Command.bind_member:type_name -> pstorage.meta.fsm.v1.BindMember
+	81,  // 60: pstorage.meta.fsm.v1.Command.revoke_token:type_name -> pstorage.meta.fsm.v1.RevokeToken
+	84,  // 61: pstorage.meta.fsm.v1.Command.rotate_authority:type_name -> pstorage.meta.fsm.v1.RotateAuthority
+	86,  // 62: pstorage.meta.fsm.v1.Command.make_inode:type_name -> pstorage.meta.fsm.v1.MakeInode
+	87,  // 63: pstorage.meta.fsm.v1.Command.change_inode:type_name -> pstorage.meta.fsm.v1.ChangeInode
+	88,  // 64: pstorage.meta.fsm.v1.Command.remove_name:type_name -> pstorage.meta.fsm.v1.RemoveName
+	89,  // 65: pstorage.meta.fsm.v1.Command.rename:type_name -> pstorage.meta.fsm.v1.Rename
+	90,  // 66: pstorage.meta.fsm.v1.Command.write_content:type_name -> pstorage.meta.fsm.v1.WriteContent
+	91,  // 67: pstorage.meta.fsm.v1.Command.set_length:type_name -> pstorage.meta.fsm.v1.SetLength
+	92,  // 68: pstorage.meta.fsm.v1.Command.set_serving_node:type_name -> pstorage.meta.fsm.v1.SetServingNode
+	93,  // 69: pstorage.meta.fsm.v1.Command.remove_serving_node:type_name -> pstorage.meta.fsm.v1.RemoveServingNode
+	94,  // 70: pstorage.meta.fsm.v1.Command.set_resource:type_name -> pstorage.meta.fsm.v1.SetResource
+	95,  // 71: pstorage.meta.fsm.v1.Command.delete_resource:type_name -> pstorage.meta.fsm.v1.DeleteResource
+	96,  // 72: pstorage.meta.fsm.v1.Command.place_resource:type_name -> pstorage.meta.fsm.v1.PlaceResource
+	102, // 73: pstorage.meta.fsm.v1.Command.record_events:type_name -> pstorage.meta.fsm.v1.RecordEvents
+	101, // 74: pstorage.meta.fsm.v1.Command.record_sample:type_name -> pstorage.meta.fsm.v1.RecordSample
+	98,  // 75: pstorage.meta.fsm.v1.Command.set_console_account:type_name -> pstorage.meta.fsm.v1.SetConsoleAccount
+	99,  // 76: pstorage.meta.fsm.v1.Command.delete_console_account:type_name -> pstorage.meta.fsm.v1.DeleteConsoleAccount
+	97,  // 77: pstorage.meta.fsm.v1.Command.set_license:type_name -> pstorage.meta.fsm.v1.SetLicense
+	53,  // 78: pstorage.meta.fsm.v1.Command.begin_copy:type_name -> pstorage.meta.fsm.v1.BeginCopy
+	54,  // 79: pstorage.meta.fsm.v1.Command.end_copy:type_name -> pstorage.meta.fsm.v1.EndCopy
+	17,  // 80: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
+	5,   // 81: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	108, // 82: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	120, // 83: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	119, // 84: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	116, // 85: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	3,   // 86: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	105, // 87: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	7,   // 88: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	120, // 89: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	134, // 90: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	135, // 91: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	7,   // 92: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	117, // 93: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	8,   // 94: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	136, // 95: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	7,   // 96: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	0,   // 97: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	15,  // 98: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	15,  // 99: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	14,  // 100: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	22,  // 101: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	24,  // 102: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	27,  // 103: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	25,  // 104: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	26,  // 105: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	109, // 106: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	31,  // 107: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	137, // 108: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	34,  // 109: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	36,  // 110: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	42,  // 111: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	120, // 112: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	7,   // 113: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	8,   // 114: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	138, // 115: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	117, // 116: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	57,  // 117: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	111, // 118: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	111, // 119: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	67,  // 120: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	7,   // 121: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	67,  // 122: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	67,  // 123: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	71,  // 124: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	72,  // 125: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	118, // 126: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	119, // 127: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	121, // 128: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	123, // 129: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	124, // 130: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	121, // 131: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	106, // 132: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	88,  // 133: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	126, // 134: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	127, // 135: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	129, // 136: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	131, // 137: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	100, // 138: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	132, // 139: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	133, // 140: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	133, // 141: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	103, // 142: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	7,   // 143: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	14,  // 144: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	117, // 145: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	57,  // 146: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	107, // 147: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	106, // 148: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	8,   // 149: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	139, // 150: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	16,  // 151: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	140, // 152: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	109, // 153: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	112, // 154: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	114, // 155: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	113, // 156: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	141, // 157: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	48,  // 158: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	121, // 159: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	121, // 160: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	121, // 161: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	126, // 162: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	127, // 163: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	129, // 164: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	131, // 165: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	130, // 166: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	167, // [167:167] is the sub-list for method output_type
+	167, // [167:167] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -12180,6 +12439,8 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_SetConsoleAccount)(nil),
 		(*Command_DeleteConsoleAccount)(nil),
 		(*Command_SetLicense)(nil),
+		(*Command_BeginCopy)(nil),
+		(*Command_EndCopy)(nil),
 		(*Command_SetAttachment)(nil),
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[3].OneofWrappers = []any{
@@ -12192,16 +12453,16 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[28].OneofWrappers = []any{}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[41].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[75].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[84].OneofWrappers = []any{}
-	file_meta_fsm_fsmpb_command_proto_msgTypes[89].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[77].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[86].OneofWrappers = []any{}
+	file_meta_fsm_fsmpb_command_proto_msgTypes[91].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_command_proto_rawDesc), len(file_meta_fsm_fsmpb_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   139,
+			NumMessages:   141,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
