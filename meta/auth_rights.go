@@ -79,6 +79,8 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_Snapshot_FullMethodName:            mayChange,
 	metapb.Meta_DeleteSnapshot_FullMethodName:      mayChange,
 	metapb.Meta_ProtectSnapshot_FullMethodName:     mayChange,
+	metapb.Meta_SetLabels_FullMethodName:           mayChange,
+	metapb.Meta_CloneVolume_FullMethodName:         mayChange,
 	metapb.Meta_Clone_FullMethodName:               mayChange,
 	metapb.Meta_SwitchSnapshot_FullMethodName:      mayChange,
 	metapb.Meta_Flatten_FullMethodName:             mayChange,

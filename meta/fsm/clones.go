@@ -131,7 +131,7 @@ func (tx *txn) uncloned(volume uint64, going ...uint64) error {
 
 // cloneable returns the snapshot and its file if a clone with these attributes is possible.
 func (tx *txn) cloneable(id []byte, own *fsmpb.Attributes) (*fsmpb.Snapshot, *fsmpb.Node, error) {
-	s, err := tx.liveSnapshot(id)
+	s, err := tx.cloneSource(id)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -150,11 +150,18 @@ func (tx *txn) cloneable(id []byte, own *fsmpb.Attributes) (*fsmpb.Snapshot, *fs
 // clone makes a clone of a snapshot. The clone has its parent's chunk size, so that each of its
 // chunks has a single one in the parent.
 func (tx *txn) clone(c *fsmpb.CloneNode) (*File, error) {
+	if f, err := tx.created(c.Creation); f != nil || err != nil {
+		return f, err
+	}
 	s, of, err := tx.cloneable(c.Snapshot, c.Attributes)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)
 	}
-	f, err := tx.create(&fsmpb.CreateNode{Path: c.Path, Size: s.Size, Attributes: c.Attributes, Created: c.Created})
+	create, err := cloneCreation(c, s.Size)
+	if err != nil {
+		return nil, err
+	}
+	f, err := tx.create(create)
 	if err != nil {
 		return nil, err
 	}

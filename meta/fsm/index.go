@@ -18,6 +18,7 @@ import (
 //
 //	0, counter u8, server u32 or 0 -> u64, absent if 0
 //	set u8, node u64               -> u64: 1, or for Chunked the bytes of the file's chunks
+//	200, UUID; 201, identity u64   -> node u64 (uuids.go)
 //	255                            -> indexVersion u64, applied u64
 //
 // It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date,
@@ -28,7 +29,7 @@ import (
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
 
 // indexVersion must be raised with each change of what the index holds.
-const indexVersion = 1
+const indexVersion = 2
 
 var (
 	indexBucket = []byte("index")
@@ -94,11 +95,12 @@ func (m indexEntry) key() []byte { return binary.BigEndian.AppendUint64([]byte{b
 type indexDelta struct {
 	counters map[counter]uint64
 	members  map[indexEntry]uint64
+	aliases  map[string]uint64
 }
 
 func (d *indexDelta) count(c counter, n uint64) {
 	if d.counters == nil {
-		d.counters, d.members = map[counter]uint64{}, map[indexEntry]uint64{}
+		d.counters, d.members, d.aliases = map[counter]uint64{}, map[indexEntry]uint64{}, map[string]uint64{}
 	}
 	d.counters[c] += n
 }
@@ -118,6 +120,9 @@ func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
 	if !n.Directory && n.ReplacedBy == 0 {
 		d.sum(sumFiles, sign)
 		d.sum(sumBytes, sign*n.Size)
+	}
+	if key := aliasOf(n); key != "" {
+		d.aliases[key] += sign * id
 	}
 	small := n.Small != 0 || n.Link != ""
 	if small {
@@ -160,6 +165,11 @@ func (d *indexDelta) values() map[string]uint64 {
 	for m, n := range d.members {
 		if n != 0 {
 			all[string(m.key())] = n
+		}
+	}
+	for key, n := range d.aliases {
+		if n != 0 {
+			all[key] = n
 		}
 	}
 	return all

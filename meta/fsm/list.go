@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/encoding/protowire"
+
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -34,15 +36,14 @@ func (v *View) ListAfter(path string, recursive bool, after string, limit int) (
 		return nil, false, err
 	}
 	if !n.Directory {
-		return []*File{v.file(id, n)}, false, v.err
-	}
-	var position []string
-	if after != "" {
-		relative, below := strings.CutPrefix(after, v.prefixOf(id))
-		if !below {
-			return nil, false, fmt.Errorf("%s is not below %s: %w", shorten(after), path, ErrInvalid)
+		if after == "" {
+			files = append(files, v.file(id, n))
 		}
-		position = strings.Split(relative, "/")
+		return files, false, v.err
+	}
+	position, err := v.positionOf(id, after)
+	if err != nil {
+		return nil, false, err
 	}
 	v.cacheDirectories()
 	v.walkBelow(id, recursive, position, func(id uint64, n *fsmpb.Node) bool {
@@ -54,6 +55,18 @@ func (v *View) ListAfter(path string, recursive bool, after string, limit int) (
 	return files, more, v.err
 }
 
+// positionOf splits a path below a directory into the names that lead there, for walkBelow.
+func (tx *txn) positionOf(directory uint64, path string) ([]string, error) {
+	if path == "" {
+		return nil, nil
+	}
+	relative, below := strings.CutPrefix(path, tx.prefixOf(directory))
+	if !below {
+		return nil, fmt.Errorf("%s is not below %s: %w", shorten(path), tx.pathOf(directory), ErrInvalid)
+	}
+	return strings.Split(relative, "/"), nil
+}
+
 // prefixOf returns what the paths below a directory begin with.
 func (tx *txn) prefixOf(directory uint64) string {
 	return strings.TrimSuffix(tx.pathOf(directory), "/") + "/"
@@ -62,28 +75,49 @@ func (tx *txn) prefixOf(directory uint64) string {
 // walkBelow calls yield for the entries of a directory that come after a relative path, depth
 // first. It returns false if yield has.
 func (tx *txn) walkBelow(directory uint64, recursive bool, after []string, yield func(uint64, *fsmpb.Node) bool) bool {
+	return tx.walkRecords(directory, recursive, after, func(id uint64, _ []byte) bool {
+		n := tx.node(id)
+		return n != nil && yield(id, n)
+	})
+}
+
+// walkRecords is walkBelow without decoding the nodes.
+func (tx *txn) walkRecords(directory uint64, recursive bool, after []string, yield func(id uint64, record []byte) bool) bool {
 	c, prefix := tx.names.Cursor(), nodeKey(directory)
 	start := prefix
 	if len(after) > 0 {
 		start = nameKeyOf(directory, after[0])
 	}
 	for key, value := c.Seek(start); bytes.HasPrefix(key, prefix); key, value = c.Next() {
-		id, n := number(value), tx.node(number(value))
-		if n == nil {
+		id, record := number(value), tx.nodes.Get(value)
+		if record == nil {
 			tx.fail(fmt.Errorf("name %q has no node: %w", key[len(prefix):], ErrCorrupt))
 			return false
 		}
 		var rest []string
 		if len(after) > 0 && bytes.Equal(key, start) {
 			rest = after[1:]
-		} else if !yield(id, n) {
+		} else if !yield(id, record) {
 			return false
 		}
-		if recursive && n.Directory && !tx.walkBelow(id, true, rest, yield) {
+		if recursive && isDirectory(record) && !tx.walkRecords(id, true, rest, yield) {
 			return false
 		}
 	}
 	return true
+}
+
+// isDirectory reads Node.directory from an encoded node. The field is absent if it is false.
+func isDirectory(record []byte) bool {
+	const directoryField = 3
+	for len(record) > 0 {
+		field, _, size := protowire.ConsumeField(record)
+		if size < 0 || field == directoryField {
+			return size > 0
+		}
+		record = record[size:]
+	}
+	return false
 }
 
 // ListVolumes is List without directories, symbolic links and small files, which it does not visit.

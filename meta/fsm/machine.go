@@ -334,6 +334,8 @@ func (tx *txn) execute(c *fsmpb.Command) (any, error) {
 		return tx.setSchedule(c.SetSchedule)
 	case *fsmpb.Command_SetQuota:
 		return tx.setQuota(c.SetQuota)
+	case *fsmpb.Command_SetLabels:
+		return tx.setLabels(c.SetLabels)
 	}
 	return tx.applyTargets(c)
 }

@@ -39,6 +39,7 @@ func (tx *txn) show(file uint64, n *fsmpb.Node, below uint32) {
 		default:
 			s.Pending = false
 			tx.putSnapshot(s)
+			tx.finishImplicit(s)
 		}
 	}
 }
@@ -95,8 +96,7 @@ func shown(all []*fsmpb.Snapshot) (out []*fsmpb.Snapshot) {
 
 // Took tells whether there is a snapshot with the id, which may be pending.
 func (v *View) Took(id []byte) bool {
-	s := v.snapshot(id)
-	return s != nil && !s.Deleting
+	return completed(v.snapshot(id))
 }
 
 // Unflushed returns the lowest layer of a file, except the last, that may not have been flushed
@@ -116,7 +116,7 @@ func (v *View) Progress(taken *Taken) (all, gone bool) {
 	all = true
 	for _, s := range taken.Snapshots {
 		is := v.snapshot(s.Id)
-		gone = gone || is == nil || is.Deleting
+		gone = gone || !completed(is)
 		all = all && is != nil && !is.Pending
 	}
 	return all && !gone, gone

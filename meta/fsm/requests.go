@@ -170,7 +170,7 @@ func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
 		tx.fail(fmt.Errorf("remembered file %d: %w", r.Id, err))
 	}
 	p := r.Policy
-	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Serving: servingOf(p),
+	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Serving: servingOf(p), UUID: tx.uuidOf(r.Id, r.Node),
 		Policy: Policy{Norm: p.GetNorm(), Min: p.GetMin(), Domain: p.GetFailureDomain(), ChunkSize: p.GetChunkSize(), Tier: p.GetTier()}}
 	if r.Parent != nil {
 		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}

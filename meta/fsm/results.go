@@ -17,6 +17,7 @@ type File struct {
 	// Snapshots is the number of the volume's snapshots, those being deleted included.
 	Snapshots int
 	Serving   Serving
+	UUID      []byte  // of a volume
 	Quotas    []Quota // of the file and of the directories above it, the nearest first
 }
 

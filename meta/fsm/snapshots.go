@@ -165,6 +165,9 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	if err := tx.mayImport(f.File, n, f.Snapshot.Origin); err != nil {
 		return nil, err
 	}
+	if err := tx.checkAnnotations(f, n); err != nil {
+		return nil, err
+	}
 	return n, tx.checkNames(f.File, f.Snapshot)
 }
 
@@ -237,6 +240,7 @@ func (tx *txn) take(f *fsmpb.TakeSnapshot, n *fsmpb.Node) *fsmpb.Snapshot {
 	n.Layers = append(n.Layers, tx.layerAfter(s.Layer))
 	n.Incoming = nil // an import of that snapshot, if there was one, has ended
 	tx.putNode(f.File, n)
+	tx.finishImplicit(s)
 	return s
 }
 

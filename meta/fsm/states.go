@@ -88,6 +88,7 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 	n := &fsmpb.Node{Parent: old.Parent, Name: old.Name, Own: old.Own, ChunkSize: old.ChunkSize, Size: s.Size, Layers: []uint32{FirstLayer}, Clean: true,
 		Created: old.Created, ParentSnapshot: s.Id, Target: old.Target, Identity: cmp.Or(old.Identity, c.File),
 		Schedule: old.Schedule, Posix: old.Posix, Initiators: tx.nobodyKnows()}
+	n.Creation, n.Labels, old.Creation, old.Labels = old.Creation, old.Labels, nil, nil
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
 	tx.moveLun(old.Target, c.File, id)

@@ -9,33 +9,46 @@ import (
 )
 
 func (tx *txn) create(c *fsmpb.CreateNode) (*File, error) {
-	id, parent, name, err := tx.walk(c.Path)
+	if f, err := tx.created(c.Creation); f != nil || err != nil {
+		return f, err
+	}
+	parent, name, err := tx.checkCreate(c)
 	if err != nil {
 		return nil, err
 	}
-	if id != 0 {
-		return nil, fmt.Errorf("%s: %w", c.Path, ErrExists)
-	}
-	if in := tx.node(parent); in == nil || !in.Directory {
-		return nil, fmt.Errorf("%s has no parent directory: %w", c.Path, ErrInvalid)
-	}
-	if err := checkCreation(c); err != nil {
-		return nil, err
-	}
-	if err := tx.charge(parent, 0, c.Size); err != nil {
-		return nil, fmt.Errorf("%s: %w", c.Path, err)
-	}
+	tx.recount(parent, 0, c.Size)
 	n := &fsmpb.Node{Parent: parent, Name: name, Directory: c.Directory, Own: override(nil, c.Attributes), Created: c.Created}
 	if !c.Directory {
 		n.Size, n.Layers, n.Clean = c.Size, []uint32{FirstLayer}, true
 		n.ChunkSize = tx.policyFrom(n.Own, parent).ChunkSize
-		n.Incoming = c.Incoming
+		n.Incoming, n.Creation, n.Labels = c.Incoming, c.Creation, c.Labels
 		n.Initiators = tx.nobodyKnows()
 	}
-	id = tx.count(lastNodeKey)
+	id := tx.count(lastNodeKey)
 	tx.putNode(id, n)
 	tx.put(tx.names, nameKeyOf(parent, name), nodeKey(id))
 	return tx.file(id, n), nil
+}
+
+// checkCreate returns the directory and the name of a new node, if it can be created.
+func (tx *txn) checkCreate(c *fsmpb.CreateNode) (parent uint64, name string, err error) {
+	id, parent, name, err := tx.walk(c.Path)
+	if err != nil {
+		return 0, "", err
+	}
+	if id != 0 {
+		return 0, "", fmt.Errorf("%s: %w", c.Path, ErrExists)
+	}
+	if in := tx.node(parent); in == nil || !in.Directory {
+		return 0, "", fmt.Errorf("%s has no parent directory: %w", c.Path, ErrInvalid)
+	}
+	if err := checkCreation(c); err != nil {
+		return 0, "", err
+	}
+	if err := tx.roomBelow(parent, 0, c.Size); err != nil {
+		return 0, "", fmt.Errorf("%s: %w", c.Path, err)
+	}
+	return parent, name, nil
 }
 
 // checkCreation checks what does not depend on the state.
@@ -45,6 +58,12 @@ func checkCreation(c *fsmpb.CreateNode) error {
 	}
 	if c.Size > MaxSize || c.Directory && c.Size != 0 {
 		return fmt.Errorf("%s: size %d exceeds the maximum volume size of %d bytes: %w", c.Path, c.Size, uint64(MaxSize), ErrInvalid)
+	}
+	if c.Directory && (c.Creation != nil || len(c.Labels) > 0) {
+		return fmt.Errorf("%s: a directory cannot have a UUID or labels: %w", c.Path, ErrInvalid)
+	}
+	if err := CheckLabels(c.Labels); err != nil {
+		return err
 	}
 	return checkNewIncoming(c)
 }

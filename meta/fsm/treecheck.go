@@ -49,7 +49,7 @@ func (v *View) checkParent(id uint64, n *fsmpb.Node) error {
 		return fmt.Errorf("file %d (chunk size %d) has an invalid parent, file %d (%v): %w", id, n.ChunkSize, s.File, file, ErrCorrupt)
 	case v.depth(id) > MaxParents:
 		return fmt.Errorf("file %d has more than %d parents: %w", id, MaxParents, ErrCorrupt)
-	case s.Deleting && v.volumeOf(id) != v.volumeOf(s.File):
+	case s.Deleting && !s.Implicit && v.volumeOf(id) != v.volumeOf(s.File):
 		return fmt.Errorf("file %d is a clone of snapshot %s, which is being deleted: %w", id, snapshotName(s.Id), ErrCorrupt)
 	}
 	return nil

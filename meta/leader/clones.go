@@ -15,10 +15,17 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	if err := newVolume(in.NewPath); err != nil {
 		return nil, Status(err)
 	}
+	c := cloneCommand(in)
+	switch f, err := l.created(c.Creation); { // the snapshot may be deleted by now
+	case err != nil:
+		return nil, Status(err)
+	case f != nil:
+		return info(f), nil
+	}
 	var s *fsmpb.Snapshot
 	err := l.View(func(v *fsm.View) (err error) {
 		if id, ok := fsm.ParseSnapshotID(in.Snapshot); ok && in.Path == "" {
-			s, err = v.Snapshot(id)
+			s, err = v.CloneSource(id)
 			return err
 		}
 		s, err = snapshotAt(v, in.Path, in.Snapshot)
@@ -30,8 +37,8 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	if err := l.allowReplicas(in.Attributes); err != nil {
 		return nil, Status(err)
 	}
-	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Clone{Clone: &fsmpb.CloneNode{
-		Snapshot: s.Id, Path: in.NewPath, Attributes: attributesIn(in.Attributes), Created: unixNow()}}})
+	c.Snapshot = s.Id
+	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Clone{Clone: c}})
 	if err != nil {
 		return nil, Status(err)
 	}

@@ -61,9 +61,13 @@ func info(f *fsm.File) *metapb.FileInfo {
 	if !f.Node.Directory {
 		out.Id, out.Snapshots = f.ID, uint64(f.Snapshots)
 		out.Own.ChunkSize = f.Node.ChunkSize
+		out.Uuid, out.Labels = f.UUID, f.Node.Labels
 	}
 	if o := f.Parent; o != nil {
 		out.Parent = &metapb.ParentSnapshot{Snapshot: o.Id, File: o.File, Layer: o.Layer, Size: o.Size, Path: o.Path, Name: fsm.SnapshotLabel(o.Snapshot)}
+		if o.Implicit { // users know it as the volume
+			out.Parent.Name = ""
+		}
 		out.Flattening = f.Node.Flattening
 	}
 	if i := f.Node.Incoming; i != nil {

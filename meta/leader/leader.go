@@ -131,6 +131,7 @@ type Leader struct {
 	volumeHealth     volumeHealth
 	partlyReconciled partlyReconciled
 	allocating       chunkLocks
+	cloning          cloneQueues
 	licensed         licensedData
 	degradedChunks   chunkCache
 	surveys          surveys

@@ -21,7 +21,8 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 		return nil, Status(err)
 	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{
-		Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(), Incoming: incomingIn(in.Incoming)}}})
+		Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(), Incoming: incomingIn(in.Incoming),
+		Creation: creationOf(in.Uuid, in), Labels: in.Labels}}})
 	if err != nil {
 		return nil, Status(err)
 	}
@@ -118,9 +119,12 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 func (l *Leader) Lookup(_ context.Context, in *metapb.LookupRequest) (out *metapb.FileInfo, err error) {
 	err = l.View(func(v *fsm.View) error {
 		var f *fsm.File
-		if in.Id != 0 {
+		switch {
+		case len(in.Uuid) > 0:
+			f, err = v.ByUUID(in.Uuid)
+		case in.Id != 0:
 			f, err = v.File(in.Id)
-		} else {
+		default:
 			f, err = v.Lookup(in.Path)
 		}
 		if err != nil {

@@ -13,6 +13,9 @@ import (
 // Replay builds the reply to a call that was already executed, from the result of its command. It
 // returns nil, nil for the requests of other services and for empty replies.
 func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, error) {
+	if _, recorded := result.(*fsmpb.Reply); recorded {
+		return nil, nil
+	}
 	switch in := req.(type) {
 	case *metapb.CreateRequest, *metapb.SetAttributesRequest, *metapb.ResizeRequest, *metapb.SetQuotaRequest,
 		*metapb.SetScheduleRequest, *metapb.SetIncomingRequest, *metapb.SetLengthRequest, *metapb.SwitchSnapshotRequest,
@@ -20,6 +23,8 @@ func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, er
 		return info(result.(*fsm.File)), nil
 	case *metapb.MakeInodeRequest, *metapb.ChangeInodeRequest, *metapb.WriteContentRequest:
 		return inode(result.(*fsm.File)), nil
+	case *metapb.SetLabelsRequest:
+		return l.labelsReply(result)
 	case *metapb.SetExportRequest:
 		return exportOut(result.(*fsmpb.Export)), nil
 	case *metapb.ProtectSnapshotRequest:

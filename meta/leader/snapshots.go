@@ -60,7 +60,7 @@ func snapshotStatus(err error) error {
 func snapshotOut(v *fsm.View, s *fsmpb.Snapshot, path string, current []byte) *metapb.Snapshot {
 	return &metapb.Snapshot{Id: s.Id, File: s.File, Path: path, Layer: s.Layer, Parent: s.Parent, Name: s.Name, Description: s.Description,
 		Protected: s.Protected, CreatedUnix: s.Created, Size: s.Size, Deleting: s.Deleting, Origin: s.Origin,
-		Scheduled: s.Scheduled, Current: bytes.Equal(s.Id, current), Clones: v.Clones(s)}
+		Scheduled: s.Scheduled, Current: bytes.Equal(s.Id, current), Clones: v.Clones(s), Labels: s.Labels}
 }
 
 // snapshotsOut describes the snapshots of one volume, oldest first.
@@ -140,6 +140,8 @@ func (l *Leader) ListSnapshots(_ context.Context, in *metapb.ListSnapshotsReques
 			described, _, err := describe(v, s)
 			out.Snapshots = append(out.Snapshots, described)
 			return err
+		case in.Limit > 0 || len(in.Labels) > 0:
+			return searchSnapshots(v, in, out)
 		case in.All:
 			return listAll(v, out)
 		}

@@ -28,6 +28,8 @@ var commands = map[string]string{
 	metapb.Meta_ProtectSnapshot_FullMethodName: "protect_snapshot",
 	metapb.Meta_SwitchSnapshot_FullMethodName:  "switch_snapshot",
 	metapb.Meta_Clone_FullMethodName:           "clone",
+	metapb.Meta_CloneVolume_FullMethodName:     converges,
+	metapb.Meta_SetLabels_FullMethodName:       "set_labels",
 	metapb.Meta_Flatten_FullMethodName:         "flatten",
 	metapb.Meta_Flattened_FullMethodName:       "flattened",
 	metapb.Meta_SetExport_FullMethodName:       "set_export",

@@ -149,10 +149,26 @@ func (e *Engine) Take(ctx context.Context, in *metapb.SnapshotRequest) (*fsm.Tak
 
 // TakeScheduled is Take for schedules.
 func (e *Engine) TakeScheduled(ctx context.Context, in *metapb.SnapshotRequest, kinds uint32) (*fsm.Taken, error) {
+	return e.takeFor(ctx, in, purpose{scheduled: kinds})
+}
+
+// TakeImplicit is Take for the snapshot that creates a clone of a volume.
+func (e *Engine) TakeImplicit(ctx context.Context, path string, id []byte, clone *fsmpb.CloneNode) error {
+	_, err := e.takeFor(ctx, &metapb.SnapshotRequest{Paths: []string{path}, Ids: [][]byte{id}}, purpose{clone: clone})
+	return err
+}
+
+// purpose is what a snapshot is taken for, if no user has requested it.
+type purpose struct {
+	scheduled uint32 // the parts of the schedule
+	clone     *fsmpb.CloneNode
+}
+
+func (e *Engine) takeFor(ctx context.Context, in *metapb.SnapshotRequest, p purpose) (*fsm.Taken, error) {
 	if len(in.Paths) == 0 || len(in.Paths) > MaxFiles || len(in.Ids) != len(in.Paths) {
 		return nil, fmt.Errorf("%d files and %d IDs; expected 1 to %d of each: %w", len(in.Paths), len(in.Ids), MaxFiles, fsm.ErrInvalid)
 	}
-	c, taken, late, err := e.plan(in, kinds)
+	c, taken, late, err := e.plan(in, p)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +195,7 @@ func (e *Engine) take(ctx context.Context, c *fsmpb.TakeSnapshots, paths []strin
 
 // plan makes the command from the files' present holders and layers, or returns snapshots that were
 // taken by an earlier call.
-func (e *Engine) plan(in *metapb.SnapshotRequest, kinds uint32) (c *fsmpb.TakeSnapshots, taken *fsm.Taken, late bool, err error) {
+func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnapshots, taken *fsm.Taken, late bool, err error) {
 	c = &fsmpb.TakeSnapshots{}
 	err = e.state.View(func(v *fsm.View) error {
 		var free []string
@@ -203,7 +219,8 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, kinds uint32) (c *fsmpb.TakeSn
 			}
 			c.Files = append(c.Files, &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: f.Node.Holder.GetId(), Snapshot: &fsmpb.Snapshot{
 				Id: in.Ids[i], Layer: f.Node.Layers[len(f.Node.Layers)-1], Name: in.Name, Description: in.Description, Protected: in.Protected,
-				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: kinds}})
+				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: p.scheduled, Implicit: p.clone != nil, Clone: p.clone,
+				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels)}})
 		}
 		v.MarkGroup(c)
 		if taken, err = v.CheckSnapshots(c); err != nil {
@@ -214,9 +231,23 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, kinds uint32) (c *fsmpb.TakeSn
 		if taken == nil && len(free) > 0 && (err == nil || errors.Is(err, fsm.ErrNotHolder) || errors.Is(err, fsm.ErrNotReconciled)) {
 			return &NoHolderError{free}
 		}
+		if taken != nil {
+			return checkRepeat(in, taken)
+		}
 		return err
 	})
 	return c, taken, late, err
+}
+
+// checkRepeat fails if the snapshots with a request's IDs were taken by a different request.
+func checkRepeat(in *metapb.SnapshotRequest, taken *fsm.Taken) error {
+	for i, s := range taken.Snapshots {
+		if s.Name != in.Name || s.Description != in.Description || s.LabelsDigest != fsm.LabelsDigest(in.Labels) {
+			return fmt.Errorf("the UUID %w: it belongs to snapshot %s@%s, which was created with different arguments",
+				fsm.ErrExists, taken.Files[i].Path[1:], fsm.SnapshotLabel(s))
+		}
+	}
+	return nil
 }
 
 // begin starts a request and sends its orders, or joins a request under way for the same ids.
