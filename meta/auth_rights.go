@@ -26,6 +26,10 @@ const (
 
 // rights has every request that this server answers. It refuses all others.
 var rights = map[string]trust.Roles{
+	metapb.Attachments_ListAttachments_FullMethodName: mayLook,
+	metapb.Attachments_AttachVolume_FullMethodName:    mayChange,
+	metapb.Attachments_DetachVolume_FullMethodName:    mayChange,
+
 	metapb.Meta_List_FullMethodName:              mayLook,
 	metapb.Files_FindInode_FullMethodName:        mayLook,
 	metapb.Files_ListInodes_FullMethodName:       mayLook,

@@ -11,12 +11,14 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
+	"pstorage/meta/targets"
 )
 
 // registerServices registers all gRPC services. Their implementations live for one term of the
 // leader, so each call looks up the current one.
 func (s *Server) registerServices() {
 	route(s, metapb.Meta_ServiceDesc, func(l *leading) metapb.MetaServer { return metaService{l.Leader, l.members, s} }, "Members")
+	route(s, metapb.Attachments_ServiceDesc, func(l *leading) metapb.AttachmentsServer { return l.Leader })
 	route(s, metapb.ChunkServers_ServiceDesc, func(l *leading) metapb.ChunkServersServer { return chunkServersService{l} })
 	route(s, metapb.Console_ServiceDesc, func(l *leading) metapb.ConsoleServer { return consoleService{l.Leader, s} }, "MakeLink")
 	route(s, metapb.Daemons_ServiceDesc, func(l *leading) metapb.DaemonsServer { return daemonsService{leader: l.Leader, server: s} }, "Report")
@@ -25,7 +27,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.Files_ServiceDesc, func(l *leading) metapb.FilesServer { return l.Leader })
 	route(s, metapb.History_ServiceDesc, func(l *leading) metapb.HistoryServer { return l.Leader })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
-	route(s, targetpb.Targets_ServiceDesc, func(l *leading) targetpb.TargetsServer { return l.targets })
+	route(s, targetpb.Targets_ServiceDesc, func(l *leading) targetpb.TargetsServer { return targetsService{l.targets, l.Leader} })
 	route(s, hapb.HA_ServiceDesc, func(l *leading) hapb.HAServer { return haService{l.ha, s} })
 }
 
@@ -123,6 +125,17 @@ func (c chunkServersService) Starting(ctx context.Context, in *metapb.StartingRe
 		return nil, err
 	}
 	return c.Leader.Starting(ctx, in)
+}
+
+// targetsService tells the leader which target daemons are running.
+type targetsService struct {
+	*targets.Service
+	leader *leader.Leader
+}
+
+func (t targetsService) Sync(ctx context.Context, in *targetpb.SyncRequest) (*targetpb.SyncReply, error) {
+	t.leader.HearDaemon(in.Host, in.HostId)
+	return t.Service.Sync(ctx, in)
 }
 
 // haService adds the leader's address to the status.

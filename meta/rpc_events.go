@@ -88,6 +88,10 @@ func volumeEvent(req any) (none events.Event) {
 		return event("volume-changed", fmt.Sprintf("{was|were} resized to %d bytes", in.Size), named(in.Path)...)
 	case *metapb.SetAttributesRequest:
 		return event("volume-changed", "attributes were changed", named(in.Path)...)
+	case *metapb.AttachVolumeRequest:
+		return event("volume-attached", "{was|were} attached to host "+in.Host.GetName()+either(in.ReadOnly, " for reading", ""), named(in.Path)...)
+	case *metapb.DetachVolumeRequest:
+		return event("volume-detached", "{was|were} "+either(in.Force, "forcibly ", "")+"detached from host "+in.Host.GetName(), named(in.Path)...)
 	case *metapb.SetQuotaRequest:
 		return event("quota-set", either(in.Limit == 0, "the quota was removed", fmt.Sprintf("the quota was set to %d bytes", in.Limit)), named(in.Path)...)
 	}

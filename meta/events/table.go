@@ -121,6 +121,8 @@ var Kinds = []Kind{
 	{Code: "volume-created", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-changed", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "volume-removed", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-attached", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "volume-detached", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "file-removed", System: Volumes, Object: health.File, Hourly: many},
 	{Code: "snapshot-taken", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-deleted", System: Volumes, Object: health.Volume, Hourly: many},

@@ -49,6 +49,7 @@ const (
 	Attributed                 // nodes with their own number of replicas, failure domain or tier
 	Chunked                    // files that have chunks
 	Degraded                   // files with chunks that have too few replicas in sync
+	Attached                   // volumes with records of hosts, attached or not
 )
 
 // descriptorName is ploop/descriptor.Name.
@@ -134,6 +135,7 @@ func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
 		Held:        n.Holder != nil || !n.Directory && !n.Clean && n.Epoch != 0,
 		Scheduled:   n.Schedule != nil,
 		Limited:     n.Quota != nil,
+		Attached:    len(n.Attachments.GetHosts()) > 0,
 		Attributed:  n.Own.GetNorm() != 0 || n.Own.GetMin() != 0 || n.Own.GetFailureDomain() != "" || n.Own.GetTier() != 0,
 	} {
 		if is {

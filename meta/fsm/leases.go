@@ -25,6 +25,8 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 		return nil, fmt.Errorf("file %d was replaced: %w", c.File, ErrConflict)
 	case n.Epoch != c.Epoch:
 		return nil, fmt.Errorf("file %d: epoch %d, expected %d: %w", c.File, n.Epoch, c.Epoch, ErrConflict)
+	case n.Attachments.GetRevision() != c.Attachments: // the host may have been detached since the leader admitted it
+		return nil, fmt.Errorf("file %d: attachments: %w", c.File, ErrConflict)
 	}
 	if err := tx.mayImport(c.File, n, c.Incoming); err != nil {
 		return nil, err

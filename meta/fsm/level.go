@@ -82,7 +82,8 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 	116: machineLevel, 117: rotationLevel, 230: accessLevel,
 	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
 	150: servingLevel, 151: servingLevel, 152: servingLevel, 153: servingLevel, 154: servingLevel,
-	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel, 200: licenseLevel}
+	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel, 200: licenseLevel,
+	320: attachmentLevel}
 
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
@@ -108,6 +109,9 @@ func commandLevel(c *fsmpb.Command) uint64 {
 	}
 	if slices.ContainsFunc(c.GetServersChanged().GetServers(), func(s *fsmpb.ServerChanged) bool { return s.Beats > 0 }) {
 		return beatsLevel
+	}
+	if c.GetGrant().GetHolder().GetHostId() != "" {
+		return attachmentLevel
 	}
 	if g := c.GetGrant(); g.GetReadOnly() || g.GetResumes() != 0 || c.GetClose().GetUnchanged() {
 		return dataEpochLevel

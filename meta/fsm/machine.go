@@ -422,9 +422,11 @@ func (tx *txn) applyFiles(c *fsmpb.Command) (any, error) {
 	return tx.applyServing(c)
 }
 
-// applyServing executes the commands for high availability, and those for events and history.
+// applyServing executes the commands for attachments, high availability, events and history.
 func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 	switch c := c.Command.(type) {
+	case *fsmpb.Command_SetAttachment:
+		return tx.setAttachment(c.SetAttachment)
 	case *fsmpb.Command_SetServingNode:
 		return nil, tx.setServingNode(c.SetServingNode)
 	case *fsmpb.Command_RemoveServingNode:

@@ -87,7 +87,7 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 	id := tx.count(lastNodeKey)
 	n := &fsmpb.Node{Parent: old.Parent, Name: old.Name, Own: old.Own, ChunkSize: old.ChunkSize, Size: s.Size, Layers: []uint32{FirstLayer}, Clean: true,
 		Created: old.Created, ParentSnapshot: s.Id, Target: old.Target, Identity: cmp.Or(old.Identity, c.File),
-		Schedule: old.Schedule, Posix: old.Posix, Initiators: tx.nobodyKnows()}
+		Schedule: old.Schedule, Posix: old.Posix, Initiators: tx.nobodyKnows(), Attachments: old.Attachments}
 	n.Creation, n.Labels, old.Creation, old.Labels = old.Creation, old.Labels, nil, nil
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
@@ -155,7 +155,7 @@ func (tx *txn) retire(id uint64, n *fsmpb.Node, to uint64) {
 	if n.Flattening = false; len(n.ParentSnapshot) > 0 {
 		tx.putChild(id, n)
 	}
-	n.ReplacedBy, n.Target, n.Identity, n.Incoming, n.Schedule = to, "", 0, nil, nil
+	n.ReplacedBy, n.Target, n.Identity, n.Incoming, n.Schedule, n.Attachments = to, "", 0, nil, nil, nil
 	n.Emptying = tx.fileCounts(id).Chunks > 0
 	tx.putRetired(id, n)
 }

@@ -79,6 +79,7 @@ func info(f *fsm.File) *metapb.FileInfo {
 	for _, q := range f.Quotas {
 		out.Quotas = append(out.Quotas, &metapb.Quota{Path: q.Path, Limit: q.Limit, Used: q.Used})
 	}
+	out.Sharing = sharingOut(f.Node.Attachments)
 	if h := f.Node.Holder; h != nil {
 		out.Holder, out.HolderHost = clientName(h.Id), h.Host
 	}

@@ -33,7 +33,7 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
-		err := errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths))
+		err := errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.admit(f, in))
 		if err == nil && !in.ReadOnly { // a snapshot moves a small file to chunks, and its writer continues there
 			err = l.opens.checkWriter(f, in.Client, errHeld)
 		}
@@ -70,6 +70,9 @@ func (l *Leader) open(ctx context.Context, in *metapb.OpenRequest, judge func(*f
 	}
 	if errors.Is(err, errHeld) && in.Now {
 		g, err = l.grantNow(ctx, in, judge)
+	}
+	if errors.Is(err, errHeld) && in.Forwards {
+		err = l.route(in, err)
 	}
 	if err != nil {
 		return nil, Status(err)
@@ -110,12 +113,16 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 	var f *fsm.File
 	c := &fsmpb.Grant{Holder: &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host}, Incoming: in.Incoming}
 	if err := l.View(func(v *fsm.View) (err error) {
-		c.Initiators = in.Initiators && v.KnowsInitiators()
 		c.Holder.Lengths = in.SetsLength && v.KnowsFiles()
 		if v.KnowsDataEpochs() {
 			c.ReadOnly, c.Resumes = in.ReadOnly, in.Resumes
 		}
+		if v.KnowsAttachments() {
+			c.Holder.HostId = in.Client.HostId
+		}
 		f, err = toOpen(v, in)
+		// A forwarding front end cannot record the initiators that it serves.
+		c.Initiators = err == nil && in.Initiators && v.KnowsInitiators() && !isShared(v, f)
 		return err
 	}); err != nil {
 		return nil, err
@@ -135,7 +142,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 			clientName(f.Node.Holder.Id), f.Node.Holder.Host, left.Round(time.Millisecond))
 	}
 	defer func() { l.leases.endGrant(f.ID, err == nil) }()
-	c.File, c.Epoch = f.ID, f.Node.Epoch
+	c.File, c.Epoch, c.Attachments = f.ID, f.Node.Epoch, f.Node.Attachments.GetRevision()
 	return propose[*fsm.Granted](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Grant{Grant: c}})
 }
 
@@ -181,6 +188,7 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	l.waiting.note(in.Held, out.Lost)
 	l.partlyReconciled.note(in.Held, out.Lost)
 	l.reports.note(in, out.Lost)
+	l.sharing.noteRenewal(in, out)
 	l.daemons.Waited(time.Duration(in.Io.GetLatencyUs()) * time.Microsecond)
 	out.Protection = l.news(in)
 	return out, nil
@@ -197,6 +205,10 @@ func (l *Leader) holds(in *metapb.RenewRequest) (mine []uint64, out *metapb.Rene
 			}
 			if err != nil || !isHolder(f.Node, in.Client, held.Epoch) || held.Layer > f.Node.Layers[len(f.Node.Layers)-1] { // the last: a snapshot is lost (mds-recover)
 				out.Lost = append(out.Lost, held.File)
+				continue
+			}
+			if f.Node.Holder.Revoked {
+				out.Lost, out.Revoked = append(out.Lost, held.File), append(out.Revoked, held.File)
 				continue
 			}
 			mine = append(mine, held.File)

@@ -101,6 +101,7 @@ type Consensus interface {
 // Leader implements the cluster's services. Its methods may be called from any goroutine.
 type Leader struct {
 	metapb.UnimplementedMetaServer
+	metapb.UnimplementedAttachmentsServer
 	metapb.UnimplementedFilesServer
 	metapb.UnimplementedChunkServersServer
 	metapb.UnimplementedConsoleServer
@@ -121,6 +122,7 @@ type Leader struct {
 	opens            *openFiles
 	waiting          waiting
 	reports          clientReports
+	sharing          sharing
 	disks            disks.Registry
 	health           *health.Board
 	events           *events.Log

@@ -35,6 +35,9 @@ var commands = map[string]string{
 	metapb.Meta_SetExport_FullMethodName:       "set_export",
 	metapb.Meta_DeleteExport_FullMethodName:    "delete_export",
 
+	metapb.Attachments_AttachVolume_FullMethodName: converges,
+	metapb.Attachments_DetachVolume_FullMethodName: converges,
+
 	metapb.Files_MakeInode_FullMethodName:    "make_inode",
 	metapb.Files_ChangeInode_FullMethodName:  "change_inode",
 	metapb.Files_RemoveName_FullMethodName:   "remove_name",

@@ -1,0 +1,79 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+const (
+	// attachmentLevel: volumes have attachments (SetAttachment, Holder.host_id).
+	attachmentLevel = 12
+	// MaxAttachments is the maximum number of hosts on record at one volume, detached ones included.
+	MaxAttachments = maxHosts
+)
+
+// KnowsAttachments reports whether all members support attachments.
+func (v *View) KnowsAttachments() bool { return v.level() >= attachmentLevel }
+
+// IsHost reports whether a record is that of a host. IDs survive a rename, so they decide unless
+// one is missing, as with older clients.
+func IsHost(a *fsmpb.Attachment, name, id string) bool {
+	if a.HostId != "" && id != "" {
+		return a.HostId == id
+	}
+	return a.Host == name
+}
+
+// AttachmentOf returns a host's record at a volume, or nil if it has none.
+func AttachmentOf(n *fsmpb.Node, name, id string) *fsmpb.Attachment {
+	for _, a := range n.Attachments.GetHosts() {
+		if IsHost(a, name, id) {
+			return a
+		}
+	}
+	return nil
+}
+
+// MovesByItself reports whether an iSCSI target or high availability decides which host serves a
+// volume.
+func (v *View) MovesByItself(f *File) bool {
+	return f.Node.Target != "" || len(v.volumeOwners()[f.Path]) > 0
+}
+
+// setAttachment stores or deletes a host's record. A detachment revokes the lease if that host
+// holds it (R19revoke).
+func (tx *txn) setAttachment(c *fsmpb.SetAttachment) (*File, error) {
+	n, err := tx.namedNode(c.File)
+	if err != nil {
+		return nil, err
+	}
+	a := c.Attachment
+	if a.GetHost() == "" || len(a.Host) > MaxHost || len(a.HostId) > MaxHost {
+		return nil, fmt.Errorf("host %q: %w", shorten(a.GetHost()), ErrInvalid)
+	}
+	if n.Attachments.GetRevision() != c.Revision || n.Epoch != c.Epoch {
+		return nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrConflict)
+	}
+	next := &fsmpb.Attachment{Host: a.Host, HostId: a.HostId, State: a.State, ReadOnly: a.ReadOnly, Changed: a.Changed}
+	old := AttachmentOf(n, a.Host, a.HostId)
+	hosts := slices.DeleteFunc(slices.Clone(n.Attachments.GetHosts()), func(h *fsmpb.Attachment) bool { return h == old })
+	if !c.Forget {
+		hosts = append(hosts, next)
+	}
+	if len(hosts) > MaxAttachments {
+		return nil, fmt.Errorf("%s has records of %d hosts, which is the maximum; delete some with detach --forget: %w",
+			tx.pathOf(c.File), MaxAttachments, ErrInvalid)
+	}
+	next.Fenced = old.GetFenced()
+	if a.State == fsmpb.Attachment_DETACHING {
+		next.Fenced = c.Revision + 1
+		if h := n.Holder; h != nil && IsHost(a, h.Host, h.HostId) {
+			h.Revoked = true
+		}
+	}
+	n.Attachments = &fsmpb.Attachments{Revision: c.Revision + 1, Hosts: hosts}
+	tx.putNode(c.File, n)
+	return tx.file(c.File, n), nil
+}

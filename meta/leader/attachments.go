@@ -1,0 +1,229 @@
+package leader
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
+)
+
+// unusedTimeout is how long a change of the attachments waits for a host to close an unused volume.
+const unusedTimeout = 5 * time.Second
+
+// errUnknownHost means that the cluster has no record of a host.
+var errUnknownHost = errors.New("is unknown; check the name, or start pstorage-targetd on that host")
+
+// AttachVolume allows a host to serve a volume. Repeating it changes nothing.
+func (l *Leader) AttachVolume(ctx context.Context, in *metapb.AttachVolumeRequest) (*metapb.VolumeAttachment, error) {
+	f, host, err := l.volumeAndHost(in.Path, in.Host)
+	if err == nil {
+		err = l.View(func(v *fsm.View) error { return checkAttachable(v, f, host, in.ReadOnly) })
+	}
+	if err == nil && in.FenceDead {
+		err = l.detachDead(ctx, f, host)
+	}
+	if err == nil {
+		f, err = l.attachHost(ctx, f.ID, host, in.ReadOnly)
+	}
+	if err != nil {
+		return nil, Status(err)
+	}
+	return l.describeAttachment(f, recordOf(f, host)), nil
+}
+
+func checkAttachable(v *fsm.View, f *fsm.File, host *fsmpb.Attachment, readOnly bool) error {
+	switch a := recordOf(f, host); {
+	case v.MovesByItself(f):
+		return fmt.Errorf("%s is an iSCSI LUN or part of an HA resource, which selects its host: %w", f.Path, fsm.ErrInUse)
+	case isAttached(a) && a.ReadOnly != readOnly:
+		return fmt.Errorf("%s is attached to host %s in the other mode; detach it first: %w", f.Path, a.Host, fsm.ErrInUse)
+	}
+	return nil
+}
+
+// attachHost commits the attachment once it contradicts no current use of the volume.
+func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachment, readOnly bool) (*fsm.File, error) {
+	f, err := l.awaitUnused(ctx, id, func(f *fsm.File, user hostKey) error {
+		switch own := fsm.IsHost(host, user.name, user.id); {
+		case isAttached(recordOf(f, host)):
+		case own && readOnly:
+			return fmt.Errorf("host %s has %s open for writing; disconnect its clients first: %w", user.name, f.Path, fsm.ErrInUse)
+		case !own && !f.Serving.MultiAttach && fsm.AttachmentOf(f.Node, user.name, user.id) == nil:
+			return fmt.Errorf("host %s has %s open without an attachment; attach or detach that host first: %w", user.name, f.Path, fsm.ErrInUse)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if isAttached(recordOf(f, host)) {
+		return f, errors.Join(l.View(func(v *fsm.View) error { return checkAttachable(v, f, host, readOnly) }), l.Verify(ctx))
+	}
+	return l.setAttachment(ctx, f, &fsmpb.Attachment{Host: host.Host, HostId: host.HostId, ReadOnly: readOnly}, false)
+}
+
+func isAttached(a *fsmpb.Attachment) bool { return a != nil && a.State == fsmpb.Attachment_ATTACHED }
+
+func recordOf(f *fsm.File, host *fsmpb.Attachment) *fsmpb.Attachment {
+	return fsm.AttachmentOf(f.Node, host.Host, host.HostId)
+}
+
+// setAttachment commits a record, unless the attachments or the lease have changed since f was
+// read.
+func (l *Leader) setAttachment(ctx context.Context, f *fsm.File, a *fsmpb.Attachment, forget bool) (*fsm.File, error) {
+	a.Changed = unixNow()
+	c := &fsmpb.SetAttachment{File: f.ID, Revision: f.Node.Attachments.GetRevision(), Epoch: f.Node.Epoch, Attachment: a, Forget: forget}
+	return propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_SetAttachment{SetAttachment: c}})
+}
+
+// awaitUnused returns the volume once objects returns nil for every host that has it open. It asks
+// the holder to close the volume if that has no users.
+func (l *Leader) awaitUnused(ctx context.Context, id uint64, objects func(*fsm.File, hostKey) error) (*fsm.File, error) {
+	deadline := time.Now().Add(unusedTimeout)
+	for nudged := uint64(0); ; {
+		f, err := l.currentState(id)
+		if err != nil {
+			return nil, err
+		}
+		if f.Node.Holder != nil && time.Since(l.leases.since) < forwarderTimeout {
+			err = ErrNotYet // some forwarders may not have found this leader yet
+		}
+		for _, user := range l.usersOf(f) {
+			err = cmp.Or(objects(f, user), err)
+		}
+		if err == nil || time.Now().After(deadline) {
+			return f, err
+		}
+		if nudged != f.Node.Epoch {
+			nudged = f.Node.Epoch
+			l.nudge(f)
+		}
+		if err := retry.Sleep(ctx, recallLook); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// usersOf returns the hosts that have a volume open: the holder's, and those that forward to it.
+func (l *Leader) usersOf(f *fsm.File) []hostKey {
+	users := l.sharing.forwardersOf(f.ID)
+	if h := f.Node.Holder; !l.LeaseOver(f.ID, f.Node) && !h.Revoked {
+		users = append(users, hostKey{h.Host, h.HostId})
+	}
+	return users
+}
+
+// currentState returns the file that has a volume's name, which a rollback passes on.
+func (l *Leader) currentState(id uint64) (f *fsm.File, err error) {
+	err = l.View(func(v *fsm.View) error {
+		f, err = v.File(cmp.Or(v.Node(id).GetReplacedBy(), id))
+		return err
+	})
+	return f, err
+}
+
+// volumeAndHost looks up the arguments of a request. Of the host's record, only the name and the ID
+// are meaningful.
+func (l *Leader) volumeAndHost(path string, name *metapb.HostName) (f *fsm.File, host *fsmpb.Attachment, err error) {
+	err = l.View(func(v *fsm.View) error {
+		if f, err = v.Lookup(path); err != nil {
+			return err
+		}
+		if f.Node.Directory || f.Node.Link != "" || f.Node.Small != 0 {
+			return invalid("%s is not a volume", f.Path)
+		}
+		host, err = findHost(v, f, name)
+		return err
+	})
+	return f, host, err
+}
+
+// findHost refuses an unknown name: detaching a misspelled host would seem to succeed.
+func findHost(v *fsm.View, f *fsm.File, h *metapb.HostName) (*fsmpb.Attachment, error) {
+	name := h.GetName()
+	if h.GetId() != "" {
+		return &fsmpb.Attachment{Host: name, HostId: h.Id}, nil
+	}
+	named := slices.DeleteFunc(slices.Clone(f.Node.Attachments.GetHosts()), func(a *fsmpb.Attachment) bool { return !hasName(a, name) })
+	switch known := cmp.Or(v.Host(name), v.HostNamed(name)); {
+	case len(named) > 1:
+		return nil, invalid("%s has several hosts named %s; use the host ID that pstorage attachments shows", f.Path, name)
+	case len(named) == 1:
+		return named[0], nil
+	case known != nil:
+		return &fsmpb.Attachment{Host: known.Name, HostId: known.Id}, nil
+	case name != "" && f.Node.Holder.GetHost() == name:
+		return &fsmpb.Attachment{Host: name, HostId: f.Node.Holder.HostId}, nil
+	}
+	return nil, fmt.Errorf("host %.60q %w", name, errUnknownHost)
+}
+
+func hasName(a *fsmpb.Attachment, name string) bool {
+	return name != "" && (a.Host == name || a.HostId == name)
+}
+
+// ListAttachments lists the records of one volume or of all, by volume and host.
+func (l *Leader) ListAttachments(ctx context.Context, in *metapb.ListAttachmentsRequest) (*metapb.ListAttachmentsReply, error) {
+	var files []*fsm.File
+	err := l.View(func(v *fsm.View) error {
+		if in.Path != "" {
+			f, err := v.Lookup(in.Path)
+			files = append(files, f)
+			return err
+		}
+		for id := range v.IDs(fsm.Attached) {
+			if f, err := v.File(id); err == nil {
+				files = append(files, f)
+			}
+		}
+		return nil
+	})
+	if err = cmp.Or(err, l.Verify(ctx)); err != nil {
+		return nil, Status(err)
+	}
+	out := &metapb.ListAttachmentsReply{}
+	for _, f := range files {
+		for _, a := range f.Node.Attachments.GetHosts() {
+			if in.Host == "" || hasName(a, in.Host) {
+				out.Attachments = append(out.Attachments, l.describeAttachment(f, a))
+			}
+		}
+	}
+	slices.SortFunc(out.Attachments, func(a, b *metapb.VolumeAttachment) int {
+		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Attachment.Host.Name, b.Attachment.Host.Name))
+	})
+	return out, nil
+}
+
+func (l *Leader) describeAttachment(f *fsm.File, a *fsmpb.Attachment) *metapb.VolumeAttachment {
+	h := f.Node.Holder
+	out := &metapb.VolumeAttachment{Path: f.Path, Attachment: attachmentOut(a)}
+	if isAttached(a) {
+		out.Holder = !l.LeaseOver(f.ID, f.Node) && fsm.IsHost(a, h.Host, h.HostId)
+		out.Forwarding = !out.Holder && slices.ContainsFunc(l.sharing.forwardersOf(f.ID), func(u hostKey) bool { return fsm.IsHost(a, u.name, u.id) })
+	}
+	return out
+}
+
+func attachmentOut(a *fsmpb.Attachment) *metapb.Attachment {
+	return &metapb.Attachment{Host: &metapb.HostName{Name: a.Host, Id: a.HostId}, State: metapb.Attachment_State(a.State),
+		ReadOnly: a.ReadOnly, Fenced: a.Fenced, ChangedUnix: a.Changed}
+}
+
+func sharingOut(all *fsmpb.Attachments) *metapb.Sharing {
+	if all == nil {
+		return nil
+	}
+	out := &metapb.Sharing{Revision: all.Revision}
+	for _, a := range all.Hosts {
+		out.Attachments = append(out.Attachments, attachmentOut(a))
+	}
+	return out
+}
