@@ -40,6 +40,8 @@ type Client struct {
 
 	copyRate atomic.Uint64 // recovery's limit on what flattening copies, in bytes per second; 0: none
 
+	forwardAddress atomic.Value // string
+
 	mu      sync.Mutex
 	closed  bool
 	cluster [16]byte
@@ -62,7 +64,7 @@ func New(cfg Config) (*Client, error) {
 		renewNow: make(chan struct{}, 1),
 		orders:   map[volumeOrder]bool{}, parents: parents{opening: newChanMutex(), open: map[[16]byte]*sharedSnapshot{}}}
 	c.guard = newGuard(&c.cfg)
-	c.me = &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: cfg.Host}
+	c.me = &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: cfg.Host, HostId: cfg.HostID}
 	c.node.init(c)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if cfg.Registry != nil {

@@ -105,8 +105,8 @@ type Config struct {
 	ClusterID [16]byte
 	// Host identifies this machine, whose replicas are read first. Empty: its host name.
 	Host string
-	// HostID is the ID that chunk servers append to a default host name such as localhost; may be
-	// empty.
+	// HostID identifies the host in attachments. Chunk servers append it to a default host name such
+	// as localhost. It may be empty.
 	HostID   string
 	Logger   *slog.Logger          // nil: none
 	Registry prometheus.Registerer // nil: none
@@ -147,6 +147,11 @@ type OpenOptions struct {
 	Now bool
 	// Resumes is the Volume.DataEpoch under which the user has held the file, and lost the lease.
 	Resumes uint64
+	// Forwards is for front ends that share volumes (package target/forward). An error of Open may
+	// then name the holder (RouteOf), and the user must call Volume.ConfirmAttachments.
+	Forwards bool
+	// Since is the revision of the attachments under which a forwarding front end opened the volume.
+	Since *uint64
 
 	brief     bool      // opened by a takeover, for a moment: losing the lease is no fault
 	leftOut   rules.Set // set by tests

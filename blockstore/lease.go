@@ -62,6 +62,7 @@ func (c *Client) renewLoop() {
 // renew renews all leases with one call, and hears how connections to chunk servers are protected.
 func (c *Client) renew() {
 	req := &metapb.RenewRequest{Client: c.me, Protection: new(c.guard.Mark())}
+	req.ForwardAddress, _ = c.forwardAddress.Load().(string)
 	held := c.held()
 	chunks, room := map[*Volume]uint64{}, maxUnreconciled
 	for _, v := range held {
@@ -71,6 +72,7 @@ func (c *Client) renew() {
 			h.Unreconciled, room = *left, room-len(*left)
 		}
 		h.StalledMs, h.Awaited = v.stalled()
+		h.Attachments = v.confirmedAttachments()
 		req.Held = append(req.Held, h)
 	}
 	c.describe(req, held)
@@ -129,7 +131,11 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 	c.copyRate.Store(rep.CopyRate)
 	for _, file := range rep.Lost {
 		if v := held[file]; v != nil {
-			if !v.lease.given.Load() {
+			switch {
+			case v.lease.given.Load():
+			case slices.Contains(rep.Revoked, file):
+				v.revoke()
+			default:
 				v.loseLease("the metadata servers report that this client no longer holds the lease")
 			}
 			delete(held, file)
@@ -140,6 +146,7 @@ func (c *Client) renewed(held map[uint64]*Volume, sent int64, rep *metapb.RenewR
 			v.Grow(int64(info.Size))
 			v.setMinReplicas(info.Effective)
 			v.hearLosses(info.Losses)
+			v.hearSharing(info)
 		}
 	}
 	for _, v := range held {
@@ -189,6 +196,9 @@ func (v *Volume) resumeRequests() {
 		v.submit(batch)
 	}
 }
+
+// LeaseLost reports whether the volume has lost its lease for good.
+func (v *Volume) LeaseLost() bool { return v.lease.lost.Load() }
 
 // Lease returns what the volume's lease consists of: the file, the epoch that it was opened with,
 // and the client's identity. They stay the same when the lease is lost.

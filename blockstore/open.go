@@ -21,8 +21,10 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 	opt.leftOut |= c.cfg.LeftOut
 	sent := c.leaseNow()
 	rep, err := c.meta.Open(ctx, &metapb.OpenRequest{Client: c.me, Path: path, Incoming: opt.Incoming, ReadsParent: true, Initiators: true,
-		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now, ReadOnly: opt.ReadOnly, Resumes: opt.Resumes})
+		Lengths: true, SetsLength: opt.SetsLength, File: opt.File, Now: opt.Now, ReadOnly: opt.ReadOnly, Resumes: opt.Resumes,
+		Forwards: opt.Forwards, Since: opt.Since})
 	if err != nil {
+		c.follow(RouteOf(err).GetProtection())
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
 	v, err := c.newVolume(rep, opt)
@@ -102,6 +104,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.servers.Store(new([]*volumeServer))
 	v.size.Store(deviceSize(info, opt))
 	v.losses.file.Store(info.Losses)
+	v.sharing.info.Store(info)
 	v.ctx, v.cancel = context.WithCancel(context.Background())
 	v.filler.ctx, v.filler.cancel = context.WithCancel(v.ctx)
 	return v, nil

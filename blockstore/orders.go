@@ -63,6 +63,7 @@ func (c *Client) dispatch(o *metapb.Order) {
 	for _, v := range c.open() {
 		if slices.Contains(o.Release, v.file) {
 			v.wanted.Tell()
+			c.renewSoon() // the reply says whether the attachments have changed, or a front end wants to forward
 		}
 	}
 	c.wg.Go(func() {

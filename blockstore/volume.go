@@ -55,6 +55,7 @@ type Volume struct {
 	flushPredictor flushPredictor
 	losses         losses
 	wanted         block.Watchers // told when another client wants the volume
+	sharing        sharing
 	alloc          allocator
 	gate           writeGate
 

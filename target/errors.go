@@ -33,6 +33,8 @@ func explain(err error) error {
 		return err
 	case codes.NotFound:
 		return block.ErrNotFound
+	case codes.PermissionDenied:
+		return fmt.Errorf("%w: %s", block.ErrDetached, st.Message())
 	case codes.Unavailable, codes.FailedPrecondition, codes.DeadlineExceeded:
 		return fmt.Errorf("%w: %s", ErrNotNow, st.Message())
 	default:

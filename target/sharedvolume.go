@@ -166,6 +166,7 @@ func openVolume(ctx context.Context, e *sharedVolume) (block.Device, error) {
 	if w, ok := device.(interface{ OnWanted(func()) (stop func()) }); ok {
 		w.OnWanted(e.release)
 	}
+	info.ReadOnly = isAttachedReadOnly(device)
 	e.info, e.file = info, f.Id
 	if f.Disk == "" {
 		return device, nil
@@ -258,7 +259,7 @@ func (e *sharedVolume) idle() {
 		return
 	}
 	after := idleTimeout
-	if e.closeAtOnce || e.volumes.closed || e.volumes.shared[e.name] != e {
+	if e.closeAtOnce || e.volumes.closed || e.volumes.shared[e.name] != e || isForwarding(e.device) {
 		after = 0
 	}
 	if e.timer == nil {
@@ -308,6 +309,9 @@ func (v *Volumes) Close() error {
 	for _, e := range all {
 		<-e.gone
 		errs = append(errs, e.closeErr)
+	}
+	if v.node != nil {
+		v.node.Close()
 	}
 	return errors.Join(errs...)
 }

@@ -17,6 +17,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
 	"pstorage/ploop/namespace"
+	"pstorage/target/forward"
 )
 
 const (
@@ -37,6 +38,10 @@ const (
 type Volumes struct {
 	meta metapb.MetaClient
 	open func(ctx context.Context, path string) (block.Device, error)
+
+	client   *blockstore.Client
+	roomWait time.Duration
+	node     *forward.Node // nil: volumes are not shared with other front ends
 
 	openSnapshot func(ctx context.Context, path, name string) (snapshot, error)
 	disks        *namespace.Disks // nil: descriptors of ploop disks are files like others
@@ -62,6 +67,7 @@ func NewVolumes(client *blockstore.Client, meta metapb.MetaClient, roomWait time
 		}
 		return v, nil
 	})
+	v.client, v.roomWait = client, roomWait
 	v.openSnapshot = func(ctx context.Context, path, name string) (snapshot, error) {
 		s, err := client.OpenSnapshot(ctx, path, name)
 		if err != nil {

@@ -8,6 +8,9 @@ import (
 // ErrNotFound: the catalog has no volume with that name.
 var ErrNotFound = errors.New("no such volume")
 
+// ErrDetached means that this host may not open the volume until it is attached to it.
+var ErrDetached = errors.New("access denied")
+
 // VolumeInfo describes a volume without opening it.
 type VolumeInfo struct {
 	Name     string   // without a leading slash

@@ -149,6 +149,7 @@ func (o *targetOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime, 
 	}
 	volumes, identity := s.Store, s.Identity
 	catalog := target.NewVolumes(volumes, meta, o.spaceTimeout)
+	catalog.Share(meta.Leader, h.Logger)
 	names := files.NewClient(files.Config{Meta: meta, Store: volumes, Identity: identity, Logger: h.Logger, RoomWait: o.spaceTimeout})
 	c.Add(names.Close)
 	catalog.ServeDisks(namespace.New(names))

@@ -66,7 +66,8 @@ const (
 // errNotHeld means that this process does not hold the volume's lease, or not any more.
 var errNotHeld = errors.New("this host does not hold the volume's lease")
 
-// Lease identifies the lease under which this process uses a volume.
+// Lease identifies the lease under which this process uses a volume. The epoch is 0 while the
+// process forwards to the holder, and can load reservations but not change them.
 type Lease struct {
 	File, Epoch uint64
 	Client      [16]byte
@@ -135,7 +136,7 @@ func (s *Store) Load(id [16]byte) (state scsi.ReservationState, err error) {
 	}
 	v.lease, v.unconfirmed = lease, nil
 	v.learn(reply)
-	state.Mistaken, state.Known, state.KnowsAll = reply.Outsiders, reply.Known.GetPorts(), reply.Known != nil
+	state.Mistaken, state.Known, state.KnowsAll = reply.Outsiders, reply.Known.GetPorts(), reply.Known != nil && lease.Epoch != 0
 	return state, nil
 }
 
@@ -155,6 +156,9 @@ func (s *Store) Save(id [16]byte, state scsi.ReservationState) error {
 	v := s.volume(id)
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if now, ok := s.leases.Lease(id); ok && v.lease.Epoch == 0 && v.lease.File == now.File { // it was forwarding at the load
+		v.lease = now
+	}
 	if v.lease.Epoch == 0 {
 		return fmt.Errorf("save reservations: %w", errNotHeld)
 	}

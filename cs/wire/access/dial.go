@@ -36,7 +36,7 @@ func (g *Guard) Dial(ctx context.Context, address string, hello wire.Hello) (*Co
 func (g *Guard) Open(ctx context.Context, nc net.Conn, address string, hello wire.Hello) (*Conn, error) {
 	out := &Conn{guard: g, since: time.Now()}
 	if !isUnix(address) {
-		proved, err := g.prove(ctx, nc, address)
+		proved, err := g.prove(ctx, nc, address, trust.Chunks)
 		if err != nil {
 			return nil, fmt.Errorf("%w: chunk server at %s: %w", wire.ErrConn, address, err)
 		}
@@ -49,7 +49,7 @@ func (g *Guard) Open(ctx context.Context, nc net.Conn, address string, hello wir
 	return out, nil
 }
 
-func (g *Guard) prove(ctx context.Context, nc net.Conn, address string) (*transport.Conn, error) {
+func (g *Guard) prove(ctx context.Context, nc net.Conn, address string, roles trust.Roles) (*transport.Conn, error) {
 	protocol, err := g.protocol(address)
 	switch {
 	case err != nil:
@@ -58,7 +58,7 @@ func (g *Guard) prove(ctx context.Context, nc net.Conn, address string) (*transp
 	case protocol == "":
 		return g.endpoint.Plain(nc)
 	}
-	return g.endpoint.Client(ctx, nc, protocol, trust.Chunks)
+	return g.endpoint.Client(ctx, nc, protocol, roles)
 }
 
 // protocol returns what to speak with the chunk server at an address; "": the connection is plain.

@@ -1,0 +1,87 @@
+package blockstore
+
+import (
+	"context"
+	"sync/atomic"
+
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/blockstore/block"
+	"pstorage/cs/wire/access"
+	"pstorage/meta/metapb"
+)
+
+// sharing is what a volume keeps for a front end that accepts forwarded requests
+// (OpenOptions.Forwards).
+type sharing struct {
+	info      atomic.Pointer[metapb.FileInfo]
+	confirmed atomic.Uint64 // revision of the attachments
+	watchers  block.Watchers
+}
+
+// RouteOf returns the holder to which a front end may forward, if an error of Open names one.
+func RouteOf(err error) *metapb.Route {
+	for _, detail := range status.Convert(err).Details() {
+		if route, ok := detail.(*metapb.Route); ok && route.File != nil {
+			return route
+		}
+	}
+	return nil
+}
+
+// Self returns how the client names itself to the metadata servers.
+func (c *Client) Self() *metapb.Client { return proto.CloneOf(c.me) }
+
+// Guard returns the guard that protects the client's data connections.
+func (c *Client) Guard() *access.Guard { return c.guard }
+
+// SetForwardAddress publishes the address at which this process accepts forwarded requests.
+func (c *Client) SetForwardAddress(address string) {
+	c.forwardAddress.Store(address)
+	c.renewSoon()
+}
+
+// Info returns the file's description from the last grant or renewal. It must not be changed.
+func (v *Volume) Info() *metapb.FileInfo { return v.sharing.info.Load() }
+
+// OnSharing has f called after each renewal of a volume that has attachments or forwarders, and
+// after its host was detached, until stop is called. f must not block.
+func (v *Volume) OnSharing(f func()) (stop func()) { return v.sharing.watchers.Add(f) }
+
+// ConfirmAttachments tells the leader that no request of a host that was detached up to a revision
+// is in flight, or will be accepted (R19confirm).
+func (v *Volume) ConfirmAttachments(revision uint64) {
+	if v.sharing.confirmed.Load() < revision {
+		raiseTo(&v.sharing.confirmed, revision)
+		v.c.renewSoon()
+	}
+}
+
+// confirmedAttachments returns the value for metapb.Held.
+func (v *Volume) confirmedAttachments() *uint64 {
+	if !v.opt.Forwards {
+		return nil
+	}
+	return new(v.sharing.confirmed.Load())
+}
+
+// hearSharing takes the description from a renewal. A deposed leader cannot answer one, so the
+// revision never falls.
+func (v *Volume) hearSharing(info *metapb.FileInfo) {
+	if v.sharing.info.Store(info); info.Sharing != nil {
+		v.sharing.watchers.Tell()
+	}
+}
+
+// revoke ends the lease of a volume whose host was detached, and gives it back so that the next
+// holder need not wait for it to expire.
+func (v *Volume) revoke() {
+	v.loseLease("this host was detached from the volume")
+	v.c.wg.Go(func() {
+		ctx, cancel := context.WithTimeout(v.c.ctx, rpcTimeout)
+		defer cancel()
+		_, _ = v.c.meta.CloseFile(ctx, &metapb.CloseFileRequest{Client: v.c.me, File: v.file, Epoch: v.epoch}) // otherwise it expires
+		v.sharing.watchers.Tell()
+	})
+}

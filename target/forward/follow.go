@@ -1,0 +1,115 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/blockstore"
+	"pstorage/blockstore/block"
+	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
+)
+
+const (
+	// pollInterval is how often a device with a session asks for the lease. Without one it begins at
+	// firstPoll.
+	pollInterval = 500 * time.Millisecond
+	firstPoll    = 2 * time.Millisecond
+	// openTimeout limits one attempt to get the lease, with the loading of the chunk map.
+	openTimeout = 12 * time.Second
+	// closeGrace is how long an attempt continues after Close. An interrupted one may leave a lease
+	// that others have to wait for.
+	closeGrace = time.Second
+)
+
+// follow keeps a session with the current holder until the device has the lease or has failed.
+func (d *device) follow(ctx context.Context, route *metapb.Route) {
+	defer close(d.ended)
+	v, err := d.awaitLease(ctx, route)
+	if err != nil {
+		d.fail(err)
+		return
+	}
+	d.log.Info("took the lease over from another front end")
+	d.becomeLocal(d.node.hold(v))
+}
+
+// awaitLease forwards until it returns. No session is left then.
+func (d *device) awaitLease(ctx context.Context, route *metapb.Route) (*blockstore.Volume, error) {
+	var l *link
+	defer func() { l.end() }()
+	for backoff := retry.NewBackoff(firstPoll, pollInterval); ; {
+		if route != nil && !l.serves(route) {
+			l.end()
+			l = d.connect(ctx, route)
+		}
+		if l.await(ctx, backoff.NextBackOff()) {
+			backoff.Reset()
+		}
+		if ctx.Err() != nil {
+			return nil, block.ErrClosed
+		}
+		v, err := d.open(ctx)
+		switch route = blockstore.RouteOf(err); {
+		case err == nil:
+			return v, nil
+		case route != nil:
+			d.learn(route.File)
+		case status.Code(err) == codes.PermissionDenied, status.Code(err) == codes.NotFound:
+			return nil, err
+		default:
+			d.log.Warn("cannot ask for the lease", "error", err)
+		}
+	}
+}
+
+func (d *device) open(ctx context.Context) (*blockstore.Volume, error) {
+	attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), openTimeout)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(closeGrace, cancel) })()
+	return d.node.cfg.Client.Open(attempt, d.path, d.opt)
+}
+
+// becomeLocal sends the queued requests, and all later ones, to the volume itself.
+func (d *device) becomeLocal(h *held) {
+	d.learn(h.Info())
+	h.OnLoss(d.lossWatchers.Tell)
+	h.OnWanted(d.wantWatchers.Tell)
+	d.mu.Lock()
+	resumes := d.resumes
+	d.mu.Unlock()
+	if resumes { // before any flush can reach the volume
+		h.Resumed()
+	}
+	d.mu.Lock()
+	queue, resumedSince := d.queue, d.resumes && !resumes
+	d.queue = nil
+	d.local.Store(h)
+	d.plain.Store(!d.lossUntold)
+	d.mu.Unlock()
+	if resumedSince {
+		h.Resumed()
+	}
+	h.Grow(d.size.Load())
+	d.Submit(queue)
+}
+
+// fail ends the device. To its users, a detachment or a deletion is the loss of a lease.
+func (d *device) fail(cause error) {
+	d.cause = cause
+	err := cause
+	if !errors.Is(cause, block.ErrClosed) {
+		d.log.Error("forwarding has ended", "reason", status.Convert(cause).Message())
+		err = fmt.Errorf("%s: %w", d.path, block.ErrLostLease)
+	}
+	d.mu.Lock()
+	queue := d.queue
+	d.queue, d.err = nil, err
+	d.mu.Unlock()
+	d.Submit(queue)
+}

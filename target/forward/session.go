@@ -1,0 +1,264 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"pstorage/blockstore/block"
+	"pstorage/meta/retry"
+	"pstorage/target/forward/forwardpb"
+)
+
+const (
+	// sessionBudget limits the memory for the requests and replies of one session. Each request
+	// counts as at least minCost, which allows 1,024 at a time.
+	sessionBudget = 2 * block.MaxTransfer
+	minCost       = 64 << 10
+
+	forwardedFlags = block.FUA | block.NoUnmap | block.Atomic
+)
+
+// session is the holder's end of a connection from another front end.
+type session struct {
+	held   *held
+	peer   *stream
+	hello  *forwardpb.Hello
+	hangUp context.CancelFunc
+	budget *semaphore.Weighted
+	wake   chan struct{} // there are replies to send
+	// drained is closed when the session has stopped and has no request in flight.
+	drained chan struct{}
+
+	mu       sync.Mutex
+	stopped  bool // it starts no more requests
+	doubtful bool // a request was started and gets no reply
+	inFlight int
+	replies  []queuedReply
+}
+
+type queuedReply struct {
+	*forwardpb.Reply
+	cost int64
+}
+
+func newSession(h *held, peer *stream, hello *forwardpb.Hello, hangUp context.CancelFunc) *session {
+	return &session{held: h, peer: peer, hello: hello, hangUp: hangUp, budget: semaphore.NewWeighted(sessionBudget),
+		wake: make(chan struct{}, 1), drained: make(chan struct{})}
+}
+
+// begin admits the session, and waits until those that it replaces have drained (R20session,
+// R20drain).
+func (s *session) begin(ctx context.Context) error {
+	switch {
+	case s.hello.Version != version:
+		return errVersion
+	case s.held == nil || s.held.LeaseLost():
+		return errNotHeld
+	}
+	older, err := s.held.add(s)
+	if err != nil {
+		return err
+	}
+	for _, o := range older {
+		o.abort()
+	}
+	for _, o := range older {
+		select {
+		case <-o.drained:
+		case <-ctx.Done():
+			s.stop()
+			return errReplaced
+		}
+	}
+	return nil
+}
+
+// run serves the session until its connection ends.
+func (s *session) run(ctx context.Context) {
+	log := s.held.node.cfg.Logger.With("volume", s.held.Path(), "host", s.hello.Host)
+	log.Info("accepting forwarded requests")
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		if s.write(ctx) != nil {
+			s.abort()
+		}
+	})
+	err := s.read(ctx)
+	s.abort()
+	writer.Wait()
+	log.Info("forwarding session ended", "reason", err)
+}
+
+// read starts the requests as they arrive. A stopped session discards them, because closing a
+// socket with unread data would destroy the replies in transit.
+func (s *session) read(ctx context.Context) error {
+	for {
+		m := &forwardpb.Request{}
+		if err := readFrame(s.peer.in, maxMessage, m); err != nil {
+			return err
+		}
+		if m.Id == 0 {
+			continue
+		}
+		cost := max(minCost, int64(len(m.Data)+len(m.Compare)), int64(min(m.Extents, maxExtents))*64)
+		if block.Op(m.Op) == block.Read {
+			if m.Length < 0 || m.Length > block.MaxTransfer {
+				return fmt.Errorf("%w: a read of %d bytes", errProtocol, m.Length)
+			}
+			cost = max(cost, m.Length)
+		}
+		if err := s.budget.Acquire(ctx, cost); err != nil {
+			return err
+		}
+		if s.enter() {
+			s.start(ctx, m, cost)
+		} else {
+			s.budget.Release(cost)
+		}
+	}
+}
+
+// enter counts a request as in flight, unless the session has stopped.
+func (s *session) enter() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.stopped {
+		s.inFlight++
+	}
+	return !s.stopped
+}
+
+func (s *session) start(ctx context.Context, m *forwardpb.Request, cost int64) {
+	s.held.Grow(m.Size)
+	reply := queuedReply{&forwardpb.Reply{Id: m.Id}, cost}
+	if m.Extents > 0 {
+		go func() {
+			extents, err := s.held.Extents(ctx, m.Offset, m.Length, int(min(m.Extents, maxExtents)))
+			for _, e := range extents {
+				reply.Extents = append(reply.Extents, &forwardpb.Extent{Offset: e.Offset, Length: e.Length, Allocated: e.Allocated, Zero: e.Zero})
+			}
+			s.finish(reply, err)
+		}()
+		return
+	}
+	r := &block.Request{Op: block.Op(m.Op), Flags: block.Flags(m.Flags) & forwardedFlags, Offset: m.Offset, Length: m.Length,
+		Data: m.Data, Compare: m.Compare, Done: s, Owner: reply}
+	if r.Op == block.Read {
+		r.Data = make([]byte, r.Length)
+	}
+	if m.Resumed {
+		s.held.Resumed()
+	}
+	s.held.Submit([]*block.Request{r})
+}
+
+// Complete implements block.Completer.
+func (s *session) Complete(batch []*block.Request) {
+	for _, r := range batch {
+		reply := r.Owner.(queuedReply)
+		if reply.Miscompare = uint32(r.Miscompare); r.Op == block.Read && r.Err == nil {
+			reply.Data = r.Data
+		}
+		s.finish(reply, r.Err)
+	}
+}
+
+// finish queues a reply. A request that fails because the lease has ended gets none: the other
+// front end sends it to the next holder.
+func (s *session) finish(reply queuedReply, err error) {
+	unanswered := errors.Is(err, block.ErrLostLease) || errors.Is(err, block.ErrClosed)
+	setError(reply.Reply, err)
+	s.change(func() {
+		s.inFlight--
+		if s.doubtful = s.doubtful || unanswered; !unanswered {
+			s.replies = append(s.replies, reply)
+		}
+	})
+	if unanswered {
+		s.abort()
+	}
+}
+
+// change calls f under the lock, and notices when the session has drained.
+func (s *session) change(f func()) {
+	s.mu.Lock()
+	before := s.stopped && s.inFlight == 0
+	f()
+	drained := !before && s.stopped && s.inFlight == 0
+	s.mu.Unlock()
+	retry.Wake(s.wake)
+	if drained {
+		close(s.drained)
+		s.held.remove(s)
+	}
+}
+
+func (s *session) stop() { s.change(func() { s.stopped = true }) }
+
+func (s *session) abort() {
+	s.hangUp()
+	s.stop()
+}
+
+func (s *session) reportLoss() {
+	s.change(func() { s.replies = append(s.replies, queuedReply{Reply: &forwardpb.Reply{Loss: true}}) })
+}
+
+// sayGoodbye asks the other front end to end the stopped session.
+func (s *session) sayGoodbye() {
+	s.change(func() {
+		if s.doubtful || s.inFlight > 0 {
+			s.hangUp()
+			return
+		}
+		s.replies = append(s.replies, queuedReply{Reply: &forwardpb.Reply{Goodbye: true}})
+	})
+}
+
+// write sends the welcome, and then replies and heartbeats.
+func (s *session) write(ctx context.Context) error {
+	atomic := s.held.AtomicWrites()
+	err := s.peer.send(&forwardpb.Welcome{AtomicMost: atomic.Most, AtomicGranularity: atomic.Granularity, AtomicWithin: atomic.Within})
+	heartbeat := time.NewTicker(heartbeatInterval)
+	defer heartbeat.Stop()
+	for err == nil {
+		select {
+		case <-s.wake:
+			err = s.sendReplies()
+		case <-heartbeat.C:
+			err = s.sendWithin(&forwardpb.Reply{}, true)
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return err
+}
+
+func (s *session) sendReplies() error {
+	s.mu.Lock()
+	replies := s.replies
+	s.replies = nil
+	s.mu.Unlock()
+	for i, r := range replies {
+		if err := s.sendWithin(r.Reply, i == len(replies)-1); err != nil {
+			return err
+		}
+		s.budget.Release(r.cost)
+	}
+	return nil
+}
+
+// sendWithin sends a reply with a deadline: the reader may be waiting for the budget, and then does
+// not notice a silent peer.
+func (s *session) sendWithin(r *forwardpb.Reply, last bool) error {
+	if err := s.peer.add(r); err != nil || !last && len(s.peer.out) < ioSize {
+		return err
+	}
+	_ = s.peer.conn.SetWriteDeadline(time.Now().Add(silenceTimeout + time.Duration(len(s.peer.out)/ioSize)*time.Second)) // if that fails, so does the write
+	return s.peer.flush()
+}

@@ -1,0 +1,45 @@
+package target
+
+import (
+	"context"
+	"log/slog"
+	"net"
+
+	"pstorage/blockstore"
+	"pstorage/blockstore/block"
+	"pstorage/target/forward"
+)
+
+// Share lets other front ends serve the same volumes, where attachments or the attribute
+// multi-attach allow that. It is called before anything is opened. leader returns the address of a
+// metadata server.
+func (v *Volumes) Share(leader func() string, log *slog.Logger) {
+	v.node = forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenBeside(leader()) }})
+	v.open = func(ctx context.Context, path string) (block.Device, error) {
+		return v.node.Open(ctx, path, blockstore.OpenOptions{RoomWait: v.roomWait})
+	}
+}
+
+// listenBeside opens a port at the address from which this host reaches a metadata server. That is
+// in the back network, if the cluster has one.
+func listenBeside(server string) (net.Listener, error) {
+	probe, err := net.Dial("udp", server) // selects a route, and sends nothing
+	if err != nil {
+		return nil, err
+	}
+	defer probe.Close()
+	local := probe.LocalAddr().(*net.UDPAddr)
+	return net.Listen("tcp", (&net.TCPAddr{IP: local.IP, Zone: local.Zone}).String())
+}
+
+// isForwarding reports whether a device sends its requests to another front end.
+func isForwarding(d block.Device) bool {
+	f, ok := d.(forward.Device)
+	return ok && f.Forwarding()
+}
+
+// isAttachedReadOnly reports whether this host's clients may only read a volume.
+func isAttachedReadOnly(d block.Device) bool {
+	f, ok := d.(forward.Device)
+	return ok && f.ReadOnly()
+}
