@@ -65,6 +65,10 @@ var bugs = []planted{
 	{rules.R17lifetime, "the kernel keeps an address longer than the node's lease lasts", hangingNode},
 	{rules.R17left, "a restarted daemon knows nothing of the address that is left", restartedNode},
 	{rules.R18compare, "a writer continues after another mount has written", overtakenWriter(volumeLength)},
+	{rules.R19admit, "a detached host opens the volume again", reconnects},
+	{rules.R19fence, "a detachment returns when the holder's lease has expired", pausedHolder},
+	{rules.R19confirm, "a detachment returns before the holder knows of it", unawareHolder},
+	{rules.R20session, "a replaced forwarding session continues", restartedForwarder},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,
@@ -82,7 +86,8 @@ var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": for
 	"a machine is set back, and another leads": setBackInUse(true), "a block is lost": givenUp,
 	"the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
 	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone,
-	"a writer of a small file is overtaken": overtakenWriter(smallLength)}
+	"a writer of a small file is overtaken": overtakenWriter(smallLength),
+	"forwarded writes are lost":             lostThroughHolder, "the lease follows a guest": handedOver}
 
 func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 	count := map[rules.Set]int{}

@@ -20,6 +20,7 @@ import (
 	"pstorage/cs/wire"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
+	"pstorage/target/forward"
 )
 
 const (
@@ -63,6 +64,7 @@ type process struct {
 	meta  *client.Client
 	store *blockstore.Client
 	cache *cache.Cache  // nil: none
+	node  *forward.Node // nil: it shares no volume
 	done  chan struct{} // closed when it was killed
 	ended sync.Once
 
@@ -161,6 +163,9 @@ func (p *process) die(power bool) {
 func (p *process) end() {
 	p.ended.Do(func() {
 		defer close(p.cleared)
+		if p.node != nil {
+			p.node.Close()
+		}
 		err := p.store.Close()
 		p.host.s.trace.logf(p.host.name, "ended: %v", err)
 		p.closeCache()

@@ -55,13 +55,15 @@ type op struct {
 	atomic  bool    // the write takes effect as a whole
 	call    int64   // clock
 	ret     int64   // clock; 0: it has not succeeded
+	fenced  int64   // clock when its user was fenced; 0: never
 }
 
 type history struct {
-	mu    sync.Mutex
-	clock int64
-	ids   uint64
-	ops   []*op
+	mu     sync.Mutex
+	clock  int64
+	ids    uint64
+	ops    []*op
+	fenced map[int]int64 // by user: when its writes ceased to take effect
 }
 
 // begin records that a request was sent. A write gets its value.
@@ -94,6 +96,28 @@ func (h *history) endTold(o *op) bool {
 	defer h.mu.Unlock()
 	o.kind = told
 	return slices.ContainsFunc(h.ops, func(l *op) bool { return l.kind == loss && l.volume == o.volume })
+}
+
+// fence records that no write of a user may take effect from now on (R19).
+func (h *history) fence(user int) {
+	now := h.tick()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.fenced == nil {
+		h.fenced = map[int]int64{}
+	}
+	h.fenced[user] = now
+}
+
+// applyFences gives the writes of fenced users their deadlines, and reports those that have
+// succeeded although they began too late.
+func (h *history) applyFences() (wrong []string) {
+	for _, o := range h.ops {
+		if o.fenced = h.fenced[o.user]; o.kind == write && o.fenced != 0 && o.call > o.fenced && o.ret != 0 {
+			wrong = append(wrong, fmt.Sprintf("volume %d, sector %d: client %d has written after it was fenced", o.volume, o.first, o.client))
+		}
+	}
+	return wrong
 }
 
 // tick advances the clock and returns the new time.
@@ -275,6 +299,7 @@ func (h *history) check() (wrong []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.narrow()
+	wrong = h.applyFences()
 	for s, ops := range h.bySector() {
 		if !porcupine.CheckOperations(model, operations(s, ops)) {
 			wrong = append(wrong, fmt.Sprintf("volume %d, sector %d (block %d): no order explains what was read:\n%s", s.volume, s.number,
@@ -301,7 +326,10 @@ func operations(s sector, ops []*op) (out []porcupine.Operation) {
 			id := o.id(s.number)
 			if o.ret == 0 {
 				p.Return = math.MaxInt64
-				if !seen[id] {
+				if o.fenced != 0 && id != 0 { // zeros that were read need not be this write's
+					p.Return = o.fenced
+				}
+				if !seen[id] || p.Return < p.Call {
 					continue
 				}
 			}

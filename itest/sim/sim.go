@@ -15,7 +15,7 @@
 // the seed chooses. history.go and losses.go check the answers that clients got, verify.go the data
 // on the disks, and differences.go the extents and changes that exports rely on. mounts.go and
 // filewriter.go use files as the programs on several mounts do, and filemodel.go checks the
-// results.
+// results. migrations.go moves a guest between front ends that share its volume.
 //
 // Invariants of the simulator itself:
 //   - A killed process is cut off at once, and its disk takes no more writes. So whatever its
@@ -75,6 +75,8 @@ type Options struct {
 	// Mounts makes the clients use shared files through blockstore/files, in place of their usual
 	// workload.
 	Mounts bool
+	// Migrations moves one guest from host to host, in place of the clients' usual workload.
+	Migrations bool
 	// Journals gives every other chunk server a write journal.
 	Journals bool
 	// Caches gives every client's machine a read cache.
@@ -143,6 +145,7 @@ type Sim struct {
 	// diskFaults: disks have failed or were full, so requests may fail.
 	diskFaults atomic.Bool
 	cacheHits  atomic.Int64
+	attached   atomic.Bool // a volume has had an attachment
 
 	mu              sync.Mutex
 	volumes         []*volume          // one for each name, the current one
@@ -228,6 +231,9 @@ func (s *Sim) run() error {
 		s.workload()
 	}
 	s.trace.logf("sim", "the workload is over: everything heals")
+	if err := s.forgetAttachments(); err != nil {
+		return err
+	}
 	if err := s.verifyFiles(); err != nil {
 		return err
 	}
@@ -249,12 +255,16 @@ func (s *Sim) workload() {
 	} else {
 		time.AfterFunc(s.options.Time, func() { close(over) })
 		for _, c := range s.clients {
-			if s.options.Mounts {
+			switch {
+			case s.options.Mounts:
 				clients.Go(c.runMounts)
-			} else {
+			case !s.options.Migrations:
 				clients.Go(c.run)
 			}
 		}
+	}
+	if s.options.Migrations {
+		clients.Go(s.migrate)
 	}
 	if s.options.Snapshots {
 		clients.Go(s.snap)
