@@ -5,7 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
@@ -23,39 +26,111 @@ const (
 	flattenPolls = 10
 )
 
-// Clone creates volumes that begin as a snapshot. If one fails, the others are still created, and
-// are returned with the error.
-func (c *Client) Clone(ctx context.Context, snapshot string, names []string, attributes attr.Values) (clones []views.Volume, err error) {
-	paths, err := volumePaths(names)
+// CloneOptions describe new clones.
+type CloneOptions struct {
+	Size       uint64      // in bytes, at least that of the source; 0: that of the source
+	Attributes attr.Values // the others are inherited from the clone's directory
+	Labels     views.Labels
+	UUID       string // of a single clone; see VolumeOptions
+}
+
+// Clone is CreateClones with attributes as the only option.
+func (c *Client) Clone(ctx context.Context, source string, names []string, attributes attr.Values) ([]views.Volume, error) {
+	return c.CreateClones(ctx, source, names, CloneOptions{Attributes: attributes})
+}
+
+// CreateClones creates volumes that begin as a snapshot, or as a volume at one moment during the
+// call. That volume can be in use. If one clone fails, the others are still created, and are
+// returned with the error.
+func (c *Client) CreateClones(ctx context.Context, source string, names []string, o CloneOptions) (clones []views.Volume, err error) {
+	requests, err := c.cloneRequests(ctx, names, o)
 	if err != nil {
 		return nil, err
 	}
-	own, err := c.protoAttributes(ctx, attributes)
+	path, snapshot, err := c.cloneSource(ctx, source, o.UUID != "")
 	if err != nil {
 		return nil, err
 	}
-	s, err := c.Snapshot(ctx, snapshot)
-	if err != nil {
-		return nil, err
-	}
-	files, errs := make([]*metapb.FileInfo, len(paths)), make([]error, len(paths))
+	files, errs := make([]*metapb.FileInfo, len(requests)), make([]error, len(requests))
 	var g errgroup.Group
 	g.SetLimit(clonesAtOnce)
-	for i, path := range paths {
-		g.Go(func() (err error) {
-			request := &metapb.CloneRequest{Path: "/" + s.Volume, Snapshot: s.UUID, NewPath: path, Attributes: own}
-			files[i], err = callMeta(ctx, c, metapb.MetaClient.Clone, request)
-			errs[i] = c.explainSnapshot("clone "+s.At(), err)
-			return nil
-		})
+	for i, request := range requests {
+		if request.Path, request.Snapshot = path, snapshot; snapshot != "" {
+			g.Go(func() error { files[i], errs[i] = callMeta(ctx, c, metapb.MetaClient.Clone, request); return nil })
+			continue
+		}
+		if files[i], errs[i] = c.cloneVolume(ctx, request); files[i].GetParent() != nil {
+			path, snapshot = "", views.UUIDText(files[i].GetParent().GetSnapshot()) // the other clones share its hidden snapshot
+		} else if status.Code(errs[i]) != codes.AlreadyExists {
+			break // the others would fail for the same reason
+		}
 	}
 	_ = g.Wait() // the errors are in errs
 	for i, file := range files {
-		if errs[i] == nil {
+		if errs[i] = c.explainSnapshot("clone "+source, errs[i]); errs[i] == nil && file != nil {
 			clones = append(clones, views.NewVolume(file))
 		}
 	}
 	return clones, errors.Join(errs...)
+}
+
+// cloneRequests validates the options, and returns a request without a source for each name.
+func (c *Client) cloneRequests(ctx context.Context, names []string, o CloneOptions) (requests []*metapb.CloneRequest, _ error) {
+	paths, err := volumePaths(names)
+	if err != nil {
+		return nil, err
+	}
+	if o.UUID != "" && len(paths) > 1 {
+		return nil, Errorf(Invalid, "a UUID identifies a single volume, but %d would be created", len(paths))
+	}
+	if o.Size != 0 {
+		if err := checkVolumeSize(o.Size); err != nil {
+			return nil, err
+		}
+		if err := c.requireProvisioning(ctx, "clones of a different size"); err != nil {
+			return nil, err
+		}
+	}
+	own, err := c.protoAttributes(ctx, o.Attributes)
+	if err != nil {
+		return nil, err
+	}
+	id, err := c.chosenUUID(ctx, o.UUID)
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range paths {
+		requests = append(requests, &metapb.CloneRequest{NewPath: path, Attributes: own, Size: o.Size, Labels: o.Labels, Uuid: id})
+	}
+	return requests, c.checkLabels(ctx, o.Labels)
+}
+
+// cloneSource returns the source as a request names it. The snapshot is empty for a volume. A
+// repeatable request names the snapshot as the caller does, since it must stay the same even after
+// the snapshot is deleted.
+func (c *Client) cloneSource(ctx context.Context, source string, repeatable bool) (path, snapshot string, _ error) {
+	s, path, err := c.snapshotOrVolume(ctx, source)
+	switch {
+	case repeatable && (s != nil || CodeOf(err) == NotFound):
+		return splitSnapshotName(source)
+	case err != nil:
+		return "", "", err
+	case s != nil:
+		return s.GetPath(), views.UUIDText(s.GetId()), nil
+	}
+	return path, "", c.requireProvisioning(ctx, "a volume as the source of a clone")
+}
+
+// cloneVolume clones the present data of a volume. The UUID lets the leader recognize a repeat.
+func (c *Client) cloneVolume(ctx context.Context, request *metapb.CloneRequest) (*metapb.FileInfo, error) {
+	if request.Uuid == nil {
+		request.Uuid = new(uuid.New())[:]
+	}
+	file, err := callHolding(ctx, c, metapb.MetaClient.CloneVolume, request)
+	if errors.Is(err, errContended) {
+		return nil, Errorf(Unavailable, "cannot clone %s: %w", request.Path[1:], err)
+	}
+	return file, err
 }
 
 // FlattenProgress says how far a clone has been copied.

@@ -279,11 +279,11 @@ func (i *importRun) take(request *metapb.SnapshotRequest) (*metapb.Snapshot, err
 			return nil, err
 		}
 	}
-	taken, err := i.requestSnapshots(context.Background(), request) // even if the import was cancelled
+	reply, err := callUntilReady(context.Background(), i.Client, metapb.MetaClient.Snapshot, request) // even if the import was cancelled
 	if err != nil {
 		return nil, i.explainSnapshot("create a snapshot of "+i.path[1:], err)
 	}
-	return taken[0], nil
+	return reply.GetSnapshots()[0], nil
 }
 
 // note saves how far the import has come.

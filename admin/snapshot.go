@@ -29,6 +29,7 @@ type SnapshotOptions struct {
 	Name, Description string
 	UUID              string // of a single snapshot; empty: a random one
 	Protected         bool
+	Labels            views.Labels
 }
 
 // snapshotID parses a snapshot's UUID, or creates one.
@@ -54,7 +55,10 @@ func (c *Client) TakeSnapshots(ctx context.Context, volumes []string, o Snapshot
 	if o.UUID != "" && len(paths) > 1 {
 		return nil, Errorf(Invalid, "a UUID identifies a single snapshot, but %d would be created", len(paths))
 	}
-	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected}
+	if err := c.checkLabels(ctx, o.Labels); err != nil {
+		return nil, err
+	}
+	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected, Labels: o.Labels}
 	for range paths {
 		id, err := snapshotID(o.UUID)
 		if err != nil {
@@ -99,27 +103,34 @@ func (c *Client) groupPaths(ctx context.Context, names []string) (paths []string
 
 // takeSnapshots opens the idle volumes of a request. The clients of the others hold back their
 // writes meanwhile.
-func (c *Client) takeSnapshots(ctx context.Context, request *metapb.SnapshotRequest) (taken []*metapb.Snapshot, err error) {
+func (c *Client) takeSnapshots(ctx context.Context, request *metapb.SnapshotRequest) ([]*metapb.Snapshot, error) {
+	reply, err := callHolding(ctx, c, metapb.MetaClient.Snapshot, request)
+	if errors.Is(err, errContended) {
+		return nil, Errorf(Unavailable, "cannot create the snapshot: %w", err)
+	}
+	return reply.GetSnapshots(), c.explainSnapshot("create snapshot", err)
+}
+
+// callHolding sends a request that takes snapshots. It opens idle volumes if the leader asks for
+// that.
+func callHolding[R, T any](ctx context.Context, c *Client, method rpc[metapb.MetaClient, R, T], request R) (reply T, err error) {
 	h := holder{c: c}
 	err = h.do(ctx, func() (err error) {
-		taken, err = c.requestSnapshots(ctx, request)
+		reply, err = callUntilReady(ctx, c, method, request)
 		return err
 	})
 	if closeErr := h.release(); closeErr != nil && err == nil {
 		c.notify(Warning, "%v", closeErr) // the snapshot was taken nevertheless
 	}
-	if errors.Is(err, errContended) {
-		return nil, Errorf(Unavailable, "cannot create the snapshot: %w", err)
-	}
-	return taken, c.explainSnapshot("create snapshot", err)
+	return reply, err
 }
 
-// requestSnapshots repeats a request until the volumes' clients are ready.
-func (c *Client) requestSnapshots(ctx context.Context, request *metapb.SnapshotRequest) ([]*metapb.Snapshot, error) {
+// callUntilReady repeats a request that takes snapshots until the volumes' clients are ready.
+func callUntilReady[R, T any](ctx context.Context, c *Client, method rpc[metapb.MetaClient, R, T], request R) (T, error) {
 	for try, began := 1, time.Now(); ; try++ {
-		reply, err := callMeta(ctx, c, metapb.MetaClient.Snapshot, request)
+		reply, err := callMeta(ctx, c, method, request)
 		if status.Code(err) != codes.Aborted || try == flushTries || time.Since(began) >= flushTimeout {
-			return reply.GetSnapshots(), err
+			return reply, err
 		}
 	}
 }
@@ -148,19 +159,27 @@ func (c *Client) Snapshot(ctx context.Context, name string) (views.Snapshot, err
 
 func (c *Client) findSnapshot(ctx context.Context, name string) (_ *metapb.Snapshot, err error) {
 	request := &metapb.OpenSnapshotRequest{ReadsParent: true}
-	at := strings.LastIndexByte(name, '@')
 	if id, ok := fsm.ParseSnapshotID(name); ok {
 		request.Id = id
-	} else if at <= 0 || at == len(name)-1 {
-		return nil, Errorf(Invalid, "invalid snapshot name %q: use VOLUME@NAME, VOLUME@UUID or UUID", name)
-	} else {
-		request.Name = name[at+1:]
-		if request.Path, err = volumePath(name[:at]); err != nil {
-			return nil, err
-		}
+	} else if request.Path, request.Name, err = splitSnapshotName(name); err != nil {
+		return nil, err
 	}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.OpenSnapshot, request)
 	return reply.GetSnapshot(), c.explainSnapshot("snapshot "+name, err)
+}
+
+// splitSnapshotName returns the volume's path and the snapshot's name or UUID. The path is empty
+// for a UUID alone.
+func splitSnapshotName(name string) (path, snapshot string, err error) {
+	if _, ok := fsm.ParseSnapshotID(name); ok {
+		return "", name, nil
+	}
+	at := strings.LastIndexByte(name, '@')
+	if at <= 0 || at == len(name)-1 {
+		return "", "", Errorf(Invalid, "invalid snapshot name %q: use VOLUME@NAME, VOLUME@UUID or UUID", name)
+	}
+	path, err = volumePath(name[:at])
+	return path, name[at+1:], err
 }
 
 // ProtectSnapshot sets whether a snapshot is protected against deletion.

@@ -18,9 +18,6 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// listPage is how many entries one call lists.
-const listPage = 2000
-
 // NamespacePath returns the path of a volume or directory. The root is allowed.
 func NamespacePath(name string) string { return "/" + strings.Trim(name, "/") }
 
@@ -74,6 +71,11 @@ func (c *Client) Volume(ctx context.Context, name string) (views.Volume, error) 
 type VolumeOptions struct {
 	Size       uint64      // in bytes, a multiple of 512
 	Attributes attr.Values // the others are inherited from its directory
+	Labels     views.Labels
+	// UUID makes the call safe to repeat. If a call with the same arguments has created a volume with
+	// this UUID, that volume is returned. If another call has, the error has the code Exists. If UUID
+	// is empty, the cluster assigns one.
+	UUID string
 }
 
 // CreateVolume creates a thin volume. It warns if writes to it would have to wait.
@@ -81,7 +83,14 @@ func (c *Client) CreateVolume(ctx context.Context, name string, o VolumeOptions)
 	if err := checkVolumeSize(o.Size); err != nil {
 		return views.Volume{}, err
 	}
-	return c.createFile(ctx, name, o.Attributes, &metapb.CreateRequest{Size: o.Size})
+	if err := c.checkLabels(ctx, o.Labels); err != nil {
+		return views.Volume{}, err
+	}
+	id, err := c.chosenUUID(ctx, o.UUID)
+	if err != nil {
+		return views.Volume{}, err
+	}
+	return c.createFile(ctx, name, o.Attributes, &metapb.CreateRequest{Size: o.Size, Uuid: id, Labels: o.Labels})
 }
 
 // CreateDirectory creates a directory, whose attributes its contents inherit.
@@ -110,50 +119,10 @@ func (c *Client) explainCreate(name string, err error) error {
 	if status.Code(err) == codes.NotFound {
 		return Errorf(NotFound, "cannot create %s: directory %s does not exist; create it first", name[1:], path.Dir(name)[1:])
 	}
-	return c.Explain(name[1:], err)
-}
-
-// ListOptions select what ListVolumes returns.
-type ListOptions struct {
-	Recursive   bool // also the contents of subdirectories
-	VolumesOnly bool // in a cluster with many small files, only volumes and ploop disks
-	OneReply    bool // as of one moment, and not page by page; fails beyond 50,000 entries
-}
-
-// ListVolumes lists a directory of any size. With an error, it returns the entries before it.
-func (c *Client) ListVolumes(ctx context.Context, directory string, o ListOptions) ([]views.Volume, error) {
-	volumes := []views.Volume{}
-	err := c.eachFile(ctx, NamespacePath(directory), o, func(f *metapb.FileInfo) error {
-		volumes = append(volumes, views.NewVolume(f))
-		return nil
-	})
-	return volumes, err
-}
-
-// eachFile lists a directory page by page.
-func (c *Client) eachFile(ctx context.Context, path string, o ListOptions, use func(*metapb.FileInfo) error) error {
-	for after := ""; ; {
-		request := &metapb.ListRequest{Path: path, Recursive: o.Recursive, Volumes: o.VolumesOnly, Limit: listPage, After: after}
-		if o.OneReply {
-			request.Limit = 0
-		}
-		reply, err := callMeta(ctx, c, metapb.MetaClient.List, request)
-		if err != nil {
-			if path == "/" {
-				return c.Explain("list volumes", err)
-			}
-			return c.Explain(path, err)
-		}
-		for _, f := range reply.Files {
-			if err := use(f); err != nil {
-				return err
-			}
-			after = f.Path
-		}
-		if !reply.More || len(reply.Files) == 0 {
-			return nil
-		}
+	if message := serverMessage(err); status.Code(err) == codes.AlreadyExists && strings.HasPrefix(message, "UUID ") {
+		return Errorf(Exists, "cannot create %s: %s", name[1:], message)
 	}
+	return c.Explain(name[1:], err)
 }
 
 // ResizeVolume enlarges a volume, in use or not, to a size in bytes.

@@ -55,6 +55,7 @@ type Snapshot struct {
 	Origin      string    `json:"origin_uuid,omitempty"` // the exported snapshot that was imported as this one
 	Target      string    `json:"target,omitempty"`
 	LUN         *uint32   `json:"lun,omitempty"`
+	Labels      Labels    `json:"labels,omitempty"`
 
 	Clones []string `json:"clones,omitempty"` // volumes that still read from it
 }
@@ -64,7 +65,7 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 	view := Snapshot{
 		UUID: UUIDText(s.GetId()), Volume: strings.TrimPrefix(s.GetPath(), "/"), Name: s.GetName(), Description: s.GetDescription(),
 		Parent: UUIDText(s.GetParent()), Created: s.GetCreatedUnix(), CreatedAt: Time(s.GetCreatedUnix()),
-		Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(),
+		Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(), Labels: s.GetLabels(),
 	}
 	for _, path := range s.GetClones() {
 		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))

@@ -30,6 +30,8 @@ type Volume struct {
 	Name          string    `json:"name"`
 	Directory     bool      `json:"directory,omitempty"`
 	ID            uint64    `json:"id,omitempty"`
+	UUID          string    `json:"uuid,omitempty"` // unlike ID, it stays the same after a rollback
+	Labels        Labels    `json:"labels,omitempty"`
 	Size          uint64    `json:"size"`
 	Allocated     uint64    `json:"allocated"`        // bytes in the chunks that were written to, before replication
 	Status        string    `json:"status,omitempty"` // as State returns it; absent for directories and links
@@ -75,10 +77,15 @@ func NewVolume(f *metapb.FileInfo) Volume {
 		Allocated: min(f.GetChunks()*f.GetEffective().GetChunkSize(), f.GetSize()),
 	}
 	if o := f.GetParent(); o != nil {
-		view.Parent = strings.TrimPrefix(o.GetPath(), "/") + "@" + o.GetName()
+		if view.Parent = strings.TrimPrefix(o.GetPath(), "/"); o.GetName() != "" { // the snapshot behind a clone of a volume has none
+			view.Parent += "@" + o.GetName()
+		}
 		if o.GetPath() != f.GetPath() { // otherwise it was switched to a snapshot of its own
 			view.CloneOf = view.Parent
 		}
+	}
+	if view.Labels = f.GetLabels(); len(f.GetUuid()) > 0 {
+		view.UUID = UUIDText(f.GetUuid())
 	}
 	view.Conditions = newConditions(f.GetConditions())
 	view.Quotas = Map(f.GetQuotas(), newQuota)

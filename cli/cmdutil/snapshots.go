@@ -23,6 +23,7 @@ func SnapshotFlags(cmd *cobra.Command, o *admin.SnapshotOptions) {
 	f.StringVar(&o.Description, "description", "", "descriptive `TEXT` to store with the snapshot")
 	f.BoolVar(&o.Protected, "protected", false, "protect the snapshot and its volume from deletion")
 	f.StringVarP(&o.UUID, "uuid", "u", "", "snapshot `UUID` (default: randomly generated)")
+	LabelFlag(cmd, &o.Labels)
 }
 
 // ConfirmRollback asks the plan's question. With yes, it only prints the plan's warning.

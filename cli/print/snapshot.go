@@ -68,6 +68,9 @@ func SnapshotText(w io.Writer, s views.Snapshot) error {
 	if err == nil && s.Origin != "" {
 		_, err = fmt.Fprintf(w, "Imported: %s\n", s.Origin)
 	}
+	if err == nil {
+		_, err = io.WriteString(w, labelLines(s.Labels))
+	}
 	return err
 }
 

@@ -57,6 +57,14 @@ func VolumeTable(w io.Writer, volumes []views.Volume) error {
 	return Table(w, header, rows)
 }
 
+// labelLines returns a heading and one line for each label, or nothing if there are no labels.
+func labelLines(labels views.Labels) string {
+	if len(labels) == 0 {
+		return ""
+	}
+	return "Labels:\n  " + strings.Join(labels.Pairs(), "\n  ") + "\n"
+}
+
 // VolumeAttributes writes the output of get-attr.
 func VolumeAttributes(w io.Writer, v views.Volume) error {
 	v = OneLine(v)
@@ -68,6 +76,10 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	for _, pair := range v.Pairs() {
 		fmt.Fprintf(&lines, "  %s\n", pair)
 	}
+	if v.UUID != "" {
+		fmt.Fprintf(&lines, "UUID: %s\n", v.UUID)
+	}
+	lines.WriteString(labelLines(v.Labels))
 	for _, q := range v.Quotas {
 		fmt.Fprintf(&lines, "Quota: %s\n", q)
 	}

@@ -9,40 +9,56 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/english"
 )
 
+type cloneOptions struct {
+	size  string
+	clone admin.CloneOptions
+}
+
 // CloneCommand returns the command clone.
 func CloneCommand(env *cmdutil.Env) *cobra.Command {
-	var attributes attr.Values
+	var o cloneOptions
 	cmd := &cobra.Command{
-		Use: "clone VOLUME@NAME NEW...", Short: "Create writable clones of a snapshot",
-		Long: `Create one or more writable volumes from a snapshot. Cloning is immediate and copies no data. A
-clone reads unmodified blocks from the snapshot and uses space only for its own writes.
+		Use: "clone VOLUME[@SNAPSHOT] NEW...", Short: "Create writable clones of a volume or snapshot",
+		Long: `Create one or more writable volumes from a snapshot or a volume. Cloning is immediate and copies no
+data. A clone reads unmodified blocks from its source and uses space only for its own writes.
 
-While a clone depends on a snapshot, neither the snapshot nor its volume can be deleted, even with
---force. Use "flatten" to remove the dependency. Clones of clones can be nested 32 levels deep.
+A volume can be cloned while it is in use. The clones then have every write that was acknowledged
+before the command started. They share a hidden snapshot, which is deleted with the last of them.
 
-A clone has the chunk size of its snapshot. Other attributes that you omit are inherited from the
-clone's directory.`,
+While a clone depends on a snapshot, that snapshot and its volume can be deleted only with --defer.
+Use "flatten" to remove the dependency. Clones of clones can be nested 32 levels deep.
+
+A clone has the chunk size of its source. Other attributes that you omit are inherited from the
+clone's directory.
+
+` + cmdutil.RepeatHelp,
 		Example: `  pstorage -c pcs1 snapshot create golden --name v1
   pstorage -c pcs1 clone golden@v1 vm1
   pstorage -c pcs1 clone golden@v1 test/vm2 --replicas 2:1    # after: mkdir test
-  pstorage -c pcs1 clone golden@v1 class/pc{01..30}`,
-		Args: cmdutil.AtLeast("VOLUME@NAME", "NEW"), ValidArgsFunction: env.CompleteSnapshots,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return runClone(cmd.Context(), env, args[0], args[1:], attributes)
-		},
+  pstorage -c pcs1 clone golden@v1 class/pc{01..30}
+  pstorage -c pcs1 clone db db-test --size 200G --label env=test`,
+		Args: cmdutil.AtLeast("VOLUME[@SNAPSHOT]", "NEW"), ValidArgsFunction: cmdutil.First(env.CompleteSources),
+		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), env, args[0], args[1:]) },
 	}
-	cmdutil.ChangeableAttributeFlags(cmd, &attributes)
+	cmd.Flags().StringVarP(&o.size, "size", "s", "", "`SIZE` of the clones, at least that of the source")
+	cmdutil.ChangeableAttributeFlags(cmd, &o.clone.Attributes)
+	cmdutil.LabelFlag(cmd, &o.clone.Labels)
+	cmdutil.UUIDFlag(cmd, &o.clone.UUID)
 	return cmd
 }
 
-func runClone(ctx context.Context, env *cmdutil.Env, snapshot string, names []string, attributes attr.Values) error {
-	clones, err := env.Admin().Clone(ctx, snapshot, names, attributes)
+func (o *cloneOptions) run(ctx context.Context, env *cmdutil.Env, source string, names []string) (err error) {
+	if o.size != "" {
+		if o.clone.Size, err = cmdutil.ParseVolumeSize(o.size); err != nil {
+			return err
+		}
+	}
+	clones, err := env.Admin().CreateClones(ctx, source, names, o.clone)
 	if len(clones) == 0 {
 		return err
 	}

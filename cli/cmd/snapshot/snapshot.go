@@ -110,22 +110,33 @@ func runCreate(ctx context.Context, env *cmdutil.Env, args []string, o admin.Sna
 }
 
 func listCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
+	var filter admin.Filter
+	cmd := &cobra.Command{
 		Use: "list [VOLUME]", Aliases: []string{"ls"}, Short: "List snapshots",
 		Long: `List the snapshots of a volume, or of all volumes, oldest first.
 
 PARENT is the snapshot on which the volume was based when this snapshot was created. Column C marks
-the snapshot on which the current contents are based, and column P marks protected snapshots.`,
+the snapshot on which the current contents are based, and column P marks protected snapshots.
+
+With --label, only snapshots that have all of the specified labels are listed. To read a long list
+in pages, use --limit, and pass the last snapshot of each page to --after, as VOLUME@NAME or by its
+UUID. With any of these flags, the volumes are sorted by name.`,
 		Example: `  pstorage -c pcs1 snapshot list
   pstorage -c pcs1 snapshot list demo --json`,
 		Args: cmdutil.AtMost(1), ValidArgsFunction: env.CompleteVolumes,
-		RunE: func(cmd *cobra.Command, args []string) error { return runList(cmd.Context(), env, args) },
+		RunE: func(cmd *cobra.Command, args []string) error { return runList(cmd.Context(), env, args, filter) },
 	}
+	cmdutil.FilterFlags(cmd, &filter)
+	return cmd
 }
 
-func runList(ctx context.Context, env *cmdutil.Env, args []string) (err error) {
+func runList(ctx context.Context, env *cmdutil.Env, args []string, filter admin.Filter) (err error) {
 	var list []views.Snapshot
-	if len(args) == 0 {
+	if !filter.IsZero() {
+		var page admin.Page[views.Snapshot]
+		page, err = env.Admin().SnapshotPage(ctx, strings.Join(args, ""), filter)
+		list = page.Items
+	} else if len(args) == 0 {
 		list, err = env.Admin().AllSnapshots(ctx)
 	} else {
 		list, err = env.Admin().ListSnapshots(ctx, args[0])

@@ -1,5 +1,5 @@
 // Package volume has the commands for volumes and directories: create, mkdir, ls, rm, resize,
-// rename, set-attr, get-attr and quota.
+// rename, set-attr, get-attr, label and quota.
 package volume
 
 import (
@@ -16,8 +16,8 @@ import (
 )
 
 type createOptions struct {
-	size       string
-	attributes attr.Values
+	size   string
+	volume admin.VolumeOptions
 }
 
 // CreateCommand returns the command create.
@@ -30,23 +30,24 @@ func CreateCommand(env *cmdutil.Env) *cobra.Command {
 			"servers to accept writes.\n\n" +
 			"The name cannot contain @, and its directory must already exist (see \"mkdir\"). NBD serves a volume\n" +
 			"under its full path, such as logs/web. iSCSI names cannot contain slashes, so only volumes in the\n" +
-			"root directory are served over iSCSI by name.",
+			"root directory are served over iSCSI by name.\n\n" + cmdutil.RepeatHelp,
 		Example: `  pstorage -c pcs1 create demo -s 10G
   pstorage -c pcs1 create logs/web -s 1T --replicas 2:1 --chunk-size 16M    # after: mkdir logs`,
 		Args: nameAndSize, ValidArgsFunction: cmdutil.First(env.CompleteNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error { return o.run(cmd.Context(), env, args[0]) },
 	}
 	cmd.Flags().StringVarP(&o.size, "size", "s", "", "`SIZE` of the volume, such as 512M, 10G or 1.5T")
-	cmdutil.AttributeFlags(cmd, &o.attributes)
+	cmdutil.AttributeFlags(cmd, &o.volume.Attributes)
+	cmdutil.LabelFlag(cmd, &o.volume.Labels)
+	cmdutil.UUIDFlag(cmd, &o.volume.UUID)
 	return cmd
 }
 
-func (o *createOptions) run(ctx context.Context, env *cmdutil.Env, name string) error {
-	bytes, err := cmdutil.ParseVolumeSize(o.size)
-	if err != nil {
+func (o *createOptions) run(ctx context.Context, env *cmdutil.Env, name string) (err error) {
+	if o.volume.Size, err = cmdutil.ParseVolumeSize(o.size); err != nil {
 		return err
 	}
-	v, err := env.Admin().CreateVolume(ctx, name, admin.VolumeOptions{Size: bytes, Attributes: o.attributes})
+	v, err := env.Admin().CreateVolume(ctx, name, o.volume)
 	return env.Result(v, err, "created %s, %s", v.Name, size.Format(v.Size))
 }
 
@@ -95,14 +96,18 @@ or a rolled-back volume still reads from a snapshot. For exact figures, run "pst
 
 REPLICAS is the configured number of replicas and the minimum that writes require. USED BY is the
 host that has the volume open. CLONE OF appears if any volume is a clone, and REASON appears if any
-volume has a health condition.`,
-		Example: "  pstorage -c pcs1 ls\n  pstorage -c pcs1 ls -R --json",
+volume has a health condition.
+
+With --label, only volumes that have all of the specified labels are listed. To read a long list in
+pages, use --limit, and pass the last name of each page to --after.`,
+		Example: "  pstorage -c pcs1 ls\n  pstorage -c pcs1 ls -R --json\n  pstorage -c pcs1 ls -R --label env=test --limit 100",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: cmdutil.First(env.CompleteNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return runList(cmd.Context(), env, strings.Join(args, ""), o)
 		},
 	}
 	cmd.Flags().BoolVarP(&o.Recursive, "recursive", "R", false, "list subdirectories recursively")
+	cmdutil.FilterFlags(cmd, &o.Filter)
 	return cmd
 }
 
