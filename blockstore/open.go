@@ -25,7 +25,7 @@ func (c *Client) Open(ctx context.Context, path string, opt OpenOptions) (*Volum
 		Forwards: opt.Forwards, Since: opt.Since})
 	if err != nil {
 		c.follow(RouteOf(err).GetProtection())
-		return nil, fmt.Errorf("open %s: %w", path, err)
+		return nil, explainRefusal(path, err)
 	}
 	v, err := c.newVolume(rep, opt)
 	if err != nil {

@@ -2,6 +2,7 @@ package blockstore
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"google.golang.org/grpc/status"
@@ -29,6 +30,23 @@ func RouteOf(err error) *metapb.Route {
 	}
 	return nil
 }
+
+// explainRefusal wraps an error of Open. It adds block.ErrDetached if the attachments are the reason.
+func explainRefusal(path string, err error) error {
+	refusal := status.Convert(err)
+	for _, detail := range refusal.Details() {
+		if _, ok := detail.(*metapb.HostName); ok {
+			return barred{refusal}
+		}
+	}
+	return fmt.Errorf("open %s: %w", path, err)
+}
+
+// barred is block.ErrDetached with the leader's explanation.
+type barred struct{ status *status.Status }
+
+func (b barred) Error() string   { return b.status.Message() }
+func (b barred) Unwrap() []error { return []error{block.ErrDetached, b.status.Err()} }
 
 // Self returns how the client names itself to the metadata servers.
 func (c *Client) Self() *metapb.Client { return proto.CloneOf(c.me) }

@@ -25,7 +25,7 @@ var (
 // to people.
 func explain(err error) error {
 	var s interface{ GRPCStatus() *status.Status }
-	if !errors.As(err, &s) {
+	if !errors.As(err, &s) || errors.Is(err, block.ErrDetached) {
 		return err
 	}
 	switch st := s.GRPCStatus(); st.Code() {
@@ -33,8 +33,6 @@ func explain(err error) error {
 		return err
 	case codes.NotFound:
 		return block.ErrNotFound
-	case codes.PermissionDenied:
-		return fmt.Errorf("%w: %s", block.ErrDetached, st.Message())
 	case codes.Unavailable, codes.FailedPrecondition, codes.DeadlineExceeded:
 		return fmt.Errorf("%w: %s", ErrNotNow, st.Message())
 	default:

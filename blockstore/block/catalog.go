@@ -9,7 +9,7 @@ import (
 var ErrNotFound = errors.New("no such volume")
 
 // ErrDetached means that this host may not open the volume until it is attached to it.
-var ErrDetached = errors.New("access denied")
+var ErrDetached = errors.New("the volume is not attached to this host")
 
 // VolumeInfo describes a volume without opening it.
 type VolumeInfo struct {

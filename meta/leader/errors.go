@@ -72,7 +72,6 @@ var statusCodes = []struct {
 	{fsm.ErrStale, codes.FailedPrecondition},
 	{fsm.ErrNotSmall, codes.FailedPrecondition},
 	{errKnowsNoLengths, codes.FailedPrecondition},
-	{errBarred, codes.PermissionDenied},
 	{errUnknownHost, codes.InvalidArgument},
 	{errAttachedAgain, codes.FailedPrecondition},
 	{errInUse, codes.FailedPrecondition},

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
@@ -73,6 +75,9 @@ func (l *Leader) open(ctx context.Context, in *metapb.OpenRequest, judge func(*f
 	}
 	if errors.Is(err, errHeld) && in.Forwards {
 		err = l.route(in, err)
+	}
+	if errors.Is(err, errBarred) { // the detail tells it from a missing role
+		err = detailed(codes.PermissionDenied, err, &metapb.HostName{Name: in.Client.Host})
 	}
 	if err != nil {
 		return nil, Status(err)

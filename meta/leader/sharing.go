@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/protoadapt"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -76,7 +77,12 @@ func (l *Leader) route(in *metapb.OpenRequest, refusal error) error {
 	l.sharing.noteForwarder(f.ID, in.Client)
 	l.nudge(f)
 	route := &metapb.Route{File: info(f), Address: l.sharing.reportOf(f).address, Protection: l.Protection()}
-	s, err := status.New(codes.FailedPrecondition, refusal.Error()).WithDetails(route)
+	return detailed(codes.FailedPrecondition, refusal, route)
+}
+
+// detailed returns a gRPC error with a detail.
+func detailed(code codes.Code, cause error, detail protoadapt.MessageV1) error {
+	s, err := status.New(code, cause.Error()).WithDetails(detail)
 	if err != nil {
 		return err
 	}

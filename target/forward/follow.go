@@ -60,7 +60,7 @@ func (d *device) awaitLease(ctx context.Context, route *metapb.Route) (*blocksto
 			return v, nil
 		case route != nil:
 			d.learn(route.File)
-		case status.Code(err) == codes.PermissionDenied, status.Code(err) == codes.NotFound:
+		case errors.Is(err, block.ErrDetached), status.Code(err) == codes.NotFound:
 			return nil, err
 		default:
 			d.log.Warn("cannot ask for the lease", "error", err)
