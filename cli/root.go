@@ -102,7 +102,10 @@ var groups = []struct {
 		snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand,
 		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand,
 	}},
-	{"Client access", []constructor{nbd.Command, iscsi.Command, mount.Command, ploop.Command, ha.Command}},
+	{"Client access", []constructor{
+		nbd.Command, iscsi.Command, mount.Command, ploop.Command, ha.Command,
+		volume.AttachCommand, volume.DetachCommand, volume.AttachmentsCommand,
+	}},
 	{"Monitoring and configuration", []constructor{
 		cluster.GetEventCommand, cluster.HistoryCommand, cluster.GetConfigCommand, cluster.SetConfigCommand,
 		cluster.DiscoverCommand, cluster.MakeReportCommand,
