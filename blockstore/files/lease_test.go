@@ -162,11 +162,13 @@ func TestListingsDoNotWaitForWrites(t *testing.T) {
 }
 
 // A mount keeps its connections while it has no file open. Chunk servers get another port each
-// time.
+// time. The write must need both replicas, or it may leave behind one that is slow to start.
 func TestAnIdleHostFindsServersThatWereRestarted(t *testing.T) {
 	t.Parallel()
 	k := start(t)
 	h := k.mount(t)
+	_, err := h.meta.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 2}})
+	wants(t, "set attributes", err, 0)
 	_, id := h.disk(t, "disk", 1, diskSize)
 	wants(t, "give the lease back", h.Close(), 0)
 	for i := range 2 {
