@@ -72,7 +72,7 @@ func (c *Client) changeAttachment(ctx context.Context, what, host string, call a
 	}
 	name := &metapb.HostName{Name: host}
 	if host == "" {
-		name = &metapb.HostName{Name: here.Name, Id: here.ID}
+		name = &metapb.HostName{Name: here.Name, Id: here.ID, Shown: here.Shown}
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout+fenceTimeout)
 	defer cancel()
@@ -88,7 +88,7 @@ func (c *Client) changeAttachment(ctx context.Context, what, host string, call a
 
 func (m Host) attachment(in *metapb.VolumeAttachment) views.Attachment {
 	a := views.NewAttachment(in)
-	if a.Local = a.Host == m.Name; a.HostID != "" && m.ID != "" {
+	if a.Local = in.GetAttachment().GetHost().GetName() == m.Name; a.HostID != "" && m.ID != "" {
 		a.Local = a.HostID == m.ID
 	}
 	return a

@@ -48,6 +48,8 @@ func TestOperationsTakeEffectOnceIfAReplyIsLost(t *testing.T) {
 			}
 			return c.RemoveVolume(ctx, plan)
 		}},
+		{"attach", func() error { return errorOf(c.Attach(ctx, "v", admin.AttachOptions{})) }},
+		{"detach", func() error { return errorOf(c.Detach(ctx, "v", admin.DetachOptions{Forget: true})) }},
 		{"create target", func() error {
 			return errorOf(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"192.0.2.1"}}))
 		}},

@@ -31,7 +31,7 @@ func RouteOf(err error) *metapb.Route {
 	return nil
 }
 
-// explainRefusal wraps an error of Open. It adds block.ErrDetached if the attachments are the reason.
+// explainRefusal wraps an error of Open. It adds block.ErrDetached if attachments are the reason.
 func explainRefusal(path string, err error) error {
 	refusal := status.Convert(err)
 	for _, detail := range refusal.Details() {

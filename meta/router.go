@@ -134,7 +134,7 @@ type targetsService struct {
 }
 
 func (t targetsService) Sync(ctx context.Context, in *targetpb.SyncRequest) (*targetpb.SyncReply, error) {
-	t.leader.HearDaemon(in.Host, in.HostId)
+	t.leader.HearDaemon(in.Host, in.HostId, in.HostName)
 	return t.Service.Sync(ctx, in)
 }
 

@@ -76,6 +76,8 @@ func either(first bool, a, b string) string {
 	return b
 }
 
+func hostLabel(h *metapb.HostName) string { return cmp.Or(h.GetShown(), h.GetName()) }
+
 func volumeEvent(req any) (none events.Event) {
 	switch in := req.(type) {
 	case *metapb.CreateRequest:
@@ -89,9 +91,9 @@ func volumeEvent(req any) (none events.Event) {
 	case *metapb.SetAttributesRequest:
 		return event("volume-changed", "attributes were changed", named(in.Path)...)
 	case *metapb.AttachVolumeRequest:
-		return event("volume-attached", "{was|were} attached to host "+in.Host.GetName()+either(in.ReadOnly, " for reading", ""), named(in.Path)...)
+		return event("volume-attached", "{was|were} attached "+either(in.ReadOnly, "read-only ", "")+"to host "+hostLabel(in.Host), named(in.Path)...)
 	case *metapb.DetachVolumeRequest:
-		return event("volume-detached", "{was|were} "+either(in.Force, "forcibly ", "")+"detached from host "+in.Host.GetName(), named(in.Path)...)
+		return event("volume-detached", "{was|were} "+either(in.Force, "forcibly ", "")+"detached from host "+hostLabel(in.Host), named(in.Path)...)
 	case *metapb.SetQuotaRequest:
 		return event("quota-set", either(in.Limit == 0, "the quota was removed", fmt.Sprintf("the quota was set to %d bytes", in.Limit)), named(in.Path)...)
 	}

@@ -25,7 +25,7 @@ type Attachment struct {
 // NewAttachment converts a record.
 func NewAttachment(in *metapb.VolumeAttachment) Attachment {
 	a := in.GetAttachment()
-	out := Attachment{Volume: strings.TrimPrefix(in.GetPath(), "/"), Host: a.GetHost().GetName(), HostID: a.GetHost().GetId(), ReadOnly: a.GetReadOnly(),
+	out := Attachment{Volume: strings.TrimPrefix(in.GetPath(), "/"), Host: a.GetHost().GetShown(), HostID: a.GetHost().GetId(), ReadOnly: a.GetReadOnly(),
 		State: strings.ToLower(a.GetState().String()), Use: "idle", ChangedAt: time.Unix(a.GetChangedUnix(), 0).UTC()}
 	switch {
 	case in.GetHolder():

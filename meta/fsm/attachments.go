@@ -50,13 +50,13 @@ func (tx *txn) setAttachment(c *fsmpb.SetAttachment) (*File, error) {
 		return nil, err
 	}
 	a := c.Attachment
-	if a.GetHost() == "" || len(a.Host) > MaxHost || len(a.HostId) > MaxHost {
+	if a.GetHost() == "" || max(len(a.Host), len(a.HostId), len(a.Shown)) > MaxHost {
 		return nil, fmt.Errorf("host %q: %w", shorten(a.GetHost()), ErrInvalid)
 	}
 	if n.Attachments.GetRevision() != c.Revision || n.Epoch != c.Epoch {
 		return nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrConflict)
 	}
-	next := &fsmpb.Attachment{Host: a.Host, HostId: a.HostId, State: a.State, ReadOnly: a.ReadOnly, Changed: a.Changed}
+	next := &fsmpb.Attachment{Host: a.Host, HostId: a.HostId, Shown: a.Shown, State: a.State, ReadOnly: a.ReadOnly, Changed: a.Changed}
 	old := AttachmentOf(n, a.Host, a.HostId)
 	hosts := slices.DeleteFunc(slices.Clone(n.Attachments.GetHosts()), func(h *fsmpb.Attachment) bool { return h == old })
 	if !c.Forget {

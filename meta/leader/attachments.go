@@ -17,9 +17,6 @@ import (
 // unusedTimeout is how long a change of the attachments waits for a host to close an unused volume.
 const unusedTimeout = 5 * time.Second
 
-// errUnknownHost means that the cluster has no record of a host.
-var errUnknownHost = errors.New("is unknown; check the name, or start pstorage-targetd on that host")
-
 // AttachVolume allows a host to serve a volume. Repeating it changes nothing.
 func (l *Leader) AttachVolume(ctx context.Context, in *metapb.AttachVolumeRequest) (*metapb.VolumeAttachment, error) {
 	f, host, err := l.volumeAndHost(in.Path, in.Host)
@@ -43,7 +40,7 @@ func checkAttachable(v *fsm.View, f *fsm.File, host *fsmpb.Attachment, readOnly 
 	case v.MovesByItself(f):
 		return fmt.Errorf("%s is an iSCSI LUN or part of an HA resource, which selects its host: %w", f.Path, fsm.ErrInUse)
 	case isAttached(a) && a.ReadOnly != readOnly:
-		return fmt.Errorf("%s is attached to host %s in the other mode; detach it first: %w", f.Path, a.Host, fsm.ErrInUse)
+		return fmt.Errorf("%s is attached to host %s in the other mode; detach it first: %w", f.Path, labelOf(a), fsm.ErrInUse)
 	}
 	return nil
 }
@@ -54,9 +51,9 @@ func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachme
 		switch own := fsm.IsHost(host, user.name, user.id); {
 		case isAttached(recordOf(f, host)):
 		case own && readOnly:
-			return fmt.Errorf("host %s has %s open for writing; disconnect its clients first: %w", user.name, f.Path, fsm.ErrInUse)
+			return fmt.Errorf("host %s has %s open for writing; disconnect its clients first: %w", l.hosts.label(user), f.Path, fsm.ErrInUse)
 		case !own && !f.Serving.MultiAttach && fsm.AttachmentOf(f.Node, user.name, user.id) == nil:
-			return fmt.Errorf("host %s has %s open without an attachment; attach or detach that host first: %w", user.name, f.Path, fsm.ErrInUse)
+			return fmt.Errorf("host %s has %s open without an attachment; attach or detach that host first: %w", l.hosts.label(user), f.Path, fsm.ErrInUse)
 		}
 		return nil
 	})
@@ -66,7 +63,9 @@ func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachme
 	if isAttached(recordOf(f, host)) {
 		return f, errors.Join(l.View(func(v *fsm.View) error { return checkAttachable(v, f, host, readOnly) }), l.Verify(ctx))
 	}
-	return l.setAttachment(ctx, f, &fsmpb.Attachment{Host: host.Host, HostId: host.HostId, ReadOnly: readOnly}, false)
+	a := inState(host, fsmpb.Attachment_ATTACHED)
+	a.ReadOnly = readOnly
+	return l.setAttachment(ctx, f, a, false)
 }
 
 func isAttached(a *fsmpb.Attachment) bool { return a != nil && a.State == fsmpb.Attachment_ATTACHED }
@@ -129,8 +128,8 @@ func (l *Leader) currentState(id uint64) (f *fsm.File, err error) {
 	return f, err
 }
 
-// volumeAndHost looks up the arguments of a request. Of the host's record, only the name and the ID
-// are meaningful.
+// volumeAndHost looks up the arguments of a request. Of the host's record, only the names and the
+// ID are meaningful.
 func (l *Leader) volumeAndHost(path string, name *metapb.HostName) (f *fsm.File, host *fsmpb.Attachment, err error) {
 	err = l.View(func(v *fsm.View) error {
 		if f, err = v.Lookup(path); err != nil {
@@ -139,34 +138,10 @@ func (l *Leader) volumeAndHost(path string, name *metapb.HostName) (f *fsm.File,
 		if f.Node.Directory || f.Node.Link != "" || f.Node.Small != 0 {
 			return invalid("%s is not a volume", f.Path)
 		}
-		host, err = findHost(v, f, name)
+		host, err = l.findHost(v, f, name)
 		return err
 	})
 	return f, host, err
-}
-
-// findHost refuses an unknown name: detaching a misspelled host would seem to succeed.
-func findHost(v *fsm.View, f *fsm.File, h *metapb.HostName) (*fsmpb.Attachment, error) {
-	name := h.GetName()
-	if h.GetId() != "" {
-		return &fsmpb.Attachment{Host: name, HostId: h.Id}, nil
-	}
-	named := slices.DeleteFunc(slices.Clone(f.Node.Attachments.GetHosts()), func(a *fsmpb.Attachment) bool { return !hasName(a, name) })
-	switch known := cmp.Or(v.Host(name), v.HostNamed(name)); {
-	case len(named) > 1:
-		return nil, invalid("%s has several hosts named %s; use the host ID that pstorage attachments shows", f.Path, name)
-	case len(named) == 1:
-		return named[0], nil
-	case known != nil:
-		return &fsmpb.Attachment{Host: known.Name, HostId: known.Id}, nil
-	case name != "" && f.Node.Holder.GetHost() == name:
-		return &fsmpb.Attachment{Host: name, HostId: f.Node.Holder.HostId}, nil
-	}
-	return nil, fmt.Errorf("host %.60q %w", name, errUnknownHost)
-}
-
-func hasName(a *fsmpb.Attachment, name string) bool {
-	return name != "" && (a.Host == name || a.HostId == name)
 }
 
 // ListAttachments lists the records of one volume or of all, by volume and host.
@@ -197,7 +172,7 @@ func (l *Leader) ListAttachments(ctx context.Context, in *metapb.ListAttachments
 		}
 	}
 	slices.SortFunc(out.Attachments, func(a, b *metapb.VolumeAttachment) int {
-		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Attachment.Host.Name, b.Attachment.Host.Name))
+		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Attachment.Host.Shown, b.Attachment.Host.Shown))
 	})
 	return out, nil
 }
@@ -213,7 +188,7 @@ func (l *Leader) describeAttachment(f *fsm.File, a *fsmpb.Attachment) *metapb.Vo
 }
 
 func attachmentOut(a *fsmpb.Attachment) *metapb.Attachment {
-	return &metapb.Attachment{Host: &metapb.HostName{Name: a.Host, Id: a.HostId}, State: metapb.Attachment_State(a.State),
+	return &metapb.Attachment{Host: &metapb.HostName{Name: a.Host, Id: a.HostId, Shown: labelOf(a)}, State: metapb.Attachment_State(a.State),
 		ReadOnly: a.ReadOnly, Fenced: a.Fenced, ChangedUnix: a.Changed}
 }
 

@@ -29,7 +29,7 @@ func (l *Leader) DetachVolume(ctx context.Context, in *metapb.DetachVolumeReques
 	if err == nil && !in.Force {
 		f, err = l.awaitUnused(ctx, f.ID, func(f *fsm.File, user hostKey) error {
 			if fsm.IsHost(host, user.name, user.id) && recordOf(f, host).GetState() == fsmpb.Attachment_ATTACHED {
-				return fmt.Errorf("host %s has %s open; disconnect its clients or use --force: %w", user.name, f.Path, fsm.ErrInUse)
+				return fmt.Errorf("host %s has %s open; disconnect its clients or use --force: %w", l.hosts.label(user), f.Path, fsm.ErrInUse)
 			}
 			return nil
 		})
@@ -48,7 +48,7 @@ func (l *Leader) DetachVolume(ctx context.Context, in *metapb.DetachVolumeReques
 }
 
 func inState(host *fsmpb.Attachment, state fsmpb.Attachment_State) *fsmpb.Attachment {
-	return &fsmpb.Attachment{Host: host.Host, HostId: host.HostId, State: state}
+	return &fsmpb.Attachment{Host: host.Host, HostId: host.HostId, Shown: host.Shown, State: state}
 }
 
 // detachHost begins a detachment, unless an earlier request has, and completes it.
@@ -62,7 +62,7 @@ func (l *Leader) detachHost(ctx context.Context, f *fsm.File, host *fsmpb.Attach
 	for backoff := retry.NewBackoff(recallLook/5, 10*recallLook); ; {
 		switch a := recordOf(f, host); {
 		case a.GetState() == fsmpb.Attachment_ATTACHED:
-			return nil, fmt.Errorf("host %s %w", host.Host, errAttachedAgain)
+			return nil, fmt.Errorf("host %s %w", labelOf(host), errAttachedAgain)
 		case a.State == fsmpb.Attachment_DETACHED:
 			return f, l.Verify(ctx)
 		case l.isFenced(f, a.Fenced):
@@ -114,7 +114,7 @@ func (l *Leader) fenceAbandoned(ctx context.Context, f *fsm.File) {
 // daemons have stopped reporting.
 func (l *Leader) detachDead(ctx context.Context, f *fsm.File, except *fsmpb.Attachment) error {
 	began := time.Now()
-	for _, host := range possibleUsers(f) {
+	for _, host := range l.possibleUsers(f) {
 		if fsm.IsHost(host, except.Host, except.HostId) {
 			continue
 		}
@@ -129,7 +129,7 @@ func (l *Leader) detachDead(ctx context.Context, f *fsm.File, except *fsmpb.Atta
 		}
 		if dead {
 			l.Report(events.Event{Code: "volume-detached", Objects: []string{strings.TrimPrefix(f.Path, "/")},
-				What: fmt.Sprintf("{was|were} forcibly detached from host %s, whose target daemon is not responding", host.Host)})
+				What: fmt.Sprintf("{was|were} forcibly detached from host %s, whose target daemon is not responding", labelOf(host))})
 		}
 	}
 	return nil
@@ -137,14 +137,14 @@ func (l *Leader) detachDead(ctx context.Context, f *fsm.File, except *fsmpb.Atta
 
 // possibleUsers returns the hosts that are attached or not yet fenced, and the holder's if that has
 // no record.
-func possibleUsers(f *fsm.File) (hosts []*fsmpb.Attachment) {
+func (l *Leader) possibleUsers(f *fsm.File) (hosts []*fsmpb.Attachment) {
 	for _, a := range f.Node.Attachments.GetHosts() {
 		if a.State != fsmpb.Attachment_DETACHED {
 			hosts = append(hosts, a)
 		}
 	}
 	if h := f.Node.Holder; h.GetHost() != "" && !yields(h) && fsm.AttachmentOf(f.Node, h.Host, h.HostId) == nil {
-		hosts = append(hosts, &fsmpb.Attachment{Host: h.Host, HostId: h.HostId})
+		hosts = append(hosts, l.hosts.record(hostKey{h.Host, h.HostId}))
 	}
 	return hosts
 }
@@ -153,7 +153,7 @@ func possibleUsers(f *fsm.File) (hosts []*fsmpb.Attachment) {
 // long as a lease lasts. A host that is being detached counts as dead.
 func (l *Leader) isDead(ctx context.Context, host *fsmpb.Attachment, after time.Time) (bool, error) {
 	for host.State == fsmpb.Attachment_ATTACHED {
-		last := l.sharing.lastSeen(host)
+		last := l.hosts.lastSeen(host)
 		if last.After(after) {
 			return false, nil
 		}

@@ -123,6 +123,7 @@ type Leader struct {
 	waiting          waiting
 	reports          clientReports
 	sharing          sharing
+	hosts            runningHosts
 	disks            disks.Registry
 	health           *health.Board
 	events           *events.Log

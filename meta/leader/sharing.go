@@ -30,8 +30,8 @@ var errBarred = errors.New("not attached")
 // admit checks whether a client's host may open a volume (R19admit, R19since). A read-only open,
 // such as the one for a snapshot of an idle volume, changes nothing and is always allowed.
 func (l *Leader) admit(f *fsm.File, in *metapb.OpenRequest) error {
-	host := in.Client.Host
-	a := fsm.AttachmentOf(f.Node, host, in.Client.HostId)
+	host := l.hosts.label(hostKey{in.Client.Host, in.Client.HostId})
+	a := fsm.AttachmentOf(f.Node, in.Client.Host, in.Client.HostId)
 	switch {
 	case in.Since != nil && (f.Node.ReplacedBy != 0 || f.Node.Removed):
 		return fmt.Errorf("%s: %w", f.Path, fsm.ErrNotFound)
@@ -50,7 +50,7 @@ func (l *Leader) admit(f *fsm.File, in *metapb.OpenRequest) error {
 func attachedHosts(f *fsm.File) (names []string) {
 	for _, a := range f.Node.Attachments.GetHosts() {
 		if a.State == fsmpb.Attachment_ATTACHED {
-			names = append(names, a.Host)
+			names = append(names, labelOf(a))
 		}
 	}
 	return names
@@ -101,11 +101,8 @@ type sharing struct {
 	mu         sync.Mutex
 	holders    map[uint64]holderReport
 	forwarders map[uint64][]forwarder
-	daemons    map[hostKey]time.Time // when each host's target daemon last reported
 	nextSweep  time.Time
 }
-
-type hostKey struct{ name, id string }
 
 type holderReport struct {
 	epoch     uint64 // 0: there is no report
@@ -125,7 +122,7 @@ func (f forwarder) expired() bool { return time.Since(f.lastSeen) >= forwarderTi
 func (s *sharing) lock() {
 	s.mu.Lock()
 	if s.holders == nil {
-		s.holders, s.forwarders, s.daemons = map[uint64]holderReport{}, map[uint64][]forwarder{}, map[hostKey]time.Time{}
+		s.holders, s.forwarders = map[uint64]holderReport{}, map[uint64][]forwarder{}
 	}
 	if time.Now().Before(s.nextSweep) {
 		return
@@ -133,7 +130,6 @@ func (s *sharing) lock() {
 	s.nextSweep = time.Now().Add(LeaseTime)
 	maps.DeleteFunc(s.holders, func(_ uint64, r holderReport) bool { return time.Since(r.lastSeen) > LeaseTime })
 	maps.DeleteFunc(s.forwarders, func(_ uint64, list []forwarder) bool { return list[len(list)-1].expired() })
-	maps.DeleteFunc(s.daemons, func(_ hostKey, t time.Time) bool { return time.Since(t) > LeaseTime })
 }
 
 func (s *sharing) noteForwarder(file uint64, c *metapb.Client) {
@@ -186,25 +182,4 @@ func (s *sharing) reportOf(f *fsm.File) holderReport {
 		return r
 	}
 	return holderReport{}
-}
-
-// HearDaemon notes that a host's target daemon is running.
-func (l *Leader) HearDaemon(name, id string) {
-	l.sharing.lock()
-	defer l.sharing.mu.Unlock()
-	if len(name) <= fsm.MaxHost && len(id) <= fsm.MaxHost {
-		l.sharing.daemons[hostKey{name, id}] = time.Now()
-	}
-}
-
-// lastSeen returns when a host's target daemon last reported; zero: not recently.
-func (s *sharing) lastSeen(host *fsmpb.Attachment) (last time.Time) {
-	s.lock()
-	defer s.mu.Unlock()
-	for key, t := range s.daemons {
-		if fsm.IsHost(host, key.name, key.id) && t.After(last) {
-			last = t
-		}
-	}
-	return last
 }

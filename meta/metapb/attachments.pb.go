@@ -72,11 +72,12 @@ func (Attachment_State) EnumDescriptor() ([]byte, []int) {
 	return file_meta_metapb_attachments_proto_rawDescGZIP(), []int{1, 0}
 }
 
-// HostName names a host. Without an id, the name may also be the ID of a host that the cluster knows.
+// HostName names a host as Client does. shown is its host name, for people. In a request without an id, name may be any of the three.
 type HostName struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	Shown         string                 `protobuf:"bytes,3,opt,name=shown,proto3" json:"shown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -121,6 +122,13 @@ func (x *HostName) GetName() string {
 func (x *HostName) GetId() string {
 	if x != nil {
 		return x.Id
+	}
+	return ""
+}
+
+func (x *HostName) GetShown() string {
+	if x != nil {
+		return x.Shown
 	}
 	return ""
 }
@@ -569,10 +577,11 @@ var File_meta_metapb_attachments_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_attachments_proto_rawDesc = "" +
 	"\n" +
-	"\x1dmeta/metapb/attachments.proto\x12\x10pstorage.meta.v1\".\n" +
+	"\x1dmeta/metapb/attachments.proto\x12\x10pstorage.meta.v1\"D\n" +
 	"\bHostName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\x82\x02\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x14\n" +
+	"\x05shown\x18\x03 \x01(\tR\x05shown\"\x82\x02\n" +
 	"\n" +
 	"Attachment\x12.\n" +
 	"\x04host\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.HostNameR\x04host\x128\n" +

@@ -2491,6 +2491,7 @@ type Attachment struct {
 	ReadOnly      bool                   `protobuf:"varint,4,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Fenced        uint64                 `protobuf:"varint,5,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	Changed       int64                  `protobuf:"varint,6,opt,name=changed,proto3" json:"changed,omitempty"`
+	Shown         string                 `protobuf:"bytes,7,opt,name=shown,proto3" json:"shown,omitempty"` // shown: the host name, for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2565,6 +2566,13 @@ func (x *Attachment) GetChanged() int64 {
 		return x.Changed
 	}
 	return 0
+}
+
+func (x *Attachment) GetShown() string {
+	if x != nil {
+		return x.Shown
+	}
+	return ""
 }
 
 type Attachments struct {
@@ -11277,7 +11285,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\alengths\x18\x14 \x01(\bR\alengths\x12&\n" +
 	"\x0efollows_copies\x18\xd4\x02 \x01(\bR\rfollowsCopies\x12\x18\n" +
 	"\ahost_id\x18\xc0\x02 \x01(\tR\x06hostId\x12\x19\n" +
-	"\arevoked\x18\xc1\x02 \x01(\bR\arevoked\"\xfa\x01\n" +
+	"\arevoked\x18\xc1\x02 \x01(\bR\arevoked\"\x90\x02\n" +
 	"\n" +
 	"Attachment\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x17\n" +
@@ -11285,7 +11293,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05state\x18\x03 \x01(\x0e2&.pstorage.meta.fsm.v1.Attachment.StateR\x05state\x12\x1b\n" +
 	"\tread_only\x18\x04 \x01(\bR\breadOnly\x12\x16\n" +
 	"\x06fenced\x18\x05 \x01(\x04R\x06fenced\x12\x18\n" +
-	"\achanged\x18\x06 \x01(\x03R\achanged\"2\n" +
+	"\achanged\x18\x06 \x01(\x03R\achanged\x12\x14\n" +
+	"\x05shown\x18\a \x01(\tR\x05shown\"2\n" +
 	"\x05State\x12\f\n" +
 	"\bATTACHED\x10\x00\x12\r\n" +
 	"\tDETACHING\x10\x01\x12\f\n" +
