@@ -12,9 +12,9 @@ import (
 
 // Share lets other front ends serve the same volumes, where attachments or the attribute
 // multi-attach allow that. It is called before anything is opened. leader returns the address of a
-// metadata server.
-func (v *Volumes) Share(leader func() string, log *slog.Logger) {
-	v.node = forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenBeside(leader()) }})
+// metadata server. port is where forwarded requests are accepted; 0: any free one.
+func (v *Volumes) Share(leader func() string, port uint16, log *slog.Logger) {
+	v.node = forward.New(forward.Config{Client: v.client, Logger: log, Listen: func() (net.Listener, error) { return listenBeside(leader(), port) }})
 	v.open = func(ctx context.Context, path string) (block.Device, error) {
 		return v.node.Open(ctx, path, blockstore.OpenOptions{RoomWait: v.roomWait})
 	}
@@ -22,14 +22,14 @@ func (v *Volumes) Share(leader func() string, log *slog.Logger) {
 
 // listenBeside opens a port at the address from which this host reaches a metadata server. That is
 // in the back network, if the cluster has one.
-func listenBeside(server string) (net.Listener, error) {
+func listenBeside(server string, port uint16) (net.Listener, error) {
 	probe, err := net.Dial("udp", server) // selects a route, and sends nothing
 	if err != nil {
 		return nil, err
 	}
 	defer probe.Close()
 	local := probe.LocalAddr().(*net.UDPAddr)
-	return net.Listen("tcp", (&net.TCPAddr{IP: local.IP, Zone: local.Zone}).String())
+	return net.Listen("tcp", (&net.TCPAddr{IP: local.IP, Port: int(port), Zone: local.Zone}).String())
 }
 
 // isForwarding reports whether a device sends its requests to another front end.

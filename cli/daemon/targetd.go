@@ -27,6 +27,7 @@ type targetOptions struct {
 	nbd            NBDFlags
 	iscsi          []string
 	state, metrics string
+	forwardPort    uint16
 	spaceTimeout   time.Duration
 	cache          CacheOptions
 }
@@ -58,6 +59,7 @@ for the existing leases to expire.`,
 		"serve each volume as an iSCSI target at `ADDR`, a comma-separated list of HOST:PORT; an empty value disables these targets")
 	cmd.Flags().StringVarP(&o.state, "repository", "r", "", "`DIR` that stores the daemon's identity (default: targetd in the "+
 		"cluster's state directory)")
+	cmd.Flags().Uint16Var(&o.forwardPort, "forward-port", 0, "TCP `PORT` for requests that other hosts forward (default: any free port)")
 	cmdutil.RoomFlag(cmd, &o.spaceTimeout)
 	o.cache.Add(cmd)
 	cmdutil.MetricsFlag(cmd, &o.metrics)
@@ -149,7 +151,7 @@ func (o *targetOptions) start(ctx context.Context, env *cmdutil.Env, h Runtime, 
 	}
 	volumes, identity := s.Store, s.Identity
 	catalog := target.NewVolumes(volumes, meta, o.spaceTimeout)
-	catalog.Share(meta.Leader, h.Logger)
+	catalog.Share(meta.Leader, o.forwardPort, h.Logger)
 	names := files.NewClient(files.Config{Meta: meta, Store: volumes, Identity: identity, Logger: h.Logger, RoomWait: o.spaceTimeout})
 	c.Add(names.Close)
 	catalog.ServeDisks(namespace.New(names))

@@ -190,7 +190,7 @@ func (c *Cluster) startTargets(ctx context.Context) (err error) {
 	c.closers.Add(volumes.Close)
 	c.volumes = volumes
 	catalog := target.NewVolumes(volumes, c.meta, c.config.RoomWait)
-	catalog.Share(c.meta.Leader, c.config.Logger.With("service", "target"))
+	catalog.Share(c.meta.Leader, 0, c.config.Logger.With("service", "target"))
 	names := files.NewClient(files.Config{Meta: c.meta, Store: volumes, Identity: identity,
 		Logger: c.config.Logger.With("service", "client"), RoomWait: c.config.RoomWait})
 	c.closers.Add(names.Close)

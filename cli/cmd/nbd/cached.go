@@ -71,7 +71,7 @@ func serveNBD(ctx context.Context, s *daemon.ClusterStore, h daemon.Runtime, c *
 	names := files.NewClient(files.Config{Meta: s.Meta, Store: s.Store, Identity: s.Identity, Logger: h.Logger, RoomWait: cmdutil.DefaultRoomWait})
 	c.Add(names.Close)
 	catalog := target.NewVolumes(s.Store, s.Meta, cmdutil.DefaultRoomWait)
-	catalog.Share(s.Meta.Leader, h.Logger)
+	catalog.Share(s.Meta.Leader, 0, h.Logger)
 	catalog.ServeDisks(namespace.New(names))
 	server, err := target.Start(ctx, target.Config{Catalog: catalog, NBD: addresses, Logger: h.Logger, Registry: h.Registry})
 	if err == nil {
