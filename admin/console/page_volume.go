@@ -69,6 +69,7 @@ type volumeData struct {
 	Charts    []view.Chart
 	Events    []views.Event
 	Tree      listing[view.Node]
+	Hosts     listing[views.Attachment]
 	Connect   connectData
 }
 
@@ -86,6 +87,12 @@ func (c *Console) volume(p *page) {
 	switch data.Tab {
 	case "snapshots":
 		c.addSnapshots(p, data)
+	case "hosts":
+		data.Problem = p.ask(func(ctx context.Context) error {
+			all, err := c.cluster.Attachments(ctx, name, "")
+			data.Hosts = paged(p, all, pageRows, "page")
+			return err
+		})
 	case "connect":
 		data.Connect = newConnectData(p, data.Volume)
 	default:

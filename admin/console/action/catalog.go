@@ -7,7 +7,8 @@ import (
 	"pstorage/admin/attr"
 )
 
-var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, servingActions, iscsiActions, serverActions, accountActions, settingActions)
+var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, attachmentActions,
+	servingActions, iscsiActions, serverActions, accountActions, settingActions)
 
 // Pages that show the results.
 const (

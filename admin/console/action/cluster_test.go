@@ -68,6 +68,14 @@ var snapshotSteps = []step{
 	{form: "export?snapshot=db@one&since=none", code: admin.NotFound},
 }
 
+var attachmentSteps = []step{
+	{form: "attach?volume=db&host=nobody", code: admin.Invalid, says: "is unknown"},
+	{form: "attach?volume=db&host={node}&readonly=on", says: "attached db to host"},
+	{form: "detach?volume=db&host={node}&force=on", asks: "by force?", refuse: true, code: admin.Refused, says: "no changes were made"},
+	{form: "detach?volume=db&host={node}&force=on", asks: "by force?", says: "detached db from host"},
+	{form: "forget-host?volume=db&host={node}", says: "detached db from host"},
+}
+
 var servingSteps = []step{
 	{form: "nbd-export?volume=db&as=disk&address=192.0.2.9", says: "warning: any client that can reach 192.0.2.9"},
 	{form: "nbd-unexport?export=disk", says: "Volume db has no other exports"},
@@ -281,7 +289,7 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	s := newSession(t)
 	s.removeServers()
 	s.createData()
-	for _, step := range slices.Concat(volumeSteps, snapshotSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps, accountSteps) {
+	for _, step := range slices.Concat(volumeSteps, snapshotSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps, accountSteps) {
 		s.do(step)
 	}
 	s.checkReportsAndExport()
