@@ -41,7 +41,7 @@ var allowed = map[string][]string{
 	"meta/license":          nil,
 	"meta/position":         nil,
 	"meta/metapb":           nil,
-	"meta/targetpb":         nil,
+	"meta/targetpb":         {"meta/metapb"},
 	"meta/hapb":             nil,
 	"meta/discovery":        nil,
 	"meta/networks":         nil,
