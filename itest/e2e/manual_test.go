@@ -25,7 +25,7 @@ var (
 	// beyondUp matches commands that need more than a one-process cluster: other hosts, disks,
 	// system directories, kernel drivers, a terminal, or 100 GiB.
 	beyondUp = regexp.MustCompile(` (/[a-z]|-b |\./)|--follow|discover|hwflush|hotplugd|restart-services|shaman|nbd (map|list$|unmap)|` +
-		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |vm1\.raw`)
+		`192\.168\.|net\.back|auth-node|require-auth|revoke-node|rotate-ca|-token|rm-mds|rm-cs -f|load-license|account-create [a-z]|--disk |--host b|vm1\.raw`)
 )
 
 // examples returns the blocks of a page, each as its commands.
