@@ -43,6 +43,7 @@ type Cluster struct {
 
 	csDirs       []string
 	mdsAddresses []string
+	frontEnds    []*FrontEnd
 	options      Options
 }
 
@@ -260,20 +261,27 @@ func (c *Cluster) run(ctx context.Context, at Place, env []string, input string,
 // nbdAddress returns targetd's NBD address, HOST:PORT or unix:PATH.
 func (c *Cluster) nbdAddress() string { return nbdAddress(c.Targets) }
 
-func (c *Cluster) iscsiAddress() string {
-	return strings.TrimSuffix(strings.TrimPrefix(c.Targets.URL("iscsi://"), "iscsi://"), "/")
+func (c *Cluster) iscsiAddress() string { return iscsiAddress(c.Targets) }
+
+func iscsiAddress(targets *Process) string {
+	return strings.TrimSuffix(strings.TrimPrefix(targets.URL("iscsi://"), "iscsi://"), "/")
 }
 
 // NBD returns the URI of a volume.
 func (c *Cluster) NBD(volume string) string { return NBDOf(c.Targets, volume) }
 
 // ISCSI returns the URL of a volume.
-func (c *Cluster) ISCSI(volume string) string {
-	return "iscsi://" + c.iscsiAddress() + "/iqn.2014-04.com.pstorage:" + volume + "/1"
+func (c *Cluster) ISCSI(volume string) string { return iscsiOf(c.Targets, volume) }
+
+func iscsiOf(targets *Process, volume string) string {
+	return "iscsi://" + iscsiAddress(targets) + "/iqn.2014-04.com.pstorage:" + volume + "/1"
 }
 
 // Processes returns all processes that were started, front ends first.
 func (c *Cluster) Processes() (all []*Process) {
+	for _, f := range c.frontEnds {
+		all = append(all, f.Process)
+	}
 	all = append(all, c.Targets)
 	all = append(all, c.CS...)
 	all = append(all, c.MDS...)
