@@ -52,7 +52,11 @@ func (v *View) RequestResult(key []byte) (result any, found bool) {
 	if !v.getMessage(v.requests, key, r) {
 		return nil, false
 	}
-	return v.decodeResult(r), true
+	result = v.decodeResult(r)
+	if f, _ := result.(*File); f != nil {
+		f.UUID = v.uuidOf(f.ID, f.Node)
+	}
+	return result, true
 }
 
 // applyOnce executes a command unless its request is remembered, and remembers the result.
@@ -152,6 +156,9 @@ func encodeFile(f *File) *fsmpb.FileResult {
 		return nil
 	}
 	out := &fsmpb.FileResult{Id: f.ID, Path: f.Path, Node: f.Node, Counts: encodeCounts(f.Counts), Snapshots: uint32(f.Snapshots), Policy: f.Effective()}
+	if !f.Serving.MultiAttach {
+		out.Policy.MultiAttach = 0 // the default need not be stored
+	}
 	if f.Parent != nil {
 		out.Parent, out.ParentPath = f.Parent.Snapshot, f.Parent.Path
 	}
@@ -170,7 +177,7 @@ func (tx *txn) decodeFile(r *fsmpb.FileResult) *File {
 		tx.fail(fmt.Errorf("remembered file %d: %w", r.Id, err))
 	}
 	p := r.Policy
-	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Serving: servingOf(p), UUID: tx.uuidOf(r.Id, r.Node),
+	f := &File{ID: r.Id, Path: r.Path, Node: r.Node, Counts: counts, Snapshots: int(r.Snapshots), Serving: servingOf(p),
 		Policy: Policy{Norm: p.GetNorm(), Min: p.GetMin(), Domain: p.GetFailureDomain(), ChunkSize: p.GetChunkSize(), Tier: p.GetTier()}}
 	if r.Parent != nil {
 		f.Parent = &ParentSnapshot{r.Parent, r.ParentPath}
