@@ -19,6 +19,11 @@ func (c *Client) requireProvisioning(ctx context.Context, feature string) error 
 		return nil
 	}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{})
+	if err == nil && reply.GetLevel() < provisioningLevel { // any server answers, even one that still replays its log
+		if _, err = c.lookup(ctx, "/"); err == nil { // finds the leader
+			reply, err = callMeta(ctx, c, metapb.MetaClient.Members, &metapb.MembersRequest{})
+		}
+	}
 	if err != nil {
 		return c.Explain("check the metadata level", err)
 	}
