@@ -41,8 +41,11 @@ func TestOperationsTakeEffectOnceIfAReplyIsLost(t *testing.T) {
 			return errorOf(c.TakeSnapshots(ctx, []string{"v"}, admin.SnapshotOptions{Name: "s", Protected: true}))
 		}},
 		{"clone", func() error { return errorOf(c.Clone(ctx, "v@s", []string{"clone"}, nil)) }},
+		{"clone a volume", func() error { return errorOf(c.Clone(ctx, "clone", []string{"copy"}, nil)) }},
+		{"label a volume", func() error { return errorOf(c.SetLabels(ctx, "v", admin.LabelChange{Remove: []string{"k"}})) }},
+		{"label a snapshot", func() error { return errorOf(c.SetLabels(ctx, "v@s", admin.LabelChange{Remove: []string{"k"}})) }},
 		{"remove", func() error {
-			plan, err := c.PlanRemoveVolume(ctx, "clone")
+			plan, err := c.PlanRemoveVolume(ctx, "copy")
 			if err != nil {
 				return err
 			}
@@ -64,7 +67,7 @@ func TestOperationsTakeEffectOnceIfAReplyIsLost(t *testing.T) {
 		t.Errorf("volume %+v, error %v", v, err)
 	}
 	wantTargetCode(t, errorOf(c.Volume(ctx, "old")), admin.NotFound)
-	wantTargetCode(t, errorOf(c.Volume(ctx, "clone")), admin.NotFound)
+	wantTargetCode(t, errorOf(c.Volume(ctx, "copy")), admin.NotFound)
 	if all, err := c.Targets(ctx); err != nil || len(all) != 1 || len(all[0].LUNs) != 1 {
 		t.Errorf("targets %+v, error %v", all, err)
 	}

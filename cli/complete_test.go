@@ -24,10 +24,11 @@ func TestNamesAreCompletedWhereverCommandsTakeThem(t *testing.T) {
 		}
 	}
 	for line, want := range map[string]string{
-		"rm ":                             "demo\t1GiB logs/",
-		"get-attr ":                       "demo\t1GiB logs/",
-		"set-attr ":                       "demo\t1GiB logs/",
-		"set-attr demo ":                  "replicas= failure-domain= chunk-size= tier=",
+		"rm ":       "demo\t1GiB logs/",
+		"get-attr ": "demo\t1GiB logs/",
+		"set-attr ": "demo\t1GiB logs/",
+		"set-attr demo ": "replicas= failure-domain= chunk-size= tier= multi-attach= " +
+			"max-iops= max-bandwidth= burst-iops= burst-bandwidth= burst-seconds=",
 		"set-attr demo failure-domain=":   "failure-domain=disk failure-domain=host failure-domain=rack failure-domain=row failure-domain=room",
 		"resize ":                         "demo\t1GiB",
 		"resize demo ":                    "",

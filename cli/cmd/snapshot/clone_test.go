@@ -20,7 +20,7 @@ func TestClonesInTheTerminal(t *testing.T) {
 		"clone " + clitest.GuideFirst + " vm2 --replicas 2:1",
 		"clone golden@v1 vm1",
 		"clone golden@v2 vm3",
-		"clone golden vm3",
+		"clone golden@ vm3",
 		"clone golden@v1",
 		"clone golden@v1 vm3 --chunk-size 1M",
 		"clone golden@v1 pc01 vm1 pc02", // one of them exists already
