@@ -10,6 +10,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 // Close implements block.Device. It completes the requests in flight, flushes, marks every chunk
@@ -33,6 +34,7 @@ func (v *Volume) CloseUnchanged() error {
 
 func (v *Volume) close() error {
 	v.closed.Store(true)
+	retry.Wake(v.throttle.wake)
 	v.spaceWaits.retryNow()
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	clean := v.drain(ctx)

@@ -23,6 +23,13 @@
 // This path never waits, never calls the metadata servers and allocates nothing for a request:
 // requests, fragments, calls, buffers and batches are pooled.
 //
+// # Limits
+//
+// If the volume has an IOPS or bandwidth limit, Submit first passes each request through token
+// buckets, and queues it if they are in debt (throttle.go). Flushes and the client's own requests
+// bypass them. Closing the volume starts all queued requests at once, and so does a submitter that
+// is in a hurry (block.Hurrier) for its own.
+//
 // # Choosing a replica
 //
 // A read goes to the replica with the highest rank (steer.go). In order of importance, the server
@@ -171,7 +178,7 @@
 //   - one repairs. It alone changes maps, but for the allocator, which brings the maps of new
 //     chunks;
 //   - two allocate chunks, and one tells servers which chunks are clean;
-//   - one runs while requests wait for space;
+//   - one runs while requests wait for space, and one while they wait for the limits;
 //   - one runs for each compare-and-write, and for each write to parts of a clone's blocks;
 //   - at most maxFills read from the parent, and one flattens;
 //   - a few run while chunks are reconciled.
@@ -193,5 +200,6 @@
 //
 // These are taken alone: gate.mu, Volume.pausedMu, chunkTable.mu, flattener.mu, parents.mu, and
 // that of the watchers of losses. Two exceptions: parents.opening is held while snapshots are
-// opened, and Snapshot.mu comes before parents.mu.
+// opened, and Snapshot.mu comes before parents.mu. throttle.mu is held while a block.Hurrier is
+// asked.
 package blockstore

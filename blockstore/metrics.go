@@ -89,13 +89,17 @@ var (
 		"this process.", []string{"volume"}, nil)
 	descWaitingForSpace = prometheus.NewDesc("pstorage_volume_requests_waiting_for_room",
 		"Requests currently waiting for free space in the cluster.", []string{"volume"}, nil)
+	descThrottled = prometheus.NewDesc("pstorage_volume_throttled_requests_total",
+		"Requests delayed by the volume's IOPS or bandwidth limit.", []string{"volume"}, nil)
+	descThrottledTime = prometheus.NewDesc("pstorage_volume_throttled_seconds_total",
+		"Total time that requests were delayed by the volume's limits, in seconds.", []string{"volume"}, nil)
 	descInRepair = prometheus.NewDesc("pstorage_volume_chunks_in_trouble", "Chunks currently waiting for a repair.", []string{"volume"}, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descLatency, descBytes, descFlushes, descAhead, descErrors, descDropped, descFailed, descRetries, descLosses, descPauses,
-		descLayers, descInRepair, descWaitingForSpace} {
+		descLayers, descInRepair, descWaitingForSpace, descThrottled, descThrottledTime} {
 		out <- d
 	}
 }
@@ -121,7 +125,8 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 		out <- prometheus.MustNewConstMetric(descInRepair, prometheus.GaugeValue, float64(v.inRepair.len()), name)
 		out <- prometheus.MustNewConstMetric(descWaitingForSpace, prometheus.GaugeValue, float64(v.spaceWaits.count()), name)
-		for d, n := range map[*prometheus.Desc]int64{descFlushes: m.flushes.Load(), descAhead: m.ahead.Load(),
+		out <- prometheus.MustNewConstMetric(descThrottledTime, prometheus.CounterValue, time.Duration(v.throttle.nanoseconds.Load()).Seconds(), name)
+		for d, n := range map[*prometheus.Desc]int64{descThrottled: v.throttle.delayed.Load(), descFlushes: m.flushes.Load(), descAhead: m.ahead.Load(),
 			descErrors: m.errors.Load(), descDropped: m.dropped.Load(),
 			descFailed: m.replicaErrors.Load(), descRetries: m.waits.Load(), descLosses: m.losses.Load(), descLayers: m.snapshots.Load()} {
 			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)

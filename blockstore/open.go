@@ -101,6 +101,8 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.flatten.v, v.flatten.wanted = v, info.Flattening
 	v.alloc.v, v.alloc.wake = v, make(chan struct{}, 1)
 	v.spaceWaits.v, v.spaceWaits.wake = v, make(chan struct{}, 1)
+	v.throttle.wake = make(chan struct{}, 1)
+	v.setLimits(info.Effective)
 	v.servers.Store(new([]*volumeServer))
 	v.size.Store(deviceSize(info, opt))
 	v.losses.file.Store(info.Losses)

@@ -58,6 +58,7 @@ type Volume struct {
 	sharing        sharing
 	alloc          allocator
 	gate           writeGate
+	throttle       throttle
 
 	spaceWaits spaceWaits
 
@@ -107,11 +108,15 @@ func (v *Volume) chunkSize() int64 { return 1 << v.shift }
 func shiftOf(size uint64) uint { return uint(bits.TrailingZeros64(size)) }
 
 // Submit implements block.Device. It never waits: requests that cannot go on are parked with their
-// chunk.
+// chunk, and those that exceed the volume's limits are queued.
 func (v *Volume) Submit(reqs []*block.Request) {
 	v.inflight.Add(int64(len(reqs)))
 	if v.closed.Load() {
 		v.failRequests(reqs, block.ErrClosed)
+		return
+	}
+	if v.throttle.on.Load() {
+		v.submitLimited(reqs)
 		return
 	}
 	v.submit(reqs)

@@ -168,6 +168,14 @@ func (s *session) Complete(batch []*block.Request) {
 	}
 }
 
+// Hurries implements block.Hurrier: a handover or a detach waits until a stopped session has
+// drained.
+func (s *session) Hurries(*block.Request) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopped
+}
+
 // finish queues a reply. A request that fails because the lease has ended gets none: the other
 // front end sends it to the next holder.
 func (s *session) finish(reply queuedReply, err error) {

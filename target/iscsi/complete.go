@@ -23,6 +23,11 @@ func (s *session) finish(t *task) {
 // ReaderTeam implements block.ConnectionReader.
 func (s *session) ReaderTeam() *handoff.Team { return &s.pool }
 
+// Hurries implements block.Hurrier: an abort, and a session that ends, wait for their commands.
+func (s *session) Hurries(r *block.Request) bool {
+	return s.stopping.Load() || r.Owner.(*task).state.Load() == taskAborting
+}
+
 // Complete gets completed requests from the device, in batches and on any goroutine.
 func (s *session) Complete(batch []*block.Request) {
 	var told []func()

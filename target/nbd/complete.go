@@ -12,6 +12,9 @@ import (
 // ReaderTeam implements block.ConnectionReader.
 func (c *conn) ReaderTeam() *handoff.Team { return &c.pool }
 
+// Hurries implements block.Hurrier: a connection that ends waits for its requests.
+func (c *conn) Hurries(*block.Request) bool { return c.ending.Load() }
+
 // Complete implements block.Completer. It queues the replies and sends what the socket takes,
 // unless the receiver or another goroutine is about to send.
 func (c *conn) Complete(batch []*block.Request) {
