@@ -1,10 +1,15 @@
 package blockstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
 )
@@ -13,13 +18,30 @@ import (
 // refuse more than 32.
 const maxDepth = 64
 
-// parent is the snapshot that a clone reads from. It never changes, and the metadata servers do not
-// delete it while it has a clone. A block that is absent in all layers of the clone has the
-// parent's data up to size, and zeros beyond. Nil: the file is no clone.
+// maxLevels is the longest chain that the metadata servers have. A longer one here has levels that
+// were replaced since they were opened.
+const maxLevels = 32
+
+// parent is the snapshot that a clone reads from. Its contents never change, but a copy may replace
+// it (clone_follow.go). A block that is absent in all layers of the clone has the parent's data up
+// to size, and zeros beyond. Nil: the file is no clone.
 type parent struct {
-	s    *Snapshot
-	size int64
+	s     atomic.Pointer[Snapshot]
+	size  int64
+	child uint64 // the clone's file
+
+	following chanMutex  // held while the snapshot is replaced
+	mu        sync.Mutex // for left, and for changes of s
+	left      bool
 }
+
+func newParent(child uint64, s *Snapshot, size int64) *parent {
+	u := &parent{size: min(size, s.size), child: child, following: newChanMutex()}
+	u.s.Store(s)
+	return u
+}
+
+func (u *parent) snapshot() *Snapshot { return u.s.Load() }
 
 // parents are the open snapshots that this client's clones read from. Each is opened once and
 // shared.
@@ -37,6 +59,24 @@ type sharedSnapshot struct {
 // openParent opens a file's parent, the parent's own parent, and so on. It returns nil if the file
 // is no clone.
 func (c *Client) openParent(ctx context.Context, file *metapb.FileInfo, depth int) (*parent, error) {
+	for {
+		u, err := c.openDescribedParent(ctx, file, depth)
+		if u != nil && depth == 0 && len(u.snapshot().levels()) > maxLevels {
+			_ = u.followAll(ctx) // the old levels are slower to read, but correct
+		}
+		if status.Code(err) != codes.NotFound {
+			return u, err
+		}
+		now, failure := c.reparented(ctx, file.Id, file.Parent.Snapshot)
+		if now == nil {
+			return nil, cmp.Or(failure, err)
+		}
+		file = now
+	}
+}
+
+// openDescribedParent opens the parent that a file had when it was described.
+func (c *Client) openDescribedParent(ctx context.Context, file *metapb.FileInfo, depth int) (*parent, error) {
 	over := file.Parent
 	switch {
 	case over == nil:
@@ -66,7 +106,7 @@ func (c *Client) openParent(ctx context.Context, file *metapb.FileInfo, depth in
 		c.parents.open[s.ID()] = p
 		c.parents.mu.Unlock()
 	}
-	return &parent{s: p.s, size: min(int64(over.Size), p.s.size)}, nil
+	return newParent(file.Id, p.s, int64(over.Size)), nil
 }
 
 // use adds a user of an open snapshot.
@@ -80,18 +120,26 @@ func (c *Client) use(id [16]byte) *sharedSnapshot {
 	return p
 }
 
-// leave removes a user. The last one closes the snapshot.
+// leave gives up a parent.
 func (c *Client) leave(u *parent) {
+	u.mu.Lock()
+	u.left = true
+	u.mu.Unlock()
+	c.release(u.snapshot())
+}
+
+// release removes a user of an open snapshot. The last one closes it.
+func (c *Client) release(s *Snapshot) {
 	c.parents.mu.Lock()
-	p := c.parents.open[u.s.ID()]
+	p := c.parents.open[s.ID()]
 	p.users--
 	last := p.users == 0
 	if last {
-		delete(c.parents.open, u.s.ID())
+		delete(c.parents.open, s.ID())
 	}
 	c.parents.mu.Unlock()
 	if last {
-		_ = u.s.Close() // it has nothing to lose
+		_ = s.Close() // it has nothing to lose
 	}
 }
 
@@ -106,7 +154,7 @@ func (u *parent) shows(at, n int64) int64 {
 // mayShow reports, without a call, whether the parent may have data in a range.
 func (u *parent) mayShow(at, n int64) bool {
 	n = u.shows(at, n)
-	return n > 0 && u.s.mayHave(at, n)
+	return n > 0 && u.snapshot().mayHave(at, n)
 }
 
 func (s *Snapshot) mayHave(at, n int64) bool {
@@ -125,14 +173,15 @@ func (u *parent) readAt(ctx context.Context, data []byte, at int64) error {
 	if n == 0 {
 		return nil
 	}
-	return u.s.readAt(ctx, data[:n], at)
+	return u.with(ctx, func(s *Snapshot) error { return s.readAt(ctx, data[:n], at) })
 }
 
 // addExtents adds the extents of the parent's data in a range.
 func (u *parent) addExtents(ctx context.Context, e *extents, at, n int64) error {
 	k := u.shows(at, n)
 	if k > 0 {
-		if err := u.s.addExtents(ctx, e, at, k); err != nil {
+		rewind := e.checkpoint()
+		if err := u.with(ctx, func(s *Snapshot) error { rewind(); return s.addExtents(ctx, e, at, k) }); err != nil {
 			return err
 		}
 	}

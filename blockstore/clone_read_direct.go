@@ -10,7 +10,7 @@ import (
 // without a call; else nil.
 func (u *parent) source(at, n int64) (*Snapshot, *snapshotChunk) {
 	for u != nil && u.shows(at, n) == n {
-		s := u.s
+		s := u.snapshot()
 		index, in := uint32(at>>s.shift), at&(1<<s.shift-1)
 		ch := s.chunk(index)
 		switch {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
@@ -25,6 +26,21 @@ var errMerged = errors.New("a layer was merged")
 // Deleting other snapshots makes no difference. But when since is deleted, its layer is merged with
 // the next one, and Changed fails with ErrSnapshotDeleted, which names it.
 func (s *Snapshot) Changed(ctx context.Context, since *Snapshot, offset, length int64, limit int) ([]block.Change, error) {
+	for {
+		before := slices.Concat(s.levels(), since.levels())
+		list, err := s.changed(ctx, since, offset, length, limit)
+		if !errors.Is(err, block.ErrClosed) && !errors.Is(err, ErrNotComparable) {
+			return list, err
+		}
+		failure := errors.Join(s.parent.followAll(ctx), since.parent.followAll(ctx))
+		if failure != nil || slices.Equal(before, slices.Concat(s.levels(), since.levels())) {
+			return nil, err
+		}
+	}
+}
+
+// changed is Changed for the levels that both snapshots have at the moment.
+func (s *Snapshot) changed(ctx context.Context, since *Snapshot, offset, length int64, limit int) ([]block.Change, error) {
 	length = min(length, s.size-offset)
 	f := diffOf(s, since)
 	switch {

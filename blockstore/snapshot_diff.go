@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
@@ -23,48 +24,43 @@ const compareSpan = wire.MaxSums * block.Size
 //	older:  file 7, layer 1        ->  file 5, layers 1 to 6  ->  ...
 //	ranges: file 9, 1 to 2;  file 7, 1;  file 5, 4 to 6
 type snapshotDiff struct {
-	newer  *Snapshot
-	ranges []layerRange // in the order in which the newer snapshot reads them, then those that only the older one reads
+	newer   *Snapshot
+	ranges  []layerRange // in the order in which the newer snapshot reads them, then those that only the older one reads
+	resolve bool         // the codes in the ranges may not be those that the newer snapshot shows
 }
 
 // layerRange is a range of layers of one file.
 type layerRange struct {
 	upto  *Snapshot // the last layer is this snapshot's
 	above *Snapshot // the first layer is the one after this snapshot's; nil: the file's first
-	shown bool      // the newer snapshot reads them, for blocks that no range before has
 }
 
 // diffOf returns the difference between a snapshot and an older one. It returns nil if they have no
-// file in common, or if the second is not older. File and layer numbers tell the age: a parent's
-// file is always older than its child's, and only the current state of a volume gets snapshots. So
-// the older of two snapshots has the lower file number, or in the same file the lower layer.
+// file in common, or if the second is not older. Only the current state of a volume gets snapshots,
+// so the older of two has the lower file number, or in the same file the lower layer.
 func diffOf(newer, older *Snapshot) *snapshotDiff {
 	if older.file > newer.file || older.file == newer.file && older.layer >= newer.layer {
 		return nil
 	}
-	f := &snapshotDiff{newer: newer}
-	var hidden []layerRange
-	a, b := newer, older
-	for a.file != b.file {
-		down := &a
-		if a.file > b.file {
-			f.ranges = append(f.ranges, layerRange{upto: a, shown: true})
-		} else {
-			hidden, down = append(hidden, layerRange{upto: b}), &b
+	f, olderLevels := &snapshotDiff{newer: newer}, older.levels()
+	for _, a := range newer.levels() {
+		at := slices.IndexFunc(olderLevels, func(b *Snapshot) bool { return b.file == a.file })
+		if at < 0 {
+			f.ranges = append(f.ranges, layerRange{upto: a})
+			continue
 		}
-		if (*down).parent == nil {
-			return nil
+		switch b := olderLevels[at]; {
+		case a.layer > b.layer:
+			f.ranges = append(f.ranges, layerRange{upto: a, above: b})
+		case a.layer < b.layer:
+			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b, above: a}), true
 		}
-		*down = (*down).parent.s
+		for _, b := range olderLevels[:at] {
+			f.ranges, f.resolve = append(f.ranges, layerRange{upto: b}), true
+		}
+		return f
 	}
-	switch {
-	case a.layer > b.layer:
-		f.ranges = append(f.ranges, layerRange{upto: a, above: b, shown: true})
-	case a.layer < b.layer:
-		f.ranges = append(f.ranges, layerRange{upto: b, above: a})
-	}
-	f.ranges = append(f.ranges, hidden...)
-	return f
+	return nil
 }
 
 // contents returns a code for a block of which the client knows only whether it is zeros.
@@ -91,14 +87,12 @@ func (f *snapshotDiff) empty(at, n int64) bool {
 // from the older one, else Absent. The code of data is any checksum.
 func (f *snapshotDiff) codes(ctx context.Context, at, n int64) ([]uint32, error) {
 	codes := make([]uint32, (at+n-1)/block.Size-at/block.Size+1)
-	hidden := false
 	for _, p := range f.ranges {
 		if err := p.mark(ctx, at, n, codes); err != nil {
 			return nil, err
 		}
-		hidden = hidden || !p.shown
 	}
-	if !hidden {
+	if !f.resolve {
 		return codes, nil
 	}
 	e := extents{limit: len(codes) + maxDepth} // a file's end may lie within a block

@@ -109,7 +109,7 @@ func TestReadsPreferTheLocalReplicaUnlessItIsSlow(t *testing.T) {
 func TestReadsOfSnapshotsAndParentsAreSteeredToo(t *testing.T) {
 	for name, open := range map[string]func(*testing.T, *cloneCase) block.Device{
 		"parent":   func(_ *testing.T, c *cloneCase) block.Device { return c.v },
-		"snapshot": func(_ *testing.T, c *cloneCase) block.Device { return c.v.parent.Load().s },
+		"snapshot": func(_ *testing.T, c *cloneCase) block.Device { return c.v.parent.Load().snapshot() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -69,7 +69,7 @@ func (c *Client) survey(ctx context.Context, path string) (sum Survey, err error
 // partsWithChunks divides the snapshot into parts of a size, and returns the sorted offsets of
 // those in which it or one of its parents has a chunk.
 func (s *Snapshot) partsWithChunks(part int64) (offsets []int64) {
-	for of := s; ; of = of.parent.s {
+	for _, of := range s.levels() {
 		of.mu.Lock()
 		for index := range of.chunks {
 			from := int64(index) << of.shift
@@ -78,11 +78,9 @@ func (s *Snapshot) partsWithChunks(part int64) (offsets []int64) {
 			}
 		}
 		of.mu.Unlock()
-		if of.parent == nil {
-			slices.Sort(offsets)
-			return slices.Compact(offsets)
-		}
 	}
+	slices.Sort(offsets)
+	return slices.Compact(offsets)
 }
 
 // count adds a range within a chunk. layers are the file's layers that have blocks. Blocks of the

@@ -48,7 +48,7 @@ func TestASurveyCountsNothingTwiceAndNothingBeyondTheEnd(t *testing.T) {
 
 func TestASurveyVisitsOnlyPartsWithChunks(t *testing.T) {
 	base := &Snapshot{shift: 21, chunks: map[uint32]*snapshotChunk{1: {}, 1 << 30: {}}}
-	clone := &Snapshot{shift: 20, size: 1 << 50, chunks: map[uint32]*snapshotChunk{3: {}, 7: {}}, parent: &parent{s: base}}
+	clone := &Snapshot{shift: 20, size: 1 << 50, chunks: map[uint32]*snapshotChunk{3: {}, 7: {}}, parent: newParent(0, base, base.size)}
 	if got, want := clone.partsWithChunks(1<<20), []int64{2 << 20, 3 << 20, 7 << 20}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
