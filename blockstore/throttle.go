@@ -23,12 +23,13 @@ const (
 // started: it holds no range, has not passed the write gate, and does not count as stalled.
 type throttle struct {
 	on   atomic.Bool   // there is a limit; this is all that an unlimited volume reads
-	wake chan struct{} // the limits have changed, or the volume is being closed
+	wake chan struct{} // the limits have changed or are suspended, or the volume is being closed
 
 	mu      sync.Mutex
 	limits  limits
 	queue   []throttled
-	running bool // a goroutine serves the queue
+	running bool  // a goroutine serves the queue
+	resumes int64 // until this time, the limits are suspended
 
 	delayed, nanoseconds atomic.Int64 // requests that had to wait, and for how long in all
 }
@@ -48,6 +49,16 @@ func (v *Volume) setLimits(a *metapb.Attributes) {
 	retry.Wake(t.wake)
 }
 
+// SuspendLimits lets all requests start without delay for a period. It is for a user that must wait
+// for requests that it cannot mark with block.Hurrier.
+func (v *Volume) SuspendLimits(period time.Duration) {
+	t := &v.throttle
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.resumes = max(t.resumes, v.c.now()+int64(period))
+	retry.Wake(t.wake)
+}
+
 // exempt reports whether a request is never delayed. A flush covers only completed writes, so it
 // may overtake the queue. A request without a length only probes the device.
 func exempt(r *block.Request) bool { return r.Op == block.Flush || r.Length == 0 }
@@ -61,7 +72,7 @@ func (v *Volume) submitLimited(reqs []*block.Request) {
 	t.limits.refill(now)
 	for _, r := range reqs {
 		switch {
-		case exempt(r):
+		case exempt(r), now < t.resumes:
 			admitted = append(admitted, r)
 		case len(t.queue) == 0 && t.limits.delay() == 0:
 			t.limits.charge(len(r.Data))
@@ -92,7 +103,7 @@ func (v *Volume) serveThrottled() {
 		t.mu.Lock()
 		t.limits.refill(now)
 		due = t.takeDue(due[:0], now)
-		if ending := v.closed.Load() || v.lease.lost.Load(); ending || now-checked >= int64(hurryInterval) {
+		if ending := v.closed.Load() || v.lease.lost.Load() || now < t.resumes; ending || now-checked >= int64(hurryInterval) {
 			due, checked = t.takeHurried(due, now, ending), now
 		}
 		delay := t.limits.delay()

@@ -184,6 +184,19 @@ func TestALimitDoesNotHoldUpTheEndOfAConnection(t *testing.T) {
 	})
 }
 
+func TestSuspendedLimitsResume(t *testing.T) {
+	limited(t, &metapb.Attributes{MaxIops: 100}, func(t *testing.T, _ *cluster, v *Volume) {
+		earlier := backlog(v, 200, nil)
+		v.SuspendLimits(time.Second)
+		later := backlog(v, 200, nil)
+		if time.Sleep(hurryInterval); earlier.requests.Load() != 200 || later.requests.Load() != 200 {
+			t.Errorf("%d earlier and %d later requests are done", earlier.requests.Load(), later.requests.Load())
+		}
+		time.Sleep(time.Second)
+		startReaders(v, 4, 4096).wantRate(t, 5*time.Second, 100)
+	})
+}
+
 func TestClosingWritesTheQueuedRequestsAtOnce(t *testing.T) {
 	limited(t, &metapb.Attributes{MaxIops: 1}, func(t *testing.T, k *cluster, v *Volume) {
 		queued, began := backlog(v, 100, blocktest.Bytes(7, 4096)), time.Now()

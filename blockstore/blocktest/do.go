@@ -46,6 +46,11 @@ func Do(d block.Device, batch ...*block.Request) {
 func Must(t testing.TB, d block.Device, batch ...*block.Request) {
 	t.Helper()
 	Do(d, batch...)
+	mustHaveSucceeded(t, batch)
+}
+
+func mustHaveSucceeded(t testing.TB, batch []*block.Request) {
+	t.Helper()
 	for _, r := range batch {
 		if r.Err != nil {
 			t.Fatalf("%v of %d bytes at %d: %v", r.Op, r.Length, r.Offset, r.Err)

@@ -100,6 +100,9 @@ func (c *Client) Close() error {
 	c.mu.Unlock()
 	var errs []error
 	for _, n := range all {
+		if v := n.leased.Load(); v != nil {
+			v.SuspendLimits(closeLimit) // release waits for the calls in progress
+		}
 		errs = append(errs, n.release(true))
 	}
 	return errors.Join(errs...)

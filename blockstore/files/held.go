@@ -169,6 +169,9 @@ func (h *Held) Sync() error {
 // block.
 func (h *Held) OnWanted(f func()) (stop func()) { return h.v.OnWanted(f) }
 
+// SuspendLimits is blockstore.Volume.SuspendLimits.
+func (h *Held) SuspendLimits(period time.Duration) { h.v.SuspendLimits(period) }
+
 // Lost reports whether the lease is lost.
 func (h *Held) Lost() bool { return block.IsDead(h.v.Volume) }
 

@@ -421,8 +421,12 @@ func (v *volume) change(ctx context.Context, op block.Op, offset, length int64, 
 // waiter takes the completed requests of one call.
 type waiter struct {
 	v    *volume
+	ctx  context.Context
 	done chan struct{}
 }
+
+// Hurries implements block.Hurrier: a process that is being killed waits for its call to return.
+func (w *waiter) Hurries(*block.Request) bool { return ended(w.ctx) }
 
 // Complete implements block.Completer. The device reports lost writes to one flush only, whose
 // caller may have stopped waiting.
@@ -450,7 +454,7 @@ func (v *volume) run(ctx context.Context, op block.Op, offset, length int64, p [
 		}
 		batch = append(batch, r)
 	}
-	w := &waiter{v, make(chan struct{}, len(batch))}
+	w := &waiter{v, ctx, make(chan struct{}, len(batch))}
 	for _, r := range batch {
 		r.Done = w
 	}

@@ -36,6 +36,7 @@ type Disk struct {
 	failed   atomic.Pointer[error] // a sync has failed
 	leased   atomic.Pointer[[]leased]
 	losses   losses
+	jobs     runningJobs
 }
 
 // Options says how a Disk is opened.

@@ -15,7 +15,9 @@ type job struct {
 
 // Do implements handoff.Work.
 func (j *job) Do() {
+	j.disk.watch(j)
 	j.r.Err = j.disk.serve(j.r)
+	j.disk.unwatch(j)
 	block.CompleteAll([]*block.Request{j.r})
 	j.disk.inFlight.Done()
 }

@@ -24,6 +24,7 @@ import (
 type host struct {
 	*namespace.Disks
 	names *files.Client
+	meta  *client.Client
 }
 
 func start(t *testing.T) (newHost func(number byte) host) {
@@ -43,7 +44,7 @@ func start(t *testing.T) (newHost func(number byte) host) {
 		must(t, err)
 		names := files.NewClient(files.Config{Meta: m, Store: s, Identity: id, Wait: time.Second})
 		t.Cleanup(func() { must(t, errors.Join(names.Close(), s.Close(), m.Close())) })
-		return host{namespace.New(names), names}
+		return host{namespace.New(names), names, m}
 	}
 }
 

@@ -157,7 +157,7 @@ func (l *link) write(ctx context.Context, peer *stream) error {
 			case <-l.device.wake:
 				continue
 			case <-heartbeat.C:
-				_ = peer.add(&forwardpb.Request{}) // an empty message cannot fail
+				_ = peer.add(&forwardpb.Request{Hurried: l.hurried()}) // numbers always encode
 			case <-ctx.Done():
 				return ctx.Err()
 			}
@@ -166,6 +166,19 @@ func (l *link) write(ctx context.Context, peer *stream) error {
 			return err
 		}
 	}
+}
+
+// hurried returns the IDs of the unanswered requests whose submitters are in a hurry.
+func (l *link) hurried() (ids []uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, r := range l.sent {
+		if block.Hurried(r) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // encodeQueue buffers requests until there are enough for one write. A request counts as sent only

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,6 +40,7 @@ type session struct {
 	doubtful bool // a request was started and gets no reply
 	inFlight int
 	replies  []queuedReply
+	hurried  []uint64 // from the last heartbeat
 }
 
 type queuedReply struct {
@@ -103,6 +105,7 @@ func (s *session) read(ctx context.Context) error {
 			return err
 		}
 		if m.Id == 0 {
+			s.change(func() { s.hurried = m.Hurried })
 			continue
 		}
 		cost := max(minCost, int64(len(m.Data)+len(m.Compare)), int64(min(m.Extents, maxExtents))*64)
@@ -169,11 +172,12 @@ func (s *session) Complete(batch []*block.Request) {
 }
 
 // Hurries implements block.Hurrier: a handover or a detach waits until a stopped session has
-// drained.
-func (s *session) Hurries(*block.Request) bool {
+// drained, and the other front end may be waiting to end a connection.
+func (s *session) Hurries(r *block.Request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.stopped
+	_, hurried := slices.BinarySearch(s.hurried, r.Owner.(queuedReply).Id)
+	return s.stopped || hurried
 }
 
 // finish queues a reply. A request that fails because the lease has ended gets none: the other

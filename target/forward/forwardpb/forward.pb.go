@@ -219,9 +219,10 @@ type Request struct {
 	Length        int64                  `protobuf:"varint,5,opt,name=length,proto3" json:"length,omitempty"`
 	Data          []byte                 `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
 	Compare       []byte                 `protobuf:"bytes,7,opt,name=compare,proto3" json:"compare,omitempty"`
-	Extents       uint32                 `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`  // if not 0, the request is for at most so many extents, and has no op
-	Size          int64                  `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`        // of the volume, which the holder may not have seen grow yet
-	Resumed       bool                   `protobuf:"varint,10,opt,name=resumed,proto3" json:"resumed,omitempty"` // of a flush: its user may have written through an earlier holder (block.Lossy)
+	Extents       uint32                 `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`         // if not 0, the request is for at most so many extents, and has no op
+	Size          int64                  `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`               // of the volume, which the holder may not have seen grow yet
+	Resumed       bool                   `protobuf:"varint,10,opt,name=resumed,proto3" json:"resumed,omitempty"`        // of a flush: its user may have written through an earlier holder (block.Lossy)
+	Hurried       []uint64               `protobuf:"varint,11,rep,packed,name=hurried,proto3" json:"hurried,omitempty"` // of a heartbeat: the IDs, in ascending order, that the volume's limits should not delay (block.Hurrier)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +325,13 @@ func (x *Request) GetResumed() bool {
 		return x.Resumed
 	}
 	return false
+}
+
+func (x *Request) GetHurried() []uint64 {
+	if x != nil {
+		return x.Hurried
+	}
+	return nil
 }
 
 // A Reply with the ID 0 is a heartbeat.
@@ -517,7 +525,7 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\vatomic_most\x18\x02 \x01(\x03R\n" +
 	"atomicMost\x12-\n" +
 	"\x12atomic_granularity\x18\x03 \x01(\x03R\x11atomicGranularity\x12#\n" +
-	"\ratomic_within\x18\x04 \x01(\x03R\fatomicWithin\"\xe5\x01\n" +
+	"\ratomic_within\x18\x04 \x01(\x03R\fatomicWithin\"\xff\x01\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x14\n" +
@@ -529,7 +537,8 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\aextents\x18\b \x01(\rR\aextents\x12\x12\n" +
 	"\x04size\x18\t \x01(\x03R\x04size\x12\x18\n" +
 	"\aresumed\x18\n" +
-	" \x01(\bR\aresumed\"\xe0\x01\n" +
+	" \x01(\bR\aresumed\x12\x18\n" +
+	"\ahurried\x18\v \x03(\x04R\ahurried\"\xe0\x01\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\rR\x05error\x12\x18\n" +

@@ -1,0 +1,25 @@
+package forward
+
+import (
+	"testing"
+
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
+	"pstorage/meta/metapb"
+)
+
+// reads returns a batch that takes ten minutes at one IOPS.
+func reads() (batch []*block.Request) {
+	for range 600 {
+		batch = append(batch, blocktest.Read(0, 512))
+	}
+	return batch
+}
+
+func TestTheLimitOfTheHolderDoesNotDelayTheEndOfAForwardedConnection(t *testing.T) {
+	c := start(t)
+	path := c.create(t, 1<<20, metapb.MultiAttachOn)
+	must(c.meta.SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: path, Attributes: &metapb.Attributes{MaxIops: 1}}))(t)
+	c.host(t, "a").open(t, path, false)
+	blocktest.MustHurry(t, c.host(t, "b").open(t, path, true), reads()...)
+}
