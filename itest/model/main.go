@@ -10,6 +10,7 @@ import (
 	"os"
 
 	"pstorage/itest/model/attach"
+	"pstorage/itest/model/copies"
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/members"
@@ -32,6 +33,7 @@ func run(args []string, out, errors io.Writer) int {
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
 	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
+	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
 	bounds(flags, &m.Bounds)
@@ -59,6 +61,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := attach.RuleOf(*without); err == nil && (*sharing || rule != attach.None) {
 		return tell(out, rule, search.Run(&attach.Model{Without: rule}, o))
+	}
+	if rule, err := copies.RuleOf(*without); err == nil && (*copying || rule != copies.None) {
+		return tell(out, rule, search.Run(&copies.Model{Without: rule}, o))
 	}
 	if rule, err := failover.RuleOf(*without); err == nil && (*failing || rule != failover.None) {
 		return runFailover(out, rule, o)
@@ -107,6 +112,7 @@ func listRules(out io.Writer) {
 	list(out, failover.Rules())
 	list(out, resume.Rules())
 	list(out, attach.Rules())
+	list(out, copies.Rules())
 }
 
 func list[R rule](out io.Writer, rules []R) {
