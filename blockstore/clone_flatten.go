@@ -118,7 +118,7 @@ func (f *flattener) run() {
 	v := f.v
 	v.log.Info("flattening started")
 	for backoff := retry.NewBackoff(firstBackoff, lastBackoff); f.goesOn(); {
-		err := f.copyAll()
+		err := f.copyAll(f.copyPart)
 		if err == nil {
 			f.reportDone()
 			f.stop()
@@ -137,9 +137,9 @@ var (
 	errLostAgain   = errors.New("writes were lost during flattening")
 )
 
-// copyAll copies all absent blocks, and then flushes the whole volume. Otherwise a copied block
-// could become absent again, if all replicas lost power before it was flushed.
-func (f *flattener) copyAll() error {
+// copyAll calls copyPart for each part of the parent, and then flushes the whole volume. Otherwise
+// a copied block could become absent again, if all replicas lost power before it was flushed.
+func (f *flattener) copyAll(copyPart func(u *parent, at, n int64, pace *time.Time) error) error {
 	v := f.v
 	if err := v.flushOwn(v.ctx); err != nil { // an earlier holder's unflushed writes could be lost later without being counted here
 		return err
@@ -149,7 +149,7 @@ func (f *flattener) copyAll() error {
 	for at := int64(0); at < u.size; {
 		n := min(u.size-at, v.chunkSize()-at&(v.chunkSize()-1), wire.MaxSums*block.Size)
 		f.copied.Store(at)
-		if err := f.copyPart(u, at, n, &pace); err != nil {
+		if err := copyPart(u, at, n, &pace); err != nil {
 			return err
 		}
 		at += n
@@ -194,22 +194,37 @@ func (f *flattener) copyPart(u *parent, at, n int64, pace *time.Time) error {
 
 // copyUnit locks a range, and copies its absent blocks. The parent has data in all of the range.
 func (f *flattener) copyUnit(at, n int64) (copied int64, err error) {
-	v := f.v
-	codes, err := v.codes(v.filler.ctx, at, n, false)
+	codes, err := f.v.codes(f.v.filler.ctx, at, n, false)
 	if err != nil || !slices.Contains(codes, chunk.Absent) {
 		return 0, err
 	}
+	err = f.locked(at, n, func() (err error) {
+		copied, err = f.copyAbsent(at, n)
+		return err
+	})
+	return copied, err
+}
+
+// locked calls write while it has a range locked, and no snapshot holds writes back.
+func (f *flattener) locked(at, n int64, write func() error) error {
+	v := f.v
 	if !v.beginInternal() {
-		return 0, errFlattenEnds
+		return errFlattenEnds
 	}
 	defer v.requestsDone(1)
 	if !f.enterGate() {
-		return 0, errFlattenEnds
+		return errFlattenEnds
 	}
 	defer v.gate.leave()
 	locks := v.lockRange(at, n)
 	defer v.unlockRange(locks)
-	if codes, err = v.codes(v.filler.ctx, at, n, true); err != nil {
+	return write()
+}
+
+// copyAbsent copies the absent blocks of a locked range.
+func (f *flattener) copyAbsent(at, n int64) (copied int64, err error) {
+	codes, err := f.v.codes(f.v.filler.ctx, at, n, true)
+	if err != nil {
 		return 0, err
 	}
 	for i := 0; i < len(codes); {

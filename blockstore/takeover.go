@@ -26,16 +26,20 @@ var (
 // identity, which come with each call.
 func TakeOver(cfg Config) func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo) error {
 	return func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo) error {
-		own := cfg
-		own.Meta, own.Host, own.Registry = meta, as.Host, nil
-		own.Identity = Identity{ID: [16]byte(as.Id), Incarnation: as.Incarnation}
-		c, err := New(own)
-		if err != nil {
-			return err
-		}
-		defer context.AfterFunc(ctx, c.cancel)() // ends all calls in flight
-		return errors.Join(c.takeOver(ctx, file), c.Close())
+		return asLeader(ctx, cfg, meta, as, func(c *Client) error { return c.takeOver(ctx, file) })
 	}
+}
+
+// asLeader calls do with a client that works for the leading metadata server.
+func asLeader(ctx context.Context, cfg Config, meta metapb.MetaClient, as *metapb.Client, do func(*Client) error) error {
+	cfg.Meta, cfg.Host, cfg.Registry = meta, as.Host, nil
+	cfg.Identity = Identity{ID: [16]byte(as.Id), Incarnation: as.Incarnation}
+	c, err := New(cfg)
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, c.cancel)() // ends all calls in flight
+	return errors.Join(do(c), c.Close())
 }
 
 func (c *Client) takeOver(ctx context.Context, file *metapb.FileInfo) error {
