@@ -94,6 +94,9 @@ func (tx *txn) cloned(s *fsmpb.Snapshot, going ...uint64) error {
 	if more := len(clones) - maxNamed; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}
+	if s.Implicit || s.Deleting { // users do not see that snapshot
+		return fmt.Errorf("%w: %s", ErrCloned, text)
+	}
 	return fmt.Errorf("snapshot %s: %w: %s", SnapshotLabel(s), ErrCloned, text)
 }
 
@@ -105,11 +108,15 @@ func (tx *txn) userOf(path string) string {
 	return path
 }
 
-// clonesOf returns the paths of a snapshot's children that belong to other volumes, except those in
-// but.
+// clonesOf returns the paths of the children of a snapshot, or of its copy, that belong to other
+// volumes, except those in but.
 func (tx *txn) clonesOf(s *fsmpb.Snapshot, but ...uint64) (paths []string) {
 	own := tx.volumeOf(s.File)
-	for _, f := range tx.childrenOf(s.Id) {
+	children := tx.childrenOf(s.Id)
+	if len(s.Copy) > 0 {
+		children = append(children, tx.childrenOf(s.Copy)...)
+	}
+	for _, f := range children {
 		if v := tx.volumeOf(f); v != own && !slices.Contains(but, v) {
 			paths = append(paths, tx.pathOf(f))
 		}
@@ -129,12 +136,14 @@ func (tx *txn) uncloned(volume uint64, going ...uint64) error {
 	return nil
 }
 
-// cloneable returns the snapshot and its file if a clone with these attributes is possible.
+// cloneable returns the parent for a clone with these attributes, and the parent's file, if the
+// clone is possible.
 func (tx *txn) cloneable(id []byte, own *fsmpb.Attributes) (*fsmpb.Snapshot, *fsmpb.Node, error) {
 	s, err := tx.cloneSource(id)
 	if err != nil {
 		return nil, nil, err
 	}
+	s = tx.standIn(s)
 	of, err := tx.fileNode(s.File)
 	switch size := own.GetChunkSize(); {
 	case err != nil:

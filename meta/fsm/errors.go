@@ -74,6 +74,8 @@ var (
 	ErrCloned = errors.New("it has clones; flatten or delete them first")
 	// ErrTooDeep: the chain of clones would be too long.
 	ErrTooDeep = errors.New("the chain of clones is too long; flatten the volume first")
+	// ErrOldHolder: a client would not notice that a copy has replaced a parent of its volume.
+	ErrOldHolder = errors.New("that client is too old, or opened the volume before the upgrade; upgrade it, or close the volume there")
 	// ErrHasSnapshots: the clone has snapshots, which read from its parent too.
 	ErrHasSnapshots = errors.New("delete its snapshots and wait for the merge to finish")
 	// ErrFlattening: no snapshot can be taken of a clone that is being flattened, since it would lack

@@ -50,10 +50,10 @@ func (tx *txn) flattened(c *fsmpb.Flattened) (*File, error) {
 	case n.ReconciledEpoch != n.Epoch:
 		return nil, fmt.Errorf("%s: epoch %d, reconciled %d: %w", tx.pathOf(c.File), n.Epoch, n.ReconciledEpoch, ErrNotReconciled)
 	}
-	tx.leaveParent(c.File, n)
-	n.ParentSnapshot, n.Flattening = nil, false
-	tx.putNode(c.File, n)
-	tx.pruneRetired(c.File)
+	former := tx.parentVolume(n)
+	n.Flattening = false
+	tx.reparent(c.File, n, nil)
+	tx.pruneRetired(former)
 	return tx.file(c.File, n), nil
 }
 

@@ -115,9 +115,9 @@
 // # Clones
 //
 // A clone is a file that reads missing blocks from a snapshot of another file, its parent. As long
-// as a clone has this parent, the snapshot's layer stays, and neither the snapshot nor its volume
-// can be deleted. Both files have chunks of the same size. A chain of parents has at most
-// MaxParents snapshots.
+// as a clone has this parent, the snapshot's layer stays, and the snapshot and its volume can be
+// deleted only with deferral (deferred.go). Both files have chunks of the same size. A chain of
+// parents has at most MaxParents snapshots, and is shortened long before that (copies.go).
 //
 // # Retired states
 //

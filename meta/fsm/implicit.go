@@ -78,7 +78,7 @@ func completed(s *fsmpb.Snapshot) bool {
 // cloneSource returns a snapshot that can get another clone. An implicit one can as long as it has
 // a clone: after that, its layer may be partly merged.
 func (tx *txn) cloneSource(id []byte) (*fsmpb.Snapshot, error) {
-	if s := tx.snapshot(id); s.GetImplicit() && !s.Pending && tx.needed(s) {
+	if s := tx.snapshot(id); s.GetImplicit() && !s.Pending && tx.needed(tx.standIn(s)) {
 		return s, nil
 	}
 	return tx.liveSnapshot(id)

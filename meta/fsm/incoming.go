@@ -98,8 +98,8 @@ func (tx *txn) equals(file uint64, n *fsmpb.Node) []byte {
 	if own := seen(tx.snapshotsOf(file)); len(own) > 0 {
 		return Origin(own[len(own)-1])
 	}
-	if base := tx.parent(n); base != nil && !base.Deleting && tx.fileCounts(file).Chunks == 0 && base.Size == n.Size {
-		return Origin(base)
+	if base := tx.parent(n); base != nil && !tx.original(base).Deleting && tx.fileCounts(file).Chunks == 0 && base.Size == n.Size {
+		return Origin(tx.original(base))
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 		return nil, fmt.Errorf("client %x: %w", c.Holder.GetId(), ErrInvalid)
 	case n.Link != "":
 		return nil, fmt.Errorf("%s is a symbolic link: %w", tx.pathOf(c.File), ErrInvalid)
-	case n.ReplacedBy != 0:
+	case n.ReplacedBy != 0 && !n.Copying:
 		return nil, fmt.Errorf("file %d was replaced: %w", c.File, ErrConflict)
 	case n.Epoch != c.Epoch:
 		return nil, fmt.Errorf("file %d: epoch %d, expected %d: %w", c.File, n.Epoch, c.Epoch, ErrConflict)

@@ -91,6 +91,9 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	if usesProvisioning(c) {
 		return provisioningLevel
 	}
+	if usesDeferral(c) {
+		return deferralLevel
+	}
 	if usesAccessFields(c) {
 		return accessLevel
 	}

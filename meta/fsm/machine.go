@@ -322,6 +322,10 @@ func (tx *txn) execute(c *fsmpb.Command) (any, error) {
 		return tx.clone(c.Clone)
 	case *fsmpb.Command_SwitchSnapshot:
 		return tx.switchTo(c.SwitchSnapshot)
+	case *fsmpb.Command_BeginCopy:
+		return tx.beginCopy(c.BeginCopy)
+	case *fsmpb.Command_EndCopy:
+		return nil, tx.endCopy(c.EndCopy)
 	case *fsmpb.Command_Emptied:
 		return tx.emptied(c.Emptied)
 	case *fsmpb.Command_Flatten:

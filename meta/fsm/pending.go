@@ -47,7 +47,7 @@ func (tx *txn) show(file uint64, n *fsmpb.Node, below uint32) {
 // giveUpSnapshots hides the snapshots of a request that still exist.
 func (tx *txn) giveUpSnapshots(c *fsmpb.GiveUpSnapshots) error {
 	for _, id := range c.Ids {
-		if s := tx.snapshot(id); s != nil && !s.Deleting && len(tx.childrenOf(s.Id)) == 0 {
+		if s := tx.snapshot(id); s != nil && !s.Deleting && len(tx.childrenOf(tx.standIn(s).Id)) == 0 {
 			tx.hide(s)
 		}
 	}
@@ -73,15 +73,37 @@ func (tx *txn) pendingOf(file uint64) (out []*fsmpb.Snapshot) {
 
 // hide hides a snapshot, and gives its children to its parent.
 func (tx *txn) hide(s *fsmpb.Snapshot) {
-	for _, child := range tx.volumeSnapshots(tx.volumeOf(s.File)) {
-		if bytes.Equal(child.Parent, s.Id) && tx.needed(child) {
-			child.Parent = s.Parent
-			tx.putSnapshot(child)
-		}
-	}
+	volume := tx.volumeOf(s.File)
 	s.Deleting, s.Protected = true, false // pending or not, since its data may never be flushed now
 	tx.putSnapshot(s)
-	tx.pruneRetired(tx.volumeOf(s.File))
+	tx.setParents(s.File, s.Layer, s.Parent)
+	for _, file := range tx.statesOf(volume) {
+		if copied := tx.copyIn(file); bytes.Equal(copied.GetParent(), s.Id) {
+			tx.setParents(file, 0, tx.ownOnly(volume, s.Parent))
+		}
+	}
+	tx.pruneRetired(volume)
+}
+
+// setParents records the predecessor of a file's snapshots from a layer on, up to the first one
+// that users see. It continues in the children of hidden ones, except in copies, which have the
+// predecessor of their original.
+func (tx *txn) setParents(file uint64, from uint32, parent []byte) {
+	for _, s := range tx.snapshotsOf(file) {
+		if s.Layer < from || !tx.needed(s) {
+			continue
+		}
+		s.Parent = parent
+		tx.putSnapshot(s)
+		if !s.Deleting {
+			return
+		}
+		for _, child := range tx.childrenOf(s.Id) {
+			if tx.copyIn(child) == nil {
+				tx.setParents(child, 0, parent)
+			}
+		}
+	}
 }
 
 // shown leaves out the snapshots that are being deleted or pending.

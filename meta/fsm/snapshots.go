@@ -245,8 +245,8 @@ func (tx *txn) take(f *fsmpb.TakeSnapshot, n *fsmpb.Node) *fsmpb.Snapshot {
 }
 
 // deleteSnapshot hides a snapshot, and gives its children to its parent. The layer stays while
-// other states of the volume read from it. A snapshot with clones cannot be deleted. Repeated, it
-// does nothing.
+// files read from it. A snapshot with clones can be deleted only with deferral. Repeated, it does
+// nothing.
 func (tx *txn) deleteSnapshot(c *fsmpb.DeleteSnapshot) (*fsmpb.Snapshot, error) {
 	s := tx.snapshot(c.Id)
 	switch {
@@ -257,9 +257,14 @@ func (tx *txn) deleteSnapshot(c *fsmpb.DeleteSnapshot) (*fsmpb.Snapshot, error) 
 	case s.Deleting:
 		return s, nil
 	}
-	if err := tx.cloned(s); err != nil {
+	if err := tx.cloned(s); err != nil && c.Deferred == 0 {
 		return nil, err
 	}
+	if copied := tx.snapshot(s.Copy); copied != nil {
+		copied.Deferred = c.Deferred
+		tx.putSnapshot(copied)
+	}
+	s.Deferred = c.Deferred
 	tx.hide(s)
 	return s, nil
 }

@@ -207,6 +207,11 @@ func (v *View) checkLayers(file uint64, n *fsmpb.Node, all []*fsmpb.Snapshot) er
 		return fmt.Errorf("file %d: layers %v, %d snapshots: %w", file, n.Layers, len(all), ErrCorrupt)
 	}
 	parent := seenAs(v.parent(n))
+	if copied := v.copyIn(file); copied != nil {
+		if parent = v.ownOnly(n.ReplacedBy, copied.Parent); v.snapshot(parent).GetDeleting() {
+			parent = nil
+		}
+	}
 	for i, s := range all {
 		if s.File != file || s.Layer != n.Layers[i] || s.Layer >= n.Layers[i+1] || s.Size > n.Size && n.Posix == nil {
 			return fmt.Errorf("file %d: layers %v, snapshot %s has layer %d of file %d: %w", file, n.Layers, snapshotName(s.Id), s.Layer, s.File, ErrCorrupt)

@@ -45,7 +45,7 @@ func (tx *txn) volumeSnapshots(volume uint64) (out []*fsmpb.Snapshot) {
 // countSnapshots counts the snapshots of a file's volume, those being deleted included. It counts
 // their layers.
 func (tx *txn) countSnapshots(file uint64, n *fsmpb.Node) int {
-	if n.ReplacedBy != 0 {
+	if n.ReplacedBy != 0 && n.Deleted == 0 {
 		return tx.countSnapshots(n.ReplacedBy, tx.node(n.ReplacedBy))
 	}
 	count := max(len(n.Layers), 1) - 1
@@ -97,12 +97,13 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 	return tx.file(id, n), nil
 }
 
-// checkSwitch returns the snapshot, and the node of the file that has the volume's name.
+// checkSwitch returns the new parent, and the node of the file that has the volume's name.
 func (tx *txn) checkSwitch(c *fsmpb.SwitchSnapshot) (*fsmpb.Snapshot, *fsmpb.Node, error) {
 	s, err := tx.liveSnapshot(c.Id)
 	if err != nil {
 		return nil, nil, err
 	}
+	s = tx.standIn(s)
 	n, err := tx.namedNode(c.File)
 	switch {
 	case err != nil:
@@ -160,27 +161,59 @@ func (tx *txn) retire(id uint64, n *fsmpb.Node, to uint64) {
 	tx.putRetired(id, n)
 }
 
-// pruneRetired forgets the retired states of a volume that have no snapshot left that is needed.
-// The parent of a retired state is of an earlier one, which may go then too.
-func (tx *txn) pruneRetired(volume uint64) {
-	keys := keysWith(tx.retired, nodeKey(volume))
-	for _, key := range slices.Backward(keys) {
-		id := number(key[8:])
-		if n := tx.node(id); n != nil && !slices.ContainsFunc(tx.snapshotsOf(id), tx.needed) {
-			tx.forgetNode(id, n)
+// pruneRetired forgets the retired states of volumes that are no longer needed, and tombstones
+// without states. That may release their parents, so it continues with the volumes of those.
+func (tx *txn) pruneRetired(volumes ...uint64) {
+	for len(volumes) > 0 {
+		volume := volumes[0]
+		volumes = volumes[1:]
+		for _, key := range slices.Backward(keysWith(tx.retired, nodeKey(volume))) {
+			id := number(key[8:])
+			if n := tx.node(id); n != nil && !tx.keeps(id, n) {
+				if below := tx.parentVolume(n); !slices.Contains(volumes, below) {
+					volumes = append(volumes, below)
+				}
+				tx.forgetNode(id, n)
+			}
+		}
+		if n := tx.node(volume); n.GetDeleted() != 0 && len(tx.statesOf(volume)) == 1 {
+			tx.forgetNode(volume, n)
 		}
 	}
 }
 
-// forgetVolume deletes a file with its retired states, or an empty directory.
+// keeps reports whether a retired state has a snapshot that is needed, or is an unfinished copy of
+// a snapshot with other children.
+func (tx *txn) keeps(id uint64, n *fsmpb.Node) bool {
+	if n.Copying {
+		return len(tx.childrenOf(n.ParentSnapshot)) > 1
+	}
+	return slices.ContainsFunc(tx.snapshotsOf(id), tx.needed)
+}
+
+// parentVolume returns the volume of a file's parent, or 0 if the file has none any more.
+func (tx *txn) parentVolume(n *fsmpb.Node) uint64 {
+	return tx.volumeOf(tx.snapshot(n.ParentSnapshot).GetFile())
+}
+
+// forgetVolume deletes a file with its retired states, or an empty directory. Deleted volumes that
+// only it has needed go with it.
 func (tx *txn) forgetVolume(id uint64, n *fsmpb.Node) {
+	var below []uint64
+	forget := func(id uint64, n *fsmpb.Node) {
+		if volume := tx.parentVolume(n); volume != 0 {
+			below = append(below, volume)
+		}
+		tx.forgetNode(id, n)
+	}
 	for _, key := range keysWith(tx.retired, nodeKey(id)) {
 		state := number(key[8:])
 		if f := tx.node(state); f != nil {
-			tx.forgetNode(state, f)
+			forget(state, f)
 		}
 	}
-	tx.forgetNode(id, n)
+	forget(id, n)
+	tx.pruneRetired(below...)
 }
 
 // emptied notes that chunk servers have deleted all data of a retired state's last layer, which no

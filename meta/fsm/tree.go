@@ -122,8 +122,11 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 	case !n.Directory && n.Epoch != c.Epoch && !c.Force:
 		return nil, fmt.Errorf("%s was opened concurrently: %w", c.Path, ErrConflict)
 	}
-	if err := tx.unprotected(id); err != nil && !c.Force {
+	if err := tx.unprotected(id); err != nil && !c.Force && !c.KeepSnapshots {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)
+	}
+	if tx.outlives(id, c) {
+		return tx.removeDeferred(id, n, c)
 	}
 	if err := tx.uncloned(id); err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)

@@ -3,7 +3,6 @@ package fsm
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -15,6 +14,8 @@ func (v *View) checkTree() error {
 	var err error
 	v.Files(func(id uint64, n *fsmpb.Node) bool {
 		switch {
+		case n.Deleted != 0:
+			err = v.checkTombstone(id, n)
 		case n.ReplacedBy != 0:
 			retired[string(retiredKey(n.ReplacedBy, id))] = mark(n.Emptying)
 			err = v.checkRetired(id, n)
@@ -26,7 +27,7 @@ func (v *View) checkTree() error {
 			children[string(childKey(n.ParentSnapshot, id))] = mark(n.Flattening)
 			err = errors.Join(err, v.checkParent(id, n))
 		}
-		if n.Flattening && (len(n.Layers) != 1 || len(n.ParentSnapshot) == 0) || n.Emptying && n.ReplacedBy == 0 {
+		if n.Flattening && (len(n.Layers) != 1 || len(n.ParentSnapshot) == 0) || (n.Emptying || n.Copying) && n.ReplacedBy == 0 {
 			err = fmt.Errorf("file %d: flattening %v, emptying %v, layers %v, parent %x: %w", id, n.Flattening, n.Emptying, n.Layers, n.ParentSnapshot, ErrCorrupt)
 		}
 		return err == nil
@@ -49,7 +50,7 @@ func (v *View) checkParent(id uint64, n *fsmpb.Node) error {
 		return fmt.Errorf("file %d (chunk size %d) has an invalid parent, file %d (%v): %w", id, n.ChunkSize, s.File, file, ErrCorrupt)
 	case v.depth(id) > MaxParents:
 		return fmt.Errorf("file %d has more than %d parents: %w", id, MaxParents, ErrCorrupt)
-	case s.Deleting && !s.Implicit && v.volumeOf(id) != v.volumeOf(s.File):
+	case s.Deleting && !v.KnowsDeferral() && v.volumeOf(id) != v.volumeOf(s.File):
 		return fmt.Errorf("file %d is a clone of snapshot %s, which is being deleted: %w", id, snapshotName(s.Id), ErrCorrupt)
 	}
 	return nil
@@ -58,14 +59,17 @@ func (v *View) checkParent(id uint64, n *fsmpb.Node) error {
 // checkRetired: a retired state has no holder, and is kept for a snapshot that is needed.
 func (v *View) checkRetired(id uint64, n *fsmpb.Node) error {
 	named := v.node(n.ReplacedBy)
-	if named == nil || named.ReplacedBy != 0 || named.Directory || n.Directory || n.ReplacedBy <= id ||
+	if named == nil || named.ReplacedBy != 0 && named.Deleted == 0 || named.Directory || n.Directory || n.ReplacedBy <= id && !n.Copying && v.copyIn(id) == nil ||
 		named.Parent != n.Parent || named.Name != n.Name || named.ChunkSize != n.ChunkSize {
 		return fmt.Errorf("file %d, %v, is a retired state of %v: %w", id, n, named, ErrCorrupt)
+	}
+	if n.Copying {
+		return v.checkCopying(id, n)
 	}
 	if n.Holder != nil || !n.Clean || n.Target != "" || n.Flattening || n.Identity != 0 || n.Incoming != nil || v.reserved(id).Revision != 0 {
 		return fmt.Errorf("retired state %d is in use: %v: %w", id, n, ErrCorrupt)
 	}
-	if slices.ContainsFunc(v.snapshotsOf(id), v.needed) {
+	if v.keeps(id, n) {
 		return nil
 	}
 	return fmt.Errorf("retired state %d is unreferenced: %w", id, ErrCorrupt)

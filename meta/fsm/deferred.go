@@ -1,0 +1,160 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// # Deferred deletion
+//
+// A snapshot that is deleted with deferral is hidden like any other, and its layer stays while it
+// has children.
+//
+// A volume that is deleted with deferral is replaced by a tombstone: a node without data or a
+// directory entry, which counts as its own retired state. All files of the volume become retired
+// states of the tombstone, so they cannot be opened, do not count in quotas, and are pruned when
+// nothing reads from them. The tombstone is deleted with the last of them.
+
+const (
+	// deferralLevel: deletions can be deferred, and copies replace snapshots as parents (BeginCopy,
+	// EndCopy, and the fields in usesDeferral).
+	deferralLevel = 12
+	// deletedSuffix follows the former path in the name of a tombstone. Part of the format.
+	deletedSuffix = " (deleted)"
+)
+
+// usesDeferral reports whether a command needs deferralLevel.
+func usesDeferral(c *fsmpb.Command) bool {
+	return c.GetRemove().GetDeferred() != 0 || c.GetRemove().GetKeepSnapshots() || c.GetDeleteSnapshot().GetDeferred() != 0 ||
+		c.GetBeginCopy() != nil || c.GetEndCopy() != nil || c.GetGrant().GetHolder().GetFollowsCopies()
+}
+
+// KnowsDeferral reports whether all members know deferred deletion and copies of snapshots.
+func (v *View) KnowsDeferral() bool { return v.level() >= deferralLevel }
+
+// Outlives reports whether a command would leave data of the volume behind.
+func (v *View) Outlives(volume uint64, c *fsmpb.RemoveNode) bool { return v.outlives(volume, c) }
+
+func (tx *txn) outlives(volume uint64, c *fsmpb.RemoveNode) bool {
+	return c.KeepSnapshots && len(seen(tx.volumeSnapshots(volume))) > 0 || c.Deferred != 0 && tx.uncloned(volume) != nil
+}
+
+// removeDeferred replaces a volume by a tombstone. Like any retired state, its file must be clean.
+func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*File, error) {
+	if !n.Clean {
+		return nil, fmt.Errorf("%s: %w", c.Path, ErrUnclean)
+	}
+	gone := tx.file(id, n)
+	p := gone.Policy // the directories that it was inherited from may be deleted
+	tombstone := tx.count(lastNodeKey)
+	t := &fsmpb.Node{Parent: Root, Name: gone.Path[1:] + deletedSuffix, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
+		Own: &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier}, Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
+	tx.putNode(tombstone, t)
+	tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
+	tx.delete(tx.reservations, nodeKey(id))
+	tx.recount(n.Parent, charged(n), 0)
+	n.Removed, n.Creation, n.Labels = false, nil, nil
+	tx.retire(id, n, tombstone)
+	tx.moveRetired(tombstone, t)
+	if !c.KeepSnapshots {
+		tx.hideAll(tombstone)
+	}
+	tx.pruneRetired(tombstone)
+	return gone, nil
+}
+
+// hideAll hides all snapshots of a volume. Unlike a call of hide for each, it takes linear time.
+func (tx *txn) hideAll(volume uint64) {
+	for _, s := range seen(tx.volumeSnapshots(volume)) {
+		s.Deleting, s.Protected = true, false
+		tx.putSnapshot(s)
+	}
+	for _, file := range tx.statesOf(volume) {
+		switch parent := tx.parent(tx.node(file)); {
+		case tx.copyIn(file) != nil:
+			tx.setParents(file, 0, nil)
+		case parent == nil || tx.volumeOf(parent.File) != volume:
+			tx.setParents(file, 0, seenAs(parent))
+		}
+	}
+}
+
+// Deletion is a deleted volume, or a deleted snapshot of an existing volume, whose data is still
+// needed.
+type Deletion struct {
+	Path      string          // of the volume
+	Snapshot  *fsmpb.Snapshot // nil: the volume itself was deleted
+	Time      int64           // Unix time
+	Allocated uint64          // bytes of the chunks that hold its data
+	Clones    []string        // paths of the volumes that read from it
+	Kept      [][]byte        // IDs of the snapshots that outlive the volume
+}
+
+// Deletions returns the pending deletions at or below a path, ordered by path and time. It leaves
+// out snapshots that only their own volume needs, and those that users have never seen.
+func (v *View) Deletions(path string) (list []Deletion) {
+	listed := map[uint64]bool{}
+	v.eachParent(func(s *fsmpb.Snapshot) {
+		if s.Deleting && !s.Implicit && v.node(v.volumeOf(s.File)).GetDeleted() == 0 {
+			list = v.appendSnapshotDeletion(list, s)
+		}
+	})
+	for _, key := range keysWith(v.retired, nil) {
+		if volume := number(key[:8]); !listed[volume] {
+			listed[volume] = true
+			if n := v.node(volume); n.GetDeleted() != 0 {
+				list = append(list, v.volumeDeletion(volume, n))
+			}
+		}
+	}
+	list = slices.DeleteFunc(list, func(d Deletion) bool { return !Within(d.Path, path) })
+	slices.SortStableFunc(list, func(a, b Deletion) int { return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.Time, b.Time)) })
+	return list
+}
+
+// Within reports whether a path is at or below another one. An empty one stands for the root.
+func Within(path, directory string) bool {
+	return strings.HasPrefix(path+"/", strings.TrimSuffix(directory, "/")+"/")
+}
+
+func (v *View) appendSnapshotDeletion(list []Deletion, s *fsmpb.Snapshot) []Deletion {
+	clones := v.clonesOf(s)
+	if len(clones) == 0 || !v.original(s).Deleting {
+		return list
+	}
+	return append(list, Deletion{Path: v.pathOf(s.File), Snapshot: s, Time: s.Deferred, Allocated: v.allocated(s.File), Clones: clones})
+}
+
+func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
+	d := Deletion{Path: "/" + strings.TrimSuffix(n.Name, deletedSuffix), Time: n.Deleted}
+	for _, file := range v.statesOf(tombstone) {
+		d.Allocated += v.allocated(file)
+	}
+	for _, s := range v.volumeSnapshots(tombstone) {
+		d.Clones = append(d.Clones, v.clonesOf(s)...)
+		if !s.Deleting {
+			d.Kept = append(d.Kept, s.Id)
+		}
+	}
+	slices.Sort(d.Clones)
+	d.Clones = slices.Compact(d.Clones)
+	return d
+}
+
+// allocated returns the bytes of a file's chunks.
+func (tx *txn) allocated(file uint64) uint64 {
+	n := tx.node(file)
+	return min(tx.fileCounts(file).Chunks*n.GetChunkSize(), n.GetSize())
+}
+
+// checkTombstone: a tombstone has retired states, and no data of its own.
+func (v *View) checkTombstone(id uint64, n *fsmpb.Node) error {
+	if n.ReplacedBy != id || n.Parent != Root || len(v.statesOf(id)) < 2 || len(n.Layers) != 1 || v.fileCounts(id).Chunks > 0 {
+		return fmt.Errorf("tombstone %d is unreferenced or has data: %v: %w", id, n, ErrCorrupt)
+	}
+	return nil
+}
