@@ -36,6 +36,7 @@ var rights = map[string]trust.Roles{
 	metapb.Meta_Lookup_FullMethodName:            mayLook,
 	metapb.Meta_Space_FullMethodName:             mayLook,
 	metapb.Meta_ListSnapshots_FullMethodName:     mayLook,
+	metapb.Meta_ListPending_FullMethodName:       mayLook,
 	metapb.Meta_Status_FullMethodName:            mayLook,
 	metapb.Meta_ListExports_FullMethodName:       mayLook,
 	metapb.Meta_Members_FullMethodName:           mayLook,

@@ -44,6 +44,9 @@ func (t *term) LeftOut() rules.Set { return t.config.LeftOut }
 // TakeOver returns the function by which recovery takes files over.
 func (t *term) TakeOver() leader.TakeOver { return t.config.TakeOver }
 
+// FillCopy returns the function that fills copies of snapshots.
+func (t *term) FillCopy() leader.FillCopy { return t.config.FillCopy }
+
 // Verifying tells whether the state may miss changes that chunk servers know of.
 func (t *term) Verifying() bool {
 	_, err := os.Stat(filepath.Join(t.config.Dir, verifyingFile))

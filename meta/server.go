@@ -57,6 +57,8 @@ type Config struct {
 	InsecureNetwork bool // listen beyond loopback, although the cluster is not closed
 	// TakeOver takes over files that a client has left unclean; nil: these wait for their next holder.
 	TakeOver leader.TakeOver
+	// FillCopy copies data to shorten chains of parents; nil: they are not shortened.
+	FillCopy leader.FillCopy
 
 	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil: there
 	// are no reports.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/metapb"
 	"pstorage/meta/requestid"
@@ -57,7 +58,8 @@ func (c *pinnedRemove) Remove(ctx context.Context, in *metapb.RemoveRequest, opt
 		if err != nil {
 			return nil, err
 		}
-		in = &metapb.RemoveRequest{Path: in.Path, Force: in.Force, Identity: info.GetIdentity()}
+		in = proto.CloneOf(in)
+		in.Identity = info.GetIdentity()
 	}
 	return c.MetaClient.Remove(ctx, in, opts...)
 }

@@ -152,10 +152,14 @@ func (a *allocation) shortage(index uint32, have int) error {
 // attach to this leader.
 func (l *Leader) awaitsServers() (yes bool) {
 	_ = l.View(func(v *fsm.View) error { // if this server does not lead any more, the answer does not matter
-		yes = slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && !s.Releasing && l.sessions.MayComeBack(s.Id) })
+		yes = l.awaitsServersIn(v)
 		return nil
 	})
 	return yes
+}
+
+func (l *Leader) awaitsServersIn(v *fsm.View) bool {
+	return slices.ContainsFunc(v.Servers(), func(s *fsmpb.Server) bool { return !s.Dropped && !s.Releasing && l.sessions.MayComeBack(s.Id) })
 }
 
 // pick chooses a server for each missing replica, and returns the chunks by server.

@@ -42,6 +42,7 @@ func (l *Leader) Clone(ctx context.Context, in *metapb.CloneRequest) (*metapb.Fi
 	if err != nil {
 		return nil, Status(err)
 	}
+	l.consolidate.Kick()
 	return info(f), nil
 }
 
@@ -83,6 +84,6 @@ func (l *Leader) Flattened(ctx context.Context, in *metapb.FlattenedRequest) (*m
 		return nil, Status(err)
 	}
 	l.log.Info("clone flattened", "file", f.ID, "path", f.Path)
-	l.merge.Kick()
+	l.reclaim()
 	return &metapb.FlattenedReply{}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/license"
+	"pstorage/meta/metapb"
 	"pstorage/meta/snapshots"
 )
 
@@ -96,7 +97,7 @@ var statusCodes = []struct {
 	{fsm.ErrProtected, codes.FailedPrecondition},
 	{fsm.ErrTooMany, codes.FailedPrecondition},
 	{fsm.ErrCloned, codes.FailedPrecondition},
-	{fsm.ErrTooDeep, codes.FailedPrecondition},
+	{fsm.ErrOldHolder, codes.FailedPrecondition},
 	{fsm.ErrHasSnapshots, codes.FailedPrecondition},
 	{fsm.ErrFlattening, codes.FailedPrecondition},
 	{fsm.ErrNotFlattening, codes.FailedPrecondition},
@@ -131,6 +132,9 @@ func Status(err error) error {
 	}
 	if _, ok := status.FromError(err); ok {
 		return err
+	}
+	if errors.Is(err, fsm.ErrTooDeep) {
+		return detailed(codes.FailedPrecondition, err, &metapb.TooDeep{})
 	}
 	for _, c := range statusCodes {
 		if errors.Is(err, c.err) {

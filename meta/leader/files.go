@@ -35,7 +35,7 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
-		err := errors.Join(readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.admit(f, in))
+		err := errors.Join(notCopying(f), readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.admit(f, in))
 		if err == nil && !in.ReadOnly { // a snapshot moves a small file to chunks, and its writer continues there
 			err = l.opens.checkWriter(f, in.Client, errHeld)
 		}
@@ -118,6 +118,7 @@ func (l *Leader) grant(ctx context.Context, in *metapb.OpenRequest, judge func(*
 	var f *fsm.File
 	c := &fsmpb.Grant{Holder: &fsmpb.Holder{Id: in.Client.Id, Incarnation: in.Client.Incarnation, Host: in.Client.Host}, Incoming: in.Incoming}
 	if err := l.View(func(v *fsm.View) (err error) {
+		c.Holder.FollowsCopies = in.FollowsCopies && v.KnowsDeferral()
 		c.Holder.Lengths = in.SetsLength && v.KnowsFiles()
 		if v.KnowsDataEpochs() {
 			c.ReadOnly, c.Resumes = in.ReadOnly, in.Resumes

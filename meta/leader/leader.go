@@ -25,6 +25,7 @@
 //	package scrub         has replicas verified
 //	package snapshots     takes snapshots
 //	package merge         has the layers of deleted snapshots merged
+//	package consolidate   has long chains of parents shortened
 //	package schedule      takes the snapshots that are due
 //	package targets       serves the registry of iSCSI targets, on top of this package
 //	package disks         knows the health of disks
@@ -41,8 +42,9 @@
 //
 // # Goroutines and locks
 //
-// The goroutines are those of gRPC's handlers, of sessions, recovery, scrub, snapshots, merge and
-// schedule, one that watches the cluster's health, and one each for events and history.
+// The goroutines are those of gRPC's handlers, of sessions, recovery, scrub, snapshots, merge,
+// consolidate and schedule, one that watches the cluster's health, and one each for events and
+// history.
 //
 // The locks are leases.mu and one for each file that chunks are allocated for. No goroutine holds
 // two of them. The state machine may be read under leases.mu.
@@ -57,6 +59,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"pstorage/meta/config"
+	"pstorage/meta/consolidate"
 	"pstorage/meta/daemons"
 	"pstorage/meta/disks"
 	"pstorage/meta/events"
@@ -89,6 +92,8 @@ type Consensus interface {
 	Metadata() []*metapb.Mds
 	// TakeOver returns the function by which recovery takes files over, or nil if there is none.
 	TakeOver() TakeOver
+	// FillCopy returns the function that fills copies of snapshots, or nil if there is none.
+	FillCopy() FillCopy
 	// Key returns the cluster's key, which accounts are sealed with; ErrNoKey if this server lacks
 	// it.
 	Key() ([]byte, error)
@@ -117,6 +122,7 @@ type Leader struct {
 	scrub            *scrub.Engine
 	snapshots        *snapshots.Engine
 	merge            *merge.Engine
+	consolidate      *consolidate.Engine
 	schedule         *schedule.Engine
 	leases           *leases
 	opens            *openFiles
@@ -170,8 +176,10 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.scrub = scrub.New(l, l.sessions, log, l.recovery.Kick)
 	l.snapshots = snapshots.New(l.alive, l, log)
 	l.merge = merge.New(l, l.sessions, log)
+	l.consolidate = consolidate.New(l, log)
 	l.schedule = schedule.New(l, log)
 	go l.onceVerified(l.merge.Run)
+	go l.onceVerified(l.consolidate.Run)
 	go l.schedule.Run(l.alive)
 	go l.watchHealth(l.alive)
 	go l.events.Run(l.alive)
@@ -189,6 +197,7 @@ func (l *Leader) Close() {
 	<-l.recovery.Done()
 	<-l.scrub.Done()
 	<-l.merge.Done()
+	<-l.consolidate.Done()
 	<-l.schedule.Done()
 	l.snapshots.Wait()
 }

@@ -71,6 +71,11 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 	if err != nil {
 		return nil, Status(err)
 	}
+	c := &fsmpb.RemoveNode{Path: in.Path, Epoch: f.Node.Epoch, Force: in.Force,
+		Deferred: l.deferredAt(in.Defer || in.KeepSnapshots), KeepSnapshots: in.KeepSnapshots}
+	if err := l.checkDeferral(f, c); err != nil {
+		return nil, snapshotStatus(err)
+	}
 	if !in.Force {
 		unblock, err := l.opens.beginRemoval(ctx, f, nil)
 		if err != nil {
@@ -82,11 +87,10 @@ func (l *Leader) Remove(ctx context.Context, in *metapb.RemoveRequest) (*metapb.
 	if err != nil {
 		return nil, Status(err)
 	}
-	_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Remove{Remove: &fsmpb.RemoveNode{
-		Path: in.Path, Epoch: f.Node.Epoch, Force: in.Force}}})
+	_, err = l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_Remove{Remove: c}})
 	end(err == nil)
 	if err != nil {
-		return nil, Status(err)
+		return nil, Status(explainDeferral(err, in.Defer))
 	}
 	return &metapb.RemoveReply{}, nil
 }
@@ -111,6 +115,7 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 			l.leases.closed(f.ID)
 			l.partlyReconciled.forget(f.ID)
 			l.recovery.Kick()
+			l.reclaim()
 		}
 	}, nil
 }

@@ -179,11 +179,11 @@ func listAll(v *fsm.View, out *metapb.ListSnapshotsReply) error {
 
 // DeleteSnapshot hides a snapshot; package merge then merges its layer into the next one.
 func (l *Leader) DeleteSnapshot(ctx context.Context, in *metapb.DeleteSnapshotRequest) (*metapb.DeleteSnapshotReply, error) {
-	_, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteSnapshot{DeleteSnapshot: &fsmpb.DeleteSnapshot{Id: in.Id}}})
-	if err != nil {
-		return nil, Status(err)
+	c := &fsmpb.DeleteSnapshot{Id: in.Id, Deferred: l.deferredAt(in.Defer)}
+	if _, err := l.consensus.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteSnapshot{DeleteSnapshot: c}}); err != nil {
+		return nil, Status(explainDeferral(err, in.Defer))
 	}
-	l.merge.Kick()
+	l.reclaim()
 	return &metapb.DeleteSnapshotReply{}, nil
 }
 
@@ -239,6 +239,11 @@ func findSnapshot(v *fsm.View, in *metapb.OpenSnapshotRequest) (*fsmpb.Snapshot,
 
 // snapshotAt finds a volume's snapshot by its name, or its UUID's text.
 func snapshotAt(v *fsm.View, path, name string) (*fsmpb.Snapshot, error) {
+	if id, ok := fsm.ParseSnapshotID(name); ok {
+		if s, err := v.Snapshot(id); err == nil && v.Path(s.File) == path { // its volume may be deleted
+			return s, nil
+		}
+	}
 	f, err := v.Lookup(path)
 	if err != nil {
 		return nil, err

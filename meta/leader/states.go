@@ -44,7 +44,6 @@ func (l *Leader) SwitchSnapshot(ctx context.Context, in *metapb.SwitchSnapshotRe
 		return nil, switchStatus(err, f)
 	}
 	l.log.Info("volume rolled back to a snapshot", "path", now.Path, "file", now.ID, "before", f.ID, "snapshot", now.Parent.Id)
-	l.merge.Kick()
 	return info(now), nil
 }
 
@@ -64,11 +63,13 @@ func (l *Leader) switchable(in *metapb.SwitchSnapshotRequest) (f *fsm.File, done
 		if err != nil {
 			return err
 		}
-		f, err = v.File(v.VolumeOf(s.File))
+		if f, err = v.File(v.VolumeOf(s.File)); err == nil && f.Node.Deleted != 0 {
+			err = fmt.Errorf("the volume of snapshot %s was deleted, so the snapshot can only be cloned or read: %w", fsm.SnapshotLabel(s), fsm.ErrInvalid)
+		}
 		if err != nil || in.File == 0 || in.File == f.ID {
 			return err
 		}
-		if done = bytes.Equal(f.Node.ParentSnapshot, in.Id); !done {
+		if done = f.Parent != nil && bytes.Equal(fsm.OriginalID(f.Parent.Snapshot), in.Id); !done {
 			err = fmt.Errorf("%s: %w", f.Path, fsm.ErrRevision)
 		}
 		return err

@@ -142,7 +142,7 @@ func (l *Leader) holdings(v *fsm.View) (all []holding, clients uint64) {
 func (l *Leader) findHoldings(v *fsm.View) (all []holding, clients uint64) {
 	seen := map[string]bool{}
 	v.Each(fsm.Held, func(id uint64, n *fsmpb.Node) bool {
-		if !l.LeaseOver(id, n) {
+		if !l.LeaseOver(id, n) && !n.Copying {
 			all, seen[string(n.Holder.Id)] = append(all, holding{id, v.Path(id), n.Holder}), true
 		}
 		return true

@@ -74,7 +74,9 @@ func (l *Leader) judgeVolume(j *volumeJudge, id uint64, n *fsmpb.Node, a degrada
 	if !j.replicas(a.on(counts), a) && n.ReplacedBy == 0 && n.Small == 0 {
 		j.newChunks(counts, n.Size)
 	}
-	l.users(j, id, n)
+	if !n.Copying { // no user waits for a copy
+		l.users(j, id, n)
+	}
 }
 
 // lacksPlaces reports whether any policy in use needs more failure domains than there are.

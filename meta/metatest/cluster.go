@@ -249,6 +249,8 @@ func (t *consensus) EndVerification() error { t.Recovered.Store(false); return n
 
 func (t *consensus) TakeOver() leader.TakeOver { return t.Cluster.TakeOver }
 
+func (t *consensus) FillCopy() leader.FillCopy { return nil } // these servers store no data
+
 // Servers returns the records of all chunk servers.
 func (c *Cluster) Servers() (out []*fsmpb.Server) {
 	c.T.Helper()

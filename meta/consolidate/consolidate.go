@@ -1,0 +1,291 @@
+// Package consolidate keeps chains of parents short. It has copies made of snapshots, which replace
+// several levels of a chain by one (package fsm, "Copies").
+//
+// # DESIGN
+//
+// The state machine decides which copies are wanted, and keeps the unfinished ones. The engine only
+// remembers which of them it has filled. A new leader fills them again, which skips the blocks that
+// they have already.
+//
+// A copy needs space before it frees any. One that merely frees space begins only if it certainly
+// fits. An urgent one also begins while the cluster is not low on space. Either is abandoned when
+// that no longer holds, so that it does not take the space that users' writes need.
+//
+// Goroutines: Run, and one for each copy that is being worked on. Lock: Engine.mu, for the jobs; it
+// comes before views of the state machine.
+package consolidate
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
+)
+
+const (
+	// scanInterval is how often the engine looks for work without being told of any, and
+	// busyInterval how often while it has some.
+	scanInterval = 30 * time.Second
+	busyInterval = 2 * time.Second
+	// minInterval keeps a burst of changes from causing a scan each.
+	minInterval = 100 * time.Millisecond
+	// maxMerges and maxRunning limit the copies that are made at a time: those that only free space,
+	// and all. Their data passes through the leader.
+	maxMerges  = 1
+	maxRunning = 3
+	// firstRetry is the pause after a failure. It doubles up to lastRetry, which is also the pause
+	// after a copy was abandoned for lack of space.
+	firstRetry = time.Second
+	lastRetry  = 5 * time.Minute
+)
+
+var (
+	// ErrNoSpace: the cluster cannot spare the space for a copy.
+	ErrNoSpace  = errors.New("the cluster has too little free space for the merged data")
+	errDegraded = errors.New("the merged data does not have all its replicas yet")
+)
+
+// Leader is what the engine uses of the leading metadata server.
+type Leader interface {
+	View(func(*fsm.View) error) error
+	Propose(ctx context.Context, c *fsmpb.Command) (any, error)
+	// CheckCopySpace returns ErrNoSpace if a copy must not continue, or another error if that is not
+	// known at the moment.
+	CheckCopySpace(v *fsm.View, c *fsm.Copy) error
+	// FillCopy writes the data of an unfinished copy, and flushes and closes its file. It returns the
+	// epoch of its lease, and reports the offset that it has reached.
+	FillCopy(ctx context.Context, file uint64, progress *atomic.Int64) (epoch uint64, err error)
+}
+
+// Engine makes copies for one leader.
+type Engine struct {
+	leader Leader
+	log    *slog.Logger
+	kicked chan struct{} // capacity 1
+	done   chan struct{}
+	work   sync.WaitGroup
+
+	mu   sync.Mutex
+	jobs map[uint64]*job // by volume
+}
+
+// job is the work on one copy.
+type job struct {
+	original []byte
+	urgent   bool
+	cancel   context.CancelFunc // nil: no goroutine works on it
+	filled   filled
+	reached  atomic.Int64
+	blocked  error // why it waits; nil: it does not
+	again    time.Time
+	pause    time.Duration
+}
+
+// filled identifies the lease under which a copy has received all its data.
+type filled struct{ file, epoch uint64 }
+
+// New returns an engine that does nothing before Run.
+func New(l Leader, log *slog.Logger) *Engine {
+	return &Engine{leader: l, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[uint64]*job{}}
+}
+
+// Kick makes the engine look for work. It does not block.
+func (e *Engine) Kick() { retry.Wake(e.kicked) }
+
+// Done is closed when Run has returned and all its goroutines have ended.
+func (e *Engine) Done() <-chan struct{} { return e.done }
+
+// Run works until the context ends.
+func (e *Engine) Run(ctx context.Context) {
+	defer close(e.done)
+	defer e.work.Wait()
+	for retry.Wait(ctx.Done(), minInterval) {
+		interval := scanInterval
+		if e.scan(ctx) {
+			interval = busyInterval
+		}
+		select {
+		case <-ctx.Done():
+		case <-e.kicked:
+		case <-time.After(interval):
+		}
+	}
+}
+
+// List describes the copies that are wanted for volumes at or below a path.
+func (e *Engine) List(path string) (list []*metapb.Consolidation, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	err = e.leader.View(func(v *fsm.View) error {
+		for _, c := range v.Copies() {
+			out := &metapb.Consolidation{Path: v.Path(c.Volume), Depth: uint32(c.Depth), Merged: uint32(c.Levels), Size: c.Size}
+			if j := e.jobs[c.Volume]; j != nil && bytes.Equal(j.original, c.Original) {
+				if out.Done = uint64(j.reached.Load()); j.blocked != nil {
+					out.Blocked = j.blocked.Error()
+				}
+			}
+			if fsm.Within(out.Path, path) {
+				list = append(list, out)
+			}
+		}
+		return nil
+	})
+	return list, err
+}
+
+// scan brings the jobs in line with the wanted copies, and reports whether there are any.
+func (e *Engine) scan(ctx context.Context) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	err := e.leader.View(func(v *fsm.View) error {
+		copies := v.Copies()
+		e.dropJobs(copies)
+		for _, c := range copies {
+			if e.jobs[c.Volume] == nil {
+				e.jobs[c.Volume] = &job{original: c.Original}
+			}
+			if j := e.jobs[c.Volume]; bytes.Equal(j.original, c.Original) {
+				j.urgent = c.Urgent()
+				e.advance(ctx, v, c, j)
+			}
+		}
+		return nil
+	})
+	if err != nil && ctx.Err() == nil {
+		e.log.Warn("cannot scan for chains to shorten", "error", err)
+	}
+	return len(e.jobs) > 0
+}
+
+// dropJobs ends the jobs whose copies are no longer wanted. Called with mu held.
+func (e *Engine) dropJobs(copies []*fsm.Copy) {
+	wanted := map[uint64][]byte{}
+	for _, c := range copies {
+		wanted[c.Volume] = c.Original
+	}
+	for volume, j := range e.jobs {
+		switch {
+		case bytes.Equal(wanted[volume], j.original):
+		case j.cancel != nil:
+			j.cancel()
+		default:
+			delete(e.jobs, volume)
+		}
+	}
+}
+
+// advance starts the next step of a copy if it is due. Called with mu held.
+func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) {
+	isFilled := c.File != 0 && j.filled == filled{c.File, v.Node(c.File).GetEpoch()} && v.Node(c.File).GetClean()
+	var space error
+	if !isFilled {
+		space = e.leader.CheckCopySpace(v, c)
+	}
+	switch abandon := c.Spoiled || c.File != 0 && errors.Is(space, ErrNoSpace); {
+	case j.cancel != nil:
+		if abandon {
+			j.cancel()
+		}
+	case abandon:
+		e.start(ctx, c, j, func(ctx context.Context) error {
+			return errors.Join(e.end(ctx, &fsmpb.EndCopy{File: c.File, Abort: true}), space)
+		})
+	case time.Now().Before(j.again):
+	case isFilled:
+		if j.blocked = obstacle(v, c); j.blocked == nil {
+			end := &fsmpb.EndCopy{File: c.File, Epoch: j.filled.epoch}
+			e.start(ctx, c, j, func(ctx context.Context) error { return e.end(ctx, end) })
+		}
+	default:
+		if j.blocked = space; space == nil && !j.urgent {
+			j.blocked = v.CheckFollowers(c) // the copy would take space until that client leaves
+		}
+		if j.blocked == nil && e.hasSlot(j) {
+			e.start(ctx, c, j, func(ctx context.Context) error { return e.fill(ctx, c, j) })
+		}
+	}
+}
+
+// obstacle returns why a filled copy must not replace its original yet.
+func obstacle(v *fsm.View, c *fsm.Copy) error {
+	if v.WeakerThanOriginal(c) {
+		return errDegraded
+	}
+	return v.CheckFollowers(c)
+}
+
+// hasSlot reports whether another copy may be filled now. Called with mu held.
+func (e *Engine) hasSlot(j *job) bool {
+	running, merges := 0, 0
+	for _, other := range e.jobs {
+		if other.cancel != nil {
+			if running++; !other.urgent {
+				merges++
+			}
+		}
+	}
+	return running < maxRunning && (j.urgent || merges < maxMerges)
+}
+
+// start runs a step of a job in a goroutine. Called with mu held.
+func (e *Engine) start(ctx context.Context, c *fsm.Copy, j *job, step func(context.Context) error) {
+	ctx, j.cancel = context.WithCancel(ctx)
+	e.work.Go(func() {
+		err := step(ctx)
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if err != nil && ctx.Err() == nil {
+			if j.pause = min(max(2*j.pause, firstRetry), lastRetry); errors.Is(err, ErrNoSpace) {
+				j.pause = lastRetry
+			}
+			j.blocked, j.again = err, time.Now().Add(j.pause)
+			e.log.Warn("cannot merge levels yet", "file", c.Volume, "levels", c.Levels, "retry", j.pause, "error", err)
+		}
+		j.cancel()
+		j.cancel = nil
+		e.Kick()
+	})
+}
+
+// fill begins a copy unless it exists, and writes its data.
+func (e *Engine) fill(ctx context.Context, c *fsm.Copy, j *job) error {
+	file := c.File
+	if file == 0 {
+		result, err := e.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_BeginCopy{BeginCopy: &fsmpb.BeginCopy{Snapshot: c.Original, Base: c.Base}}})
+		if err != nil {
+			return err
+		}
+		f := result.(*fsm.File)
+		file = f.ID
+		e.log.Info("merging levels", "path", f.Path, "copy", file, "levels", c.Levels, "depth", c.Depth)
+	}
+	epoch, err := e.leader.FillCopy(ctx, file, &j.reached)
+	if err != nil {
+		return err
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	j.filled = filled{file, epoch}
+	return nil
+}
+
+// end commits or abandons a copy.
+func (e *Engine) end(ctx context.Context, c *fsmpb.EndCopy) error {
+	id := uuid.New()
+	c.Id = id[:]
+	_, err := e.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_EndCopy{EndCopy: c}})
+	if err == nil {
+		e.log.Info("merge of levels ended", "copy", c.File, "abandoned", c.Abort)
+	}
+	return err
+}

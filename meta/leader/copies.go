@@ -1,0 +1,104 @@
+package leader
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/config"
+	"pstorage/meta/consolidate"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// FillCopy opens the unfinished copy of a snapshot as a client of the leader's own. It writes every
+// block that the base, a snapshot's ID or empty, does not supply, and flushes and closes the file.
+// It stores the offset that it has reached in progress.
+type FillCopy func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo, base []byte, progress *atomic.Int64) error
+
+// copierName begins the names of the clients that fill copies; the file's number follows. Unlike
+// recovery's clients they do not give way, so recovery leaves their files alone.
+const copierName = "flatten."
+
+var (
+	errNoCopier       = errors.New("this metadata server is not configured to copy data")
+	errSpaceNotKnown  = errors.New("waiting for chunk servers to report their free space")
+	errCopyIsInternal = errors.New("it is an internal copy of a snapshot")
+)
+
+// FillCopy implements consolidate.Leader.
+func (l *Leader) FillCopy(ctx context.Context, file uint64, progress *atomic.Int64) (epoch uint64, err error) {
+	f, err := l.fileOf(file)
+	if err != nil {
+		return 0, err
+	}
+	as := &metapb.Client{Id: binary.BigEndian.AppendUint64([]byte(copierName), file), Incarnation: f.Node.Epoch + 1, Host: successorName}
+	meta := &copier{successor: successor{l: l, seen: f}}
+	err = l.consensus.FillCopy()(ctx, meta, as, info(f), f.Node.CopyBase, progress)
+	return meta.epoch, err
+}
+
+// CheckCopySpace implements consolidate.Leader. A copy certainly fits if it leaves as much space as
+// it can take. That bound counts whole chunks, so an urgent copy is tried even without it.
+func (l *Leader) CheckCopySpace(v *fsm.View, c *fsm.Copy) error {
+	if l.consensus.FillCopy() == nil {
+		return errNoCopier
+	}
+	set := config.Parse(v.Config())
+	f, err := v.File(c.Volume)
+	if err != nil || !l.allReported(v, set) && l.awaitsServersIn(v) {
+		return errSpaceNotKnown
+	}
+	space := newRooms(l.sessions.Fleet(v, set), set.StrictFailureDomain).of(f)
+	switch {
+	case space.Capacity == 0:
+		return errSpaceNotKnown
+	case space.Available/2 >= c.Bytes, c.Urgent() && space.Available > space.Capacity/lowSpaceShare:
+		return nil
+	}
+	return consolidate.ErrNoSpace
+}
+
+// copier connects the client that fills a copy to the leader in the same process.
+type copier struct {
+	successor
+	epoch uint64 // of its lease
+}
+
+func (c *copier) Open(ctx context.Context, in *metapb.OpenRequest, _ ...grpc.CallOption) (*metapb.OpenReply, error) {
+	out, err := c.l.open(ctx, in, func(*fsm.File) error { return nil })
+	c.epoch = out.GetEpoch()
+	return out, err
+}
+
+func (c *copier) OpenSnapshot(ctx context.Context, in *metapb.OpenSnapshotRequest, _ ...grpc.CallOption) (*metapb.OpenSnapshotReply, error) {
+	return c.l.OpenSnapshot(ctx, in)
+}
+
+func (c *copier) Allocate(ctx context.Context, in *metapb.AllocateRequest, _ ...grpc.CallOption) (*metapb.AllocateReply, error) {
+	return c.l.Allocate(ctx, in)
+}
+
+func (c *copier) Orders(context.Context, *metapb.OrdersRequest, ...grpc.CallOption) (grpc.ServerStreamingClient[metapb.Order], error) {
+	return nil, status.Error(codes.Unimplemented, "there are no orders for a copy")
+}
+
+// notCopying keeps users' clients from opening an unfinished copy by its number.
+func notCopying(f *fsm.File) error {
+	if f.Node.Copying {
+		return fmt.Errorf("file %d: %w: %w", f.ID, errCopyIsInternal, fsm.ErrNotFound)
+	}
+	return nil
+}
+
+// reclaim has layers and levels merged after a change that may have made some unneeded.
+func (l *Leader) reclaim() {
+	l.merge.Kick()
+	l.consolidate.Kick()
+}
