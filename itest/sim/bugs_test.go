@@ -69,6 +69,8 @@ var bugs = []planted{
 	{rules.R19fence, "a detachment returns when the holder's lease has expired", pausedHolder},
 	{rules.R19confirm, "a detachment returns before the holder knows of it", unawareHolder},
 	{rules.R20session, "a replaced forwarding session continues", restartedForwarder},
+	{rules.CopyZeros, "a copy of a snapshot leaves out zeroed blocks", mergeLevels(func(*lineage) {})},
+	{rules.CopyHolders, "levels are replaced below a holder that cannot follow", heldByOldClient},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,

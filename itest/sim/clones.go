@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -91,7 +92,7 @@ func (s *Sim) opened(f *metapb.FileInfo) (*volume, error) {
 		return v, nil
 	}
 	v := &volume{number: s.next(&s.volumeNumber), path: f.Path, file: f.Id, clone: true}
-	sn := s.snapshotOf(f.Parent.GetSnapshot())
+	sn := s.snapshotOf(s.originalParent(f))
 	if sn == nil || !s.inherit(v, sn) {
 		return nil, fmt.Errorf("it is not known what %s, file %d, has begun with: %v", f.Path, f.Id, f.Parent)
 	}
@@ -99,6 +100,18 @@ func (s *Sim) opened(f *metapb.FileInfo) (*volume, error) {
 	s.losses.clone(v.path, sn.v.path)
 	s.addVolume(v)
 	return v, nil
+}
+
+// originalParent returns the ID of the snapshot that a file began as, even if a copy has replaced
+// that.
+func (s *Sim) originalParent(f *metapb.FileInfo) []byte {
+	id := f.Parent.GetSnapshot()
+	s.view(func(v *fsm.View) {
+		if now, err := v.File(f.Id); err == nil && now.Parent != nil {
+			id = fsm.OriginalID(now.Parent.Snapshot)
+		}
+	})
+	return id
 }
 
 // known reports whether the whole snapshot was read before disks may have damaged it.
