@@ -135,8 +135,20 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, *Conn) error)
 	return err
 }
 
-// callMeta sends one request within Config.Timeout. It leaves the error to the caller to explain.
+// callMeta sends one request within Config.Timeout, and again if it has to wait for a chain of
+// parents to be shortened. It leaves the error to the caller to explain.
 func callMeta[R, T any](ctx context.Context, c *Client, method rpc[metapb.MetaClient, R, T], request R) (reply T, err error) {
+	send := func() (err error) {
+		reply, err = callMetaOnce(ctx, c, method, request)
+		return err
+	}
+	if err = send(); isTooDeep(err) {
+		err = c.whenShortened(ctx, send)
+	}
+	return reply, err
+}
+
+func callMetaOnce[R, T any](ctx context.Context, c *Client, method rpc[metapb.MetaClient, R, T], request R) (reply T, err error) {
 	err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
 		reply, err = method(conn.Meta, ctx, request)
 		return err

@@ -91,7 +91,7 @@ func (c *Client) PlanDeleteLUNSnapshot(ctx context.Context, uuid string) (*Delet
 	if err != nil {
 		return nil, err
 	}
-	return &DeleteSnapshotsPlan{[]views.Snapshot{s}}, nil
+	return &DeleteSnapshotsPlan{Snapshots: []views.Snapshot{s}}, nil
 }
 
 // PlanLUNRollback is PlanRollback for a snapshot of a LUN.

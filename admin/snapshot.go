@@ -230,6 +230,7 @@ func (c *Client) explainSnapshot(what string, err error) error {
 // DeleteSnapshotsPlan is the deletion of snapshots.
 type DeleteSnapshotsPlan struct {
 	Snapshots []views.Snapshot
+	Defer     bool // set by PlanDeferredDeleteSnapshots
 }
 
 // Names returns the snapshots' names, comma-separated.
@@ -248,7 +249,16 @@ func (p *DeleteSnapshotsPlan) Question() string {
 // PlanDeleteSnapshots finds snapshots, each once. It refuses several snapshots if one of them
 // cannot be deleted.
 func (c *Client) PlanDeleteSnapshots(ctx context.Context, names ...string) (*DeleteSnapshotsPlan, error) {
-	p := &DeleteSnapshotsPlan{}
+	return c.planDeleteSnapshots(ctx, &DeleteSnapshotsPlan{}, names)
+}
+
+// PlanDeferredDeleteSnapshots is PlanDeleteSnapshots for snapshots that may have clones. Their
+// names are free at once, and the data that the clones need is deleted with the last of them.
+func (c *Client) PlanDeferredDeleteSnapshots(ctx context.Context, names ...string) (*DeleteSnapshotsPlan, error) {
+	return c.planDeleteSnapshots(ctx, &DeleteSnapshotsPlan{Defer: true}, names)
+}
+
+func (c *Client) planDeleteSnapshots(ctx context.Context, p *DeleteSnapshotsPlan, names []string) (*DeleteSnapshotsPlan, error) {
 	for _, name := range names {
 		s, err := c.Snapshot(ctx, name)
 		if err != nil {
@@ -263,7 +273,7 @@ func (c *Client) PlanDeleteSnapshots(ctx context.Context, names ...string) (*Del
 		case len(p.Snapshots) == 1: // the metadata servers report it
 		case s.Protected:
 			return nil, Errorf(Refused, "cannot delete %s: the snapshot is protected; no snapshots were deleted", s.At())
-		case len(s.Clones) > 0:
+		case len(s.Clones) > 0 && !p.Defer:
 			return nil, Errorf(Refused, "cannot delete %s: the snapshot has clones (%s); no snapshots were deleted", s.At(), strings.Join(s.Clones, ", "))
 		}
 	}
@@ -278,7 +288,7 @@ func (c *Client) DeleteSnapshots(ctx context.Context, p *DeleteSnapshotsPlan) er
 	for i, s := range p.Snapshots {
 		id, err := snapshotID(s.UUID)
 		if err == nil {
-			_, err = callMeta(ctx, c, metapb.MetaClient.DeleteSnapshot, &metapb.DeleteSnapshotRequest{Id: id})
+			_, err = callMeta(ctx, c, metapb.MetaClient.DeleteSnapshot, &metapb.DeleteSnapshotRequest{Id: id, Defer: p.Defer})
 		}
 		if err = c.explainSnapshot("delete "+s.At(), err); err != nil && i > 0 {
 			err = fmt.Errorf("%w (deleted %d of %d snapshots before this error)", err, i, len(p.Snapshots))

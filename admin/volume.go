@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
 	"strings"
@@ -143,12 +144,21 @@ type RemoveVolumePlan struct {
 	Volume   views.Volume
 	Identity uint64 // distinguishes the volume from a later one of the same name
 	Force    bool   // the caller sets it to remove even a volume that is in use
+	// Defer lets the caller remove a volume that has clones. Its name is free at once, and the data
+	// that the clones need is deleted with the last of them.
+	Defer bool
+	// KeepSnapshots implies Defer. The snapshots outlive the volume, and can be cloned, read and
+	// deleted by their UUIDs.
+	KeepSnapshots bool
 }
 
 // Question returns what to ask before the removal; empty: nothing would be lost.
 func (p *RemoveVolumePlan) Question() string {
 	if p.Volume.Directory {
 		return ""
+	}
+	if p.KeepSnapshots {
+		return "Delete volume " + p.Summary() + " and keep only its snapshots?"
 	}
 	return "Delete volume " + p.Summary() + " and all its data?"
 }
@@ -180,9 +190,12 @@ func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
 	if p == nil {
 		return errNoPlan
 	}
-	_, err := callMeta(ctx, c, metapb.MetaClient.Remove, &metapb.RemoveRequest{Path: "/" + p.Volume.Name, Identity: p.Identity, Force: p.Force})
-	if status.Code(err) == codes.NotFound {
+	err := c.remove(ctx, &metapb.RemoveRequest{Path: "/" + p.Volume.Name, Identity: p.Identity, Force: p.Force, Defer: p.Defer, KeepSnapshots: p.KeepSnapshots})
+	switch {
+	case status.Code(err) == codes.NotFound:
 		return Errorf(NotFound, "%s was deleted by another user in the meantime", p.Volume.Name)
+	case errors.Is(err, errContended):
+		return Errorf(Unavailable, "%s: %w", p.Volume.Name, err)
 	}
 	return c.Explain(p.Volume.Name, err)
 }

@@ -29,7 +29,7 @@ func (c *Console) handler() http.Handler {
 		"GET /link/{link}": c.linkPage, "POST /link/{link}": c.useLink,
 
 		"GET /{$}":     c.forViewers(c.overview),
-		"GET /volumes": c.forViewers(c.volumes), "GET /volume": c.forViewers(c.volume),
+		"GET /volumes": c.forViewers(c.volumes), "GET /volume": c.forViewers(c.volume), "GET /pending": c.forViewers(c.pending),
 		"GET /targets": c.forViewers(c.targets), "GET /target": c.forViewers(c.target),
 		"GET /hosts": c.forViewers(c.hostList), "GET /host": c.forViewers(c.host),
 		"GET /events": c.forViewers(c.events), "GET /settings": c.forViewers(c.settings),

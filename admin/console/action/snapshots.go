@@ -46,7 +46,7 @@ var snapshotActions = []*Action{
 		Words: words("snapshot unprotect"), Next: snapshotsPage, Fields: []Field{snapshot},
 		About: "The snapshot can then be deleted, either manually or by its schedule."},
 	{ID: "delete-snapshot", run: deleteSnapshot, Title: "Delete {snapshot}", Button: "Delete",
-		Words: words("snapshot delete"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
+		Words: words("snapshot delete"), Next: snapshotsPage, Fields: []Field{snapshot, deferral}, Destroys: true,
 		About: "The volume and its other snapshots are not affected. Space is reclaimed in the background."},
 }
 
@@ -107,7 +107,11 @@ func protectSnapshot(ctx context.Context, t *task) error {
 }
 
 func deleteSnapshot(ctx context.Context, t *task) error {
-	plan, err := t.admin.PlanDeleteSnapshots(ctx, t.text("snapshot"))
+	planDeletion := t.admin.PlanDeleteSnapshots
+	if t.text(deferral.Name) != "" {
+		planDeletion = t.admin.PlanDeferredDeleteSnapshots
+	}
+	plan, err := planDeletion(ctx, t.text("snapshot"))
 	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}

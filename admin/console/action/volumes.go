@@ -9,6 +9,9 @@ import (
 	"pstorage/meta/english"
 )
 
+var deferral = Field{Name: "defer", Label: "Delete even if it has clones", Flag: "--defer", Kind: Check, Optional: true,
+	Hint: "The data that clones need is kept until the last of them is deleted or flattened."}
+
 var volumeActions = []*Action{
 	{ID: "create", run: createVolume, Title: "Create a volume", Button: "Create",
 		Words: words("create"), Next: "/volume?name={name}&tab=connect",
@@ -37,7 +40,7 @@ var volumeActions = []*Action{
 		Words: words("stat"), Next: volumePage, Fields: []Field{volume}, Report: true,
 		About: "A block-level scan reports unique data, data shared with snapshots, and the space used by all replicas."},
 	{ID: "remove", run: removeVolume, Title: "Delete {volume}", Button: "Delete",
-		Words: words("rm"), Next: "/volumes", Fields: []Field{volume}, Destroys: true,
+		Words: words("rm"), Next: "/volumes", Fields: []Field{volume, deferral}, Destroys: true,
 		About: "The volume is deleted with all its data and snapshots. This cannot be undone."},
 }
 
@@ -96,5 +99,6 @@ func removeVolume(ctx context.Context, t *task) error {
 	if err := t.confirm(ctx, plan, err); err != nil {
 		return err
 	}
+	plan.Defer = t.text(deferral.Name) != ""
 	return t.result(t.admin.RemoveVolume(ctx, plan), "deleted %s", plan.Volume.Name)
 }

@@ -31,7 +31,7 @@ A volume can be cloned while it is in use. The clones then have every write that
 before the command started. They share a hidden snapshot, which is deleted with the last of them.
 
 While a clone depends on a snapshot, that snapshot and its volume can be deleted only with --defer.
-Use "flatten" to remove the dependency. Clones of clones can be nested 32 levels deep.
+Use "flatten" to remove the dependency. Clones of clones can be nested to any depth.
 
 A clone has the chunk size of its source. Other attributes that you omit are inherited from the
 clone's directory.

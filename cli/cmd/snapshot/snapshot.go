@@ -241,9 +241,9 @@ func rollbackCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "rollback VOLUME@NAME", Aliases: []string{"switch"}, Short: "Roll a volume back to a snapshot",
 		Long: "Roll a volume back to a snapshot. The volume keeps its identity and returns to the size that it had\n" +
 			"when the snapshot was created. The command warns you if this shrinks the volume.\n\n" + cmdutil.RollbackHelp + "\n\n" +
-			"Each rollback to a new snapshot adds a level to the chain that the volume reads from. At 32 levels,\n" +
-			"you must flatten the volume before you can create more snapshots manually; scheduled snapshots\n" +
-			"continue. The command asks for confirmation.",
+			"Each rollback to a new snapshot adds a level to the chain that the volume reads from. Levels are\n" +
+			"merged in the background, so there is no limit on the number of rollbacks. The command asks for\n" +
+			"confirmation.",
 		Example: "  pstorage -c pcs1 snapshot create demo@after-upgrade    # optional: keep the current state\n" +
 			"  pstorage -c pcs1 snapshot rollback demo@before-upgrade",
 		Args: cmdutil.Exactly("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
@@ -266,11 +266,12 @@ func runRollback(ctx context.Context, env *cmdutil.Env, snapshot string, yes boo
 }
 
 func deleteCommand(env *cmdutil.Env) *cobra.Command {
-	var yes bool
+	var yes, deferred bool
 	cmd := &cobra.Command{
 		Use: "delete VOLUME@NAME...", Aliases: []string{"rm", "remove"}, Short: "Delete snapshots",
 		Long: `Delete snapshots. The volumes can be in use. The command asks for confirmation and does not delete
-snapshots that are protected or have clones.
+snapshots that are protected. A snapshot that has clones can be deleted only with --defer. Its data
+then stays until the last clone is deleted or flattened, and is listed by "pstorage ls --pending".
 
 The name of a deleted snapshot can be reused immediately. Data that later snapshots or the volume
 still need is merged in the background at the recovery rate limits, and the remaining space is
@@ -279,14 +280,21 @@ space is freed only when no earlier state of the volume reads from the snapshot.
 		Example: `  pstorage -c pcs1 snapshot delete demo@before-upgrade
   pstorage -c pcs1 snapshot delete demo@monday demo@tuesday --yes`,
 		Args: cmdutil.AtLeast("VOLUME@NAME"), ValidArgsFunction: env.CompleteSnapshots,
-		RunE: func(cmd *cobra.Command, args []string) error { return runDelete(cmd.Context(), env, args, yes) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return runDelete(cmd.Context(), env, args, yes, deferred)
+		},
 	}
+	cmd.Flags().BoolVar(&deferred, "defer", false, "delete snapshots that have clones, and free their data later")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip confirmation")
 	return cmd
 }
 
-func runDelete(ctx context.Context, env *cmdutil.Env, names []string, yes bool) error {
-	plan, err := env.Admin().PlanDeleteSnapshots(ctx, names...)
+func runDelete(ctx context.Context, env *cmdutil.Env, names []string, yes, deferred bool) error {
+	planDeletion := env.Admin().PlanDeleteSnapshots
+	if deferred {
+		planDeletion = env.Admin().PlanDeferredDeleteSnapshots
+	}
+	plan, err := planDeletion(ctx, names...)
 	if err == nil && !yes {
 		err = env.Confirm(plan.Question(), "--yes")
 	}

@@ -15,7 +15,7 @@ import (
 	"pstorage/meta/english"
 )
 
-type removeOptions struct{ yes, force bool }
+type removeOptions struct{ yes, force, deferred, keepSnapshots bool }
 
 // RemoveCommand returns the command rm.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
@@ -25,20 +25,27 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Delete volumes with all their data and snapshots, or delete empty directories. The command asks for
 confirmation once before it deletes any volume. Without a terminal, it requires --yes or --force.
 
-A volume that is in use or has protected snapshots can be deleted only with --force. A volume whose
-snapshots have clones cannot be deleted at all until the clones are flattened or deleted.
+A volume that is in use or has protected snapshots can be deleted only with --force.
+
+A volume that has clones can be deleted only with --defer, and only while it is not in use. Its name
+and its share of quotas are released immediately. The data that the clones need stays until the last
+of them is deleted or flattened, and is listed by "pstorage ls --pending". With --keep-snapshots,
+the snapshots also outlive the volume. Refer to them by UUID to clone, export or delete them.
 
 Names are processed in order. If one cannot be deleted, the command continues with the rest, reports
 every failure, and exits with the code of the first. With --json and several names, it prints the
 outcome for each name.`,
 		Example: `  pstorage -c pcs1 rm demo
   pstorage -c pcs1 rm logs/web logs/db logs --yes
+  pstorage -c pcs1 rm template --defer
   pstorage -c pcs1 rm demo --force    # clients that have it open get I/O errors`,
 		Args: cmdutil.AtLeast("NAME"), ValidArgsFunction: env.CompleteNames(true, true),
 		RunE: env.RunE(o.run),
 	}
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "skip confirmation and delete volumes even if they are in use")
+	cmd.Flags().BoolVar(&o.deferred, "defer", false, "delete volumes that have clones, and free their data later")
+	cmd.Flags().BoolVar(&o.keepSnapshots, "keep-snapshots", false, "keep the snapshots; implies --defer")
 	return cmd
 }
 
@@ -54,7 +61,7 @@ type removal struct {
 }
 
 func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, names []string) error {
-	all, err := planRemovals(ctx, env, names)
+	all, err := o.plan(ctx, env, names)
 	if question := removalQuestion(all); question != "" && !o.yes && !o.force {
 		err = env.Confirm(question, "--yes (or --force)")
 	}
@@ -63,7 +70,6 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, names []strin
 	}
 	for _, r := range all {
 		if r.plan != nil {
-			r.plan.Force = o.force
 			r.err = env.Done(env.Admin().RemoveVolume(ctx, r.plan), "deleted %s", r.Name)
 		}
 		if r.Deleted = r.err == nil; !r.Deleted {
@@ -76,9 +82,9 @@ func (o *removeOptions) run(ctx context.Context, env *cmdutil.Env, names []strin
 	return errors.Join(removalError(all), env.ShowJSON(all, nil))
 }
 
-// planRemovals looks up each name once. It gives up if the cluster is unreachable, since every
+// plan looks up each name once. It gives up if the cluster is unreachable, since every
 // further name would wait for the same timeout.
-func planRemovals(ctx context.Context, env *cmdutil.Env, names []string) (all []*removal, _ error) {
+func (o *removeOptions) plan(ctx context.Context, env *cmdutil.Env, names []string) (all []*removal, _ error) {
 	for _, name := range names {
 		r := &removal{Name: strings.Trim(name, "/")}
 		if slices.ContainsFunc(all, func(other *removal) bool { return other.Name == r.Name }) {
@@ -86,6 +92,9 @@ func planRemovals(ctx context.Context, env *cmdutil.Env, names []string) (all []
 		}
 		if r.plan, r.err = env.Admin().PlanRemoveVolume(ctx, name); admin.CodeOf(r.err) == admin.Unavailable {
 			return nil, r.err
+		}
+		if r.plan != nil {
+			r.plan.Force, r.plan.Defer, r.plan.KeepSnapshots = o.force, o.deferred, o.keepSnapshots
 		}
 		all = append(all, r)
 	}
@@ -104,6 +113,9 @@ func removalQuestion(all []*removal) string {
 	var text strings.Builder
 	for _, r := range volumes {
 		fmt.Fprintf(&text, "  %s\n", views.Printable(r.plan.Summary()))
+	}
+	if volumes[0].plan.KeepSnapshots {
+		return fmt.Sprintf("%sDelete these %d volumes and keep only their snapshots?", &text, len(volumes))
 	}
 	return fmt.Sprintf("%sDelete these %d volumes and all their data?", &text, len(volumes))
 }

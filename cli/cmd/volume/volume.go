@@ -4,6 +4,7 @@ package volume
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -86,6 +87,7 @@ func runMkdir(ctx context.Context, env *cmdutil.Env, name string, attributes att
 // ListCommand returns the command ls.
 func ListCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.ListOptions
+	var pending bool
 	cmd := &cobra.Command{
 		Use: "ls [DIRECTORY]", Aliases: []string{"list"}, Short: "List volumes and directories",
 		Long: `List the volumes and subdirectories of a directory, or of the root directory.
@@ -99,15 +101,27 @@ host that has the volume open. CLONE OF appears if any volume is a clone, and RE
 volume has a health condition.
 
 With --label, only volumes that have all of the specified labels are listed. To read a long list in
-pages, use --limit, and pass the last name of each page to --after.`,
+pages, use --limit, and pass the last name of each page to --after.
+
+With --pending, the command lists data at or below DIRECTORY that cannot be freed yet, and why:
+volumes and snapshots that were deleted with --defer, and levels that are being merged. A snapshot
+shares its ALLOCATED space with its volume.`,
 		Example: "  pstorage -c pcs1 ls\n  pstorage -c pcs1 ls -R --json\n  pstorage -c pcs1 ls -R --label env=test --limit 100",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: cmdutil.First(env.CompleteNames(false, true)),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if pending && slices.ContainsFunc([]string{"label", "limit", "after"}, cmd.Flags().Changed) {
+				return cmdutil.Usagef("--pending cannot be combined with --label, --limit or --after")
+			}
+			if pending {
+				list, err := env.Admin().ListPending(cmd.Context(), strings.Join(args, ""))
+				return cmdutil.Show(env, list, err, print.PendingTable)
+			}
 			return runList(cmd.Context(), env, strings.Join(args, ""), o)
 		},
 	}
 	cmd.Flags().BoolVarP(&o.Recursive, "recursive", "R", false, "list subdirectories recursively")
 	cmdutil.FilterFlags(cmd, &o.Filter)
+	cmd.Flags().BoolVar(&pending, "pending", false, "list deferred deletions and background merges")
 	return cmd
 }
 

@@ -1,0 +1,88 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/views"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
+)
+
+const (
+	// firstMergePoll and lastMergePoll limit the pauses of a request that waits for a merge.
+	firstMergePoll = 50 * time.Millisecond
+	lastMergePoll  = 2 * time.Second
+)
+
+// ListPending lists the data at or below a name that cannot be freed yet: deferred deletions, and
+// levels that are being merged. The name need not exist any more.
+func (c *Client) ListPending(ctx context.Context, name string) ([]views.Pending, error) {
+	reply, err := c.listPending(ctx, NamespacePath(name))
+	return views.NewPending(reply), c.Explain("list pending deletions", err)
+}
+
+func (c *Client) listPending(ctx context.Context, path string) (*metapb.ListPendingReply, error) {
+	reply, err := callMetaOnce(ctx, c, metapb.MetaClient.ListPending, &metapb.ListPendingRequest{Path: path})
+	if status.Code(err) == codes.Unimplemented { // such a version defers nothing
+		return nil, nil
+	}
+	return reply, err
+}
+
+// isTooDeep reports whether a request was refused because a chain of parents is too long.
+func isTooDeep(err error) bool {
+	return slices.ContainsFunc(status.Convert(err).Details(), func(d any) bool { _, is := d.(*metapb.TooDeep); return is })
+}
+
+// whenShortened repeats a request that was refused for the length of a chain, while the leader is
+// shortening one. It gives up if that has been blocked for Config.Timeout.
+func (c *Client) whenShortened(ctx context.Context, request func() error) error {
+	moving, notified := time.Now(), false
+	for backoff := retry.NewBackoff(firstMergePoll, lastMergePoll); ; {
+		reply, err := c.listPending(ctx, "")
+		if err != nil {
+			return err
+		}
+		merges := slices.DeleteFunc(reply.GetConsolidations(), func(m *metapb.Consolidation) bool { return m.Depth <= fsm.DeepChain })
+		if err := request(); !isTooDeep(err) || len(merges) == 0 {
+			return err
+		}
+		if slices.ContainsFunc(merges, func(m *metapb.Consolidation) bool { return m.Blocked == "" }) {
+			moving = time.Now()
+		} else if time.Since(moving) >= c.config.Timeout {
+			return Errorf(Unavailable, "the chain of parents is too long, and the levels of %s cannot be merged: %s", merges[0].Path[1:], merges[0].Blocked)
+		}
+		pause := backoff.NextBackOff()
+		if pause == lastMergePoll && !notified {
+			notified = true
+			c.notify(Info, "waiting until the levels of %s are merged (see pstorage ls --pending)", merges[0].Path[1:])
+		}
+		if err := retry.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// remove removes a volume. If data stays behind, and the volume's last client did not close it,
+// the volume is opened and closed first.
+func (c *Client) remove(ctx context.Context, request *metapb.RemoveRequest) error {
+	if request.KeepSnapshots { // an earlier version would delete them
+		if err := c.requireProvisioning(ctx, "snapshots that outlive their volume"); err != nil {
+			return err
+		}
+	}
+	h := holder{c: c}
+	defer h.release()
+	return h.do(ctx, func() (err error) {
+		if err = h.release(); err == nil {
+			_, err = callMeta(ctx, c, metapb.MetaClient.Remove, request)
+		}
+		return err
+	})
+}
