@@ -53,10 +53,10 @@ type Attribute struct {
 }
 
 // Table lists the attributes in the order of output.
-var Table = slices.Concat(placement, serving)
+var Table = slices.Concat(Placement, Serving)
 
-// placement lists the attributes that decide where and how data is stored.
-var placement = []Attribute{{
+// Placement lists the attributes that decide where and how data is stored.
+var Placement = []Attribute{{
 	Name: "replicas", Usage: "number of replicas, as `NORM[:MIN]`; writes block below MIN",
 	Syntax: "NORM[:MIN]", Help: "number of replicas; writes block below MIN (3 means 3:2)",
 	Label: "Replicas", Hint: "The number of replicas to keep, and the minimum that writes require.", Example: "3:2",

@@ -11,8 +11,8 @@ import (
 // none is the value of a limit that overrides an inherited one.
 const none = "none"
 
-// serving lists the attributes that tell front ends how to serve a volume.
-var serving = []Attribute{{
+// Serving lists the attributes that tell front ends how to serve a volume.
+var Serving = []Attribute{{
 	Name: "multi-attach", Usage: "let several hosts use the volume at the same time: `on|off`",
 	Syntax: "on|off", Help: "let several hosts use the volume at the same time",
 	Label: "Multi-attach", Hint: "Lets several hosts use the volume at the same time.", Choices: []string{"off", "on"},
@@ -60,7 +60,7 @@ var serving = []Attribute{{
 // SetsServing reports whether multi-attach or a limit is set, which needs metadata level 12.
 func SetsServing(a *metapb.Attributes) bool {
 	view := NewView(a)
-	for _, attribute := range serving {
+	for _, attribute := range Serving {
 		if attribute.text(view) != "" {
 			return true
 		}

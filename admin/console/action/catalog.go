@@ -7,7 +7,7 @@ import (
 	"pstorage/admin/attr"
 )
 
-var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, attachmentActions,
+var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, labelActions, attachmentActions,
 	servingActions, iscsiActions, serverActions, accountActions, settingActions)
 
 // Pages that show the results.
@@ -26,7 +26,7 @@ var (
 	server    = Field{Name: "server", Kind: Given}
 	sizeField = Field{Name: "size", Label: "Size", Flag: "-s", Default: "10G", Hint: "For example, 512M, 10G, or 1.5T. Space is allocated as data is written."}
 
-	placement = placementFields(true)
+	placement = attributeFields(attr.Table, true)
 )
 
 func words(line string) []string { return strings.Fields(line) }
@@ -45,10 +45,10 @@ func attributeField(a attr.Attribute) Field {
 	return f
 }
 
-// placementFields returns the fields of the attributes that can change: for a new volume, whose
+// attributeFields returns the fields of the attributes that can change: for a new volume, whose
 // command takes them as flags, or else for set-attr.
-func placementFields(forNew bool) (fields []Field) {
-	for _, a := range attr.Table {
+func attributeFields(attributes []attr.Attribute, forNew bool) (fields []Field) {
+	for _, a := range attributes {
 		f := attributeField(a)
 		if f.Flag = a.Name + "="; forNew {
 			f.Flag, f.More = "--"+a.Name, true

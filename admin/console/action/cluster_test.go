@@ -68,6 +68,20 @@ var snapshotSteps = []step{
 	{form: "export?snapshot=db@one&since=none", code: admin.NotFound},
 }
 
+var labelSteps = []step{
+	{form: "create?name=tagged&size=1G&labels=env", code: admin.Invalid, says: "use KEY=VALUE"},
+	{form: "create?name=tagged&size=1G&labels=env%3Dtest+owner%3Danna"},
+	{form: "label?volume=tagged&changes=env%3Dprod", says: "tagged has env=prod owner=anna"},
+	{form: "label?volume=tagged&changes=env", code: admin.Invalid, says: "KEY- to remove it"},
+	{form: "snapshot?volume=tagged&name=one&labels=keep%3Dyes"},
+	{form: "label-snapshot?volume=tagged&snapshot=tagged@one&changes=by%3Dbob", says: "tagged@one has by=bob keep=yes"},
+	{form: "limit?volume=tagged&max-iops=many", code: admin.Invalid, says: "invalid max-iops"},
+	{form: "limit?volume=tagged&max-iops=1000&max-bandwidth=100M", says: "max-iops=1000 max-bandwidth=100MiB"},
+	{form: "clone-volume?volume=tagged&name=twin&size=1M", code: admin.Invalid, says: "cannot be smaller"},
+	{form: "clone-volume?volume=tagged&name=twin&size=2G&labels=a%3D1", says: "created twin, a clone of tagged"},
+	{form: "label?volume=twin&changes=a-", says: "twin has no labels"},
+}
+
 var attachmentSteps = []step{
 	{form: "attach?volume=db&host=nobody", code: admin.Invalid, says: "is unknown"},
 	{form: "attach?volume=db&host={node}&readonly=on", says: "attached db to host"},
@@ -289,7 +303,7 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	s := newSession(t)
 	s.removeServers()
 	s.createData()
-	for _, step := range slices.Concat(volumeSteps, snapshotSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps, accountSteps) {
+	for _, step := range slices.Concat(volumeSteps, snapshotSteps, labelSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps, accountSteps) {
 		s.do(step)
 	}
 	s.checkReportsAndExport()

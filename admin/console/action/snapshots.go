@@ -17,7 +17,7 @@ var snapshotActions = []*Action{
 		About: "A snapshot preserves the volume's current data. If the volume is in use, writes pause briefly.",
 		Fields: []Field{volume, {Name: "name", Label: "Name", Flag: "--name", Example: "before-upgrade", Optional: true},
 			{Name: "description", Label: "Description", Flag: "--description", Optional: true},
-			{Name: "protected", Label: "Protect from deletion", Flag: "--protected", Kind: Check, Optional: true}}},
+			{Name: "protected", Label: "Protect from deletion", Flag: "--protected", Kind: Check, Optional: true}, labelsField}},
 	{ID: "schedule", run: scheduleSnapshots, Title: "Schedule snapshots of {volume}", Button: "Save schedule",
 		Words: words("snapshot schedule"), Next: snapshotsPage, Otherwise: "none",
 		About: "Snapshots are created automatically, and the oldest are deleted. Clear all fields to disable the schedule.",
@@ -27,10 +27,6 @@ var snapshotActions = []*Action{
 		Words: words("snapshot rollback"), Next: snapshotsPage, Fields: []Field{snapshot}, Destroys: true,
 		About: "The volume immediately reverts to the contents of the snapshot. " +
 			"All snapshots are kept. The volume must not be in use, so shut down its guest first."},
-	{ID: "clone", run: cloneSnapshot, Title: "Clone {snapshot}", Button: "Clone",
-		Words: words("clone"), Next: "/volume?name={name}",
-		About:  "A clone is a writable volume based on the snapshot. It is created instantly and uses space only for new writes.",
-		Fields: append([]Field{snapshot, {Name: "name", Label: "Clone name"}}, placement...)},
 	{ID: "export", run: exportSnapshot, Title: "Export {snapshot}", Button: "Download",
 		Words: words("export"), Next: snapshotsPage, Download: "{snapshot}.export",
 		About: "The download is a sparse, checksummed backup. Use the import command to restore it to any cluster.",
@@ -51,7 +47,11 @@ var snapshotActions = []*Action{
 }
 
 func takeSnapshot(ctx context.Context, t *task) error {
-	options := admin.SnapshotOptions{Name: t.text("name"), Description: t.text("description"), Protected: t.text("protected") != ""}
+	labels, err := t.labels()
+	if err != nil {
+		return err
+	}
+	options := admin.SnapshotOptions{Name: t.text("name"), Description: t.text("description"), Protected: t.text("protected") != "", Labels: labels}
 	taken, err := t.admin.TakeSnapshots(ctx, []string{t.text("volume")}, options)
 	for _, s := range taken {
 		text := s.At()
@@ -83,11 +83,6 @@ func rollBack(ctx context.Context, t *task) error {
 	}
 	_, err = t.admin.Rollback(ctx, plan)
 	return t.result(err, "rolled back %s to %s", plan.Snapshot.Volume, plan.Snapshot.At())
-}
-
-func cloneSnapshot(ctx context.Context, t *task) error {
-	_, err := t.admin.Clone(ctx, t.text("snapshot"), []string{t.text("name")}, t.attributes())
-	return t.result(err, "created %s, a clone of %s", t.text("name"), t.text("snapshot"))
 }
 
 func exportSnapshot(ctx context.Context, t *task) error {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"pstorage/admin"
+	"pstorage/admin/attr"
 	"pstorage/admin/size"
 	"pstorage/meta/english"
 )
@@ -16,7 +17,7 @@ var volumeActions = []*Action{
 	{ID: "create", run: createVolume, Title: "Create a volume", Button: "Create",
 		Words: words("create"), Next: "/volume?name={name}&tab=connect",
 		About:  "A volume is a virtual disk. You can grow it later, even while it is in use.",
-		Fields: append([]Field{{Name: "name", Label: "Name", Example: "db"}, sizeField}, placement...)},
+		Fields: append([]Field{{Name: "name", Label: "Name", Example: "db"}, sizeField, labelsField}, placement...)},
 	{ID: "mkdir", run: createDirectory, Title: "Create a directory", Button: "Create",
 		Words: words("mkdir"), Next: "/volumes",
 		About:  "Volumes named DIRECTORY/NAME inherit the directory's attributes.",
@@ -32,7 +33,11 @@ var volumeActions = []*Action{
 	{ID: "place", run: setAttributes, Title: "Change replicas or tier of {volume}", Button: "Apply",
 		Words: words("set-attr -p"), Next: volumePage,
 		About:  "Data is migrated in the background while the volume stays online. Empty fields are left unchanged.",
-		Fields: append([]Field{volume}, placementFields(false)...)},
+		Fields: append([]Field{volume}, attributeFields(attr.Placement, false)...)},
+	{ID: "limit", run: setAttributes, Title: "Change limits or multi-attach of {volume}", Button: "Apply",
+		Words: words("set-attr -p"), Next: volumePage,
+		About:  "Changes take effect within seconds, even while the volume is in use. Empty fields are left unchanged.",
+		Fields: append([]Field{volume}, attributeFields(attr.Serving, false)...)},
 	{ID: "flatten", run: flattenVolume, Title: "Flatten {volume}", Button: "Flatten",
 		Words: words("flatten"), Next: volumePage, Fields: []Field{volume},
 		About: "Flattening copies all shared data into the volume, so that it no longer depends on its parent snapshot."},
@@ -49,7 +54,11 @@ func createVolume(ctx context.Context, t *task) error {
 	if err != nil {
 		return err
 	}
-	v, err := t.admin.CreateVolume(ctx, t.text("name"), admin.VolumeOptions{Size: bytes, Attributes: t.attributes()})
+	labels, err := t.labels()
+	if err != nil {
+		return err
+	}
+	v, err := t.admin.CreateVolume(ctx, t.text("name"), admin.VolumeOptions{Size: bytes, Attributes: t.attributes(), Labels: labels})
 	return t.result(err, "created %s, %s", v.Name, size.Format(v.Size))
 }
 

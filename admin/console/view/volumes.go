@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )
 
@@ -65,6 +66,26 @@ func (v Volume) Timetable() string {
 	return strings.Join(parts, ", ")
 }
 
+// Limits describes the IOPS and bandwidth limits that are in effect.
+func (v Volume) Limits() (limits []string) {
+	add := func(average, burst *uint64, format func(uint64) string) {
+		if average == nil || *average == 0 {
+			return
+		}
+		text := format(*average)
+		if burst != nil && *burst > *average {
+			text += ", with bursts of " + format(*burst) + " for " + Number(cmp.Or(v.BurstSeconds, metapb.DefaultBurstSeconds)) + " s"
+		}
+		limits = append(limits, text)
+	}
+	add(v.MaxIOPS, v.BurstIOPS, func(n uint64) string { return Number(n) + " IOPS" })
+	add(v.MaxBandwidth, v.BurstBandwidth, func(n uint64) string { return Bytes(n) + "/s" })
+	return limits
+}
+
+// IsMultiAttach reports whether the attribute multi-attach is on.
+func (v Volume) IsMultiAttach() bool { return v.MultiAttach != nil && *v.MultiAttach }
+
 // NewVolumes returns the volumes among files, by name.
 func NewVolumes(files []views.Volume, s *views.Status) (all []*Volume) {
 	busy := map[string]views.IO{}
@@ -117,7 +138,13 @@ var volumeOrders = map[string]func(a, b *Volume) int{
 // SelectVolumes returns those of the volumes, which are sorted by name, that match a search. order
 // is a column's name, with a minus before it for the reverse.
 func SelectVolumes(all []*Volume, search Search, order string) []*Volume {
-	found := Select(all, search, func(v *Volume) []string { return []string{v.Name, v.User(), v.State(), v.CloneOf} })
+	found := Select(all, search, func(v *Volume) []string {
+		texts := append(v.Labels.Pairs(), v.Name, v.User(), v.State(), v.CloneOf)
+		if slices.Contains(search, v.UUID) { // only as a whole, since "db" is a part of many UUIDs
+			texts = append(texts, v.UUID)
+		}
+		return texts
+	})
 	column, reverse := strings.CutPrefix(order, "-")
 	if compare := volumeOrders[column]; compare != nil {
 		slices.SortFunc(found, func(a, b *Volume) int { return cmp.Or(compare(a, b), strings.Compare(a.Name, b.Name)) })
