@@ -38,7 +38,7 @@ func Copy(ctx context.Context, nbd, iscsi, dir string, bytes int64) error {
 	if err := same("nbdcopy"); err != nil {
 		return err
 	}
-	if _, err := run(ctx, "qemu-img", "compare", "-f", "raw", "-F", "raw", source, nbd); err != nil {
+	if err := SameData(ctx, source, nbd); err != nil {
 		return err
 	}
 	if iscsi == "" {
@@ -62,4 +62,10 @@ func copyWithISCSIDD(ctx context.Context, iscsi, back string, bytes int64, same 
 		return err
 	}
 	return same("iscsi-dd")
+}
+
+// SameData compares two volumes with qemu-img. If one is larger, its remainder must be zeros.
+func SameData(ctx context.Context, one, other string) error {
+	_, err := run(ctx, "qemu-img", "compare", "-f", "raw", "-F", "raw", one, other)
+	return err
 }
