@@ -2,6 +2,7 @@ package iscsi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -215,6 +216,8 @@ func (l *login) attach(ctx context.Context) {
 		l.tsih = l.srv.addSession(l.sess, l.tsih)
 	case missing(err):
 		l.failed = loginNotFound
+	case errors.Is(err, errForbidden):
+		l.failed = loginForbidden
 	default:
 		l.srv.log.Warn("cannot open the target", "target", l.target, "initiator", l.initiator, "err", err)
 		l.failed = loginUnavailable
@@ -249,6 +252,9 @@ func (l *login) join(ctx context.Context) error {
 	}
 	if err := tgt.refresh(ctx); err != nil { // the target may have changed, or gone, before the session had joined it
 		return err
+	}
+	if !tgt.info.Load().allows(l.initiator) {
+		return errForbidden
 	}
 	return l.sess.openPaths(ctx)
 }

@@ -106,8 +106,9 @@ type session struct {
 	serviceNeeded atomic.Bool // the reader has to look for aborted tasks, or for tasks that get memory
 
 	mu               sync.Mutex
-	drained          sync.Cond     // something left the outbox, or the session broke
-	paths            map[int]*path // by LUN; changed by the reader, which alone may read it without mu
+	drained          sync.Cond          // something left the outbox, or the session broke
+	paths            map[int]*path      // by LUN; changed by the reader, which alone may read it without mu
+	unclosed         map[*path]struct{} // those, and earlier paths that may still have commands
 	expCmdSN         uint32
 	maxCmdSN         uint32
 	statSN           uint32
@@ -141,6 +142,7 @@ func newSession(l *login, tgt *target) *session {
 		srv: l.srv, log: l.srv.log, conn: l.conn, params: l.params, port: l.port(), isid: l.isid,
 		tag: l.tag, user: l.chap.user, cid: l.cid, target: tgt, resumed: l.resumed,
 		quiesced: make(chan struct{}), done: make(chan struct{}), now: time.Now, since: time.Now(), abandon: func() {}, paths: map[int]*path{},
+		unclosed: map[*path]struct{}{},
 	}
 	s.params.settle()
 	if tgt != nil {
@@ -156,9 +158,9 @@ const openTimeout = 3 * time.Second
 // openPaths opens the paths to the target's LUNs. It fails if none of them can be opened, with the
 // error of the first that failed. Volumes that take longer become ready later.
 func (s *session) openPaths(ctx context.Context) (err error) {
-	luns := s.target.info.Load().LUNs
-	first := make(chan error, len(luns))
 	s.mu.Lock()
+	luns := s.target.info.Load().LUNs // under mu, as in updateLUNs
+	first := make(chan error, len(luns))
 	for _, l := range luns {
 		s.paths[l.Number] = s.newPath(l, first)
 	}

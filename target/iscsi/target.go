@@ -73,6 +73,9 @@ func (t *target) leave(x *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.sessions, x)
+	if !t.info.Load().allows(x.initiator()) {
+		t.srv.cfg.Watch(t.name)
+	}
 }
 
 // replaces reports whether two sessions of a target are between the same ports, so that the newer
@@ -109,8 +112,8 @@ func (t *target) Groups() []scsi.PortGroup { return t.info.Load().PortGroups() }
 
 // Changed applies the changes of a target. Its sessions get the new LUNs and lose those that were
 // removed. Initiators are told about changed LUNs and about changed states of port groups. If the
-// target was removed, its sessions end once they have finished their commands. Initiators that are
-// logged in stay so, whatever the lists of accounts and initiators say now.
+// target was removed, its sessions end once they have finished their commands. The sessions of
+// initiators that are no longer allowed end at once. A change of accounts ends no session.
 func (s *Server) Changed(ctx context.Context, name string) error {
 	info, err := s.cfg.Targets.Lookup(ctx, name)
 	switch {
@@ -145,6 +148,9 @@ func (t *target) refresh(ctx context.Context) error {
 
 func (t *target) change(info *TargetInfo) {
 	old := t.info.Swap(info)
+	if !slices.Equal(old.Initiators, info.Initiators) {
+		t.expel(info)
+	}
 	if !slices.Equal(old.PortGroups(), info.PortGroups()) {
 		for u := range t.units() {
 			u.lu.AccessChanged(t.spelling, info.PortGroups())
@@ -161,13 +167,13 @@ func (t *target) change(info *TargetInfo) {
 // updateLUNs gives the session the LUNs that its target has now, and new paths to those whose
 // device is lost. Only the reader calls it.
 func (s *session) updateLUNs() {
-	info := s.target.info.Load()
 	for _, p := range s.paths {
 		if p.lost.Load() {
 			p.retire()
 		}
 	}
 	s.mu.Lock()
+	info := s.target.info.Load() // under mu, so that Enforced sees every path to a removed LUN
 	next := make(map[int]*path, len(info.LUNs))
 	changed := len(info.LUNs) != len(s.paths)
 	for _, l := range info.LUNs {
@@ -220,6 +226,12 @@ func (s *session) closeUnused(p *path) {
 func (s *session) closePath(p *path) {
 	p.close()
 	p.release()
+	s.mu.Lock()
+	delete(s.unclosed, p)
+	s.mu.Unlock()
+	if !slices.Contains(s.target.info.Load().LUNs, p.lun) {
+		s.srv.cfg.Watch(s.target.name)
+	}
 	s.ways.Done()
 }
 

@@ -131,7 +131,7 @@ func (t *TargetInfo) spelled() string { return cmp.Or(t.Spelling, t.Name) }
 
 // allows reports whether an initiator of a name may log in.
 func (t *TargetInfo) allows(initiator string) bool {
-	return len(t.Initiators) == 0 || slices.ContainsFunc(t.Initiators, func(n string) bool { return strings.EqualFold(n, initiator) })
+	return len(t.Initiators) == 0 || slices.ContainsFunc(t.Initiators, func(n string) bool { return n != NoInitiator && strings.EqualFold(n, initiator) })
 }
 
 // account returns the secret of a user.

@@ -17,6 +17,7 @@ import (
 // unit is an open volume, as a logical unit that all targets and sessions share.
 type unit struct {
 	volume   string
+	target   string // that opened it
 	geometry geometry
 	dev      block.Device
 	lu       *scsi.LU
@@ -46,11 +47,11 @@ func (l *LUN) geometry() geometry {
 
 // openUnit returns the unit of a volume, and opens the volume for its first user. Each call that
 // succeeds is paired with one of releaseUnit.
-func (s *Server) openUnit(ctx context.Context, l LUN) (*unit, error) {
+func (s *Server) openUnit(ctx context.Context, target string, l LUN) (*unit, error) {
 	s.mu.Lock()
 	u := s.units[l.Volume]
 	if u == nil {
-		u = &unit{volume: l.Volume, geometry: l.geometry(), opened: make(chan struct{}), paths: map[*path]struct{}{}}
+		u = &unit{volume: l.Volume, target: target, geometry: l.geometry(), opened: make(chan struct{}), paths: map[*path]struct{}{}}
 		s.units[l.Volume] = u
 		go s.open(u)
 	}
@@ -215,10 +216,11 @@ const (
 )
 
 // newPath begins to open a LUN for a session. It sends the result of the first attempt to first.
-// Further attempts follow until one succeeds or the path is closed.
+// Further attempts follow until one succeeds or the path is closed. Called with mu held.
 func (s *session) newPath(l LUN, first chan<- error) *path {
 	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), late: first == nil}
 	p.ctx, p.cancel = context.WithCancel(s.srv.ctx)
+	s.unclosed[p] = struct{}{}
 	s.ways.Add(1)
 	go p.open(first)
 	return p
@@ -228,7 +230,7 @@ func (p *path) open(first chan<- error) {
 	defer close(p.ended)
 	defer p.identifyInBackground()()
 	for backoff := retry.NewBackoff(firstReopenDelay, maxReopenDelay); ; {
-		u, err := p.sess.srv.openUnit(p.ctx, p.lun)
+		u, err := p.sess.srv.openUnit(p.ctx, p.sess.target.name, p.lun)
 		if err == nil {
 			err = p.saveIdentified(u)
 		}

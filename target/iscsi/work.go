@@ -34,6 +34,7 @@ func (h unitHost) EndBackground(failed bool) {
 		s.retireUnit(u)
 	}
 	s.releaseUnit(u)
+	defer s.cfg.Watch(u.target)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.working[u])

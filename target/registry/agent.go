@@ -18,6 +18,7 @@ import (
 type Server interface {
 	Serve(net.Listener) error
 	Changed(ctx context.Context, target string) error
+	Enforced(target *iscsi.TargetInfo) bool
 	Drain(ctx context.Context, target *iscsi.TargetInfo) error
 	Leave(ctx context.Context, target *iscsi.TargetInfo) (open []*os.File, err error)
 	Cut(target string) (open []*os.File)
@@ -72,6 +73,8 @@ type Agent struct {
 	want   map[string]*description  // targets that should run, by name
 	served map[string]*servedTarget // by name
 	moving moving
+
+	registered map[string]uint64 // revisions of all targets of this node, running or not
 }
 
 // New returns an agent that does nothing before Start.
@@ -125,7 +128,7 @@ func (a *Agent) ReportStopped() {
 	ctx, cancel := context.WithTimeout(context.Background(), reportStoppedTimeout)
 	defer cancel()
 	request := a.request()
-	request.Served, request.WaitMs, request.Leaving = nil, 0, true
+	request.Served, request.Enforced, request.WaitMs, request.Leaving = nil, nil, 0, true
 	if _, err := a.cfg.Registry.Sync(ctx, request); err != nil {
 		a.log.Info("cannot report the shutdown to the target registry", "error", err)
 	}

@@ -11,6 +11,8 @@
 //     without authentication.
 //   - A target is served on its own portals, and nothing listens on an address that no served
 //     target names.
+//   - A revision of a target is reported as enforced only when the initiators and LUNs that it
+//     leaves out have no command at a volume any more.
 //   - The agent reports a target as gone only when no initiator is logged in, no request is at its
 //     volumes, and these are closed: from then on another node may serve it. Until then this node
 //     does not start it again either. Commands that hang are given a time limit; closing the

@@ -125,6 +125,12 @@ func (d *desk) Changed(_ context.Context, target string) error {
 	return nil
 }
 
+// Enforced is true once the sessions of other initiators are gone.
+func (d *desk) Enforced(info *iscsi.TargetInfo) bool {
+	return len(info.Initiators) == 0 ||
+		!slices.ContainsFunc(d.Sessions(info.Name), func(s iscsi.SessionInfo) bool { return !slices.Contains(info.Initiators, s.Initiator) })
+}
+
 func (d *desk) Drain(ctx context.Context, info *iscsi.TargetInfo) error {
 	target := info.Name
 	d.mu.Lock()

@@ -131,7 +131,10 @@ func (a *Agent) apply(reply *targetpb.SyncReply) {
 		return
 	}
 	a.revision = reply.GetRevision()
-	a.want = describeAll(reply)
+	a.want, a.registered = describeAll(reply), map[string]uint64{}
+	for _, t := range reply.GetTargets() {
+		a.registered[t.GetName()] = t.GetRevision()
+	}
 	a.tellChanged()
 }
 
@@ -141,5 +144,6 @@ func (a *Agent) request() *targetpb.SyncRequest {
 		Host: a.cfg.Host, HostName: a.cfg.HostName, HostId: a.cfg.HostID, Place: a.cfg.Place, Beside: a.beside,
 		Client: a.cfg.Client[:], Incarnation: a.cfg.Incarnation,
 		Revision: a.revision, Served: a.report(), WaitMs: uint32(pollTimeout / time.Millisecond),
+		AnyVolume: true, Enforced: a.enforced(),
 	}
 }
