@@ -2,9 +2,11 @@ package admin
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 
 	"pstorage/meta/discovery"
+	"pstorage/target/iscsi"
 )
 
 // initiatorLine begins the line of /etc/iscsi/initiatorname.iscsi, which people copy as a whole.
@@ -14,8 +16,8 @@ const initiatorLine = "initiatorname="
 var initiatorKinds = []string{"iqn.", "eui.", "naa."}
 
 // parseInitiators parses the names of initiators, one or more in each text. No name, or a wildcard
-// alone, stands for all initiators. It refuses a name that no initiator can have, since a list with
-// only that name would admit nobody.
+// alone, stands for all initiators, and iscsi.NoInitiator alone for none. It refuses any other name
+// that no initiator can have, which is probably a mistake.
 func parseInitiators(texts []string) (names []string, err error) {
 	all := false
 	for _, word := range discovery.Entries(strings.Join(texts, "\n")) {
@@ -29,7 +31,9 @@ func parseInitiators(texts []string) (names []string, err error) {
 			all = true
 			continue
 		}
-		if err := checkInitiator(word); err != nil {
+		if strings.EqualFold(word, iscsi.NoInitiator) {
+			word = iscsi.NoInitiator
+		} else if err := checkInitiator(word); err != nil {
 			return nil, err
 		}
 		names = append(names, word)
@@ -37,7 +41,19 @@ func parseInitiators(texts []string) (names []string, err error) {
 	if all && len(names) > 0 {
 		return nil, Errorf(Invalid, "the wildcard * cannot be combined with initiator names")
 	}
+	if len(names) > 1 && slices.Contains(names, iscsi.NoInitiator) {
+		return nil, Errorf(Invalid, "%q cannot be combined with initiator names", iscsi.NoInitiator)
+	}
 	return names, nil
+}
+
+// parseNamedInitiators is parseInitiators without the words for all initiators and for none.
+func parseNamedInitiators(texts []string) ([]string, error) {
+	names, err := parseInitiators(texts)
+	if err == nil && len(texts) > 0 && (len(names) == 0 || names[0] == iscsi.NoInitiator) {
+		return nil, Errorf(Invalid, "specify the name of each initiator to add or remove")
+	}
+	return names, err
 }
 
 func checkInitiator(name string) error {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -126,7 +127,7 @@ type CreateTargetOptions struct {
 	// Portals are IP[:PORT][,GROUP]; the name of a front network may replace IP. The default is
 	// this host's address in each front network.
 	Portals    []string
-	Initiators []string // names of the initiators that may log in; none: all
+	Initiators []string // names of the initiators that may log in; empty: all; iscsi.NoInitiator alone: none
 	Account    string   // CHAP account that initiators authenticate with
 	Mutual     string   // CHAP account that the target authenticates with
 	Comment    string
@@ -156,9 +157,45 @@ type SetTargetOptions struct {
 	Initiators               *[]string
 	Account, Mutual, Comment *string
 	States                   []string // GROUP=STATE of portal groups, with a state of views.GroupStates
+
+	// AddInitiators and RemoveInitiators edit the list of allowed initiators in one step. Removing
+	// the last initiator admits none.
+	AddInitiators, RemoveInitiators []string
+	// Wait limits the wait for the target's host to apply a change of initiators; 0:
+	// DefaultTargetWait.
+	Wait time.Duration
 }
 
-// SetTarget changes a target. Only its comment and states can change while it runs.
+func (o *SetTargetOptions) changesInitiators() bool {
+	return o.Initiators != nil || len(o.AddInitiators)+len(o.RemoveInitiators) > 0
+}
+
+// setInitiators copies the changes of the allowed initiators into a request.
+func (c *Client) setInitiators(ctx context.Context, r *targetpb.SetTargetRequest, o *SetTargetOptions) (err error) {
+	if o.Initiators != nil {
+		r.Initiators = &targetpb.InitiatorList{}
+		if r.Initiators.Names, err = parseInitiators(*o.Initiators); err != nil {
+			return err
+		}
+	}
+	if len(o.AddInitiators)+len(o.RemoveInitiators) == 0 {
+		return nil
+	}
+	if o.Initiators != nil {
+		return Errorf(Invalid, "either replace the list of initiators, or add and remove single initiators")
+	}
+	if r.AddInitiators, err = parseNamedInitiators(o.AddInitiators); err != nil {
+		return err
+	}
+	if r.RemoveInitiators, err = parseNamedInitiators(o.RemoveInitiators); err != nil {
+		return err
+	}
+	return c.requireProvisioning(ctx, "--add-initiator or --remove-initiator")
+}
+
+// SetTarget changes a target. Its portals and accounts can change only while it is stopped. After a
+// change of initiators it returns when those that were removed can no longer write. If the target's
+// host does not confirm that in time, the change stays stored and the error is Unavailable.
 func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions) (view views.Target, err error) {
 	request := &targetpb.SetTargetRequest{Account: o.Account, Mutual: o.Mutual, Comment: o.Comment}
 	if len(o.Portals) > 0 {
@@ -166,13 +203,10 @@ func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions)
 			return view, err
 		}
 	}
-	if o.Initiators != nil {
-		request.Initiators = &targetpb.InitiatorList{}
-		if request.Initiators.Names, err = parseInitiators(*o.Initiators); err != nil {
-			return view, err
-		}
+	if err := c.setInitiators(ctx, request, &o); err != nil {
+		return view, err
 	}
-	if len(o.Portals)+len(o.States) == 0 && o.Initiators == nil && cmp.Or(o.Account, o.Mutual, o.Comment) == nil {
+	if len(o.Portals)+len(o.States) == 0 && !o.changesInitiators() && cmp.Or(o.Account, o.Mutual, o.Comment) == nil {
 		return view, Errorf(Invalid, "nothing to change: specify addresses, accounts, initiators, a portal group state or a comment")
 	}
 	return c.onTarget(name, func(iqn string, _ Host) (*targetpb.Target, error) {
@@ -186,7 +220,11 @@ func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions)
 				return nil, err
 			}
 		}
-		return callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.SetTarget, request)
+		t, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.SetTarget, request)
+		if err != nil || !o.changesInitiators() {
+			return t, err
+		}
+		return c.awaitEnforced(ctx, t, cmp.Or(o.Wait, DefaultTargetWait), "the list of initiators was saved", "removed initiators may still write")
 	})
 }
 

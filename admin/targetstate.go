@@ -119,8 +119,29 @@ func (c *Client) awaitTarget(ctx context.Context, t *targetpb.Target, want targe
 		t.GetName(), views.NewTarget(t, "").State, time.Since(began).Round(time.Second), cmp.Or(t.GetFailure(), reason))
 }
 
-// MoveTarget stops a target on its host, even if it is in use, and starts it on this one. If it is
-// interrupted, it can be called again.
+// awaitEnforced waits until the target's host has applied the revision of t. done and risk say what
+// has happened, and what is uncertain if the host does not confirm it.
+func (c *Client) awaitEnforced(ctx context.Context, t *targetpb.Target, timeout time.Duration, done, risk string) (*targetpb.Target, error) {
+	revision, name, deadline := t.GetRevision(), t.GetName(), time.Now().Add(timeout)
+	for backoff := retry.NewBackoff(targetPollInterval/10, targetPollInterval); t.Enforced != nil && t.GetEnforced() < revision; {
+		if !time.Now().Before(deadline) {
+			return nil, Errorf(Unavailable, "target %s: %s, but host %s has not confirmed the change within %v, so %s; check that "+
+				"targetd is running there", name, done, cmp.Or(t.GetHostName(), t.GetHost()), timeout, risk)
+		}
+		err := c.explainNamed("target "+name, retry.Sleep(ctx, backoff.NextBackOff()))
+		if err == nil {
+			t, _, err = c.findTarget(ctx, "target", name, true)
+		}
+		if err != nil {
+			return nil, Errorf(Unavailable, "target %s: %s, but the change is not confirmed, so %s: %w", name, done, risk, err)
+		}
+	}
+	return t, nil
+}
+
+// MoveTarget stops a target on its host, even if it is in use, and starts it on this one. The
+// targets that share its addresses move with it. If it is interrupted, it can be called again, but
+// those other targets may then have to be started.
 func (c *Client) MoveTarget(ctx context.Context, name string, wait TargetWait) (views.Target, error) {
 	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
 		t, _, err := c.findTarget(ctx, "target", iqn, false)

@@ -42,12 +42,15 @@ func (s *Service) setTo(now *current, next *fsmpb.Target) (c *fsmpb.Command, err
 	return &fsmpb.Command{Command: &fsmpb.Command_SetTarget{SetTarget: &fsmpb.SetTarget{Revision: now.Revision, Target: next}}}, nil
 }
 
-// SetTarget changes a target's attributes. Those that a running target is served with can be
-// changed only while it is stopped.
+// SetTarget changes a target's attributes. Its portals and accounts can be changed only while it is
+// stopped. Target.enforced tells when removed initiators can no longer write.
 func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) (*targetpb.Target, error) {
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		next := proto.CloneOf(now.Target)
 		setServed(next, in)
+		if err := editInitiators(next, in.AddInitiators, in.RemoveInitiators); err != nil {
+			return nil, err
+		}
 		if in.Comment != nil {
 			next.Comment = *in.Comment
 		}
@@ -58,13 +61,24 @@ func (s *Service) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest) 
 		if err != nil || c == nil {
 			return nil, err
 		}
-		if !sameServed(now.Target, c.GetSetTarget().Target) {
-			if err := s.stopped(now); err != nil {
-				return nil, err
-			}
+		if err := s.mayChange(now, c.GetSetTarget().Target); err != nil {
+			return nil, err
 		}
 		return c, s.checkSecrets(next.Account, next.Mutual)
 	})
+}
+
+// mayChange refuses settings that the target cannot take in its present state.
+func (s *Service) mayChange(now *current, next *fsmpb.Target) error {
+	needsStop := narrows(now.Target, next) && s.isOlder(now.Host)
+	if needsStop && now.Enabled {
+		return refused("%s, or stop the target first", tooOld(now.node, endSessions))
+	}
+	samePortals := slices.EqualFunc(now.Portals, next.Portals, func(p, q *fsmpb.Portal) bool { return proto.Equal(p, q) })
+	if !needsStop && samePortals && now.Account == next.Account && now.Mutual == next.Mutual {
+		return nil
+	}
+	return s.stopped(now)
 }
 
 // setServed copies the attributes that a target is served with into next. It removes groups that
@@ -87,12 +101,8 @@ func setServed(next *fsmpb.Target, in *targetpb.SetTargetRequest) {
 	}
 }
 
-func sameServed(a, b *fsmpb.Target) bool {
-	return a.Account == b.Account && a.Mutual == b.Mutual && slices.Equal(a.Initiators, b.Initiators) &&
-		slices.EqualFunc(a.Portals, b.Portals, func(p, q *fsmpb.Portal) bool { return proto.Equal(p, q) })
-}
-
-// RegisterTarget assigns a stopped target to another node, or to none.
+// RegisterTarget assigns a stopped target to another node, or to none. The targets that share its
+// addresses go with it, and must be stopped too.
 func (s *Service) RegisterTarget(ctx context.Context, in *targetpb.RegisterTargetRequest) (*targetpb.Target, error) {
 	host, err := s.registers(ctx, in)
 	if err != nil {

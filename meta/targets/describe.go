@@ -32,6 +32,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	served, how := s.report(t.Host, t.Name)
 	name := s.nameOf(v, t.Host)
 	out.Status, out.Failure = state(t, served, how, held)
+	out.Enforced = new(s.enforced(t, out.Status))
 	if out.Failure == "" && out.Status == targetpb.Target_FAILED {
 		out.Failure = fmt.Sprintf("node %s is unreachable", name)
 	}

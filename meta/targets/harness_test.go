@@ -70,6 +70,9 @@ type nodeProcess struct {
 	got    []*targetpb.Target
 	secret map[string]string
 	serves map[string]*targetpb.Served
+
+	anyVolume bool
+	enforced  map[string]uint64
 }
 
 func (r *registry) node(letter byte) *nodeProcess {
@@ -79,7 +82,7 @@ func (r *registry) node(letter byte) *nodeProcess {
 // trySync sends the node's report, and takes over its assignment.
 func (n *nodeProcess) trySync(wait time.Duration) (*targetpb.SyncReply, error) {
 	in := &targetpb.SyncRequest{Host: n.host, HostName: n.host + ".example", Incarnation: 1,
-		Revision: n.has, WaitMs: uint32(wait.Milliseconds()), Client: n.client.ID.Id}
+		Revision: n.has, WaitMs: uint32(wait.Milliseconds()), Client: n.client.ID.Id, AnyVolume: n.anyVolume, Enforced: n.enforced}
 	for _, s := range n.serves {
 		in.Served = append(in.Served, s)
 	}

@@ -36,6 +36,8 @@ type node struct {
 	lastSeen    time.Time
 	left        bool // it has shut down in order, and serves nothing
 	served      map[string]*targetpb.Served
+	anyVolume   bool              // otherwise it is an older node (older.go)
+	enforced    map[string]uint64 // by target
 }
 
 func (n *node) live() bool { return !n.left && time.Since(n.lastSeen) < silentAfter }
@@ -98,7 +100,7 @@ func (s *Service) report(host, target string) (served *targetpb.Served, how hear
 // note records a node's report, unless a newer process on the node has reported. s.mu is held.
 func (s *Service) note(host string, from *targetpb.Host, in *targetpb.SyncRequest) error {
 	n := &node{host: from, name: in.HostName, incarnation: in.Incarnation, client: in.Client,
-		lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}}
+		lastSeen: time.Now(), left: in.Leaving, served: map[string]*targetpb.Served{}, anyVolume: in.AnyVolume, enforced: in.Enforced}
 	for _, t := range in.Served {
 		t.Failure = shorten(t.Failure)
 		n.served[t.Name] = t
@@ -137,7 +139,7 @@ func checkSync(in *targetpb.SyncRequest) error {
 		return invalid("node %.60q", in.Host)
 	case len(in.Client) != 0 && len(in.Client) != fsm.ClientIDSize:
 		return invalid("node %s: client %x", in.Host, in.Client)
-	case len(in.Served) > maxServed || sessions > maxSessions:
+	case max(len(in.Served), len(in.Enforced)) > maxServed || sessions > maxSessions:
 		return invalid("node %s serves %d targets with %d sessions; the limits are %d and %d", in.Host, len(in.Served), sessions, maxServed, maxSessions)
 	case !named:
 		return invalid("node %s reports a target with an invalid name", in.Host)

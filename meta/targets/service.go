@@ -20,6 +20,10 @@
 //   - A LUN's volume is deleted only when no client has a live lease on it; or when the node that
 //     serves its target has the lease, and no initiator is connected there or the administrator has
 //     forced it. The lease of any other client is never overridden: it runs out by itself.
+//   - A kept LUN is added only while no client has a live lease on its volume, and its removal
+//     deletes nothing.
+//   - A removed initiator or LUN counts as unable to write only when the target's node has reported
+//     that, or the target is stopped (access.go).
 //   - Secrets are in the clear only in the answers to Sync, for the accounts of the node's own
 //     targets. The server checks first that the host belongs to the caller (claim.go).
 //

@@ -34,13 +34,13 @@ var iscsiActions = []*Action{
 		About: "An account cannot be deleted while a target uses it."},
 	{ID: "edit-target", run: editTarget, Title: "Edit {target}", Button: "Save",
 		Words: words("iscsi set"), Next: targetPage,
-		About: "The target must be stopped unless you change only the comment.",
+		About: "The target must be stopped to change its addresses or accounts. Removing an initiator ends its sessions.",
 		Fields: []Field{target, {Name: "was", Kind: Given, Optional: true, Unlisted: true},
 			{Name: "addresses", Label: "Addresses", Flag: "-a", Hint: "Space-separated, each in the form IP[:PORT][,GROUP].", List: true},
 			{Name: "account", Label: "CHAP account", Flag: "-u", Hint: "Leave empty to disable CHAP.", Optional: true, Clears: true},
 			{Name: "mutual", Label: "Mutual CHAP account", Flag: "-m", Hint: "The target uses this account to authenticate to initiators.",
 				Optional: true, Clears: true},
-			{Name: "initiators", Label: "Allowed initiators", Flag: "-i", Hint: "Space-separated IQNs. Leave empty to allow all initiators.",
+			{Name: "initiators", Label: "Allowed initiators", Flag: "-i", Hint: "Space-separated IQNs, or none. Leave empty to allow all initiators.",
 				Optional: true, Clears: true, List: true},
 			{Name: "comment", Label: "Comment", Flag: "--comment", Optional: true, Clears: true}}},
 	{ID: "delete-target", run: deleteTarget, Title: "Delete {target}", Button: "Delete",
@@ -87,8 +87,10 @@ func editTarget(ctx context.Context, t *task) error {
 	if was := t.text("was"); was != "" && was != old.Get("was") {
 		return admin.Errorf(admin.Refused, "target %s was modified after this form was opened; open the target and edit it again", current.IQN)
 	}
-	options := admin.SetTargetOptions{Account: new(t.text("account")), Mutual: new(t.text("mutual")), Comment: new(t.text("comment")),
-		Initiators: new(strings.Fields(t.text("initiators")))}
+	options := admin.SetTargetOptions{Account: new(t.text("account")), Mutual: new(t.text("mutual")), Comment: new(t.text("comment"))}
+	if t.text("initiators") != old.Get("initiators") { // otherwise there is no need to wait for the host
+		options.Initiators = new(strings.Fields(t.text("initiators")))
+	}
 	if t.text("addresses") != old.Get("addresses") {
 		options.Portals = strings.Fields(t.text("addresses"))
 	}

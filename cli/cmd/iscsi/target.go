@@ -3,6 +3,7 @@ package iscsi
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,9 @@ type targetOptions struct {
 	admin.CreateTargetOptions
 	name   string
 	states []string
+
+	add, remove []string // initiators
+	wait        time.Duration
 }
 
 func (o *targetOptions) flags(env *cmdutil.Env, cmd *cobra.Command) {
@@ -25,7 +29,7 @@ func (o *targetOptions) flags(env *cmdutil.Env, cmd *cobra.Command) {
 		"portal as `IP[:PORT][,GROUP]`, where IP can be a front network name (repeatable)")
 	f.StringVarP(&o.Account, "user", "u", "", "CHAP `ACCOUNT` that initiators must authenticate with")
 	f.StringVarP(&o.Mutual, "mutual", "m", "", "CHAP `ACCOUNT` that the target authenticates with (mutual CHAP)")
-	f.StringArrayVarP(&o.Initiators, "initiator", "i", nil, "`IQN` of an initiator allowed to log in (repeatable; default: all)")
+	f.StringArrayVarP(&o.Initiators, "initiator", "i", nil, "`IQN` of an initiator allowed to log in, or none (repeatable; default: all)")
 	f.StringVar(&o.Comment, "comment", "", "comment `TEXT`, shown by list")
 	for _, name := range []string{"user", "mutual"} {
 		_ = cmd.RegisterFlagCompletionFunc(name, completeAccounts(env))
@@ -64,20 +68,30 @@ func targetSetCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Change the portals or access rules of a target",
 		Long: `Change the settings of a target. Settings that you omit keep their values.
 
-The target must be stopped to change its addresses, CHAP accounts or allowed initiators. An empty
-value for -u or -m removes the account, and an empty value for -i allows all initiators.
+The target must be stopped to change its addresses or CHAP accounts. An empty value for -u or -m
+removes the account.
+
+You can change the allowed initiators while the target runs. -i replaces the list; an empty value
+allows all initiators, and "none" allows none. --add-initiator and --remove-initiator edit the list,
+and removing the last initiator allows none. The sessions of removed initiators end, and the command
+returns when they can no longer write. If the target's host does not confirm this within --wait, the
+change is saved but the command fails. Repeat it to wait again.
 
 You can change the comment and the states of portal groups at any time. Initiators are notified of a
 state change immediately. GROUP must contain at least one of the target's portals.`,
 		Example: "  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 -a 192.168.10.110\n" +
 			"  pstorage-iscsi -c pcs1 set -t iqn.2014-04.com.pstorage:test1 -u ''\n" +
 			"  pstorage-iscsi -c pcs1 set -t test1 -a 192.168.10.110,1 -a 192.168.20.110,2\n" +
+			"  pstorage-iscsi -c pcs1 set -t test1 --remove-initiator iqn.1993-08.org.debian:01:host2\n" +
 			"  pstorage-iscsi -c pcs1 set -t test1 --state 2=standby",
 		Args: cmdutil.Exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.set(cmd.Context(), env, cmd) },
 	}
 	targetFlag(env, cmd, &o.name)
 	o.flags(env, cmd)
+	cmd.Flags().StringArrayVar(&o.add, "add-initiator", nil, "`IQN` to add to the allowed initiators (repeatable)")
+	cmd.Flags().StringArrayVar(&o.remove, "remove-initiator", nil, "`IQN` to remove from the allowed initiators (repeatable)")
+	cmd.Flags().DurationVar(&o.wait, "wait", admin.DefaultTargetWait, "maximum time to wait for the host to apply a change of initiators")
 	cmd.Flags().StringArrayVar(&o.states, "state", nil,
 		"`GROUP=STATE` of a portal group: "+strings.Join(views.GroupStates, ", ")+" (repeatable)")
 	return cmd
@@ -87,7 +101,7 @@ func (o *targetOptions) set(ctx context.Context, env *cmdutil.Env, cmd *cobra.Co
 	t, err := env.Admin().SetTarget(ctx, o.name, admin.SetTargetOptions{
 		Portals: o.Portals, States: o.states, Initiators: cmdutil.IfGiven(cmd, "initiator", o.Initiators),
 		Account: cmdutil.IfGiven(cmd, "user", o.Account), Mutual: cmdutil.IfGiven(cmd, "mutual", o.Mutual),
-		Comment: cmdutil.IfGiven(cmd, "comment", o.Comment),
+		Comment: cmdutil.IfGiven(cmd, "comment", o.Comment), AddInitiators: o.add, RemoveInitiators: o.remove, Wait: o.wait,
 	})
 	return env.ShowJSON(t, err)
 }

@@ -1,0 +1,65 @@
+package targets
+
+import (
+	"slices"
+	"strings"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/targetpb"
+)
+
+// nobody is the only entry of a list of initiators that admits none, because an empty list admits
+// all. It is not a valid iSCSI name, and equals iscsi.NoInitiator.
+const nobody = "none"
+
+// editInitiators adds names to a target's list of initiators and removes others. Removing the last
+// one never opens the target to all.
+func editInitiators(t *fsmpb.Target, add, remove []string) error {
+	if len(add)+len(remove) == 0 {
+		return nil
+	}
+	if len(t.Initiators) == 0 {
+		return refused("target %s allows all initiators; set the list of allowed initiators first", t.Name)
+	}
+	t.Initiators = slices.DeleteFunc(slices.Concat(t.Initiators, add), func(name string) bool {
+		return name == nobody || slices.ContainsFunc(remove, func(r string) bool { return strings.EqualFold(r, name) })
+	})
+	if len(t.Initiators) == 0 {
+		t.Initiators = []string{nobody}
+	}
+	return nil
+}
+
+func allows(t *fsmpb.Target, initiator string) bool {
+	return len(t.Initiators) == 0 || slices.Contains(t.Initiators, initiator)
+}
+
+// narrows reports whether an initiator that may use a target loses that right.
+func narrows(before, after *fsmpb.Target) bool {
+	if len(before.Initiators) == 0 {
+		return len(after.Initiators) > 0
+	}
+	return slices.ContainsFunc(before.Initiators, func(name string) bool { return name != nobody && !allows(after, name) })
+}
+
+// enforced returns the newest revision of a target whose removed initiators and LUNs can no longer
+// write, according to its node.
+func (s *Service) enforced(t *fsmpb.Target, status targetpb.Target_Status) uint64 {
+	if status == targetpb.Target_STOPPED || status == targetpb.Target_UNREGISTERED {
+		return t.Revision
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n := s.nodes[t.Host]
+	if n == nil {
+		return 0
+	}
+	if n.anyVolume {
+		return n.enforced[t.Name]
+	}
+	served := n.served[t.Name] // an older node ends no sessions, so it must have none to end
+	if slices.ContainsFunc(served.GetSessions(), func(x *targetpb.Session) bool { return !allows(t, x.Initiator) }) {
+		return 0
+	}
+	return served.GetRevision()
+}
