@@ -19,7 +19,9 @@ const (
 	AddressPart = 5
 	UnitPart    = 6
 	ScriptPart  = 7
-	lastPart    = ScriptPart
+	lastPart    = ScriptPart // of those that an administrator can add
+	// TargetsAtPart stands for the targets that share an address. It is never stored.
+	TargetsAtPart = 8
 )
 
 // Kinds of events. Part of the format.
@@ -54,8 +56,16 @@ func (v *View) Resources() (out []*fsmpb.Resource) {
 	for _, key := range keysWith(v.resources, nil) {
 		names[string(key)] = true
 	}
+	targets := map[string][]*fsmpb.Target{}
 	for _, t := range v.targetList() {
-		names[TargetResource+t.Name] = true
+		name := ResourceOf(t)
+		targets[name] = append(targets[name], t)
+	}
+	for name, members := range targets {
+		delete(names, name)
+		if r := v.targetResource(v.resourceRecord(name), members); r != nil {
+			out = append(out, r)
+		}
 	}
 	for _, e := range v.Exports() {
 		names[ExportResource+e.Name] = true
@@ -74,8 +84,8 @@ func (v *View) Resource(name string) *fsmpb.Resource { return v.resource(name) }
 
 func (tx *txn) resource(name string) *fsmpb.Resource {
 	r := tx.resourceRecord(name)
-	if target, is := strings.CutPrefix(name, TargetResource); is {
-		return tx.targetResource(r, target)
+	if strings.HasPrefix(name, TargetResource) {
+		return tx.targetResource(r, tx.targetsOf(name))
 	}
 	if export, is := strings.CutPrefix(name, ExportResource); is {
 		return tx.exportResource(r, export)
@@ -104,17 +114,26 @@ func derivedResource(r *fsmpb.Resource, name string, parts []*fsmpb.Part) *fsmpb
 	return r
 }
 
-func (tx *txn) targetResource(r *fsmpb.Resource, name string) *fsmpb.Resource {
-	t := tx.target(name)
-	if t == nil || tx.servingNode(t.Host) == nil {
+// targetResource returns the resource of one target, or of all targets that share their addresses.
+// It runs while any of them is started.
+func (tx *txn) targetResource(r *fsmpb.Resource, members []*fsmpb.Target) *fsmpb.Resource {
+	if len(members) == 0 || tx.servingNode(members[0].Host) == nil {
 		return nil
 	}
-	parts := []*fsmpb.Part{{Kind: TargetPart, Name: name}}
-	for _, ip := range addressesOf(t) {
-		parts = append(parts, &fsmpb.Part{Kind: AddressPart, Name: ip.String()})
+	t := members[0]
+	parts := []*fsmpb.Part{{Kind: TargetsAtPart, Name: SharedAddress(t)}}
+	addresses := t.Shared
+	if len(addresses) == 0 {
+		parts[0] = &fsmpb.Part{Kind: TargetPart, Name: t.Name}
+		for _, ip := range addressesOf(t) {
+			addresses = append(addresses, ip.String())
+		}
 	}
-	r = derivedResource(r, TargetResource+name, parts)
-	r.Node, r.Settings.Stopped = t.Host, !t.Enabled
+	for _, address := range addresses {
+		parts = append(parts, &fsmpb.Part{Kind: AddressPart, Name: address})
+	}
+	r = derivedResource(r, ResourceOf(t), parts)
+	r.Node, r.Settings.Stopped = t.Host, !slices.ContainsFunc(members, (*fsmpb.Target).GetEnabled)
 	return r
 }
 
@@ -247,7 +266,7 @@ func (tx *txn) checkAddresses(r *fsmpb.Resource) error {
 // addressOwner names the resource that has an address, besides one; empty: none has it.
 func (tx *txn) addressOwner(ip netip.Addr, besides string) string {
 	for _, t := range tx.targetList() {
-		if name := TargetResource + t.Name; name != besides && slices.Contains(addressesOf(t), ip) {
+		if name := ResourceOf(t); name != besides && slices.Contains(addressesOf(t), ip) {
 			return name
 		}
 	}
@@ -302,7 +321,7 @@ func (tx *txn) placeResource(c *fsmpb.PlaceResource) (*fsmpb.Resource, error) {
 	kept.Node, kept.Generation = e.To, r.Generation
 	if e.To != r.Node {
 		kept.Generation++
-		tx.registerTarget(r.Name, e.To)
+		tx.registerTargets(r.Name, e.To)
 	}
 	e.Generation = kept.Generation
 	kept.Broken, kept.Events = c.Broken, append(kept.Events, e)
@@ -311,18 +330,20 @@ func (tx *txn) placeResource(c *fsmpb.PlaceResource) (*fsmpb.Resource, error) {
 	return tx.resource(r.Name), nil
 }
 
-// registerTarget registers a resource's target on a node, if it is one.
-func (tx *txn) registerTarget(resource, node string) {
-	if name, is := strings.CutPrefix(resource, TargetResource); is {
-		t := tx.target(name)
+// registerTargets registers all targets of a resource on a node.
+func (tx *txn) registerTargets(resource, node string) {
+	if !strings.HasPrefix(resource, TargetResource) {
+		return
+	}
+	for _, t := range tx.targetsOf(resource) {
 		t.Host = node
 		tx.putTarget(t)
 	}
 }
 
-// registeredElsewhere counts a target's change of node by an administrator.
-func (tx *txn) registeredElsewhere(target string) {
-	if r := tx.resourceRecord(TargetResource + target); r != nil {
+// registeredElsewhere counts a change of node by an administrator for the resource of a target.
+func (tx *txn) registeredElsewhere(resource string) {
+	if r := tx.resourceRecord(resource); r != nil {
 		r.Generation++
 		tx.putMessage(tx.resources, []byte(r.Name), r)
 	}

@@ -55,7 +55,7 @@ func (tx *txn) volumeOwners() map[string][]string {
 	for _, t := range tx.targetList() {
 		if tx.servingNode(t.Host) != nil {
 			for _, l := range t.Luns {
-				add(tx.node(l.File).GetDisk(), TargetResource+t.Name)
+				add(tx.node(l.File).GetDisk(), ResourceOf(t))
 			}
 		}
 	}

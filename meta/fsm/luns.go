@@ -32,7 +32,7 @@ func (tx *txn) addLun(c *fsmpb.AddLun) (*fsmpb.Target, error) {
 	if err != nil {
 		return nil, fmt.Errorf("target %s: %w", t.Name, err)
 	}
-	if err := tx.checkDisk(c); err != nil {
+	if err := tx.checkDisk(t, c); err != nil {
 		return nil, fmt.Errorf("target %s: LUN %d: %w", t.Name, c.Number, err)
 	}
 	f, err := tx.createVolume(t.Name, c, size)
@@ -64,7 +64,7 @@ func (tx *txn) newLunSize(c *fsmpb.AddLun) (uint64, error) {
 
 // checkDisk checks that there is a file for the disk that a LUN is to show. What the file says is
 // the front ends' to judge, and may change.
-func (tx *txn) checkDisk(c *fsmpb.AddLun) error {
+func (tx *txn) checkDisk(t *fsmpb.Target, c *fsmpb.AddLun) error {
 	if c.Disk == "" {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (tx *txn) checkDisk(c *fsmpb.AddLun) error {
 	case n.Directory || n.Link != "" || len(c.Snapshot) > 0 || len(c.Disk) > MaxLink:
 		return fmt.Errorf("%s cannot be served as a LUN: %w", shorten(c.Disk), ErrInvalid)
 	}
-	return tx.claimVolume(c.Disk, TargetResource+c.Name, "use a snapshot of the disk")
+	return tx.claimVolume(c.Disk, ResourceOf(t), "use a snapshot of the disk")
 }
 
 func checkLun(t *fsmpb.Target, l *fsmpb.Lun, size uint64) error {

@@ -80,6 +80,9 @@ func (tx *txn) createTarget(c *fsmpb.CreateTarget) (*fsmpb.Target, error) {
 	if err := tx.checkTargetName(t.Name); err != nil {
 		return nil, err
 	}
+	if err := tx.join(t); err != nil {
+		return nil, err
+	}
 	t.Luns, t.Enabled = nil, false
 	return tx.putTarget(t), nil
 }
@@ -93,11 +96,23 @@ func (tx *txn) setTarget(c *fsmpb.SetTarget) (*fsmpb.Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Luns = have.Luns
-	if t.Host != have.Host {
-		tx.registeredElsewhere(t.Name)
+	t.Luns, t.Shared = have.Luns, have.Shared
+	switch {
+	case !sameAddresses(t, have):
+		err = tx.join(t)
+	case t.Host != have.Host:
+		err = tx.registerPeers(t)
 	}
-	return tx.putTarget(t), nil
+	if err != nil {
+		return nil, err
+	}
+	tx.putTarget(t)
+	if ResourceOf(t) != ResourceOf(have) {
+		tx.forgetResource(ResourceOf(have))
+	} else if t.Host != have.Host {
+		tx.registeredElsewhere(ResourceOf(t))
+	}
+	return t, nil
 }
 
 // checkedTarget returns a target in its stored form, except its LUNs and its revision.
@@ -116,8 +131,8 @@ func (tx *txn) checkedTarget(in *fsmpb.Target) (t *fsmpb.Target, err error) {
 	return t, nil
 }
 
-// checkPortals makes sure that a target has an address, and that no other target uses the same one,
-// even with another port: addresses move with their target.
+// checkPortals makes sure that a target has an address, and that only the targets that move with it
+// use the same one, even with another port.
 func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 	if len(t.Portals) == 0 || len(t.Portals) > maxPortals {
 		return fmt.Errorf("%d portals: a target must have 1 to %d: %w", len(t.Portals), maxPortals, ErrInvalid)
@@ -136,12 +151,8 @@ func (tx *txn) checkPortals(t *fsmpb.Target) (err error) {
 		}
 		own[ip] = append(own[ip], p.Address)
 	}
-	for _, other := range tx.targetList() {
-		for _, p := range other.Portals {
-			if _, ip, err := portalAddress(p.Address); err == nil && other.Name != t.Name && len(own[ip]) > 0 {
-				return fmt.Errorf("address %s belongs to target %s, and targets cannot share an address: %w", ip, other.Name, ErrExists)
-			}
-		}
+	if err := tx.checkSharing(t); err != nil {
+		return err
 	}
 	for ip := range own {
 		if owner := tx.otherAddressOwner(ip, TargetResource+t.Name); owner != "" {
@@ -232,7 +243,7 @@ func (tx *txn) deleteTarget(c *fsmpb.DeleteTarget) error {
 	}
 	tx.forgetFolder(targetFolder(t.Name))
 	tx.delete(tx.targets, []byte(t.Name))
-	tx.delete(tx.resources, []byte(TargetResource+t.Name))
+	tx.forgetResource(ResourceOf(t))
 	return nil
 }
 

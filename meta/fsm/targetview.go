@@ -83,6 +83,9 @@ func (v *View) checkTargets() error {
 			volumes[l.File] = t.Name
 		}
 	}
+	if err := checkShared(v.targetList()); err != nil {
+		return err
+	}
 	return v.checkVolumes(volumes)
 }
 

@@ -147,7 +147,11 @@ func (s *Service) Drain(ctx context.Context, in *hapb.DrainRequest) (*hapb.Node,
 // SetResource creates a resource, or changes its settings.
 func (s *Service) SetResource(ctx context.Context, in *hapb.SetResourceRequest) (*hapb.Resource, error) {
 	r := in.GetResource()
-	err := s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetResource{SetResource: &fsmpb.SetResource{Name: r.GetName(), Create: in.Create,
+	name, err := s.named(r.GetName())
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_SetResource{SetResource: &fsmpb.SetResource{Name: name, Create: in.Create,
 		Settings: &fsmpb.ResourceSettings{Parts: partsIn(r.GetParts()), Nodes: r.GetNodes(), Priority: r.GetPriority(),
 			Role: r.GetRole(), Stopped: r.GetStopped()}}}})
 	if err != nil {
@@ -158,16 +162,16 @@ func (s *Service) SetResource(ctx context.Context, in *hapb.SetResourceRequest) 
 
 // DeleteResource deletes a resource once it is stopped, so that its addresses are free.
 func (s *Service) DeleteResource(ctx context.Context, in *hapb.DeleteResourceRequest) (*hapb.DeleteResourceReply, error) {
-	err := s.read()
+	name, err := s.named(in.Name)
 	s.mu.Lock()
-	r := s.resources[in.Name]
+	r := s.resources[name]
 	if err == nil && r != nil && !strings.HasPrefix(r.Name, fsm.TargetResource) &&
 		!strings.HasPrefix(r.Name, fsm.ExportResource) && (!r.GetSettings().GetStopped() || !s.gone(r)) {
 		err = refused("resource %s is running; stop it first", r.Name)
 	}
 	s.mu.Unlock()
 	if err == nil {
-		err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteResource{DeleteResource: &fsmpb.DeleteResource{Name: in.Name}}})
+		err = s.commit(ctx, &fsmpb.Command{Command: &fsmpb.Command_DeleteResource{DeleteResource: &fsmpb.DeleteResource{Name: name}}})
 	}
 	if err != nil {
 		return nil, leader.Status(err)
@@ -218,6 +222,7 @@ func (s *Service) begin(name, to string, force bool) (*move, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	name = s.resolve(name)
 	r := s.resources[name]
 	switch {
 	case r == nil:
@@ -242,16 +247,16 @@ func (s *Service) begin(name, to string, force bool) (*move, error) {
 
 // CleanupBroken has broken resources tried again.
 func (s *Service) CleanupBroken(ctx context.Context, in *hapb.CleanupBrokenRequest) (*hapb.CleanupBrokenReply, error) {
-	err := s.read()
+	only, err := s.named(in.Name)
 	s.mu.Lock()
 	var entries []*fsmpb.PlaceResource
 	for name, r := range s.resources {
-		if r.Broken != "" && !s.isProposed(name) && (in.Name == "" || in.Name == name) {
+		if r.Broken != "" && !s.isProposed(name) && (only == "" || only == name) {
 			s.proposed[name] = false
 			entries = append(entries, s.entry(name, r.Node, "requested by an administrator", fsm.Mended))
 		}
 	}
-	if err == nil && in.Name != "" && s.resources[in.Name] == nil {
+	if err == nil && only != "" && s.resources[only] == nil {
 		err = fmt.Errorf("%s: %w", in.Name, fsm.ErrUnknownResource)
 	}
 	s.mu.Unlock()

@@ -297,7 +297,8 @@ func (s *Service) entry(name, to, why string, kind uint32) *fsmpb.PlaceResource 
 func (s *Service) watchFailures() {
 	for name, r := range s.resources {
 		x := s.sessions[r.Node]
-		if x == nil || x.ended || !x.follows(name) || x.serving(name).GetState() != hapb.Serving_FAILED {
+		fails := x != nil && !x.ended && x.follows(name) && x.serving(name).GetState() == hapb.Serving_FAILED
+		if !fails && !s.outdated(r) {
 			delete(s.failing, name)
 		} else if _, known := s.failing[name]; !known {
 			s.failing[name] = time.Now()
@@ -315,7 +316,7 @@ func (s *Service) state() decide.State {
 	for name, r := range s.resources {
 		d := s.describeResource(r, time.Now().Add(-s.settings.ServePeriod))
 		if since, fails := s.failing[name]; fails && time.Since(since) >= failTimeout {
-			d.Failure = s.sessions[r.Node].serving(name).GetFailure()
+			d.Failure = s.failure(r)
 			if d.Failure == "" {
 				d.Failure = "no reason was reported"
 			}
@@ -344,6 +345,7 @@ func (s *Service) describeNode(id string, n *fsmpb.ServingNode) decide.Node {
 	}
 	out.Silent, out.Requests, out.Bytes = time.Since(x.lastSeen), x.load.GetRequests(), x.load.GetBytes()
 	out.Networks, out.Isolated = x.networks()
+	out.Older = !x.hello.AnyVolume
 	out.Changing = time.Since(x.linksChanged) < settleTime
 	return out
 }
@@ -354,7 +356,7 @@ func (s *Service) describeResource(r *fsmpb.Resource, since time.Time) decide.Re
 	set := r.GetSettings()
 	out := decide.Resource{Name: r.Name, Role: roleOf(r), Node: r.Node, Nodes: set.GetNodes(),
 		Priority: set.GetPriority(), Stopped: set.GetStopped(), Broken: r.Broken != "",
-		Addresses: addressesOf(r), HasSecrets: s.secrets[r.Name]}
+		Addresses: addressesOf(r), HasSecrets: s.targets[r.Name].secrets, NeedsUpgrade: s.targets[r.Name].anyVolume}
 	for _, e := range r.Events {
 		switch {
 		case e.Kind == fsm.Mended:

@@ -187,6 +187,7 @@ type box struct {
 	fails   map[string]bool
 	clients []string
 	hangs   bool // starts nothing, and reports no failure
+	older   bool // its version lacks Hello.any_volume
 	keeps   bool // hands nothing over
 	stop    func()
 
@@ -378,6 +379,7 @@ func (b *box) message(number uint64) *hapb.FromNode {
 	m := &hapb.FromNode{Number: number, Report: &hapb.Report{Orders: b.orders.GetNumber()}}
 	if number == 1 {
 		m.Hello = &hapb.Hello{HostId: b.id, Name: "node-" + b.id, Place: "here/" + b.id, Incarnation: b.incarnation, Client: bytes.Repeat([]byte(b.id), 16)}
+		m.Hello.AnyVolume = !b.older
 	}
 	if number == 1 || b.isolated != b.told {
 		link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{fmt.Sprintf("10.0.0.%d/24", 200+b.id[0]-'a')}}

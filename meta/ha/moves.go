@@ -17,6 +17,9 @@ const (
 	// handOverTimeout is how long the present node may take to end what it has begun. Clients bear
 	// such a pause. If it takes longer, the node serves on.
 	handOverTimeout = 3 * time.Second
+	// sharedTimeout is that time for targets that share an address, which may have hundreds of volumes
+	// to close. It stays below the path timeouts of initiators.
+	sharedTimeout = 8 * time.Second
 	// programTimeout is that time for a resource with programs or file systems. It is not served while
 	// it ends, and would have to be started again if it took too long: so it is given time.
 	programTimeout = time.Minute
@@ -39,6 +42,9 @@ func timeOf(r *fsmpb.Resource) time.Duration {
 	for _, p := range r.GetSettings().GetParts() {
 		if p.Kind == fsm.MountPart || p.Kind == fsm.UnitPart || p.Kind == fsm.ScriptPart {
 			return programTimeout
+		}
+		if p.Kind == fsm.TargetsAtPart {
+			return sharedTimeout
 		}
 	}
 	return handOverTimeout

@@ -74,6 +74,8 @@ func partsOut(parts []*fsmpb.Part) (out []*hapb.Part) {
 			q.Part = &hapb.Part_Volume{Volume: p.Name}
 		case fsm.TargetPart:
 			q.Part = &hapb.Part_Target{Target: p.Name}
+		case fsm.TargetsAtPart:
+			q.Part = &hapb.Part_TargetsAt{TargetsAt: p.Name}
 		case fsm.ExportPart:
 			q.Part = &hapb.Part_Export{Export: p.Name}
 		case fsm.MountPart:

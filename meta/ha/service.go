@@ -26,6 +26,7 @@
 //	clients.go   who is connected to resources, and is reset after a move
 //	networks.go  the networks of nodes, and whom each asks there
 //	addresses.go which addresses are probed before they are used
+//	targets.go   what the iSCSI targets of a resource need from its node
 //	restarts.go  daemons that keep dying
 //	engine.go    the loop that decides
 //	moves.go     moves from nodes that are alive, which have to stop first
@@ -89,7 +90,7 @@ type Service struct {
 	settings  config.Settings
 	nodes     map[string]*fsmpb.ServingNode // as in the log when it was last read
 	resources map[string]*fsmpb.Resource
-	secrets   map[string]bool             // resources that are targets with CHAP accounts
+	targets   map[string]targetSet        // by resource
 	sessions  map[string]*session         // the newest of each node, joined or not
 	moves     map[string]*move            // under way, by resource
 	proposed  map[string]bool             // resources that an entry is about whose outcome is not known; true: it takes them to another node
@@ -126,7 +127,7 @@ func (s *Service) read() error {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	nodes, resources := map[string]*fsmpb.ServingNode{}, map[string]*fsmpb.Resource{}
-	secrets := map[string]bool{}
+	var targets map[string]targetSet
 	var settings config.Settings
 	var recordsClients bool
 	err := s.leader.View(func(v *fsm.View) error {
@@ -140,11 +141,7 @@ func (s *Service) read() error {
 		for _, r := range v.Resources() {
 			resources[r.Name] = r
 		}
-		for _, t := range v.Targets() {
-			if name := fsm.TargetResource + t.Name; resources[name] != nil && (t.Account != "" || t.Mutual != "") {
-				secrets[name] = true
-			}
-		}
+		targets = targetSets(v.Targets(), resources)
 		return nil
 	})
 	if err != nil {
@@ -152,7 +149,7 @@ func (s *Service) read() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes, s.resources, s.secrets, s.settings, s.recordsClients = nodes, resources, secrets, settings, recordsClients
+	s.nodes, s.resources, s.targets, s.settings, s.recordsClients = nodes, resources, targets, settings, recordsClients
 	maps.DeleteFunc(s.clients, func(name string, _ *clients) bool { return resources[name] == nil })
 	s.noteAddresses()
 	return nil

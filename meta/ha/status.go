@@ -29,8 +29,9 @@ func (s *Service) Status(_ context.Context, in *hapb.StatusRequest) (*hapb.Statu
 	for _, id := range slices.Sorted(maps.Keys(s.nodes)) {
 		out.Nodes = append(out.Nodes, s.describe(id))
 	}
+	only := s.resolve(in.Resource)
 	for _, name := range slices.Sorted(maps.Keys(s.resources)) {
-		if in.Resource == "" || in.Resource == name {
+		if only == "" || only == name {
 			out.Resources = append(out.Resources, s.full(s.resources[name], in.Events))
 		}
 	}
@@ -52,7 +53,7 @@ func (s *Service) one(name string) (*hapb.Resource, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := s.resources[name]
+	r := s.resources[s.resolve(name)]
 	if r == nil {
 		return &hapb.Resource{Name: name}, nil // no node takes part, or it was deleted meanwhile
 	}
@@ -101,6 +102,7 @@ func (s *Service) full(r *fsmpb.Resource, events bool) *hapb.Resource {
 	out, set := s.brief(r), r.GetSettings()
 	out.Nodes, out.Priority, out.Role, out.Stopped, out.NodeName = set.GetNodes(), set.GetPriority(), roleOf(r), set.GetStopped(), s.nameOf(r.Node)
 	out.Status, out.Reason = s.statusOf(r)
+	out.Targets = s.targets[r.Name].shared
 	if m := s.moves[r.Name]; m != nil {
 		out.MovingTo = m.to
 	}
@@ -125,6 +127,8 @@ func (s *Service) statusOf(r *fsmpb.Resource) (hapb.Resource_Status, string) {
 		return hapb.Resource_BROKEN, r.Broken
 	case s.moves[r.Name] != nil:
 		return hapb.Resource_MOVING, s.moves[r.Name].why
+	case s.outdated(r):
+		return hapb.Resource_WAITING, s.failure(r)
 	case serves && s.unreachable(r) != "":
 		return hapb.Resource_WAITING, cmp.Or(s.waiting[r.Name], s.unreachable(r))
 	case serves:
@@ -195,7 +199,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 				continue
 			}
 			c.Code, c.Severity = "ha-resource-waiting", health.Blocked
-			c.What = "{has|have} failed on node " + s.nameOf(r.Node) + ": " + s.sessions[r.Node].serving(name).GetFailure()
+			c.What = "{has|have} failed on node " + s.nameOf(r.Node) + ": " + s.failure(r)
 		}
 		add(c)
 	}
@@ -204,7 +208,7 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 // unapprovedNodes reports the nodes that some targets cannot fail over to. s.mu is held.
 func (s *Service) unapprovedNodes(add func(health.Condition)) {
 	for _, n := range s.nodes {
-		if set := n.GetSettings(); set.GetUnapproved() && len(s.secrets) > 0 {
+		if set := n.GetSettings(); set.GetUnapproved() && s.hasSecrets() {
 			add(health.Condition{Code: "ha-node-unapproved", Severity: health.Warning, Kind: health.Host, Object: set.GetName(),
 				What:   "{has|have} joined without the admin role and cannot take over targets with CHAP accounts",
 				Advice: "approve the node from a host with the admin role: shaman set-roles " + cmp.Or(strings.Join(set.GetRoles(), ","), "all") + " -N " + set.GetName()})

@@ -23,6 +23,9 @@ func (s *Service) CreateTarget(ctx context.Context, in *targetpb.CreateTargetReq
 	if err := s.checkSecrets(t.Account, t.Mutual); err != nil {
 		return nil, leader.Status(err)
 	}
+	if err := s.mayShare(t); err != nil {
+		return nil, leader.Status(err)
+	}
 	r, err := s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_CreateTarget{CreateTarget: &fsmpb.CreateTarget{Target: t}}})
 	if err != nil {
 		return nil, leader.Status(err)
@@ -78,7 +81,10 @@ func (s *Service) mayChange(now *current, next *fsmpb.Target) error {
 	if !needsStop && samePortals && now.Account == next.Account && now.Mutual == next.Mutual {
 		return nil
 	}
-	return s.stopped(now)
+	if err := s.stopped(now); err != nil || samePortals {
+		return err
+	}
+	return s.mayShare(next)
 }
 
 // setServed copies the attributes that a target is served with into next. It removes groups that
@@ -115,6 +121,9 @@ func (s *Service) RegisterTarget(ctx context.Context, in *targetpb.RegisterTarge
 		if err := s.stopped(now); err != nil {
 			return nil, err
 		}
+		if err := s.mayRegister(now, host); err != nil {
+			return nil, err
+		}
 		next := proto.CloneOf(now.Target)
 		next.Host = host
 		return s.setTo(now, next)
@@ -137,9 +146,9 @@ func (s *Service) StartTarget(ctx context.Context, in *targetpb.StartTargetReque
 }
 
 // own refuses a request from a node that the target is not assigned to. A request that names no
-// node comes from an administrator.
+// node comes from an administrator. A target at a shared address that moves belongs to all nodes.
 func (s *Service) own(ctx context.Context, now *current, by caller) error {
-	if by.GetHost() == "" || now.Host == "" {
+	if by.GetHost() == "" || now.Host == "" || now.floats {
 		return nil
 	}
 	host, err := s.registers(ctx, by)

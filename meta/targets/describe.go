@@ -14,7 +14,7 @@ import (
 func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetpb.Target {
 	out := &targetpb.Target{
 		Name: t.Name, Revision: t.Revision, Portals: portalsOut(t.Portals), Initiators: t.Initiators, Account: t.Account, Mutual: t.Mutual,
-		Groups: groupsOut(t.Groups), Host: t.Host, Enabled: t.Enabled, Comment: t.Comment,
+		Groups: groupsOut(t.Groups), Host: t.Host, Enabled: t.Enabled, Comment: t.Comment, SharedAddress: fsm.SharedAddress(t),
 	}
 	held := false
 	for _, l := range t.Luns {

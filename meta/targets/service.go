@@ -104,6 +104,7 @@ func (s *Service) Changed() {
 type current struct {
 	*fsmpb.Target
 	node    string // the name of its node
+	floats  bool   // it shares an address that moves between nodes
 	volumes map[uint64]*fsm.File
 }
 
@@ -114,7 +115,7 @@ func (s *Service) read(name string) (*current, error) {
 		if out.Target, err = v.Target(name); err != nil {
 			return err
 		}
-		out.node = s.nameOf(v, out.Host)
+		out.node, out.floats = s.nameOf(v, out.Host), len(out.Shared) > 0 && v.ServingNode(out.Host) != nil
 		for _, l := range out.Luns {
 			if out.volumes[l.File], err = v.File(l.File); err != nil {
 				return err

@@ -70,6 +70,7 @@ type Node struct {
 	Bytes    uint64
 
 	Unapproved bool // it must not learn CHAP secrets
+	Older      bool // its version lacks features that some iSCSI targets need
 }
 
 // Resource is what a node serves.
@@ -86,6 +87,8 @@ type Resource struct {
 	Unfit      []string // nodes where it did not work lately
 	Moves      int      // how often it had to move lately
 	Restarts   int      // of its node's daemon, lately and since it came there
+
+	NeedsUpgrade bool // an Older node cannot serve it
 }
 
 // Kind is why something is decided.
@@ -299,6 +302,8 @@ func (d *decider) unable(n *Node, r *Resource) string {
 		return "is not allowed to run it"
 	case r.HasSecrets && n.Unapproved:
 		return "is not approved for CHAP secrets"
+	case r.NeedsUpgrade && n.Older:
+		return "runs a targetd that is too old for it"
 	}
 	return ""
 }
