@@ -52,6 +52,7 @@ type movable struct {
 // that matters only once it has joined.
 func newMovable(cfg *Config, server *nbd.Server, log *slog.Logger) *movable {
 	ha := cfg.Registered.HA
+	ha.Hello.AnyVolume = true
 	m := &movable{ha: ha, log: log, volumes: cfg.Registered.LUNs.volumes}
 	if cfg.NBDExports != nil {
 		m.exports = &movingExports{server: server, exports: cfg.NBDExports, log: log, listeners: map[string]net.Listener{}, open: map[string][]*os.File{},
@@ -125,7 +126,9 @@ func (m *movable) close() error {
 func (m *movable) part(of agent.Context, p *hapb.Part) (agent.Part, error) {
 	switch x := p.GetPart().(type) {
 	case *hapb.Part_Target:
-		return &targetPart{m.targets, x.Target}, nil
+		return &targetPart{targets: m.targets, selector: x.Target}, nil
+	case *hapb.Part_TargetsAt:
+		return &targetPart{targets: m.targets, selector: x.TargetsAt}, nil
 	case *hapb.Part_Export:
 		if m.exports == nil {
 			return nil, parts.ErrUnsupported
@@ -137,31 +140,50 @@ func (m *movable) part(of agent.Context, p *hapb.Part) (agent.Part, error) {
 	return m.host.Make(of, p)
 }
 
-// targetPart is a registered iSCSI target.
+// targetPart is a registered iSCSI target, or all targets that share an address.
 type targetPart struct {
-	targets *registry.Agent
-	name    string
+	targets  *registry.Agent
+	mu       sync.Mutex
+	selector string // the target's name, or the address
+}
+
+func (p *targetPart) name() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.selector
+}
+
+// Widen implements agent.Widener: other targets have come to share the address of this one.
+func (p *targetPart) Widen(to *hapb.Part) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if to.GetTargetsAt() == "" || net.ParseIP(p.selector) != nil {
+		return false
+	}
+	p.targets.Widen(p.selector, to.GetTargetsAt())
+	p.selector = to.GetTargetsAt()
+	return true
 }
 
 // Start implements agent.Part.
-func (p *targetPart) Start(ctx context.Context) error { return p.targets.Serve(ctx, p.name) }
+func (p *targetPart) Start(ctx context.Context) error { return p.targets.Serve(ctx, p.name()) }
 
 // Stop implements agent.Part. The agent of the targets closes volumes by force where it has to.
 func (p *targetPart) Stop(ctx context.Context, _ bool) error {
-	return p.targets.End(ctx, p.name, func(open *os.File) { _ = address.Silence(open) })
+	return p.targets.End(ctx, p.name(), func(open *os.File) { _ = address.Silence(open) })
 }
 
 // Check implements agent.Checker.
-func (p *targetPart) Check(context.Context) error { return p.targets.Check(p.name) }
+func (p *targetPart) Check(context.Context) error { return p.targets.Check(p.name()) }
 
 // Suspend implements agent.Part.
-func (p *targetPart) Suspend() { p.targets.Suspend(p.name) }
+func (p *targetPart) Suspend() { p.targets.Suspend(p.name()) }
 
 // Quiesce implements agent.Quiescer.
-func (p *targetPart) Quiesce(ctx context.Context) error { return p.targets.Quiesce(ctx, p.name) }
+func (p *targetPart) Quiesce(ctx context.Context) error { return p.targets.Quiesce(ctx, p.name()) }
 
 // Resume implements agent.Quiescer.
-func (p *targetPart) Resume() { p.targets.Resume(p.name) }
+func (p *targetPart) Resume() { p.targets.Resume(p.name()) }
 
 // volumePart is a volume whose lease the node holds.
 type volumePart struct {

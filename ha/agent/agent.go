@@ -159,6 +159,9 @@ func (a *Agent) obey(orders *hapb.Orders) {
 			named[o.GetResource().GetName()] = o
 		}
 	}
+	for _, order := range named {
+		a.inherit(order, named)
+	}
 	for name := range a.runners {
 		if named[name] == nil {
 			a.runners[name].give(nil)

@@ -43,6 +43,12 @@ type Aborter interface {
 	Abort(ctx context.Context) error
 }
 
+// Widener is a Part that can become another one that includes it, without being stopped.
+type Widener interface {
+	// Widen reports whether the part has become p. Start is called next.
+	Widen(p *hapb.Part) bool
+}
+
 // Checker is a Part that may stop working by itself.
 type Checker interface {
 	Check(ctx context.Context) error

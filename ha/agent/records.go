@@ -103,7 +103,7 @@ func (a *Agent) restore() {
 	defer a.mu.Unlock()
 	for _, order := range orders {
 		r := a.newRunner(order)
-		r.state, r.suspended, r.recorded = hapb.Serving_STARTING, true, true
+		r.state, r.suspended, r.recorded = hapb.Serving_STARTING, true, r.name
 		for _, is := range order.GetResource().GetParts() {
 			if made, err := a.cfg.Parts(contextOf(order), is); err == nil { // otherwise it was never started
 				r.parts = append(r.parts, &part{Part: made, is: is, touched: true})
@@ -117,17 +117,21 @@ func (r *runner) record(order *hapb.Order) error {
 	if err := r.agent.cfg.Records.Save(order); err != nil {
 		return fmt.Errorf("cannot record the resource on this host: %w", err)
 	}
-	r.recorded = true
+	if name := order.GetResource().GetName(); name != r.recorded {
+		r.unrecord()
+		r.recorded = name
+	}
 	return nil
 }
 
 // unrecord forgets the resource, of which nothing is left.
 func (r *runner) unrecord() {
-	if !r.recorded {
+	name := r.recorded
+	if name == "" {
 		return
 	}
-	r.recorded = false
-	if err := r.agent.cfg.Records.Remove(r.name); err != nil { // the next process stops it once more
-		r.agent.log.Warn("cannot delete the resource record", "name", r.name, "error", err)
+	r.recorded = ""
+	if err := r.agent.cfg.Records.Remove(name); err != nil { // the next process stops it once more
+		r.agent.log.Warn("cannot delete the resource record", "name", name, "error", err)
 	}
 }

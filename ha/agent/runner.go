@@ -22,10 +22,10 @@ const (
 // runner runs one resource.
 type runner struct {
 	agent *Agent
-	name  string
 	wake  chan struct{} // holds one: the order has changed
 
 	// guarded by Agent.mu
+	name      string             // changes when another resource continues this one (inherit)
 	order     *hapb.Order        // nil: it is not named any more, and has to stop
 	live      bool               // the lease was valid when the order came, and has not ended since
 	suspended bool               // the parts were suspended since the runner has looked
@@ -40,7 +40,7 @@ type runner struct {
 	started     int // parts that work, from the first
 	retry       time.Duration
 	failed      *hapb.Order // whose last start has failed; nil: none
-	recorded    bool        // it is in the Records
+	recorded    string      // the name under which it is in the Records; empty: it is not
 	interrupted bool        // the parts were suspended, and have not all been started since
 	outdated    bool        // the parts are from before another node had the resource, and must never go on
 }
@@ -236,7 +236,7 @@ func (r *runner) start(ctx context.Context) error {
 func (r *runner) arrange(ctx context.Context, order *hapb.Order) error {
 	want := order.GetResource().GetParts()
 	same := 0
-	for same < min(len(want), len(r.parts)) && proto.Equal(want[same], r.parts[same].is) {
+	for same < min(len(want), len(r.parts)) && (proto.Equal(want[same], r.parts[same].is) || r.widen(same, want[same])) {
 		same++
 	}
 	if !r.touched() || r.outdated {
@@ -362,6 +362,8 @@ func describe(p *hapb.Part) string {
 		return "volume " + x.Volume
 	case *hapb.Part_Target:
 		return "target " + x.Target
+	case *hapb.Part_TargetsAt:
+		return "targets at " + x.TargetsAt
 	case *hapb.Part_Export:
 		return "export " + x.Export
 	case *hapb.Part_Mount:

@@ -89,7 +89,8 @@ var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": for
 	"the last sync fails": lastSync, "snapshots": busySnapshots, "a snapshot is torn": tornSnapshot,
 	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone,
 	"a writer of a small file is overtaken": overtakenWriter(smallLength),
-	"forwarded writes are lost":             lostThroughHolder, "the lease follows a guest": handedOver}
+	"forwarded writes are lost":             lostThroughHolder, "the lease follows a guest": handedOver,
+	"targets share an address": sharedAddress, "nodes fail under a shared address": sharedAddressFails}
 
 func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 	count := map[rules.Set]int{}

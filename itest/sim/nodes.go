@@ -56,7 +56,7 @@ func (n *node) start() error {
 	link := &hapb.Link{Name: "eth0", Up: true, Networks: []string{netip.AddrFrom4([4]byte{10, 0, 0, byte(n.host.number)}).String() + "/24"}}
 	d.agent = agent.New(agent.Config{HA: hapb.NewHAClient(p.meta), Lease: p.store.NodeLease(),
 		Parts: d.part, Records: d, Logger: s.trace.logger(name), LeftOut: s.options.LeftOut,
-		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: []byte{15: byte(n.host.number)}, Incarnation: n.host.incarnation},
+		Hello: &hapb.Hello{HostId: name, Name: name, Place: name, Client: []byte{15: byte(n.host.number)}, Incarnation: n.host.incarnation, AnyVolume: true},
 		Links: func([]netip.Addr) *hapb.Links { return &hapb.Links{Links: []*hapb.Link{link}} }, Load: func() *hapb.Load { return &hapb.Load{} }})
 	n.mu.Lock()
 	n.daemon = d
@@ -187,6 +187,9 @@ func (s service) Stop(context.Context, bool) error {
 
 // Suspend implements agent.Part.
 func (s service) Suspend() { s.serving.Store(false) }
+
+// Widen implements agent.Widener.
+func (s service) Widen(to *hapb.Part) bool { return to.GetTargetsAt() != "" }
 
 // heldAddress is an address that moves with the service.
 type heldAddress struct {

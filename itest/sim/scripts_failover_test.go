@@ -26,17 +26,23 @@ type failover struct {
 	*stage
 	admin *client.Client
 	nodes []*node
+	name  string // of the service's resource
 }
 
 // withNodes returns a script that begins when one of three nodes serves. All the time, no two may
 // serve (R16) or have the address (R17). In the end one has to serve again.
 func withNodes(script func(f *failover, serving *node)) func(*stage) {
+	return withService(serviceName, (*failover).addResource, script)
+}
+
+// withService is withNodes for the resource that add creates.
+func withService(name string, add func(*failover), script func(f *failover, serving *node)) func(*stage) {
 	return func(s *stage) {
 		time.Sleep(voting)
 		admin, err := s.metaClient("admin")
 		s.need(err)
 		defer admin.Close()
-		f := &failover{stage: s, admin: admin}
+		f := &failover{stage: s, admin: admin, name: name}
 		for i := range haNodes {
 			n := s.newNode(i + 1)
 			f.nodes = append(f.nodes, n)
@@ -45,6 +51,8 @@ func withNodes(script func(f *failover, serving *node)) func(*stage) {
 		}
 		defer f.watch()()
 		f.setUp()
+		add(f)
+		time.Sleep(2 * time.Second)
 		script(f, f.served(nil))
 		s.heal()
 		if err := s.await(stepTimeout, "the service is served again", f.unserved); err != nil {
@@ -63,10 +71,14 @@ func (f *failover) setUp() {
 	}
 	_, err := f.admin.SetConfig(ctx, &metapb.SetConfigRequest{Set: map[string]string{"ha.max_moves": "1000"}})
 	f.need(err)
-	_, err = ha.SetResource(ctx, &hapb.SetResourceRequest{Create: true, Resource: &hapb.Resource{Name: serviceName,
+}
+
+func (f *failover) addResource() {
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+	defer cancel()
+	_, err := hapb.NewHAClient(f.admin).SetResource(ctx, &hapb.SetResourceRequest{Create: true, Resource: &hapb.Resource{Name: serviceName,
 		Parts: []*hapb.Part{{Part: &hapb.Part_Unit{Unit: serviceName}}, {Part: &hapb.Part_Address{Address: serviceAddress.String()}}}}})
 	f.need(err)
-	time.Sleep(2 * time.Second)
 }
 
 // who returns the nodes that serve, and those that have the address.
@@ -128,7 +140,7 @@ func (f *failover) served(not *node) (serving *node) {
 func (f *failover) move() {
 	ctx, cancel := context.WithTimeout(context.Background(), longOutage)
 	defer cancel()
-	_, err := hapb.NewHAClient(f.admin).Move(ctx, &hapb.MoveRequest{Name: serviceName})
+	_, err := hapb.NewHAClient(f.admin).Move(ctx, &hapb.MoveRequest{Name: f.name})
 	f.trace.logf("admin", "move: %v", err)
 }
 
@@ -163,7 +175,9 @@ var restartedNode = withNodes(func(f *failover, n *node) {
 
 // failingNodes: nodes and metadata servers fail as the seed says, while the service is moved by
 // plan.
-var failingNodes = withNodes(func(f *failover, _ *node) {
+var failingNodes = withNodes(failAtRandom)
+
+func failAtRandom(f *failover, _ *node) {
 	end := time.Now().Add(runTime)
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -181,7 +195,7 @@ var failingNodes = withNodes(func(f *failover, _ *node) {
 	}
 	again(func(r *rand.Rand) { MetaFaults[r.IntN(len(MetaFaults))].happen(f.Sim, r) })
 	again(func(*rand.Rand) { f.move() })
-})
+}
 
 // breakNode does something to a node, if it serves and else now and then, and ends that again.
 func (f *failover) breakNode(r *rand.Rand, n *node) {

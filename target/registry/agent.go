@@ -81,7 +81,7 @@ type Agent struct {
 func New(cfg Config) *Agent {
 	a := &Agent{cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), urgent: make(chan struct{}, 1),
 		listeners: map[string]*listener{}, want: map[string]*description{}, served: map[string]*servedTarget{},
-		moving: moving{admitted: map[string]bool{}, open: map[string][]*os.File{}, changed: make(chan struct{})}}
+		moving: moving{admitted: map[string]bool{}, paused: map[string]bool{}, open: map[string][]*os.File{}, changed: make(chan struct{})}}
 	if a.log == nil {
 		a.log = slog.New(slog.DiscardHandler)
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"sync"
 
 	"pstorage/meta/retry"
+	"pstorage/target/iscsi"
 )
 
 // ErrElsewhere is the error of a login to a target that another node is about to serve, or that
@@ -21,13 +23,40 @@ var ErrElsewhere = errors.New("the target is moving to or from another node")
 // guards it.
 type moving struct {
 	joined   bool                  // otherwise each target that is registered here is served
-	admitted map[string]bool       // by name
-	open     map[string][]*os.File // connections of ended sessions, which are silent
+	admitted map[string]bool       // by selector (shared.go)
+	paused   map[string]bool       // by selector: targets that start meanwhile take no logins either
+	open     map[string][]*os.File // by selector: connections of ended sessions, which are silent
 	changed  chan struct{}         // closed when a served target or a description has changed
 }
 
 // admits reports whether a target may be served. The caller holds Agent.mu.
-func (a *Agent) admits(name string) bool { return !a.moving.joined || a.moving.admitted[name] }
+func (a *Agent) admits(info *iscsi.TargetInfo) bool {
+	return !a.moving.joined || slices.ContainsFunc(selectors(info), func(s string) bool { return a.moving.admitted[s] })
+}
+
+// isPaused reports whether a target belongs to a paused selector. The caller holds Agent.mu.
+func (a *Agent) isPaused(info *iscsi.TargetInfo) bool {
+	return slices.ContainsFunc(selectors(info), func(s string) bool { return a.moving.paused[s] })
+}
+
+// pause stops or resumes the logins to the selected targets, and returns those that are not ending.
+func (a *Agent) pause(selector string, paused bool) (running []*iscsi.TargetInfo) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.pauseLocked(selector, paused)
+}
+
+func (a *Agent) pauseLocked(selector string, paused bool) (running []*iscsi.TargetInfo) {
+	if delete(a.moving.paused, selector); paused && a.moving.admitted[selector] {
+		a.moving.paused[selector] = true
+	}
+	for _, e := range a.selected(selector) {
+		if e.paused = paused; !e.ending {
+			running = append(running, &e.info)
+		}
+	}
+	return running
+}
 
 // tellChanged wakes those who wait for a target. The caller holds Agent.mu.
 func (a *Agent) tellChanged() {
@@ -54,43 +83,78 @@ func (a *Agent) SetJoined(joined bool) {
 	a.wakeUp()
 }
 
-// Serve serves a target that is registered on this node, and returns when initiators can log in.
-// Its volumes are open then. The host may get the target's addresses later.
-func (a *Agent) Serve(ctx context.Context, name string) error {
-	name = strings.ToLower(name)
-	d, err := await(ctx, a, func() (*description, error) { return a.want[name], nil })
+// Serve serves the selected targets that are registered on this node, and returns when initiators
+// can log in. Their volumes are open then. The host may get the targets' addresses later.
+func (a *Agent) Serve(ctx context.Context, selector string) error {
+	selector = strings.ToLower(selector)
+	all, err := await(ctx, a, func() (*[]*description, error) {
+		if all := a.wanted(selector); len(all) > 0 {
+			return &all, nil
+		}
+		return nil, nil
+	})
 	if err != nil {
 		return fmt.Errorf("the metadata servers have not registered the target on this host: %w", err)
 	}
-	if d.err != nil {
-		return d.err
-	}
-	if err := a.openAll(ctx, d); err != nil {
+	if err := a.openEach(ctx, *all); err != nil {
 		return err
 	}
-	a.mu.Lock()
-	if err := ctx.Err(); err != nil {
-		a.mu.Unlock()
+	if err := a.admit(ctx, selector); err != nil {
 		return err
 	}
-	a.moving.admitted[name] = true
-	if e := a.served[name]; e != nil {
-		e.paused = false
-	}
-	a.mu.Unlock()
 	a.actSoon()
-	a.hangUp(name, nil)
-	_, err = await(ctx, a, func() (*servedTarget, error) {
-		e := a.served[name]
-		if e == nil || e.ending || e.bound == 0 && e.failure == "" {
-			return nil, nil
+	a.hangUp(selector, nil)
+	_, err = await(ctx, a, func() (*struct{}, error) {
+		if ready, err := a.failure(selector); !ready {
+			return nil, err
 		}
-		if e.bound == 0 {
-			return nil, errors.New(e.failure)
-		}
-		return e, nil
+		return &struct{}{}, nil
 	})
 	return err
+}
+
+// admit lets the selected targets be served, unless ctx has ended. It replaces the admissions of
+// single targets, which must not outlast that of their address.
+func (a *Agent) admit(ctx context.Context, selector string) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	a.dismiss(selector)
+	a.moving.admitted[selector] = true
+	a.pauseLocked(selector, false)
+	for _, e := range a.selected(selector) {
+		if !e.ending {
+			e.quiet = ""
+		}
+	}
+	return nil
+}
+
+// dismiss withdraws the admissions of a selector and of its targets. The caller holds Agent.mu.
+func (a *Agent) dismiss(selector string) {
+	delete(a.moving.admitted, selector)
+	delete(a.moving.paused, selector)
+	for _, e := range a.selected(selector) {
+		delete(a.moving.admitted, e.info.Name)
+	}
+}
+
+// Widen hands a target that was served by its name over to the selector of its address. Serve is
+// called next for that selector.
+func (a *Agent) Widen(name, address string) {
+	name = strings.ToLower(name)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, set := range []map[string]bool{a.moving.admitted, a.moving.paused} {
+		if set[name] {
+			set[address] = true
+		}
+		delete(set, name)
+	}
+	a.moving.open[address] = append(a.moving.open[address], a.moving.open[name]...)
+	delete(a.moving.open, name)
 }
 
 // await returns what find finds, looking again with each change. find is called with Agent.mu held.
@@ -114,8 +178,8 @@ func await[T any](ctx context.Context, a *Agent, find func() (*T, error)) (*T, e
 // openAll opens the volumes of a target, so that the first login does not wait for them. A volume
 // that cannot be opened does not keep the others from being served.
 func (a *Agent) openAll(ctx context.Context, d *description) error {
-	if a.cfg.Open == nil || len(d.info.LUNs) == 0 {
-		return nil
+	if d.err != nil || a.cfg.Open == nil || len(d.info.LUNs) == 0 {
+		return d.err
 	}
 	errs := make([]error, len(d.info.LUNs))
 	var all sync.WaitGroup
@@ -131,82 +195,83 @@ func (a *Agent) openAll(ctx context.Context, d *description) error {
 	return errors.Join(errs...)
 }
 
-// Check returns an error if no initiator can log in to a target for which Serve has succeeded.
-func (a *Agent) Check(name string) error {
-	name = strings.ToLower(name)
+// Check returns an error if no initiator can log in to the targets for which Serve has succeeded.
+func (a *Agent) Check(selector string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if d := a.want[name]; d != nil && d.err != nil {
-		return d.err
-	}
-	if e := a.served[name]; e != nil && !e.ending && e.bound == 0 && e.failure != "" {
-		return errors.New(e.failure)
-	}
-	return nil
-}
-
-// Quiesce lets the initiators of a target finish their commands, and takes no new ones. They are
-// told nothing.
-func (a *Agent) Quiesce(ctx context.Context, name string) error {
-	name = strings.ToLower(name)
-	a.mu.Lock()
-	e := a.served[name]
-	if e == nil || e.ending {
-		a.mu.Unlock()
-		return nil
-	}
-	e.paused = true
-	a.mu.Unlock()
-	open, err := a.server.Leave(ctx, &e.info)
-	a.keep(name, open)
+	_, err := a.failure(selector)
 	return err
 }
 
-// Resume serves a target again after Quiesce. Its initiators log in again.
-func (a *Agent) Resume(name string) {
-	name = strings.ToLower(name)
-	a.mu.Lock()
-	if e := a.served[name]; e != nil {
-		e.paused = false
+// Quiesce lets the initiators of the selected targets finish their commands, and takes no new ones.
+// They are told nothing.
+func (a *Agent) Quiesce(ctx context.Context, selector string) error {
+	selector = strings.ToLower(selector)
+	running := a.pause(selector, true)
+	errs := make([]error, len(running))
+	var all sync.WaitGroup
+	for i, info := range running {
+		all.Go(func() {
+			var open []*os.File
+			open, errs[i] = a.server.Leave(ctx, info)
+			a.keep(selector, open)
+		})
 	}
-	a.mu.Unlock()
-	a.keep(name, a.server.Cut(name))
-	a.hangUp(name, nil)
+	all.Wait()
+	return cmp.Or(errs...)
 }
 
-// Suspend ends the sessions of a target at once, since the node has lost its lease. The initiators
-// are told nothing. Serve or End are called later.
-func (a *Agent) Suspend(name string) {
-	name = strings.ToLower(name)
-	a.mu.Lock()
-	if e := a.served[name]; e != nil {
-		e.paused = true
-	}
-	a.mu.Unlock()
-	a.keep(name, a.server.Cut(name))
+// Resume serves the selected targets again after Quiesce. Their initiators log in again.
+func (a *Agent) Resume(selector string) {
+	selector = strings.ToLower(selector)
+	a.cut(selector, false)
+	a.hangUp(selector, nil)
 }
 
-// End stops serving a target, and returns when its volumes are closed. By then the host has no
-// address of it any more. silence makes the end of a connection inaudible.
-func (a *Agent) End(ctx context.Context, name string, silence func(*os.File)) error {
-	name = strings.ToLower(name)
+// Suspend ends the sessions of the selected targets at once, since the node has lost its lease. The
+// initiators are told nothing. Serve or End are called later.
+func (a *Agent) Suspend(selector string) { a.cut(strings.ToLower(selector), true) }
+
+// cut ends the sessions of the selected targets, including those that are ending.
+func (a *Agent) cut(selector string, paused bool) {
 	a.mu.Lock()
-	delete(a.moving.admitted, name)
-	if e := a.served[name]; e != nil {
-		e.quiet = true
+	a.pauseLocked(selector, paused)
+	var names []string
+	for _, e := range a.selected(selector) {
+		names = append(names, e.info.Name)
+	}
+	a.mu.Unlock()
+	for _, name := range names {
+		a.keep(selector, a.server.Cut(name))
+	}
+}
+
+// End stops serving the selected targets, and returns when their volumes are closed. By then the
+// host has no address of them any more. silence makes the end of a connection inaudible.
+func (a *Agent) End(ctx context.Context, selector string, silence func(*os.File)) error {
+	selector = strings.ToLower(selector)
+	a.mu.Lock()
+	a.dismiss(selector)
+	for _, e := range a.selected(selector) {
+		e.quiet = selector
 	}
 	a.mu.Unlock()
 	a.actSoon()
 	_, err := await(ctx, a, func() (*struct{}, error) {
-		if a.served[name] != nil {
+		if slices.ContainsFunc(a.selected(selector), func(e *servedTarget) bool { return !a.continues(e) }) {
 			return nil, nil
 		}
 		return &struct{}{}, nil
 	})
 	if err == nil {
-		a.hangUp(name, silence)
+		a.hangUp(selector, silence)
 	}
 	return err
+}
+
+// continues reports whether another selector has taken a target over. The caller holds Agent.mu.
+func (a *Agent) continues(e *servedTarget) bool {
+	return a.moving.joined && !e.ending && a.admits(&e.info)
 }
 
 // keep notes connections that are to be closed later.

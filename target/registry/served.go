@@ -2,6 +2,7 @@ package registry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +19,7 @@ type servedTarget struct {
 	*description
 	ending  bool
 	paused  bool     // its sessions have ended, and nobody can log in (Quiesce, Suspend)
-	quiet   bool     // its initiators are not told that it ends (End)
+	quiet   string   // the selector of End: its initiators are not told that it ends
 	failure string   // of its portals, for the report
 	bound   int      // number of portals with a listener
 	absent  []string // addresses of the other portals
@@ -50,7 +51,7 @@ func (a *Agent) reconcile() {
 		return
 	}
 	for _, name := range a.update() {
-		if err := a.server.Changed(a.ctx, name); err != nil {
+		if err := a.server.Changed(a.ctx, name); err != nil && !errors.Is(err, ErrElsewhere) { // a paused target has no sessions to update
 			a.log.Error("cannot apply the target's new configuration", "target", name, "error", err)
 		}
 	}
@@ -63,7 +64,7 @@ func (a *Agent) update() (changed []string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for name, e := range a.served {
-		if d := a.want[name]; !e.ending && (d == nil || d.err != nil || !a.admits(name)) {
+		if d := a.want[name]; !e.ending && (d == nil || d.err != nil || !a.admits(&d.info)) {
 			e.ending = true
 			a.log.Info("stopping target", "target", name)
 			a.wg.Go(func() { a.end(name, e) })
@@ -71,9 +72,9 @@ func (a *Agent) update() (changed []string) {
 	}
 	for name, d := range a.want {
 		switch e := a.served[name]; {
-		case d.err != nil || !a.admits(name):
+		case d.err != nil || !a.admits(&d.info):
 		case e == nil:
-			a.served[name] = &servedTarget{description: d}
+			a.served[name] = &servedTarget{description: d, paused: a.isPaused(&d.info)}
 			a.log.Info("starting target", "target", name)
 		case !e.ending && e.description != d:
 			e.description = d
@@ -112,11 +113,11 @@ func (a *Agent) drained(e *servedTarget) bool {
 	a.mu.Lock()
 	quiet := e.quiet
 	a.mu.Unlock()
-	if !quiet {
+	if quiet == "" {
 		return a.server.Drain(ctx, &e.info) == nil
 	}
 	open, err := a.server.Leave(ctx, &e.info)
-	a.keep(e.info.Name, open)
+	a.keep(quiet, open)
 	return err == nil
 }
 
