@@ -133,7 +133,8 @@ type CreateTargetOptions struct {
 	Comment    string
 }
 
-// CreateTarget creates a stopped target without LUNs, and registers it on this host.
+// CreateTarget creates a stopped target without LUNs, and registers it on this host. A target that
+// shares a moving address with others is registered on their host.
 func (c *Client) CreateTarget(ctx context.Context, name string, o CreateTargetOptions) (views.Target, error) {
 	if name == "" {
 		return views.Target{}, Errorf(Invalid, "a target name is required (-n NAME)")

@@ -145,17 +145,47 @@ func (c *Client) awaitEnforced(ctx context.Context, t *targetpb.Target, timeout 
 func (c *Client) MoveTarget(ctx context.Context, name string, wait TargetWait) (views.Target, error) {
 	return c.onTarget(name, func(iqn string, host Host) (*targetpb.Target, error) {
 		t, _, err := c.findTarget(ctx, "target", iqn, false)
+		var peers []string
 		if err == nil && t.GetHost() != "" && !host.Has(t) {
-			t, err = c.stopTarget(ctx, iqn, host, true, wait)
+			if peers, err = c.stopPeers(ctx, t, host, wait); err == nil {
+				t, err = c.stopTarget(ctx, iqn, host, true, wait)
+			}
 		}
 		if err == nil {
 			_, err = c.registerTarget(ctx, t, host)
+		}
+		for _, peer := range peers { // after a failure, on the host that they were on
+			_, failed := c.startTarget(ctx, peer, Host{}, TargetWait{})
+			err = cmp.Or(err, failed)
 		}
 		if err != nil {
 			return nil, err
 		}
 		return c.startTarget(ctx, iqn, host, wait)
 	})
+}
+
+// stopPeers stops the running targets that share the addresses of t, and returns their names, even
+// with an error.
+func (c *Client) stopPeers(ctx context.Context, t *targetpb.Target, host Host, wait TargetWait) (names []string, err error) {
+	if t.GetSharedAddress() == "" {
+		return nil, nil
+	}
+	all, err := callTargets(ctx, c, "list targets", targetpb.TargetsClient.ListTargets, &targetpb.ListTargetsRequest{})
+	var stopping []*targetpb.Target
+	for _, peer := range all.GetTargets() {
+		if err == nil && peer.GetSharedAddress() == t.GetSharedAddress() && peer.GetName() != t.GetName() && peer.GetEnabled() {
+			names = append(names, peer.GetName())
+			peer, err = c.stopTarget(ctx, peer.GetName(), host, true, TargetWait{})
+			stopping = append(stopping, peer)
+		}
+	}
+	for _, peer := range stopping {
+		if err == nil {
+			_, err = c.awaitTarget(ctx, peer, targetpb.Target_STOPPED, TargetWait{Timeout: wait.Timeout})
+		}
+	}
+	return names, err
 }
 
 // RegisterTarget registers a target on this host, unless another host has it.

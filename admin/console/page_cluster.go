@@ -166,6 +166,9 @@ func (p *picture) targetRows(targets []views.Target) []targetRow {
 	resources := map[string]*views.HAResource{}
 	for i, r := range p.HA.Resources {
 		resources[r.Name] = &p.HA.Resources[i]
+		for _, target := range r.Targets {
+			resources["iscsi:"+target] = &p.HA.Resources[i]
+		}
 	}
 	return views.Map(targets, func(t views.Target) targetRow { return targetRow{t, resources["iscsi:"+t.IQN]} })
 }

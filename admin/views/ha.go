@@ -49,6 +49,7 @@ type HAResource struct {
 	Parts      []string  `json:"parts"`           // in the order in which they start
 	Generation uint64    `json:"generation"`
 	Events     []HAEvent `json:"events,omitempty"`
+	Targets    []string  `json:"targets,omitempty"` // the iSCSI targets that share its addresses
 }
 
 // HAEvent is a move of a resource.
@@ -97,7 +98,7 @@ func NewHANode(n *hapb.Node) HANode {
 func NewHAResource(r *hapb.Resource) HAResource {
 	view := HAResource{Name: r.GetName(), Status: strings.ToLower(r.GetStatus().String()),
 		Node: cmp.Or(r.GetNodeName(), r.GetNode()), Reason: r.GetReason(), MovingTo: r.GetMovingTo(),
-		Priority: r.GetPriority(), Role: r.GetRole(), Nodes: r.GetNodes(), Parts: Map(r.GetParts(), partText), Generation: r.GetGeneration()}
+		Targets: r.GetTargets(), Priority: r.GetPriority(), Role: r.GetRole(), Nodes: r.GetNodes(), Parts: Map(r.GetParts(), partText), Generation: r.GetGeneration()}
 	for _, e := range r.GetEvents() {
 		view.Events = append(view.Events, HAEvent{Time: time.Unix(e.GetTimeUnix(), 0).UTC(), From: e.GetFrom(), To: e.GetTo(), Why: e.GetWhy()})
 	}
@@ -119,6 +120,8 @@ func partText(p *hapb.Part) string {
 		return "volume " + x.Volume
 	case *hapb.Part_Target:
 		return "target " + x.Target
+	case *hapb.Part_TargetsAt:
+		return "targets at " + x.TargetsAt
 	case *hapb.Part_Export:
 		return "export " + x.Export
 	case *hapb.Part_Mount:

@@ -24,6 +24,9 @@ type Target struct {
 	Comment    string    `json:"comment,omitempty"`
 	LUNs       []LUN     `json:"luns"`
 	Sessions   []Session `json:"sessions,omitempty"`
+
+	// SharedAddress identifies the targets that share their addresses and move together.
+	SharedAddress string `json:"shared_address,omitempty"`
 }
 
 // Portal is an address of a target.
@@ -84,7 +87,7 @@ var states = map[targetpb.Target_Status]string{
 // NewTarget converts a target to the view of a host.
 func NewTarget(t *targetpb.Target, host string) Target {
 	v := Target{IQN: t.GetName(), State: states[t.GetStatus()], Failure: t.GetFailure(),
-		Registered: t.GetHost() != "", Host: t.GetHost(), HostName: t.GetHostName(),
+		Registered: t.GetHost() != "", Host: t.GetHost(), HostName: t.GetHostName(), SharedAddress: t.GetSharedAddress(),
 		Account: t.GetAccount(), Mutual: t.GetMutual(), Initiators: t.GetInitiators(), Comment: t.GetComment(), Portals: []Portal{}, LUNs: []LUN{}}
 	switch {
 	case !v.Registered:

@@ -101,6 +101,9 @@ func HADetails(w io.Writer, r views.HAResource) error {
 	for i, p := range r.Parts {
 		fmt.Fprintf(w, "%-11s%s\n", []string{"Parts:", ""}[min(i, 1)], p)
 	}
+	for i, target := range r.Targets {
+		fmt.Fprintf(w, "%-11s%s\n", []string{"Targets:", ""}[min(i, 1)], target)
+	}
 	if len(r.Events) == 0 {
 		return nil
 	}

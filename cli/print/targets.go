@@ -63,6 +63,7 @@ func TargetText(w io.Writer, t views.Target) error {
 	}
 	fmt.Fprintf(&text, "Target %s:\n", t.IQN)
 	line("Portals", portalsText(t))
+	line("Shared", yesNo(t.SharedAddress != "", "with all targets at "+t.SharedAddress, ""))
 	line("Status", t.Status+yesNo(isRemote(t), " ("+t.State+")", ""))
 	line("Failure", t.Failure)
 	line("Registered", yesNo(t.Registered, "yes", "no"))

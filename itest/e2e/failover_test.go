@@ -14,21 +14,7 @@ import (
 func TestATargetGoesOnWhenItsHostDies(t *testing.T) {
 	t.Parallel()
 	ctx := newContext(t)
-	lab, err := failover.New(ctx, binary, t.TempDir(), 3)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(lab.Logs())
-		}
-		if err := lab.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	lab := newFailoverLab(t)
 	user, err := lab.StartUser()
 	if err != nil {
 		t.Fatal(err)
@@ -57,4 +43,25 @@ func TestATargetGoesOnWhenItsHostDies(t *testing.T) {
 	if _, err := user.Stop(); err != nil {
 		t.Error(err)
 	}
+}
+
+// newFailoverLab starts three HA hosts that serve one target.
+func newFailoverLab(t *testing.T) *failover.Lab {
+	t.Helper()
+	lab, err := failover.New(newContext(t), binary, t.TempDir(), 3)
+	if errors.Is(err, hosts.ErrUnable) {
+		t.Skip(err)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(lab.Logs())
+		}
+		if err := lab.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return lab
 }

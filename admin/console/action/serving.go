@@ -29,7 +29,7 @@ var servingActions = []*Action{
 		About: "The target is registered on this console's host and served by its targetd. To use another host, run the command there.",
 		Fields: []Field{{Name: "name", Label: "Name", Flag: "-n", Example: "vmware"},
 			{Name: "address", Label: "Address", Flag: "-a", Example: "192.0.2.11",
-				Hint: "IP or IP:PORT. Defaults to the host's address in each front network.", Optional: true},
+				Hint: "IP or IP:PORT, which other targets can share. Defaults to the host's address in each front network.", Optional: true},
 			{Name: "second", Label: "Second address (multipath)", Flag: "-a", Optional: true, More: true},
 			{Name: "account", Label: "CHAP account", Flag: "-u",
 				Hint: "Create the account on the Targets page first. Leave empty to disable CHAP.", Optional: true, More: true},

@@ -87,7 +87,7 @@ registers it here and starts it. Initiators are asked to log in again, and they 
 and reservations.
 
 You must also move the target's IP addresses to this host. The target starts as soon as they are
-present.`,
+present. Targets that share the addresses move too.`,
 		Example: "  pstorage-iscsi -c pcs1 move -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.move),
@@ -127,7 +127,8 @@ func targetUnregisterCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "unregister -t IQN", Short: "Unregister a stopped target from its host",
 		Long: "Unregister a stopped target from this host so that another host can register it. With --force, you\n" +
-			"can unregister a target that belongs to another host, even if that host is down.",
+			"can unregister a target that belongs to another host, even if that host is down.\n\n" +
+			"Targets that share its addresses must be stopped too. They are unregistered and registered together.",
 		Example: "  pstorage-iscsi -c pcs1 unregister -t iqn.2014-04.com.pstorage:test1",
 		Args:    cmdutil.Exactly(),
 		RunE:    env.RunE(o.unregister),

@@ -41,10 +41,12 @@ func targetCreateCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create -n NAME [-a IP]... [-u ACCOUNT]", Short: "Create an iSCSI target on this host",
 		Long: "Create an iSCSI target and register it on this host. The new target is stopped and has no LUNs.\n\n" +
-			"The target's addresses must not belong to another target, and they must be configured on this host\n" +
-			"when the target starts. GROUP is the target port group of a portal and defaults to 1. In a cluster\n" +
-			"with front networks (net.front), a target created without -a uses this host's address in each of\n" +
-			"them.\n\n" +
+			"The target's addresses must be configured on this host when the target starts. GROUP is the target\n" +
+			"port group of a portal and defaults to 1. In a cluster with front networks (net.front), a target\n" +
+			"created without -a uses this host's address in each of them.\n\n" +
+			"Several targets can have the same set of addresses. They run on one host and move together. With\n" +
+			"high availability, the new target is registered on the host that has the addresses, and it can be\n" +
+			"started, stopped and deleted from any host.\n\n" +
 			"To restrict access, use -u to require CHAP, or -i to list the allowed initiators. On Linux, the\n" +
 			"initiator name is in /etc/iscsi/initiatorname.iscsi.",
 		Example: "  pstorage-iscsi -c pcs1 create -n test1 -a 192.168.10.100\n  pstorage-iscsi -c pcs1 create -n ps1 -a 192.168.10.101 -a 192.168.20.101 -u user1",

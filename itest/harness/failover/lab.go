@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -138,7 +139,7 @@ func (l *Lab) AwaitOther(ctx context.Context, n *Node) error {
 func (l *Lab) servedNotBy(ctx context.Context, not *Node) (*Node, error) {
 	return l.await(ctx, func(state views.HA) (*Node, error) {
 		for _, r := range state.Resources {
-			if r.Name != Resource {
+			if r.Name != Resource && !slices.Contains(r.Targets, Target) {
 				continue
 			}
 			for _, n := range l.Nodes {

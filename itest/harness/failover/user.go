@@ -174,11 +174,16 @@ func (u *User) login() (err error) {
 }
 
 // login opens a session with the target. It is nil if there is an error.
-func (l *Lab) login(initiator string) (s *iscsi.Session, err error) {
+func (l *Lab) login(initiator string) (*iscsi.Session, error) {
+	return l.Login(iscsi.Options{Initiator: initiator, Target: Target})
+}
+
+// Login opens a session at the moving address, from the initiators' network.
+func (l *Lab) Login(o iscsi.Options) (s *iscsi.Session, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), loginTimeout)
 	defer cancel()
 	err = l.connect(func() (err error) {
-		s, err = iscsi.Login(ctx, Address+":3260", iscsi.Options{Initiator: initiator, Target: Target})
+		s, err = iscsi.Login(ctx, Address+":3260", o)
 		return err
 	})
 	if err != nil {
