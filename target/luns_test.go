@@ -107,3 +107,22 @@ func TestAVolumeInUseIsClosedByForceAndOpenedAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestAVolumeThatIsALUNIsServedOnlyAsThat(t *testing.T) {
+	c, exports := newChosen()
+	defer exports.Volumes.Close()
+	c.files["/a"].Target = "iqn.t"
+	d, _, err := exports.Volumes.LUNs().Open(t.Context(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	for _, catalog := range []block.Catalog{exports, openVolumes{topLevel: topLevel{exports.Volumes}}} {
+		_, _, opened := catalog.Open(t.Context(), "a")
+		_, found := block.Lookup(t.Context(), catalog, "a")
+		all, err := catalog.List(t.Context())
+		if !errors.Is(opened, block.ErrNotFound) || !errors.Is(found, block.ErrNotFound) || err != nil || all[0].Name != "b" {
+			t.Errorf("%T: opened: %v, found: %v, listed: %v, %v", catalog, opened, found, all, err)
+		}
+	}
+}

@@ -86,6 +86,9 @@ func (x *NBDExports) describe(ctx context.Context, e *metapb.Export, volumes []b
 // Lookup describes an export without opening it.
 func (x *NBDExports) Lookup(ctx context.Context, name string) (block.VolumeInfo, error) {
 	t, err := x.resolve(ctx, name)
+	if err == nil {
+		err = hideLUN(ctx, x.Volumes, t.volume)
+	}
 	if err != nil {
 		return block.VolumeInfo{}, err
 	}
@@ -102,7 +105,7 @@ func (x *NBDExports) Open(ctx context.Context, name string) (block.Device, block
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}
-	d, info, err := x.Volumes.Open(ctx, t.volume)
+	d, info, err := openUnlessLUN(ctx, x.Volumes, t.volume)
 	if err != nil {
 		return nil, block.VolumeInfo{}, err
 	}

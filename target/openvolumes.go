@@ -106,6 +106,9 @@ func (o openVolumes) Lookup(ctx context.Context, name string) (block.VolumeInfo,
 	if err := o.check(ctx, name); err != nil {
 		return block.VolumeInfo{}, err
 	}
+	if err := hideLUN(ctx, o.Catalog, name); err != nil {
+		return block.VolumeInfo{}, err
+	}
 	return o.topLevel.Lookup(ctx, name)
 }
 
@@ -114,5 +117,8 @@ func (o openVolumes) Open(ctx context.Context, name string) (block.Device, block
 	if err := o.check(ctx, name); err != nil {
 		return nil, block.VolumeInfo{}, err
 	}
-	return o.topLevel.Open(ctx, name)
+	if strings.Contains(name, "/") {
+		return nil, block.VolumeInfo{}, block.ErrNotFound
+	}
+	return openUnlessLUN(ctx, o.Catalog, name)
 }

@@ -99,7 +99,7 @@ func (v *Volumes) List(ctx context.Context) ([]block.VolumeInfo, error) {
 	}
 	out := make([]block.VolumeInfo, 0, len(reply.Files))
 	for _, f := range reply.Files {
-		if name, ok := volumeName(f.Path); ok && !f.Directory && f.Link == "" {
+		if name, ok := volumeName(f.Path); ok && !f.Directory && f.Link == "" && f.Target == "" {
 			info := newInfo(cluster, name, f)
 			if d, ok := v.diskNamed(name); ok {
 				if info, err = v.describeDisk(ctx, name, d); err != nil {

@@ -34,11 +34,11 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 	if err := checkExport(e); err != nil {
 		return nil, err
 	}
-	_, n, err := tx.find(e.Path)
+	id, n, err := tx.find(e.Path)
 	if err != nil {
 		return nil, err
 	}
-	if n.Directory || n.Target != "" {
+	if n.Directory || n.Target != "" && (e.Snapshot == "" || !tx.lunOn(id, n).GetKept()) {
 		return nil, fmt.Errorf("%s is a directory or belongs to an iSCSI target: %w", e.Path, ErrInvalid)
 	}
 	if err := tx.checkExportAddress(e); err != nil {

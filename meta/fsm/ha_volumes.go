@@ -53,6 +53,11 @@ func (tx *txn) volumeOwners() map[string][]string {
 		}
 	}
 	for _, t := range tx.targetList() {
+		for _, l := range t.Luns {
+			if l.Kept {
+				add(tx.pathOf(l.File), ResourceOf(t))
+			}
+		}
 		if tx.servingNode(t.Host) != nil {
 			for _, l := range t.Luns {
 				add(tx.node(l.File).GetDisk(), ResourceOf(t))

@@ -125,6 +125,9 @@ func commandLevel(c *fsmpb.Command) uint64 {
 	if len(c.GetSetServingNode().GetAttendance().GetConnections()) > 0 {
 		return connectionLevel
 	}
+	if c.GetAddLun().GetVolume() != nil {
+		return keptLevel
+	}
 	if c.GetAddLun().GetDisk() != "" {
 		return diskLevel
 	}

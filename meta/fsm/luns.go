@@ -25,6 +25,9 @@ func (tx *txn) addLun(c *fsmpb.AddLun) (*fsmpb.Target, error) {
 		return nil, err
 	}
 	l := &fsmpb.Lun{Number: c.Number, BlockSize: cmp.Or(c.BlockSize, sector), ReadOnly: c.ReadOnly}
+	if c.Volume != nil {
+		return tx.addKeptLun(t, l, c.Volume)
+	}
 	size, err := tx.newLunSize(c)
 	if err == nil {
 		err = checkLun(t, l, size)
@@ -42,9 +45,13 @@ func (tx *txn) addLun(c *fsmpb.AddLun) (*fsmpb.Target, error) {
 	l.File = f.ID
 	f.Node.Target, f.Node.Disk = t.Name, c.Disk
 	tx.putNode(f.ID, f.Node)
+	return tx.insertLun(t, l), nil
+}
+
+func (tx *txn) insertLun(t *fsmpb.Target, l *fsmpb.Lun) *fsmpb.Target {
 	t.Luns = append(t.Luns, l)
 	slices.SortFunc(t.Luns, func(a, b *fsmpb.Lun) int { return cmp.Compare(a.Number, b.Number) })
-	return tx.putTarget(t), nil
+	return tx.putTarget(t)
 }
 
 // newLunSize returns the requested size, or that of the snapshot that the LUN is to be a clone of.
@@ -165,6 +172,8 @@ func (tx *txn) lunVolume(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch,
 	case err != nil:
 		tx.fail(fmt.Errorf("target %s: LUN %d: %w: %w", t.Name, l.Number, err, ErrCorrupt))
 		return nil, err
+	case l.Kept:
+		return n, nil
 	case seen.GetFile() != l.File || seen.GetEpoch() != n.Epoch:
 		return nil, fmt.Errorf("target %s: LUN %d was opened concurrently: %w", t.Name, l.Number, ErrConflict)
 	}
@@ -177,7 +186,7 @@ func (tx *txn) lunVolume(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch,
 	return n, nil
 }
 
-// removeLun deletes a LUN with its volume (R12).
+// removeLun deletes a LUN and, unless it is kept, its volume (R12).
 func (tx *txn) removeLun(c *fsmpb.RemoveLun) (*fsmpb.Target, error) {
 	t, l, err := tx.lunAt(c.Name, c.Revision, c.Number)
 	if err != nil {
@@ -187,7 +196,7 @@ func (tx *txn) removeLun(c *fsmpb.RemoveLun) (*fsmpb.Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	tx.forgetVolume(l.File, n)
+	tx.dropVolume(l, n)
 	t.Luns = slices.DeleteFunc(t.Luns, func(o *fsmpb.Lun) bool { return o.Number == c.Number })
 	return tx.putTarget(t), nil
 }

@@ -121,6 +121,9 @@ func (tx *txn) replaceable(id uint64) error {
 // movable checks what does not depend on the other file. The volumes of iSCSI targets are found by
 // their paths, and stay.
 func (tx *txn) movable(id uint64, n *fsmpb.Node, from, to string) error {
+	if err := tx.checkNoKeptLun(id, n, from); err != nil {
+		return err
+	}
 	switch {
 	case n.Target != "" || n.Directory && (from == lunFolder || strings.HasPrefix(from, lunFolder+"/")):
 		return fmt.Errorf("%s belongs to iSCSI targets: %w", from, ErrInUse)

@@ -216,7 +216,7 @@ func checkPlace(t *fsmpb.Target) error {
 	return nil
 }
 
-// deleteTarget deletes a stopped target with the volumes of its LUNs (R12).
+// deleteTarget deletes a stopped target with the volumes of the LUNs that are not kept (R12).
 func (tx *txn) deleteTarget(c *fsmpb.DeleteTarget) error {
 	t, err := tx.targetAt(c.Name, c.Revision)
 	if err != nil {
@@ -225,21 +225,24 @@ func (tx *txn) deleteTarget(c *fsmpb.DeleteTarget) error {
 	if t.Enabled {
 		return fmt.Errorf("target %s is running: %w", t.Name, ErrInUse)
 	}
-	nodes, all := make([]*fsmpb.Node, len(t.Luns)), make([]uint64, len(t.Luns))
-	for i, l := range t.Luns {
-		all[i] = l.File
-	}
-	for i, l := range t.Luns {
-		at := slices.IndexFunc(c.Volumes, func(v *fsmpb.VolumeEpoch) bool { return v.GetFile() == l.File })
-		if at < 0 {
-			return fmt.Errorf("target %s: LUN %d: %w", t.Name, l.Number, ErrConflict)
+	var going []uint64
+	for _, l := range t.Luns {
+		if !l.Kept {
+			going = append(going, l.File)
 		}
-		if nodes[i], err = tx.lunVolume(t, l, c.Volumes[at], all...); err != nil {
+	}
+	nodes := make([]*fsmpb.Node, len(t.Luns))
+	for i, l := range t.Luns {
+		var seen *fsmpb.VolumeEpoch
+		if at := slices.IndexFunc(c.Volumes, func(v *fsmpb.VolumeEpoch) bool { return v.GetFile() == l.File }); at >= 0 {
+			seen = c.Volumes[at]
+		}
+		if nodes[i], err = tx.lunVolume(t, l, seen, going...); err != nil {
 			return err
 		}
 	}
 	for i, l := range t.Luns {
-		tx.forgetVolume(l.File, nodes[i])
+		tx.dropVolume(l, nodes[i])
 	}
 	tx.forgetFolder(targetFolder(t.Name))
 	tx.delete(tx.targets, []byte(t.Name))

@@ -183,7 +183,7 @@ func (s *Service) StopTarget(ctx context.Context, in *targetpb.StopTargetRequest
 	return &targetpb.StopTargetReply{Target: t, Connected: connected}, nil
 }
 
-// DeleteTarget deletes a stopped target and the volumes of its LUNs.
+// DeleteTarget deletes a stopped target and the volumes of the LUNs that are not kept.
 func (s *Service) DeleteTarget(ctx context.Context, in *targetpb.DeleteTargetRequest) (*targetpb.DeleteTargetReply, error) {
 	name, err := fsm.TargetName(in.Name)
 	if err != nil {
@@ -195,6 +195,9 @@ func (s *Service) DeleteTarget(ctx context.Context, in *targetpb.DeleteTargetReq
 		}
 		c := &fsmpb.DeleteTarget{Name: now.Name, Revision: now.Revision}
 		for _, l := range now.Luns {
+			if l.Kept {
+				continue
+			}
 			volume, err := s.judge(now, l, in.Force, going)
 			if err != nil {
 				return nil, err

@@ -18,7 +18,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	}
 	held := false
 	for _, l := range t.Luns {
-		lun := &targetpb.Lun{Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, File: l.File}
+		lun := &targetpb.Lun{Number: l.Number, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly, File: l.File, Kept: l.Kept}
 		if f, err := v.File(l.File); err == nil {
 			lun.Path, lun.Size, lun.Disk = f.Path, f.Node.Size, f.Node.Disk
 			lun.Used = min(f.Counts.Chunks*f.Policy.ChunkSize, f.Node.Size)
@@ -31,7 +31,7 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 	}
 	served, how := s.report(t.Host, t.Name)
 	name := s.nameOf(v, t.Host)
-	out.Status, out.Failure = state(t, served, how, held)
+	out.Status, out.Failure = s.stateOn(name, t, served, how, held)
 	out.Enforced = new(s.enforced(t, out.Status))
 	if out.Failure == "" && out.Status == targetpb.Target_FAILED {
 		out.Failure = fmt.Sprintf("node %s is unreachable", name)
@@ -46,6 +46,14 @@ func (s *Service) describe(v *fsm.View, t *fsmpb.Target, sessions bool) *targetp
 		out.Sessions = served.GetSessions()
 	}
 	return out
+}
+
+// stateOn is state for a node that may be too old for the target.
+func (s *Service) stateOn(node string, t *fsmpb.Target, served *targetpb.Served, how hearing, held bool) (targetpb.Target_Status, string) {
+	if t.Enabled && how == alive && hasKeptLun(t) && s.isOlder(t.Host) {
+		return targetpb.Target_FAILED, tooOld(node, serveKept)
+	}
+	return state(t, served, how, held)
 }
 
 // state derives a target's state from its record, the last report of its node, whether the node is

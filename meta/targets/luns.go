@@ -2,6 +2,7 @@ package targets
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -12,8 +13,11 @@ import (
 	"pstorage/meta/targetpb"
 )
 
-// AddLun makes a LUN and its volume.
+// AddLun makes a LUN and its volume, or makes an existing volume a LUN.
 func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targetpb.Target, error) {
+	if in.Volume != "" {
+		return s.addKeptLun(ctx, in)
+	}
 	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
 		return &fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{
 			Name: now.Name, Revision: now.Revision, Number: in.Number, Size: in.Size, BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Created: time.Now().Unix(),
@@ -23,6 +27,51 @@ func (s *Service) AddLun(ctx context.Context, in *targetpb.AddLunRequest) (*targ
 		}}}, nil
 	})
 }
+
+// addKeptLun makes a volume a LUN, unless a client is using it. That client could otherwise go on
+// writing, regardless of the target's initiators and reservations.
+func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*targetpb.Target, error) {
+	if in.Size != 0 || len(in.Snapshot) > 0 || in.Disk != "" {
+		return nil, leader.Status(invalid("a LUN on an existing volume takes no size, snapshot or disk"))
+	}
+	var blocked leaving
+	defer blocked.end(false)
+	return s.change(ctx, in.Name, in.Revision, func(now *current) (*fsmpb.Command, error) {
+		blocked.end(false)
+		f, added, err := s.volumeFor(now, in)
+		if err != nil || added {
+			return nil, err
+		}
+		if err := s.supports(now.Host, now.node, serveKept); err != nil {
+			return nil, err
+		}
+		end, err := s.leader.Removing(f, func(*fsmpb.Holder) bool { return false })
+		if err != nil {
+			return nil, err
+		}
+		blocked = append(blocked, end)
+		return &fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: now.Name, Revision: now.Revision, Number: in.Number,
+			BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Volume: &fsmpb.VolumeEpoch{File: f.ID, Epoch: f.Node.Epoch}}}}, nil
+	})
+}
+
+// volumeFor returns the volume that is to become a LUN, and whether it is that LUN already.
+func (s *Service) volumeFor(now *current, in *targetpb.AddLunRequest) (f *fsm.File, added bool, err error) {
+	err = s.leader.View(func(v *fsm.View) (err error) {
+		if f, err = v.Lookup(in.Volume); err != nil {
+			return err
+		}
+		l, _ := lun(now, in.Number)
+		if added = l.GetKept() && l.File == f.ID && l.ReadOnly == in.ReadOnly && l.BlockSize == cmp.Or(in.BlockSize, defaultBlockSize); added {
+			return nil
+		}
+		return v.CheckKept(now.Target, f)
+	})
+	return f, added, err
+}
+
+// defaultBlockSize is the block size of a LUN whose request names none.
+const defaultBlockSize = 512
 
 // GrowLun grows a LUN's volume, also while it is in use.
 func (s *Service) GrowLun(ctx context.Context, in *targetpb.GrowLunRequest) (*targetpb.Target, error) {
@@ -36,8 +85,8 @@ func (s *Service) GrowLun(ctx context.Context, in *targetpb.GrowLunRequest) (*ta
 	})
 }
 
-// RemoveLun deletes a LUN and its volume. With force it does so although initiators are connected,
-// and use the LUN.
+// RemoveLun deletes a LUN and, unless it is kept, its volume. With force it does so although
+// initiators are connected, and use the LUN.
 func (s *Service) RemoveLun(ctx context.Context, in *targetpb.RemoveLunRequest) (*targetpb.Target, error) {
 	name, err := fsm.TargetName(in.Name)
 	if err != nil {
@@ -53,12 +102,11 @@ func (s *Service) RemoveLun(ctx context.Context, in *targetpb.RemoveLunRequest) 
 				return nil, err
 			}
 		}
-		volume, err := s.judge(now, l, in.Force, going)
-		if err != nil {
-			return nil, err
+		c := &fsmpb.RemoveLun{Name: now.Name, Revision: now.Revision, Number: in.Number}
+		if !l.Kept {
+			c.Volume, err = s.judge(now, l, in.Force, going)
 		}
-		return &fsmpb.Command{Command: &fsmpb.Command_RemoveLun{RemoveLun: &fsmpb.RemoveLun{
-			Name: now.Name, Revision: now.Revision, Number: in.Number, Volume: volume}}}, nil
+		return &fsmpb.Command{Command: &fsmpb.Command_RemoveLun{RemoveLun: c}}, err
 	})
 	if err != nil {
 		return nil, leader.Status(err)

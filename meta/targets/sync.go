@@ -34,7 +34,7 @@ func (s *Service) Sync(ctx context.Context, in *targetpb.SyncRequest) (*targetpb
 	}
 	wait := time.NewTimer(min(time.Duration(in.WaitMs)*time.Millisecond, maxWait))
 	defer wait.Stop()
-	out, err := s.await(ctx, host, in.Revision, wait.C)
+	out, err := s.await(ctx, host, in, wait.C)
 	if err == nil {
 		err = s.leader.Verify(ctx) // an earlier leader must not assign targets
 	}
@@ -45,12 +45,12 @@ func (s *Service) Sync(ctx context.Context, in *targetpb.SyncRequest) (*targetpb
 }
 
 // await returns a node's assignment when that differs from what the node has, or the time is up.
-func (s *Service) await(ctx context.Context, host string, has uint64, up <-chan time.Time) (*targetpb.SyncReply, error) {
+func (s *Service) await(ctx context.Context, host string, in *targetpb.SyncRequest, up <-chan time.Time) (*targetpb.SyncReply, error) {
 	for over := false; ; {
 		s.mu.Lock()
 		changed := s.changed
 		s.mu.Unlock()
-		out, err := s.assignment(host, has)
+		out, err := s.assignment(host, in)
 		if err != nil || out.Changed || over {
 			return out, err
 		}
@@ -67,13 +67,16 @@ func (s *Service) await(ctx context.Context, host string, has uint64, up <-chan 
 }
 
 // assignment returns a node's assignment if that differs from what the node has.
-func (s *Service) assignment(host string, has uint64) (*targetpb.SyncReply, error) {
+func (s *Service) assignment(host string, in *targetpb.SyncRequest) (*targetpb.SyncReply, error) {
 	key, keyErr := s.leader.Key()
 	out := &targetpb.SyncReply{}
 	err := s.leader.View(func(v *fsm.View) error {
 		targets, accounts := assigned(v, host)
+		if !in.AnyVolume {
+			targets = slices.DeleteFunc(targets, hasKeptLun)
+		}
 		out.Revision = digest(targets, accounts)
-		if out.Changed = out.Revision != has; !out.Changed {
+		if out.Changed = out.Revision != in.Revision; !out.Changed {
 			return nil
 		}
 		if len(accounts) > 0 && keyErr != nil {

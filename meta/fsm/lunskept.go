@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// A kept LUN presents a volume that existed before the LUN and outlives it. Front ends open a LUN's
+// volume by path, so the volume can be neither renamed nor deleted until the LUN is removed.
+
+// keptLevel is the level of kept LUNs (AddLun.volume).
+const keptLevel = 12
+
+// addKeptLun makes an existing volume a LUN. The leader has checked that no client holds it.
+func (tx *txn) addKeptLun(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch) (*fsmpb.Target, error) {
+	n, err := tx.namedNode(seen.File)
+	if err != nil {
+		return nil, err
+	}
+	path := tx.pathOf(seen.File)
+	if n.Epoch != seen.Epoch {
+		return nil, fmt.Errorf("%s was opened concurrently: %w", path, ErrConflict)
+	}
+	if err := tx.checkKept(t, path, n); err != nil {
+		return nil, err
+	}
+	if err := checkLun(t, l, n.Size); err != nil {
+		return nil, fmt.Errorf("target %s: %w", t.Name, err)
+	}
+	l.File, l.Kept = seen.File, true
+	tx.assignVolume(l.File, n, t.Name)
+	return tx.insertLun(t, l), nil
+}
+
+// CheckKept fails if a file cannot become a LUN of a target.
+func (v *View) CheckKept(t *fsmpb.Target, f *File) error { return v.checkKept(t, f.Path, f.Node) }
+
+func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node) error {
+	switch {
+	case n.Directory || n.Link != "" || n.Removed:
+		return fmt.Errorf("%s is not a volume: %w", path, ErrInvalid)
+	case n.Name == descriptorName:
+		return fmt.Errorf("%s describes a ploop disk; add it as a disk, not as a volume: %w", path, ErrInvalid)
+	case n.Small != 0 || n.Capacity > n.Size:
+		return fmt.Errorf("the size of %s is controlled by a mount, so it cannot be a LUN: %w", path, ErrInvalid)
+	case n.Target != "":
+		return fmt.Errorf("%s is already a LUN of target %s: %w", path, n.Target, ErrInUse)
+	case len(n.Attachments.GetHosts()) > 0: // they would bar the hosts that the target moves to
+		return fmt.Errorf("%s has attachments; delete them with detach --forget first: %w", path, ErrInUse)
+	case n.Incoming != nil:
+		return fmt.Errorf("%s: %w", path, ErrImporting)
+	}
+	for _, key := range keysWith(tx.exports, nil) {
+		if e := tx.export(string(key)); e.GetPath() == path && e.GetSnapshot() == "" {
+			return fmt.Errorf("%s has the NBD export %s; remove the export first: %w", path, e.Name, ErrInUse)
+		}
+	}
+	return tx.claimVolume(path, ResourceOf(t), "use a clone")
+}
+
+// assignVolume gives a kept volume to a target, or to none. It clears the reservations and the
+// record of initiators, which describe the LUN that the volume was before. Otherwise an unfinished
+// SANITIZE would resume, and an initiator that once knew the volume would pass the check against
+// reused LUN numbers.
+func (tx *txn) assignVolume(file uint64, n *fsmpb.Node, target string) {
+	if r := tx.reserved(file); r.Revision != 0 {
+		tx.putMessage(tx.reservations, nodeKey(file), &fsmpb.Reservations{Revision: r.Revision + 1})
+	}
+	n.Target, n.Initiators = target, tx.nobodyKnows()
+	tx.putNode(file, n)
+}
+
+// dropVolume deletes the volume of a LUN that is removed, or releases it if the LUN is kept.
+func (tx *txn) dropVolume(l *fsmpb.Lun, n *fsmpb.Node) {
+	if l.Kept {
+		tx.assignVolume(l.File, n, "")
+		return
+	}
+	tx.forgetVolume(l.File, n)
+}
+
+// lunOn returns the LUN whose volume a file is, or nil.
+func (tx *txn) lunOn(file uint64, n *fsmpb.Node) *fsmpb.Lun {
+	if n.Target == "" {
+		return nil
+	}
+	luns := tx.target(n.Target).GetLuns()
+	if i := slices.IndexFunc(luns, func(l *fsmpb.Lun) bool { return l.File == file }); i >= 0 {
+		return luns[i]
+	}
+	return nil
+}
+
+// checkNoKeptLun fails if a file is the volume of a kept LUN, or a directory contains one.
+func (tx *txn) checkNoKeptLun(id uint64, n *fsmpb.Node, path string) error {
+	inUse := func(path string, l *fsmpb.Lun, target string) error {
+		return fmt.Errorf("%s is LUN %d of target %s; remove the LUN first: %w", path, l.Number, target, ErrInUse)
+	}
+	if l := tx.lunOn(id, n); l.GetKept() {
+		return inUse(path, l, n.Target)
+	}
+	if !n.Directory {
+		return nil
+	}
+	for _, t := range tx.targetList() {
+		for _, l := range t.Luns {
+			if l.Kept && strings.HasPrefix(tx.pathOf(l.File), path+"/") {
+				return inUse(tx.pathOf(l.File), l, t.Name)
+			}
+		}
+	}
+	return nil
+}
