@@ -10,6 +10,7 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/namespace"
@@ -58,7 +59,11 @@ func (p *DeleteLUNPlan) Question() string {
 	if i < 0 {
 		return ""
 	}
-	question := fmt.Sprintf("Delete %s of %s and all its data?", lunsText(p.Target.LUNs[i]), p.Name)
+	l := p.Target.LUNs[i]
+	question := fmt.Sprintf("Delete %s of %s and all its data?", lunsText(l), p.Name)
+	if l.Kept {
+		question = fmt.Sprintf("Remove LUN %d from %s? Volume %s is kept.", l.Number, p.Name, l.Volume)
+	}
 	if len(p.Target.Sessions) > 0 {
 		return "Connected initiators will lose the disk immediately. " + question
 	}
@@ -66,14 +71,23 @@ func (p *DeleteLUNPlan) Question() string {
 }
 
 // DeleteLUN deletes a LUN and its data. If initiators prevent that, it fails with a
-// *ConnectedError.
+// *ConnectedError. The volume of a kept LUN stays, and DeleteLUN waits until no initiator can write
+// to it any more.
 func (c *Client) DeleteLUN(ctx context.Context, p *DeleteLUNPlan) (views.Target, error) {
 	if p == nil {
 		return views.Target{}, errNoPlan
 	}
 	return c.onTarget(p.Name, func(iqn string, _ Host) (*targetpb.Target, error) {
+		before, _, err := c.findTarget(ctx, "target", iqn, false)
+		if err != nil {
+			return nil, err
+		}
+		kept := slices.ContainsFunc(before.GetLuns(), func(l *targetpb.Lun) bool { return l.GetNumber() == p.Number && l.GetKept() })
 		t, err := callTargets(ctx, c, fmt.Sprintf("delete LUN %d of %s", p.Number, iqn), targetpb.TargetsClient.RemoveLun,
 			&targetpb.RemoveLunRequest{Name: iqn, Number: p.Number, Revision: p.Revision, Force: p.Force})
+		if err == nil && kept {
+			return c.awaitEnforced(ctx, t, DefaultTargetWait, fmt.Sprintf("LUN %d was removed", p.Number), "initiators may still write to its volume")
+		}
 		if err == nil || p.Force || CodeOf(err) == NotFound {
 			return t, err
 		}
@@ -94,11 +108,12 @@ func lunsText(luns ...views.LUN) string {
 	return strings.Join(texts, ", ")
 }
 
-// AddLUNOptions describe a new LUN. It has one of Size, From and Disk.
+// AddLUNOptions describe a new LUN. It has one of Size, From, Disk and Volume.
 type AddLUNOptions struct {
 	Size       uint64 // of an empty LUN, in bytes
 	From       string // snapshot that the LUN is a clone of
 	Disk       string // ploop disk in the namespace that it serves: DIR/DiskDescriptor.xml[@UUID]
+	Volume     string // existing volume that becomes the LUN, and is kept when the LUN is removed
 	BlockSize  uint32 // 512 or 4096; 0: 512
 	ReadOnly   bool
 	Attributes attr.Values // of its volume
@@ -107,6 +122,10 @@ type AddLUNOptions struct {
 // Check refuses options that exclude each other. sized says that a size was given.
 func (o *AddLUNOptions) Check(sized bool) error {
 	switch {
+	case o.Volume != "" && (o.From != "" || o.Disk != "" || sized):
+		return Errorf(Invalid, "a LUN on an existing volume has the size and data of that volume; do not specify a size, a snapshot or a disk")
+	case o.Volume != "" && len(o.Attributes) > 0:
+		return Errorf(Invalid, "a LUN on an existing volume has the attributes of that volume; change them with set-attr")
 	case o.Disk != "" && (o.From != "" || sized):
 		return Errorf(Invalid, "a LUN backed by a ploop disk has the size of that disk; do not specify a size or a snapshot")
 	case o.From != "" && sized:
@@ -115,7 +134,7 @@ func (o *AddLUNOptions) Check(sized bool) error {
 	return nil
 }
 
-// AddLUN creates a volume and adds it to a target. It warns if writes to it would have to wait.
+// AddLUN adds a new or an existing volume to a target. It warns if writes to it would have to wait.
 func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o AddLUNOptions) (views.Target, error) {
 	return c.onTarget(target, func(iqn string, _ Host) (*targetpb.Target, error) {
 		r := &targetpb.AddLunRequest{Name: iqn, Number: number, Size: o.Size, BlockSize: o.BlockSize, ReadOnly: o.ReadOnly}
@@ -146,6 +165,8 @@ func (c *Client) setLUNSource(ctx context.Context, r *targetpb.AddLunRequest, o 
 	switch err := o.Check(o.Size != 0); {
 	case err != nil:
 		return err
+	case o.Volume != "":
+		return c.setLUNVolume(ctx, r, o.Volume)
 	case o.Disk != "":
 		return c.setLUNDisk(ctx, r, o.Disk)
 	case o.From != "":
@@ -154,6 +175,28 @@ func (c *Client) setLUNSource(ctx context.Context, r *targetpb.AddLunRequest, o 
 		return err
 	}
 	return checkVolumeSize(o.Size)
+}
+
+// setLUNVolume makes a new LUN serve an existing volume. A front end keeps a volume open for some
+// seconds after its last client, so it is asked to close it.
+func (c *Client) setLUNVolume(ctx context.Context, r *targetpb.AddLunRequest, volume string) (err error) {
+	if r.Volume, err = volumePath(volume); err != nil {
+		return err
+	}
+	if err := c.requireProvisioning(ctx, "an existing volume as a LUN"); err != nil {
+		return err
+	}
+	file, err := c.lookup(ctx, r.Volume)
+	if file.GetHolder() != "" && file.GetTarget() == "" {
+		err = c.Call(ctx, func(ctx context.Context, conn *Conn) error {
+			_, err := conn.Client.Recall(ctx, &metapb.RecallRequest{Id: file.GetId()})
+			return err
+		})
+	}
+	if err != nil {
+		return c.Explain(r.Volume[1:], err)
+	}
+	return nil
 }
 
 // setLUNDisk makes a new LUN serve a ploop disk, or a snapshot of it.

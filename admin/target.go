@@ -253,7 +253,7 @@ func groupStates(t *targetpb.Target, changes []string) (*targetpb.GroupList, err
 // target whatever it holds.
 type DeleteTargetPlan struct {
 	Name     string
-	LUNs     []views.LUN // deleted with their data
+	LUNs     []views.LUN // deleted with their data, except those that are kept
 	Revision uint64      // of the target when it was planned; 0: any
 	Force    bool        // delete it even if it is registered on another host
 }
@@ -273,13 +273,18 @@ func (c *Client) PlanDeleteTarget(ctx context.Context, name string) (*DeleteTarg
 
 // Question returns what to ask before the deletion; empty: no data is lost.
 func (p *DeleteTargetPlan) Question() string {
-	if len(p.LUNs) == 0 {
+	lost := slices.DeleteFunc(slices.Clone(p.LUNs), func(l views.LUN) bool { return l.Kept })
+	if len(lost) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("Delete target %s with %s and all its data?", p.Name, lunsText(p.LUNs...))
+	question := fmt.Sprintf("Delete target %s with %s and all its data?", p.Name, lunsText(lost...))
+	if len(lost) < len(p.LUNs) {
+		question += " The volumes of its other LUNs are kept."
+	}
+	return question
 }
 
-// DeleteTarget deletes a stopped target with its LUNs.
+// DeleteTarget deletes a stopped target with its LUNs. The volumes of kept LUNs stay.
 func (c *Client) DeleteTarget(ctx context.Context, p *DeleteTargetPlan) error {
 	if p == nil {
 		return errNoPlan

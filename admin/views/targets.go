@@ -65,6 +65,7 @@ type LUN struct {
 	Volume    string `json:"volume"`
 	CloneOf   string `json:"clone_of,omitempty"` // the snapshot of another volume from which it reads what was not written since
 	Disk      string `json:"disk,omitempty"`     // the ploop disk that it shows
+	Kept      bool   `json:"kept,omitempty"`     // the volume is not deleted with the LUN
 }
 
 // Session is an initiator that is logged in.
@@ -105,7 +106,7 @@ func NewTarget(t *targetpb.Target, host string) Target {
 	online := t.GetStatus() == targetpb.Target_RUNNING
 	for _, l := range t.GetLuns() {
 		v.LUNs = append(v.LUNs, LUN{l.GetNumber(), l.GetSize(), l.GetUsed(), online, l.GetBlockSize(),
-			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/")})
+			l.GetReadOnly(), strings.TrimPrefix(l.GetPath(), "/"), l.GetCloneOf(), strings.TrimPrefix(l.GetDisk(), "/"), l.GetKept()})
 	}
 	for _, s := range t.GetSessions() {
 		v.Sessions = append(v.Sessions, Session{s.GetInitiator(), s.GetAddress(), s.GetSinceUnix(), Time(s.GetSinceUnix()),

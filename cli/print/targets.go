@@ -82,6 +82,8 @@ func TargetText(w io.Writer, t views.Target) error {
 // lunOrigin returns the part of a LUN's line that says where its data are from.
 func lunOrigin(l views.LUN) string {
 	switch {
+	case l.Kept:
+		return ", Volume: " + l.Volume
 	case l.Disk != "":
 		return ", Shows: " + l.Disk
 	case l.CloneOf == "":

@@ -48,9 +48,13 @@ type lunAddOptions struct {
 func lunAddCommand(env *cmdutil.Env) *cobra.Command {
 	var o lunAddOptions
 	cmd := &cobra.Command{
-		Use: "lun-add -t IQN -l NUMBER {-s SIZE | --from SNAPSHOT | --disk DISK}", Short: "Add a LUN to a target",
+		Use: "lun-add -t IQN -l NUMBER {-s SIZE | --volume NAME | --from SNAPSHOT | --disk DISK}", Short: "Add a LUN to a target",
 		Long: `Create a thin volume and add it to a target as a LUN. If the target is running, initiators see the
 LUN immediately.
+
+With --volume, an existing volume becomes the LUN, and it is kept with its snapshots when the LUN or
+the target is deleted. The volume must not be in use or have an NBD export. While it is a LUN, it is
+served only by this target, and it cannot be renamed or deleted.
 
 With --from, the LUN is a clone of a snapshot of any volume or LUN, and no data is copied. Add
 --read-only to expose the snapshot unchanged. The snapshot cannot be deleted while the LUN depends
@@ -60,12 +64,15 @@ With --disk, the LUN exposes a ploop disk stored in the cluster, or a read-only 
 disk. Such a LUN has no data of its own, and deleting it does not delete the disk.`,
 		Example: `  pstorage-iscsi -c pcs1 lun-add -t iqn.2014-04.com.pstorage:test1 -l 1 -s 100G
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 2 --from a1f54314-bc06-40c6-a587-965feb9d85bb --read-only
+  pstorage-iscsi -c pcs1 lun-add -t test1 -l 5 --volume vms/db
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 3 --from golden@v1
   pstorage-iscsi -c pcs1 lun-add -t test1 -l 4 --disk web/DiskDescriptor.xml`,
 		Args: cmdutil.Exactly(),
 		RunE: env.RunE(o.run),
 	}
 	o.flags(env, cmd, "`SIZE` of the LUN")
+	cmd.Flags().StringVar(&o.Volume, "volume", "", "`NAME` of an existing volume to use as the LUN")
+	_ = cmd.RegisterFlagCompletionFunc("volume", env.CompleteVolumes)
 	cmd.Flags().StringVar(&o.From, "from", "", "`SNAPSHOT` to clone, as a UUID or VOLUME@NAME")
 	_ = cmd.RegisterFlagCompletionFunc("from", env.CompleteSnapshots)
 	cmd.Flags().StringVar(&o.Disk, "disk", "", "ploop `DISK` to expose, as DIRECTORY/DiskDescriptor.xml[@UUID]")
@@ -83,7 +90,7 @@ func (o *lunAddOptions) run(ctx context.Context, env *cmdutil.Env, _ []string) (
 		if path, ok := host.InMount(env, name); ok {
 			o.Disk = path + o.Disk[len(name):]
 		}
-	} else if o.From == "" {
+	} else if o.From == "" && o.Volume == "" {
 		if o.Size, err = cmdutil.ParseVolumeSize(o.size); err != nil {
 			return err
 		}
@@ -124,6 +131,9 @@ func lunDelCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "lun-del -t IQN -l NUMBER", Aliases: []string{"lun-delete", "lun-remove"}, Short: "Delete a LUN and its data",
 		Long: `Delete a LUN and all its data. The command lists the connected initiators and asks for confirmation.
+
+A volume that was added with lun-add --volume is kept with its snapshots, and the command waits
+until no initiator can write to it.
 
 Connected initiators lose the disk immediately. They do not see a new LUN with the same number until
 they log out and log in again.`,

@@ -118,7 +118,7 @@ func targetDeleteCommand(env *cmdutil.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete -t IQN [--force]", Aliases: []string{"rm", "remove"}, Short: "Delete a stopped target and its LUNs",
 		Long: "Delete a stopped target, its LUNs and all their data. A target that is registered on another host\n" +
-			"requires --force.\n\n" +
+			"requires --force. Volumes that were added with lun-add --volume are kept.\n\n" +
 			"The command asks for confirmation. Without a terminal, it exits with code 5 unless you pass --yes,\n" +
 			"so scripts written for the Parallels pstorage-iscsi must add that flag.",
 		Example: "  pstorage-iscsi -c pcs1 delete -t iqn.2014-04.com.pstorage:test1\n  pstorage-iscsi -c pcs1 delete -t iqn.2014-04.com.pstorage:test1 --force",
