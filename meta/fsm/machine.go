@@ -174,7 +174,7 @@ func (m *Machine) View(read func(*View) error) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.db.View(func(btx *bolt.Tx) error {
-		v := &View{open(btx)}
+		v := &View{open(btx).without(m.left)}
 		if err := read(v); err != nil {
 			return err
 		}
