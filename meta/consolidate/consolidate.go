@@ -17,6 +17,7 @@ package consolidate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -53,6 +54,7 @@ var (
 	// ErrNoSpace: the cluster cannot spare the space for a copy.
 	ErrNoSpace  = errors.New("the cluster has too little free space for the merged data")
 	errDegraded = errors.New("the merged data does not have all its replicas yet")
+	errSpoiled  = errors.New("some blocks are lost, or the chain has changed")
 )
 
 // Leader is what the engine uses of the leading metadata server.
@@ -197,8 +199,8 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 			j.cancel()
 		}
 	case abandon:
-		e.start(ctx, c, j, func(ctx context.Context) error {
-			return errors.Join(e.end(ctx, &fsmpb.EndCopy{File: c.File, Abort: true}), space)
+		e.start(ctx, c, j, func(ctx context.Context) error { // it fails, so that the next attempt waits
+			return cmp.Or(e.end(ctx, &fsmpb.EndCopy{File: c.File, Abort: true}), space, errSpoiled)
 		})
 	case time.Now().Before(j.again):
 	case isFilled:
