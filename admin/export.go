@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/stream"
+	"pstorage/meta/fsm"
 	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 )
@@ -70,10 +73,19 @@ func (t *transfer) withSnapshot(ctx context.Context, command, name, keep string,
 	return err
 }
 
+// isSnapshotUUID reports whether a name is a UUID that no volume has as its name.
+func (c *Client) isSnapshotUUID(ctx context.Context, name string) bool {
+	if _, ok := fsm.ParseSnapshotID(name); !ok {
+		return false
+	}
+	_, err := c.lookup(ctx, "/"+name)
+	return status.Code(err) == codes.NotFound
+}
+
 // sourceSnapshot finds the named snapshot, or takes one. That is temporary unless keep names it.
 // file is where it is exported to, if the export can be resumed.
 func (t *transfer) sourceSnapshot(ctx context.Context, command, name, keep, file string) (_ *metapb.Snapshot, temporary bool, err error) {
-	if strings.ContainsRune(name, '@') {
+	if strings.ContainsRune(name, '@') || keep == "" && t.isSnapshotUUID(ctx, name) {
 		found, err := t.findSnapshot(ctx, name)
 		return found, false, err
 	}

@@ -76,8 +76,8 @@ func TestAKeptSnapshotIsClonedByItsUUID(t *testing.T) {
 	plan.KeepSnapshots = true
 	check(c.RemoveVolume(ctx, plan))
 	wantPending(t, c, "volume demo: kept for snapshot "+id)
-	exportStream(t, c, ok(c.Snapshot(ctx, id)).Volume+"@"+id, admin.BackupOptions{})
-	ok(c.Clone(ctx, id, []string{"demo"}, nil))
+	exportStream(t, c, id, admin.BackupOptions{})
+	ok(c.Clone(ctx, id, []string{"demo"}, smallVolume.Attributes))
 	check(c.DeleteSnapshots(ctx, ok(c.PlanDeferredDeleteSnapshots(ctx, id))))
 	v, user := openVolume(t, c, "demo")
 	blocktest.Must(t, v, blocktest.Write(4096, blocktest.Bytes(2, 4096)))
