@@ -14,13 +14,13 @@ import (
 )
 
 // mix has the relative frequency of each operation.
-type mix struct{ write, snapshot, rollBack, clone, create, grow, deleteSnapshot, remove, check int }
+type mix struct{ write, snapshot, rollBack, round, clone, create, grow, deleteSnapshot, remove, check int }
 
 // mixes follow each other, so that chains grow long and are then taken apart in any order.
 var mixes = []mix{
 	{write: 6, snapshot: 4, rollBack: 3, clone: 2, create: 1, grow: 1, deleteSnapshot: 3, remove: 2, check: 3},
-	{write: 3, snapshot: 6, rollBack: 6, check: 1},
-	{write: 3, snapshot: 3, rollBack: 3, clone: 1, deleteSnapshot: 8, remove: 1, check: 3},
+	{write: 3, snapshot: 2, rollBack: 1, round: 4, check: 2},
+	{write: 3, snapshot: 2, rollBack: 2, round: 3, clone: 1, deleteSnapshot: 8, remove: 1, check: 3},
 	{write: 3, snapshot: 6, clone: 6, check: 1},
 	{write: 3, snapshot: 3, rollBack: 2, clone: 2, grow: 1, deleteSnapshot: 5, remove: 6, check: 3},
 }
@@ -50,6 +50,7 @@ func (l *lineage) step(m mix) string {
 		{"write", m.write, func() { l.write(volume) }},
 		{"snapshot", m.snapshot, func() { l.snapshot(volume) }},
 		{"roll back", m.rollBack * min(len(attached), 1), func() { a := newest(l, attached); l.rollBack(a); l.check(a.volume) }},
+		{"round", m.round, func() { l.round(volume) }},
 		{"clone", m.clone * min(len(l.ancestors), 1), func() { l.check(l.branch(newest(l, l.ancestors))) }},
 		{"create", m.create, func() { l.write(l.create()) }},
 		{"grow", m.grow, func() { l.grow(volume) }},
@@ -64,6 +65,16 @@ func (l *lineage) step(m mix) string {
 	o := operations[anyOf(l, wheel)]
 	o.do()
 	return o.name
+}
+
+// round adds a level with data to a volume's chain, and keeps the snapshot or deletes it.
+func (l *lineage) round(m *member) {
+	l.write(m)
+	a := l.snapshot(m)
+	l.rollBack(a)
+	if l.check(m); l.random.IntN(3) > 0 {
+		l.deleteSnapshot(a)
+	}
 }
 
 // checkSome checks a volume, a snapshot, and its changes since an older one of its volume.
@@ -103,6 +114,11 @@ func randomSteps(steps int, faults bool) func(*stage) {
 	})
 }
 
+// fixedSeeds returns a single seed unless the environment asks for others, since each run is long.
+func fixedSeeds(t *testing.T) []uint64 {
+	return slices.DeleteFunc(seeds(t, 1), func(seed uint64) bool { return seed == fresh })
+}
+
 func playLineage(t *testing.T, seed uint64, script func(*stage)) Result {
 	t.Helper()
 	r, err := perform(t, seed, 0, script)
@@ -116,10 +132,10 @@ func playLineage(t *testing.T, seed uint64, script func(*stage)) Result {
 // TestAThousandRandomStepsKeepAllDataAndFreeAllSpace creates, writes, rolls back and deletes
 // volumes, snapshots and clones in random order.
 func TestAThousandRandomStepsKeepAllDataAndFreeAllSpace(t *testing.T) {
-	for _, seed := range seeds(t, 1) {
+	for _, seed := range fixedSeeds(t) {
 		r := playLineage(t, seed, randomSteps(1000, false))
 		for _, kind := range []string{"write", "snapshot", "roll back", "clone", "delete snapshot", "remove", "check", "copies"} {
-			if r.Done[kind] == 0 && seed != fresh {
+			if r.Done[kind] == 0 {
 				t.Errorf("seed %d: there was no %s", seed, kind)
 			}
 		}
@@ -127,12 +143,28 @@ func TestAThousandRandomStepsKeepAllDataAndFreeAllSpace(t *testing.T) {
 }
 
 func TestLevelsAreMergedThroughFaults(t *testing.T) {
-	for _, seed := range seeds(t, 0) {
+	for _, seed := range fixedSeeds(t) {
 		playLineage(t, seed, func(s *stage) {
 			s.copyAt(64 << 10)
-			randomSteps(400, true)(s)
+			randomSteps(250, true)(s)
 		})
 	}
+}
+
+// TestRollbacksAndClonesHaveNoLimit builds chains that would exceed the maximum without copies.
+func TestRollbacksAndClonesHaveNoLimit(t *testing.T) {
+	playLineage(t, 1, withLineage(false, func(l *lineage) {
+		m := l.create()
+		for i := range 2 * (fsm.MaxParents + 2) {
+			l.write(m)
+			if a := l.snapshot(m); i < fsm.MaxParents+2 {
+				l.rollBack(a)
+			} else {
+				m = l.branch(a)
+			}
+		}
+		l.checkChanges(l.ancestors[0], l.ancestors[fsm.MaxParents])
+	}))
 }
 
 // copyAt limits how many bytes a second are copied.

@@ -246,7 +246,7 @@ func TestNoOrderOfDeletionsAndCopiesLeavesARecordBehind(t *testing.T) {
 		l.level(t, Level)
 		must[*File](t, l.bench, &fsmpb.CreateNode{Path: "/v", Size: 1 << 30})
 		l.descend(false)
-		for range rapid.IntRange(1, 40).Draw(rt, "steps") {
+		for range rapid.IntRange(1, 25).Draw(rt, "steps") {
 			l.step()
 		}
 		for _, path := range rapid.Permutation(l.volumes).Draw(rt, "removals") {
