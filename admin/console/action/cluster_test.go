@@ -134,6 +134,9 @@ var iscsiSteps = []step{
 	{form: "delete-lun?target=u&lun=1", asks: "LUN 1", refuse: true, code: admin.Refused, says: "no changes were made"},
 	{form: "delete-lun?target=u&lun=1", asks: "LUN 1", says: "removed LUN 1"},
 	{form: "delete-lun?target=u&lun=1", code: admin.NotFound},
+	{form: "add-volume-lun?target=u&lun=3&existing=missing", code: admin.NotFound},
+	{form: "add-volume-lun?target=u&lun=3&existing=wide&readonly=on"},
+	{form: "delete-lun?target=u&lun=3", asks: "Volume wide is kept", says: "removed LUN 3"},
 	{form: "delete-target?target=u", asks: "LUN 2", says: "deleted target"},
 	{form: "delete-target?target=u", code: admin.NotFound},
 }

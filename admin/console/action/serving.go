@@ -38,6 +38,12 @@ var servingActions = []*Action{
 		Words: words("iscsi lun-add"), Next: targetPage,
 		About:  "A new volume is created for the LUN. You can add a LUN while the target is running.",
 		Fields: append([]Field{target, {Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Default: "1"}, sizeField}, placement...)},
+	{ID: "add-volume-lun", run: addVolumeLUN, Title: "Add an existing volume to {target}", Button: "Add LUN",
+		Words: words("iscsi lun-add"), Next: targetPage,
+		About: "The volume must not be in use. While it is a LUN, only this target serves it. It is kept when the LUN is removed.",
+		Fields: []Field{target, {Name: "lun", Label: "LUN number", Flag: "-l", Kind: Number, Default: "1"},
+			{Name: "existing", Label: "Volume", Flag: "--volume", Example: "vms/db"},
+			{Name: "readonly", Label: "Read-only", Flag: "--read-only", Kind: Check, Optional: true}}},
 	{ID: "grow-lun", run: growLUN, Title: "Resize LUN {lun} of {target}", Button: "Resize",
 		Words: words("iscsi lun-grow"), Next: targetPage, About: "A LUN can only grow. Connected initiators are notified of the new size.",
 		Fields: []Field{target, {Name: "lun", Kind: Given, Flag: "-l"}, {Name: "size", Label: "New size", Flag: "-s", Example: "200G"}}},
@@ -95,6 +101,14 @@ func addLUN(ctx context.Context, t *task) error {
 	number, bytes, err := lunAndSize(t)
 	if err == nil {
 		_, err = t.admin.AddLUN(ctx, t.text("target"), number, admin.AddLUNOptions{Size: bytes, Attributes: t.attributes()})
+	}
+	return err
+}
+
+func addVolumeLUN(ctx context.Context, t *task) error {
+	number, err := t.number("lun", 32)
+	if err == nil {
+		_, err = t.admin.AddLUN(ctx, t.text("target"), uint32(number), admin.AddLUNOptions{Volume: t.text("existing"), ReadOnly: t.text("readonly") != ""})
 	}
 	return err
 }
