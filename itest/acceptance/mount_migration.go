@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,7 +12,6 @@ import (
 
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
-	"pstorage/meta/retry"
 )
 
 const (
@@ -24,44 +22,43 @@ const (
 	refusal          = "Device or resource busy"
 )
 
-// hypervisor runs a guest on the hosts of a migratedGuest, which it names by their indexes.
-type hypervisor interface {
-	// start boots the guest.
-	start(ctx context.Context, host int) error
-	// migrate moves the guest while it runs.
-	migrate(ctx context.Context, from, to int) error
-	// input returns the socket of the guest's third serial line.
-	input(host int) string
-	// cut kills the guest.
-	cut(host int)
-	// awaitEnd waits until the guest has switched itself off.
-	awaitEnd(ctx context.Context, host int) error
-	// close ends whatever is left.
-	close() error
-}
-
 // migratedGuest is a guest whose root file system is in a qcow2 file of a cluster that two hosts
 // mount. Its script is guest/load.sh.
 type migratedGuest struct {
 	hypervisor
-	dir            string
-	kernel, initrd string
-	hosts          [2]*mounts.Host
-	on             int // index of the host that runs it
+	*guestFiles
+	hosts [2]*mounts.Host
+	on    int // index of the host that runs it
 }
-
-// The guest's files in its folder.
-func (g *migratedGuest) job() string     { return filepath.Join(g.dir, "job.tar") }
-func (g *migratedGuest) console() string { return filepath.Join(g.dir, "console") }
-func (g *migratedGuest) output() string  { return filepath.Join(g.dir, "output") }
 
 // disk is the path of the root disk, on either host.
 func (g *migratedGuest) disk() string { return filepath.Join(g.hosts[0].Dir, rootDisk) }
 
-const kernelArguments = "root=/dev/vda rw init=/sbin/guest-init console=ttyS0 quiet panic=-1 mitigations=off"
-
 func (j *runner) mountMigration(ctx context.Context) (string, error) {
-	return j.migrate(ctx, func(_ context.Context, g *migratedGuest) (hypervisor, error) { return &plainQEMU{g: g}, nil })
+	return j.migrate(ctx, func(_ context.Context, g *migratedGuest) (hypervisor, error) {
+		return &plainQEMU{
+			g: g.guestFiles, drive: "if=virtio,format=qcow2,cache=none,aio=native,discard=unmap,file=" + g.disk(), arrived: g.awaitFiles,
+			command: func(ctx context.Context, host int, line ...string) *exec.Cmd {
+				return g.hosts[host].Command(ctx, "", line...)
+			},
+		}, nil
+	})
+}
+
+const mountedDisk = `<disk type='file'>
+  <driver name='qemu' type='qcow2' cache='none' io='native' discard='unmap'/><source file='%s'/><target dev='vda' bus='virtio'/>
+</disk>`
+
+func (j *runner) mountLibvirt(ctx context.Context) (string, error) {
+	return j.migrate(ctx, func(ctx context.Context, g *migratedGuest) (hypervisor, error) {
+		l, err := newLibvirt(ctx, g.guestFiles, "guest", fmt.Sprintf(mountedDisk, g.disk()))
+		if err != nil {
+			return nil, err
+		}
+		l.qemuConf += "remember_owner = 0\n" // as docs/how-to/mount.md asks
+		l.enter = func(host int) []string { return append(g.hosts[host].Enter(), "unshare", "--net") }
+		return l, nil
+	})
 }
 
 // migrate installs a guest on a mount, migrates it again and again, and cuts its host's power in
@@ -74,7 +71,10 @@ func (j *runner) migrate(ctx context.Context, with func(context.Context, *migrat
 		return "", err
 	}
 	defer func() { err = errors.Join(err, c.Stop()) }()
-	g := &migratedGuest{dir: j.dir}
+	g := &migratedGuest{}
+	if g.guestFiles, err = newGuestFiles(ctx, j.dir); err != nil {
+		return "", err
+	}
 	for i := range g.hosts {
 		if g.hosts[i], err = mounts.NewHost(ctx, c, fmt.Sprint("host", i+1)); err != nil {
 			return "", err
@@ -110,13 +110,7 @@ func (g *migratedGuest) run(ctx context.Context, line ...string) error {
 
 // install copies the guests' root file system to the mount.
 func (g *migratedGuest) install(ctx context.Context) error {
-	out, err := exec.CommandContext(ctx, guestScript, "files").Output()
-	files := strings.Split(strings.TrimSpace(string(out)), "\n")
-	if err != nil || len(files) != 3 {
-		return fmt.Errorf("guest's image: %v: %s", err, out)
-	}
-	g.kernel, g.initrd = files[0], files[1]
-	return g.run(ctx, "qemu-img", "convert", "-t", "none", "-f", "raw", "-O", "qcow2", files[2], rootDisk)
+	return g.run(ctx, "qemu-img", "convert", "-t", "none", "-f", "raw", "-O", "qcow2", g.image, rootDisk)
 }
 
 // boot starts the guest with the list of all files that it has synced before, which it verifies.
@@ -136,17 +130,6 @@ func (g *migratedGuest) boot(ctx context.Context) error {
 	return g.awaitFiles(ctx)
 }
 
-// said returns the rest of each whole line that the guest has begun with a prefix.
-func (g *migratedGuest) said(prefix string) (lines []string) {
-	text, _ := os.ReadFile(g.output()) // there is none before the first boot
-	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, prefix); ok && strings.HasSuffix(rest, "\n") {
-			lines = append(lines, rest)
-		}
-	}
-	return lines
-}
-
 // awaitFiles waits until the guest has synced some more files.
 func (g *migratedGuest) awaitFiles(ctx context.Context) error {
 	want := len(g.said("synced ")) + filesBetween
@@ -154,20 +137,6 @@ func (g *migratedGuest) awaitFiles(ctx context.Context) error {
 		return fmt.Errorf("the guest does not go on (see %s and %s): %w", g.output(), g.console(), err)
 	}
 	return nil
-}
-
-// poll waits until something is done, or has failed: for as long as a guest may take to boot.
-func poll(ctx context.Context, look func() (done bool, err error)) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	for {
-		if done, err := look(); done || err != nil {
-			return err
-		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
-	}
 }
 
 // refuseSecondHost tries to start the same guest on the other host.
@@ -215,26 +184,9 @@ func (g *migratedGuest) cutPower(ctx context.Context) error {
 	return dead.Mount(ctx)
 }
 
-// endLine removes the last line of the guest's output if that was cut short.
-func (g *migratedGuest) endLine() error {
-	text, err := os.ReadFile(g.output())
-	if err != nil {
-		return err
-	}
-	return os.Truncate(g.output(), int64(strings.LastIndexByte(string(text), '\n')+1))
-}
-
 // shutDown has the guest verify all files, and switch itself off.
 func (g *migratedGuest) shutDown(ctx context.Context) error {
-	line, err := net.Dial("unix", g.input(g.on))
-	if err != nil {
-		return err
-	}
-	defer line.Close()
-	if _, err := fmt.Fprintln(line, "stop"); err != nil {
-		return err
-	}
-	if err := g.awaitEnd(ctx, g.on); err != nil {
+	if err := stopGuest(ctx, g.hypervisor, g.on); err != nil {
 		return err
 	}
 	if got, want := strings.Join(g.said("verified "), ""), fmt.Sprintln(len(g.said("synced "))); got != want {

@@ -17,8 +17,11 @@ const guestMemory = "262152K"
 
 // plainQEMU is the hypervisor that starts QEMU itself.
 type plainQEMU struct {
-	g     *migratedGuest
-	hosts [2]*qemuProcess // nil: none runs there
+	g       *guestFiles
+	drive   string // options of the root disk
+	command func(ctx context.Context, host int, line ...string) *exec.Cmd
+	arrived func(context.Context) error // waits until a migrated guest has written
+	hosts   [2]*qemuProcess             // nil: none runs there
 }
 
 // qemuProcess is a QEMU with a connection to its monitor (QMP).
@@ -40,7 +43,7 @@ func (q *plainQEMU) line(host int) []string {
 	return []string{"qemu-system-x86_64", "-machine", "accel=tcg", "-cpu", "qemu64", "-m", guestMemory,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",
 		"-kernel", g.kernel, "-initrd", g.initrd, "-append", kernelArguments,
-		"-drive", "if=virtio,format=qcow2,cache=none,aio=native,discard=unmap,file=" + g.disk(), "-drive", "if=virtio,format=raw,readonly=on,file=" + g.job(),
+		"-drive", q.drive, "-drive", "if=virtio,format=raw,readonly=on,file=" + g.job(),
 		"-chardev", "file,id=console,append=on,path=" + g.console(), "-serial", "chardev:console",
 		"-chardev", "file,id=output,append=on,path=" + g.output(), "-serial", "chardev:output",
 		"-serial", "unix:" + q.input(host) + ",server=on,wait=off",
@@ -49,7 +52,7 @@ func (q *plainQEMU) line(host int) []string {
 
 // launch starts a QEMU, and waits until that has opened its disks.
 func (q *plainQEMU) launch(ctx context.Context, host int, more ...string) error {
-	p := &qemuProcess{command: q.g.hosts[host].Command(ctx, "", append(q.line(host), more...)...), ended: make(chan struct{})}
+	p := &qemuProcess{command: q.command(ctx, host, append(q.line(host), more...)...), ended: make(chan struct{})}
 	p.command.Stderr = &p.said
 	if err := p.command.Start(); err != nil {
 		return err
@@ -88,7 +91,7 @@ func (q *plainQEMU) migrate(ctx context.Context, from, to int) error {
 		return status == "completed", err
 	})
 	if err == nil {
-		err = q.g.awaitFiles(ctx)
+		err = q.arrived(ctx)
 	}
 	return errors.Join(err, q.end(from))
 }

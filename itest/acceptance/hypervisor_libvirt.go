@@ -27,6 +27,7 @@ for dir in /run /var/lib /var/cache /sys/fs/cgroup; do mount -t tmpfs none $dir;
 mount --bind passwd /etc/passwd
 mount --bind group /etc/group
 mount --bind log /var/log
+mount --bind hosts /etc/hosts
 mount --bind . /etc/libvirt
 echo "unix_sock_dir = \"$0\"
 auth_unix_rw = \"none\"
@@ -36,9 +37,8 @@ until virsh -c "qemu+unix:///system?socket=$0/libvirt-sock" version > /dev/null 
 echo ready
 wait`
 
-// libvirtQEMU is qemu.conf. Its first line is the one that docs/how-to/mount.md asks for.
-const libvirtQEMU = `remember_owner = 0
-user = "root"
+// libvirtQEMU is the part of qemu.conf that lets libvirt run in the namespaces of a trial.
+const libvirtQEMU = `user = "root"
 group = "root"
 security_driver = "none"
 stdio_handler = "file"
@@ -48,15 +48,13 @@ max_core = 0
 `
 
 const libvirtDomain = `<domain type='qemu'>
-  <name>guest</name>
+  <name>%s</name>
   <memory unit='MiB'>256</memory>
   <os><type arch='x86_64' machine='pc'>hvm</type><kernel>%s</kernel><initrd>%s</initrd><cmdline>%s</cmdline></os>
   <features><acpi/></features>
   <on_reboot>destroy</on_reboot>
   <devices>
-    <disk type='file'>
-      <driver name='qemu' type='qcow2' cache='none' io='native' discard='unmap'/><source file='%s'/><target dev='vda' bus='virtio'/>
-    </disk>
+%s
     <disk type='file'><driver name='qemu' type='raw'/><source file='%s'/><target dev='vdb' bus='virtio'/><readonly/></disk>
     <serial type='file'><source path='%s' append='on'/></serial>
     <serial type='file'><source path='%s' append='on'/></serial>
@@ -70,27 +68,27 @@ const libvirtDomain = `<domain type='qemu'>
 
 // libvirt is the hypervisor that has a libvirtd on each host.
 type libvirt struct {
-	g       *migratedGuest
-	daemons [2]*cluster.Process // each ends with its guests; nil: it is not running
-}
-
-func (j *runner) mountLibvirt(ctx context.Context) (string, error) {
-	if workload.Need("libvirtd", "virsh") != nil {
-		return "", errors.New("libvirt is missing: install libvirt-daemon, libvirt-daemon-driver-qemu and libvirt-clients")
-	}
-	return j.migrate(ctx, newLibvirt)
+	g                  *guestFiles
+	name               string                  // of the domain
+	names              [2]string               // of the hosts
+	enter              func(host int) []string // the beginning of a command line in the host's network
+	qemuConf, etcHosts string
+	daemons            [2]*cluster.Process // each ends with its guests; nil: it is not running
 }
 
 // newLibvirt describes the guest. That gets a copy of the kernel, as libvirt changes the owners of
 // a guest's files.
-func newLibvirt(ctx context.Context, g *migratedGuest) (hypervisor, error) {
-	l := &libvirt{g: g}
-	domain := fmt.Sprintf(libvirtDomain, filepath.Join(g.dir, filepath.Base(g.kernel)), filepath.Join(g.dir, filepath.Base(g.initrd)),
-		kernelArguments, g.disk(), g.job(), g.console(), g.output())
-	return l, errors.Join(g.run(ctx, "cp", g.kernel, g.initrd, g.dir), os.WriteFile(l.domain(), []byte(domain), 0o644))
+func newLibvirt(ctx context.Context, g *guestFiles, name, disk string) (*libvirt, error) {
+	if workload.Need("libvirtd", "virsh") != nil {
+		return nil, errors.New("libvirt is missing: install libvirt-daemon, libvirt-daemon-driver-qemu and libvirt-clients")
+	}
+	l := &libvirt{g: g, name: name, names: [2]string{"host1", "host2"}, qemuConf: libvirtQEMU, etcHosts: "127.0.0.1 localhost\n"}
+	domain := fmt.Sprintf(libvirtDomain, name, filepath.Join(g.dir, filepath.Base(g.kernel)), filepath.Join(g.dir, filepath.Base(g.initrd)),
+		kernelArguments, disk, g.job(), g.console(), g.output())
+	return l, errors.Join(exec.CommandContext(ctx, "cp", g.kernel, g.initrd, g.dir).Run(), os.WriteFile(l.domain(), []byte(domain), 0o644))
 }
 
-func (l *libvirt) domain() string      { return filepath.Join(l.g.dir, "guest.xml") }
+func (l *libvirt) domain() string      { return filepath.Join(l.g.dir, l.name+".xml") }
 func (l *libvirt) dir(host int) string { return filepath.Join(l.g.dir, fmt.Sprint("libvirt", host+1)) }
 
 func (l *libvirt) uri(host int) string {
@@ -102,11 +100,12 @@ func (l *libvirt) serve(ctx context.Context, host int) error {
 	if l.daemons[host] != nil {
 		return nil
 	}
-	dir, name := l.dir(host), fmt.Sprint("host", host+1)
-	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "qemu.conf"), []byte(libvirtQEMU), 0o644)); err != nil {
+	dir, name := l.dir(host), l.names[host]
+	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "qemu.conf"), []byte(l.qemuConf), 0o644),
+		os.WriteFile(filepath.Join(dir, "hosts"), []byte(l.etcHosts), 0o644)); err != nil {
 		return err
 	}
-	line := append(l.g.hosts[host].Enter(), "unshare", "--mount", "--uts", "--net", "--pid", "--mount-proc", "--kill-child", "sh", "-c", libvirtScript, dir, name)
+	line := append(l.enter(host), "unshare", "--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-c", libvirtScript, dir, name)
 	daemon, err := cluster.Start(ctx, "libvirtd", dir+".log", nil, line...)
 	if err == nil {
 		l.daemons[host] = daemon
@@ -139,7 +138,7 @@ func (l *libvirt) migrate(ctx context.Context, from, to int) error {
 	if err := l.serve(ctx, to); err != nil {
 		return err
 	}
-	_, err := l.virsh(ctx, from, "migrate", "--live", "--unsafe", "guest", l.uri(to), "unix://"+filepath.Join(l.dir(to), "incoming"))
+	_, err := l.virsh(ctx, from, "migrate", "--live", "--unsafe", l.name, l.uri(to), "unix://"+filepath.Join(l.dir(to), "incoming"))
 	return err
 }
 
