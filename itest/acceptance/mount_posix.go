@@ -33,7 +33,7 @@ func (f *mountFlags) add() {
 	flag.DurationVar(&f.time, "posix", time.Hour, "how long the trial mount-posix lasts")
 	flag.Float64Var(&f.cores, "cores", 0, "processor `CORES` that the trial mount-posix may use on average; 0: all")
 	flag.StringVar(&f.pjdfstest, "pjdfstest", "", "`FOLDER` in which pjdfstest was built (default: that of the program in PATH)")
-	flag.IntVar(&f.migrations, "migrations", 10, "live migrations in the trial mount-migration")
+	flag.IntVar(&f.migrations, "migrations", 10, "live migrations in each trial that migrates a guest")
 }
 
 const (
