@@ -31,7 +31,8 @@ func FillCopy(cfg Config) func(ctx context.Context, meta metapb.MetaClient, as *
 			if err != nil {
 				return err
 			}
-			defer context.AfterFunc(ctx, func() { v.loseLease(context.Cause(ctx).Error()) })() // Close must not wait for anything
+			interrupt := func() { v.loseLease("the merging of levels was interrupted; users of the volume are not affected") }
+			defer context.AfterFunc(ctx, interrupt)() // Close must not wait for anything
 			return errors.Join(v.fillCopy(base, progress), v.Close())
 		})
 	}

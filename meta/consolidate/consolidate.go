@@ -16,7 +16,6 @@
 package consolidate
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -78,19 +77,18 @@ type Engine struct {
 	work   sync.WaitGroup
 
 	mu   sync.Mutex
-	jobs map[uint64]*job // by volume
+	jobs map[string]*job // by the ID of the original, which a rollback does not change
 }
 
 // job is the work on one copy.
 type job struct {
-	original []byte
-	urgent   bool
-	cancel   context.CancelFunc // nil: no goroutine works on it
-	filled   filled
-	reached  atomic.Int64
-	blocked  error // why it waits; nil: it does not
-	again    time.Time
-	pause    time.Duration
+	urgent  bool
+	cancel  context.CancelFunc // nil: no goroutine works on it
+	filled  filled
+	reached atomic.Int64
+	blocked error // why it waits; nil: it does not
+	again   time.Time
+	pause   time.Duration
 }
 
 // filled identifies the lease under which a copy has received all its data.
@@ -98,7 +96,7 @@ type filled struct{ file, epoch uint64 }
 
 // New returns an engine that does nothing before Run.
 func New(l Leader, log *slog.Logger) *Engine {
-	return &Engine{leader: l, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[uint64]*job{}}
+	return &Engine{leader: l, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[string]*job{}}
 }
 
 // Kick makes the engine look for work. It does not block.
@@ -131,7 +129,7 @@ func (e *Engine) List(path string) (list []*metapb.Consolidation, err error) {
 	err = e.leader.View(func(v *fsm.View) error {
 		for _, c := range v.Copies() {
 			out := &metapb.Consolidation{Path: v.Path(c.Volume), Depth: uint32(c.Depth), Merged: uint32(c.Levels), Size: c.Size}
-			if j := e.jobs[c.Volume]; j != nil && bytes.Equal(j.original, c.Original) {
+			if j := e.jobs[string(c.Original)]; j != nil {
 				if out.Done = uint64(j.reached.Load()); j.blocked != nil {
 					out.Blocked = j.blocked.Error()
 				}
@@ -153,13 +151,9 @@ func (e *Engine) scan(ctx context.Context) bool {
 		copies := v.Copies()
 		e.dropJobs(copies)
 		for _, c := range copies {
-			if e.jobs[c.Volume] == nil {
-				e.jobs[c.Volume] = &job{original: c.Original}
-			}
-			if j := e.jobs[c.Volume]; bytes.Equal(j.original, c.Original) {
-				j.urgent = c.Urgent()
-				e.advance(ctx, v, c, j)
-			}
+			j := cmp.Or(e.jobs[string(c.Original)], &job{})
+			e.jobs[string(c.Original)], j.urgent = j, c.Urgent()
+			e.advance(ctx, v, c, j)
 		}
 		return nil
 	})
@@ -171,17 +165,17 @@ func (e *Engine) scan(ctx context.Context) bool {
 
 // dropJobs ends the jobs whose copies are no longer wanted. Called with mu held.
 func (e *Engine) dropJobs(copies []*fsm.Copy) {
-	wanted := map[uint64][]byte{}
+	wanted := map[string]bool{}
 	for _, c := range copies {
-		wanted[c.Volume] = c.Original
+		wanted[string(c.Original)] = true
 	}
-	for volume, j := range e.jobs {
+	for original, j := range e.jobs {
 		switch {
-		case bytes.Equal(wanted[volume], j.original):
+		case wanted[original]:
 		case j.cancel != nil:
 			j.cancel()
 		default:
-			delete(e.jobs, volume)
+			delete(e.jobs, original)
 		}
 	}
 }
