@@ -52,7 +52,8 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	p := gone.Policy // the directories that it was inherited from may be deleted
 	tombstone := tx.count(lastNodeKey)
 	t := &fsmpb.Node{Parent: Root, Name: gone.Path[1:] + deletedSuffix, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
-		Own: &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier}, Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
+		Own:     &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier},
+		Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
 	tx.putNode(tombstone, t)
 	tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
 	tx.delete(tx.reservations, nodeKey(id))
