@@ -2,6 +2,7 @@ package nbd
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,10 +25,15 @@ const (
 // maxExports is how many exports of a server are listed at most.
 const maxExports = 1 << 16
 
+// detachedPrefix begins the text of a refusal that lasts until the server's host is attached to the
+// volume. The protocol has only one reply type for temporary and permanent refusals.
+const detachedPrefix = "not attached: "
+
 // Reasons why a server does not give access to an export.
 var (
 	ErrNoExport = errors.New("no such export")
 	ErrNeedsTLS = errors.New("the server requires TLS")
+	ErrDetached = errors.New("the server's host is not attached to the volume")
 	ErrRefused  = errors.New("the server refused the request")       // for now: the volume may be in use elsewhere
 	ErrServer   = errors.New("the server violated the NBD protocol") // or there is no server
 )
@@ -231,6 +237,10 @@ func refusal(kind uint32, text []byte) error {
 		err = ErrNoExport
 	case repErrTLSReqd:
 		err = ErrNeedsTLS
+	case repErrPolicy:
+		if reason, found := bytes.CutPrefix(text, []byte(detachedPrefix)); found {
+			err, text = ErrDetached, reason
+		}
 	}
 	if len(text) > 0 {
 		return fmt.Errorf("%w: %q", err, text)

@@ -145,6 +145,8 @@ func (n *negotiation) refuseExport(name string, err error) {
 		n.refuse(repErrTLSReqd, fmt.Sprintf("volume %q: %v without TLS", name, err))
 	case errors.Is(err, block.ErrNotFound):
 		n.refuse(repErrUnknown, fmt.Sprintf("volume %q: %v", name, err))
+	case errors.Is(err, block.ErrDetached):
+		n.refuse(repErrPolicy, fmt.Sprintf("%svolume %q: %v", detachedPrefix, name, err))
 	default: // the volume may exist
 		n.refuse(repErrPolicy, fmt.Sprintf("volume %q: %v", name, err))
 	}
