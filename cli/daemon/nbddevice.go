@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -42,7 +41,7 @@ func MapError(err error) error {
 		return cmdutil.Coded(cmdutil.ExitUnreachable, err)
 	case errors.Is(err, attach.ErrNotMapped), notExported(err):
 		return cmdutil.Coded(cmdutil.ExitNotFound, err)
-	case errors.Is(err, attach.ErrMapped), errors.Is(err, attach.ErrInUse):
+	case errors.Is(err, attach.ErrMapped), errors.Is(err, attach.ErrInUse), errors.Is(err, attach.ErrFenced), errors.Is(err, nbd.ErrDetached):
 		return cmdutil.Coded(cmdutil.ExitRefused, err)
 	}
 	return err
@@ -51,10 +50,7 @@ func MapError(err error) error {
 // notExported reports whether all servers have answered that they have no such export for the
 // kernel, which cannot encrypt. A server that does not answer may have it.
 func notExported(err error) bool {
-	if several, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(several.Unwrap(), func(one error) bool { return !notExported(one) })
-	}
-	return errors.Is(err, nbd.ErrNoExport) || errors.Is(err, nbd.ErrNeedsTLS)
+	return attach.AllServers(err, nbd.ErrNoExport, nbd.ErrNeedsTLS)
 }
 
 // flushNoticeDelay is how long a flush takes before unmap reports that it is waiting.

@@ -30,6 +30,9 @@
 // are hints: the kernel's answer decides. Before Linux 5.14 the kernel only tells whether a device
 // is still the one that the record was made for (Host.instance).
 //
+// A device whose servers' hosts are detached from the volume is ended instead of reconnected, so
+// that its requests fail at once and cannot take effect after a later attachment (fence.go).
+//
 // The supervisor asks the server for the volume's size at intervals. It gives the device a new size
 // in a call of its own, while all connections work (grow.go).
 //

@@ -213,6 +213,8 @@ type bench struct {
 	path   string // of the server's socket
 	server *nbd.Server
 	device block.Device
+	refuse error                       // of the next server's catalog
+	verify func(context.Context) error // of the next mapping
 }
 
 func newBench(t *testing.T) *bench {
@@ -233,7 +235,10 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
-type oneVolume struct{ device block.Device }
+type oneVolume struct {
+	device block.Device
+	refuse error
+}
 
 func (o oneVolume) List(context.Context) ([]block.VolumeInfo, error) {
 	return []block.VolumeInfo{{Name: "v", Size: o.device.Size()}}, nil
@@ -243,7 +248,7 @@ func (o oneVolume) Open(_ context.Context, name string) (block.Device, block.Vol
 	if name != "v" {
 		return nil, block.VolumeInfo{}, block.ErrNotFound
 	}
-	return undying{o.device}, block.VolumeInfo{Name: "v", Size: o.device.Size()}, nil
+	return undying{o.device}, block.VolumeInfo{Name: "v", Size: o.device.Size()}, o.refuse
 }
 
 type undying struct{ block.Device }
@@ -257,7 +262,7 @@ func (b *bench) serve() {
 		b.t.Fatal(err)
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false) // a killed server leaves its socket too, until there is another one
-	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device}})
+	b.server = nbd.New(nbd.Config{Catalog: oneVolume{b.device, b.refuse}})
 	go b.server.Serve(l)
 }
 
@@ -282,8 +287,8 @@ func (b *bench) start(connections int) *mapped {
 	m := &mapped{end: cancel, done: make(chan error, 1)}
 	ready := make(chan Record, 1)
 	go func() {
-		m.done <- b.Map(ctx, Mapping{Volume: "v", Servers: []string{"unix:" + b.path}, Connections: connections, DeadTimeout: time.Minute, Log: testLog(b.t)},
-			func(r Record) { ready <- r })
+		m.done <- b.Map(ctx, Mapping{Volume: "v", Servers: []string{"unix:" + b.path}, Connections: connections, DeadTimeout: time.Minute, Log: testLog(b.t),
+			Verify: b.verify}, func(r Record) { ready <- r })
 	}()
 	select {
 	case m.Record = <-ready:

@@ -23,7 +23,8 @@ const (
 )
 
 // watchSize sends the size of the volume whenever it may have changed, until ctx ends. It has a
-// goroutine of its own, so that a silent server holds up nothing else.
+// goroutine of its own, so that a silent server holds up nothing else. It sends accessLost if the
+// device may have been fenced, which an idle device would not notice otherwise.
 func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 	sizes := make(chan int64)
 	known := k.device.Export.Size
@@ -34,12 +35,14 @@ func (k *supervisor) watchSize(ctx context.Context) <-chan int64 {
 				server = &k.want.Servers[0]
 			}
 			size, err := nbd.CurrentSize(ctx, *server, k.want.Volume, known)
-			if err != nil || size <= known {
+			if k.suggestsFencing(err) {
+				size = accessLost
+			} else if err != nil || size <= known {
 				continue // keep handles lost connections
 			}
 			select {
 			case sizes <- size:
-				known = size
+				known = max(known, size)
 			case <-ctx.Done():
 			}
 		}

@@ -34,6 +34,9 @@ type Mapping struct {
 	Connections int      // 1 if the export does not allow several
 	DeadTimeout time.Duration
 	Log         *slog.Logger
+	// Verify, if set, approves each reconnection. It returns ErrFenced if the device must end, and
+	// another error if that is not known yet.
+	Verify func(context.Context) error
 }
 
 // supervisor looks after a device's connections.
@@ -52,7 +55,8 @@ type supervisor struct {
 
 // Map maps a volume to a device, or takes over a device that has lost its supervisor. Then it calls
 // ready, and looks after the device until the device is unmapped. When ctx ends, the device stays
-// mapped, without a supervisor. Map returns nil in both cases.
+// mapped, without a supervisor. Map returns nil in both cases. If access to the volume is revoked,
+// Map ends the device and returns ErrFenced.
 func (h *Host) Map(ctx context.Context, want Mapping, ready func(Record)) error {
 	k := &supervisor{Host: h, want: want, log: want.Log.With("volume", want.Volume)}
 	lock, err := h.lock(want.Volume)
@@ -206,7 +210,7 @@ func (k *supervisor) keep(ctx context.Context, dead <-chan uint32, sizes <-chan 
 			}
 			reconnectAll = index == k.index && ok
 		case size := <-sizes:
-			k.bytes, reconnectAll = max(k.bytes, size), false
+			k.bytes, reconnectAll = max(k.bytes, size), size == accessLost
 		case <-look.C:
 			var err error
 			if reconnectAll, err = k.checkDevice(); err != nil {
@@ -241,6 +245,8 @@ func (k *supervisor) finish(ctx context.Context, err error) error {
 	case errors.Is(err, ErrGone):
 		k.log.Info("unmapped")
 		return k.forget(k.want.Volume)
+	case errors.Is(err, ErrFenced):
+		return errors.Join(err, k.abandon(ctx, err))
 	}
 	return err
 }
@@ -253,7 +259,7 @@ func (k *supervisor) reconnectAll(ctx context.Context) error {
 		switch {
 		case errors.Is(err, ErrAlive):
 			return nil
-		case errors.Is(err, ErrGone), ctx.Err() != nil:
+		case errors.Is(err, ErrGone), errors.Is(err, ErrFenced), ctx.Err() != nil:
 			return cmp.Or(ctx.Err(), err)
 		case err == nil:
 			k.log.Info("reconnected")
@@ -274,7 +280,7 @@ func (k *supervisor) reconnectAll(ctx context.Context) error {
 
 // reconnect gives the kernel one new connection.
 func (k *supervisor) reconnect(ctx context.Context) error {
-	l, e, err := k.dial(ctx)
+	l, e, err := k.redial(ctx)
 	if err != nil {
 		return err
 	}
