@@ -2,15 +2,18 @@ package nbd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
@@ -30,6 +33,7 @@ type mapOptions struct {
 	connections int
 	deadTimeout time.Duration
 	foreground  bool
+	attached    bool
 	cache       daemon.CacheOptions
 }
 
@@ -42,6 +46,11 @@ func mapCommand(env *cmdutil.Env) *cobra.Command {
 A background process reconnects the device when a connection fails. If that process exits, map the
 volume again to restart it without disturbing the device. The process logs to
 ` + attach.DefaultFolder + `/VOLUME.log.
+
+If the server's host is detached from the volume, the device fails all requests and is removed once
+its users have closed it. With --while-attached, the same happens if the volume is deleted or
+replaced by another of the same name. That option requires this host to be attached (see "pstorage
+attach") in the cluster given with -c.
 
 With a read cache (-C), no NBD server is required: the background process serves the device itself
 as a client of the cluster (-c). Each device needs its own cache file.
@@ -59,6 +68,7 @@ To map a volume at boot, enable pstorage-nbd@.service.`,
 	flags.IntVar(&o.connections, "connections", min(4, runtime.NumCPU()), "number of connections, if the server allows more than one")
 	flags.DurationVar(&o.deadTimeout, "dead-timeout", defaultDeadTimeout, "time that requests wait for an unreachable server before they fail")
 	flags.BoolVar(&o.foreground, "foreground", false, "run in the foreground until the device is unmapped")
+	flags.BoolVar(&o.attached, "while-attached", false, "reconnect only while this host is attached to the volume")
 	flags.StringVar(&env.LogLevel, "log-level", "info", "minimum log level: debug, info, warn or error")
 	return cmd
 }
@@ -103,6 +113,14 @@ func (o *mapOptions) supervise(cmd *cobra.Command, env *cmdutil.Env, name string
 		return err
 	}
 	m := attach.Mapping{Volume: name, Servers: o.servers.addresses, Connections: o.connections, DeadTimeout: o.deadTimeout, Log: logger}
+	if o.attached {
+		m.Verify = func(ctx context.Context) error { return verifyAttached(ctx, env.Admin(), name) }
+		if err := m.Verify(cmd.Context()); errors.Is(err, attach.ErrFenced) {
+			return admin.Errorf(admin.Refused, "%s is not attached to this host; run \"pstorage attach\" first", name)
+		} else if err != nil {
+			return err
+		}
+	}
 	if o.cache.Path != "" {
 		return serveMapped(env, cmd, h, m, o.cache)
 	}
@@ -117,6 +135,19 @@ func (o *mapOptions) supervise(cmd *cobra.Command, env *cmdutil.Env, name string
 			logger.Warn("cannot notify the service manager", "error", err)
 		}
 	}))
+}
+
+// verifyAttached returns attach.ErrFenced unless this host is attached to the volume. A new volume
+// does not inherit the attachments of a deleted one with the same name.
+func verifyAttached(ctx context.Context, c *admin.Client, volume string) error {
+	all, err := c.Attachments(ctx, volume, "")
+	if err != nil && admin.CodeOf(err) != admin.NotFound {
+		return err
+	}
+	if !slices.ContainsFunc(all, func(a views.Attachment) bool { return a.Local && a.State == "attached" }) {
+		return fmt.Errorf("%w: %s is no longer attached to this host", attach.ErrFenced, volume)
+	}
+	return nil
 }
 
 // mapInBackground leaves a process behind that maps the volume, and is the disk's supervisor.
