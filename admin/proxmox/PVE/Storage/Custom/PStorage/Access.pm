@@ -1,0 +1,137 @@
+package PVE::Storage::Custom::PStorage::Access;
+
+# Decides which hosts can access a disk. An active disk is attached to this host and mapped to a
+# device. An active snapshot is only mapped.
+#
+# Proxmox VE often leaves a disk active after it has used it, and it starts a failed node's guests
+# elsewhere without deactivating anything. The node that owns a guest therefore detaches the other
+# hosts. The target of a live migration does not own the guest yet, so it joins the source instead.
+
+use v5.36;
+
+use Exporter qw(import);
+use List::Util qw(first);
+
+use PVE::Storage::Custom::PStorage::Device;
+use PVE::Storage::Custom::PStorage::Host;
+use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
+
+our @EXPORT = qw(activate deactivate release);
+
+# Returns the state of this host's attachment, or "none" if it has never had one.
+my sub local_state ($attachments) {
+    my $attachment = first { $_->{local} } @$attachments;
+    return $attachment ? $attachment->{state} : 'none';
+}
+
+my sub other_hosts ($attachments) {
+    return map { $_->{host_id} } grep { !$_->{local} && $_->{state} ne 'detached' } @$attachments;
+}
+
+# The device of a fenced host cannot be flushed.
+my sub is_fenced ($attachments) { return local_state($attachments) =~ /\Adetach/ ? 1 : 0 }
+
+# An administrator marks a disk that several guests share by setting multi-attach=on.
+my sub is_shared ($cluster, $disk) {
+    return $cluster->existing_volume($disk->{name})->{multi_attach};
+}
+
+# Returns whether the disk's name does not identify the node that is entitled to it. Only then is a
+# host fenced for not answering. Otherwise a migration that coincides with a restart of the source's
+# targetd would take the disk from the running guest.
+my sub has_no_owner ($cluster, $disk) {
+    return 0 if $disk->{is_base};
+    return guest_location($disk->{vmid}) eq 'nowhere' || is_shared($cluster, $disk);
+}
+
+# Fences other hosts if this node owns the disk's guest.
+my sub evict ($cluster, $disk, @hosts) {
+    return if !@hosts || guest_location($disk->{vmid}) ne 'here' || is_shared($cluster, $disk);
+    $cluster->run(['detach', '--force', "--host=$_", $cluster->path($disk->{name})]) for @hosts;
+}
+
+my sub map_export ($cluster, $export, @arguments) {
+    map_device($export, '--cluster=' . $cluster->name, '--server=' . front_end_address(),
+        @arguments);
+}
+
+my sub activate_volume ($cluster, $disk) {
+    my $volume = $cluster->export($disk);
+    my $attachments = $cluster->attachments($disk) // $cluster->missing($disk->{name});
+    my $mapping = mapping($volume);
+    if ($mapping && local_state($attachments) ne 'attached') {
+        # This fails while the guest that was fenced still has the old device open. It must not
+        # reach the volume through the new attachment.
+        unmap_device($volume, discard => is_fenced($attachments));
+        undef $mapping;
+    }
+    # If the device is open, the guest is running here and may be migrating to the other host.
+    # Templates are read by any node.
+    my @others = other_hosts($attachments);
+    evict($cluster, $disk, @others)
+        if @others && !$disk->{is_base} && !($mapping && is_open($mapping));
+
+    my @fence = @others && has_no_owner($cluster, $disk) ? '--fence-dead' : ();
+    my $attach_and_map = sub {
+        $cluster->run(['attach', @fence, $volume]) if @fence || !$mapping;
+        map_export($cluster, $volume, '--while-attached') if !$mapping || !$mapping->{kept};
+    };
+    my $undo = sub {
+        return if $mapping;
+        unmap_device($volume, discard => 1);
+        $cluster->run(['detach', $volume]);
+    };
+    undo_on_error($attach_and_map, $undo);
+}
+
+# Another node can replace a snapshot with one of the same name, as each container backup does. A
+# file therefore records the UUID of the snapshot that the device shows.
+my sub activate_snapshot ($cluster, $disk) {
+    my $export = $cluster->export($disk);
+    my $uuid = $cluster->existing_snapshot($disk)->{uuid};
+    my $record = state_file($export, 'snapshot');
+    if ((readlink($record) // '') ne $uuid) {
+        unmap_device($export, discard => 1);
+        unlink($record);
+        symlink($uuid, $record) or die "cannot create $record: $!\n";
+    }
+    my $mapping = mapping($export);
+    map_export($cluster, $export) if !$mapping || !$mapping->{kept};
+}
+
+sub activate ($cluster, $disk) {
+    check_membership($cluster->name);
+    start_front_end();
+    my $lock = lock_device($cluster->export($disk));
+    return $disk->{snapshot}
+        ? activate_snapshot($cluster, $disk)
+        : activate_volume($cluster, $disk);
+}
+
+# Makes a disk inactive on this host. It fails if the device is in use. Returns the other hosts to
+# which the disk is attached.
+sub deactivate ($cluster, $disk) {
+    my $export = $cluster->export($disk);
+    my $lock = lock_device($export);
+    if ($disk->{snapshot}) {
+        unmap_device($export);
+        unlink(state_file($export, 'snapshot'));
+        return;
+    }
+    my $attachments = $cluster->attachments($disk);
+    unmap_device($export, discard => !$attachments || is_fenced($attachments));
+    return if !$attachments;
+    $cluster->run(['detach', $export]) if local_state($attachments) !~ /\A(?:none|detached)\z/;
+    return other_hosts($attachments);
+}
+
+# Prepares a disk for an operation that requires it to be unused: a rollback, a rename or a
+# deletion. Proxmox VE does not deactivate a disk before any of these.
+sub release ($cluster, $disk) {
+    my $volume = { %$disk, snapshot => undef };
+    my @others = deactivate($cluster, $volume);
+    deactivate($cluster, { %$disk, snapshot => $_ }) for mapped_snapshots($cluster->export($volume));
+    evict($cluster, $volume, @others);
+}
+
+1;

@@ -1,0 +1,145 @@
+package PVE::Storage::Custom::PStorage::Disks;
+
+# Creates, renames, resizes and deletes disks. Each function can be repeated after it was
+# interrupted. A function that creates or renames a disk returns its name in Proxmox VE.
+
+use v5.36;
+
+use Exporter qw(import);
+use List::Util qw(first);
+use POSIX qw(ceil);
+
+use PVE::Storage::Custom::PStorage::Access qw(activate release);
+use PVE::Storage::Custom::PStorage::Device qw(mapping wait_for_size);
+use PVE::Storage::Custom::PStorage::Names;
+use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
+use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot delete_snapshot);
+
+our @EXPORT = qw(
+    clone_disk create_disk create_template delete_disk move_volume rename_disk resize_disk
+);
+
+use constant {
+    SECTOR_SIZE => 512,
+    # The label with the previous name of a disk, by which a repeated rename finds its result.
+    RENAMED_LABEL => 'proxmox-renamed-from',
+};
+
+my sub whole_sectors ($bytes) {
+    return checked('size', sprintf('%.0f', ceil($bytes / SECTOR_SIZE) * SECTOR_SIZE), qr/[0-9]+/);
+}
+
+my sub with_base ($disk, $name) { return join('/', $disk->{base} // (), $name) }
+
+my sub has_changed ($cluster, $volume) {
+    return $volume->{allocated}
+        || $volume->{snapshot_count}
+        || @{ $cluster->attachments($volume) // [] };
+}
+
+# Runs a command that creates a volume under an unused name. The command can succeed although its
+# reply is lost, in which case the volume has to be deleted again.
+my sub create_volume ($cluster, $name, @command) {
+    my $undo = sub {
+        my $volume = $cluster->volume($name);
+        $cluster->run(['rm', '--yes', $cluster->path($name)])
+            if $volume && !has_changed($cluster, $volume);
+    };
+    undo_on_error(sub { $cluster->run(\@command, unless => ['exists']) }, $undo)
+        // die "volume '$name' already exists\n";
+}
+
+sub create_disk ($cluster, $vmid, $name, $bytes) {
+    my $size = whole_sectors($bytes);
+    my @volumes = $cluster->volumes;
+    $name = length($name) ? own_name($name, $vmid) : free_name($vmid, @volumes);
+    if (my $volume = first { $_->{name} eq $name } @volumes) {
+        my $is_blank = !$volume->{over} && !has_changed($cluster, $volume);
+        return $name if $is_blank && $volume->{size} == $size;    # left by an interrupted call
+        die "volume '$name' already exists\n";
+    }
+    $cluster->create_directory if !@volumes;
+    create_volume($cluster, $name, 'create', "--size=$size", $cluster->path($name));
+    return $name;
+}
+
+# Creates a linked clone of a template or of a snapshot.
+sub clone_disk ($cluster, $disk, $vmid) {
+    die "only a template or a snapshot can have linked clones, but '$disk->{name}' is neither\n"
+        if !$disk->{is_base} && !$disk->{snapshot};
+    my $name = free_name($vmid, $cluster->volumes);
+    my $source = $cluster->export({ %$disk, snapshot => $disk->{snapshot} // BASE_SNAPSHOT });
+    my @clone = ('clone', $source, $cluster->path($name));
+    if (!$disk->{snapshot}) {
+        # The template may have been enlarged since its snapshot was taken.
+        my $size = $cluster->existing_volume($disk->{name})->{size};
+        push @clone, "--size=$size", '--label=' . BASE_LABEL . "=$disk->{name}";
+    }
+    create_volume($cluster, $name, @clone);
+    return $disk->{snapshot} ? $name : "$disk->{name}/$name";
+}
+
+# Renames a volume. If the reply is lost, it finds out whether the rename took effect, because the
+# guest's configuration would otherwise keep a name that no longer exists.
+sub move_volume ($cluster, $from, $to) {
+    my $uuid = $cluster->existing_volume($from)->{uuid};
+    return if eval { $cluster->run(['rename', $cluster->path($from), $cluster->path($to)]) };
+    my $error = $@;
+    my $result = eval { $cluster->volume($to) };
+    die $error if !$result || $result->{uuid} ne $uuid;
+}
+
+# The snapshot precedes the rename, so that every volume with a template's name can be cloned.
+sub create_template ($cluster, $disk) {
+    die "volume '$disk->{name}' is already a template\n" if $disk->{is_base};
+    my $name = $disk->{name} =~ s/\Avm-/base-/r;
+    if ($cluster->volume($name)) {
+        die "volume '$name' already exists\n" if $cluster->volume($disk->{name});
+        return with_base($disk, $name);    # renamed by an interrupted call
+    }
+    release($cluster, $disk);
+    my $snapshot = { %$disk, snapshot => BASE_SNAPSHOT };
+    create_snapshot($cluster, $snapshot);
+    undo_on_error(sub { move_volume($cluster, $disk->{name}, $name) },
+        sub { delete_snapshot($cluster, $snapshot) });
+    return with_base($disk, $name);
+}
+
+sub rename_disk ($cluster, $disk, $vmid, $name) {
+    die "cannot rename the template '$disk->{name}'\n" if $disk->{is_base};
+    $name = own_name(parse_disk($name)->@{qw(name vmid)}) if length($name);
+    my @volumes = $cluster->volumes;
+    my @renamed = grep { ($_->{labels}{ +RENAMED_LABEL } // '') eq $disk->{name} } @volumes;
+    if (!first { $_->{name} eq $disk->{name} } @volumes) {
+        my $result = first { $name ? $_->{name} eq $name : $_->{name} =~ /\Avm-$vmid-/ } @renamed;
+        return volname_of($result // $cluster->missing($disk->{name}));
+    }
+    $name ||= free_name($vmid, @volumes);
+    die "volume '$name' already exists\n" if first { $_->{name} eq $name } @volumes;
+    release($cluster, $disk);
+    # An earlier disk may have had the same name.
+    $cluster->run(['label', $cluster->path($_->{name}), RENAMED_LABEL . '-']) for @renamed;
+    $cluster->run(['label', $cluster->path($disk->{name}), RENAMED_LABEL . "=$disk->{name}"]);
+    move_volume($cluster, $disk->{name}, $name);
+    return with_base($disk, $name);
+}
+
+# Returns when the device has grown too, because QEMU and resize2fs read its size next.
+sub resize_disk ($cluster, $disk, $bytes) {
+    my ($volume, $size) = ($cluster->export($disk), whole_sectors($bytes));
+    $cluster->run(['resize', "--size=$size", $volume]);
+    my $mapping = mapping($volume) // return;
+    activate($cluster, $disk) if !$mapping->{kept};
+    wait_for_size($volume, $size);
+}
+
+# The data remains for as long as a linked clone reads from one of the disk's snapshots.
+sub delete_disk ($cluster, $disk) {
+    release($cluster, $disk);
+    my $volume = $cluster->export($disk);
+    # An interrupted conversion to a template leaves this snapshot on an ordinary disk too.
+    $cluster->run(['snapshot', 'unprotect', $volume . '@' . BASE_SNAPSHOT], unless => ['not_found']);
+    $cluster->run(['rm', '--defer', '--yes', $volume], unless => ['not_found']);
+}
+
+1;

@@ -1,0 +1,103 @@
+package PVE::Storage::Custom::PStorage::Process;
+
+# Runs commands under taint mode and with a timeout. It does not use alarm, because Proxmox VE
+# enforces the timeouts of its locks with that.
+
+use v5.36;
+
+use Exporter qw(import);
+use IO::Select;
+use IPC::Open3 qw(open3);
+use JSON ();
+use Symbol qw(gensym);
+use Time::HiRes qw(CLOCK_MONOTONIC clock_gettime sleep);
+
+our @EXPORT = qw(last_error now one_line pstorage run_program undo_on_error wait_until);
+
+use constant {
+    SEARCH_PATH => '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
+    POLL_INTERVAL => 0.1,
+};
+
+sub now () { return clock_gettime(CLOCK_MONOTONIC) }
+
+sub one_line ($text) { return join(' ', split(' ', $text)) }
+
+# Polls a condition for a number of seconds, and returns whether it became true.
+sub wait_until ($timeout, $condition) {
+    my $deadline = now() + $timeout;
+    until ($condition->()) {
+        return 0 if now() >= $deadline;
+        sleep(POLL_INTERVAL);
+    }
+    return 1;
+}
+
+# Runs $action and returns its result. If it dies, runs $undo and dies with the first error, which
+# is the one that belongs in the task log.
+sub undo_on_error ($action, $undo) {
+    my $result;
+    return $result if eval { $result = $action->(); 1 };
+    my $error = $@;
+    eval { $undo->() };
+    die $error;
+}
+
+# Reads each pipe to its end, and returns the texts. Returns nothing after the deadline.
+my sub read_all ($deadline, @pipes) {
+    my %text = map { $_ => '' } @pipes;
+    my $select = IO::Select->new(@pipes);
+    while ($select->count) {
+        my $left = $deadline - now();
+        return if $left <= 0;
+        for my $pipe ($select->can_read($left)) {
+            my $count = sysread($pipe, $text{$pipe}, 1 << 16, length($text{$pipe}));
+            $select->remove($pipe) if !$count && (defined($count) || !$!{EINTR});
+        }
+    }
+    return map { /\A(.*)\z/s } @text{@pipes};
+}
+
+# Returns whether the program succeeded, and its untainted output and diagnostics.
+sub run_program ($timeout, @command) {
+    local $ENV{PATH} = SEARCH_PATH;
+    delete local @ENV{qw(BASH_ENV CDPATH ENV IFS NOTIFY_SOCKET TERM)};
+    my ($input, $output, $errors) = (gensym, gensym, gensym);
+    my $pid = eval { open3($input, $output, $errors, @command) }
+        or die "cannot run $command[0]: " . one_line($@ =~ s/.*failed: | at \S+ line .*//gr) . "\n";
+    close($input);
+    my $stop = sub { kill('KILL', $pid); waitpid($pid, 0) };
+    my $texts = undo_on_error(sub { [read_all(now() + $timeout, $output, $errors)] }, $stop);
+    if (!@$texts) {
+        $stop->();
+        return (0, '', sprintf('%s did not answer within %.1f s', $command[0], $timeout));
+    }
+    waitpid($pid, 0);
+    return ($? == 0, @$texts);
+}
+
+# Returns the error with which the diagnostics of "pstorage --json" end, as a code and a message.
+sub last_error ($diagnostics) {
+    my $line = (split("\n", $diagnostics))[-1] // 'the process was killed';
+    my $error = eval { JSON->new->decode($line) };
+    return ('failed', one_line($line)) if ref($error) ne 'HASH' || !$error->{code};
+    return ($error->{code}, one_line($error->{message}));
+}
+
+# Runs "pstorage --json" and returns its result. Returns undef if the command fails with one of the
+# error codes in $options{unless}.
+sub pstorage ($timeout, $arguments, %options) {
+    my ($ok, $output, $diagnostics) = run_program($timeout, 'pstorage', '--json', @$arguments);
+    if (!$ok) {
+        my ($code, $message) = last_error($diagnostics);
+        return undef if grep { $_ eq $code } @{ $options{unless} // [] };
+        die(($options{context} // '') . "$message\n");
+    }
+    return [] if $output !~ /\S/;
+    my $result;
+    eval { $result = JSON->new->allow_nonref->decode($output); 1 }
+        or die "pstorage printed invalid JSON for: @$arguments\n";
+    return $result // [];
+}
+
+1;
