@@ -117,7 +117,7 @@ uninstall: build
 	rm -f "$(DESTDIR)$(PREFIX)/bin/pstorage"
 	$(RELOAD)
 
-## packages   Build a deb and an rpm for GOARCH in PACKAGES (bin). Set VERSION to name them.
+## packages   Build the debs and the rpm for GOARCH in PACKAGES (bin). Set VERSION to name them.
 packages: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 packages: build .cache/nfpm-$(NFPM)/nfpm
 	tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && umask 022 && \
