@@ -55,6 +55,8 @@ type runner struct {
 
 	pictures string // folder for those of the web console
 
+	proxmoxSources string // directories with the modules of Proxmox VE, separated by commas
+
 	debian string // releases of Debian whose kernels the guests have, separated by commas
 }
 
@@ -120,6 +122,8 @@ var trials = []trial{
 	{"libvirt-migration", (*runner).libvirtMigration},
 	{"frozen-host", (*runner).frozenHost},
 	{"guest-mount", (*runner).guestMount},
+	{"proxmox", (*runner).proxmox},
+	{"proxmox-kernel", (*runner).proxmoxKernel},
 	{"packages-deb", packagesDeb},
 	{"packages-rpm", packagesRPM},
 	{"packages-release", packagesRelease},
@@ -146,7 +150,7 @@ func run() int {
 	flag.IntVar(&j.mds, "mds", 3, "metadata servers of the cluster that faults are done to")
 	flag.DurationVar(&j.faultTime, "faults", 2*time.Minute, "how long faults are done, one every 10 s")
 	flag.DurationVar(&j.faultHold, "hold", 6500*time.Millisecond, "how long each fault lasts (a chunk server may be silent for some 5 s)")
-	flag.StringVar(&j.kinds, "kinds", "", "kinds of fault, also of the trial alarms, or events of the trial failover, whose name this `REGEX` matches")
+	flag.StringVar(&j.kinds, "kinds", "", "kinds of fault, also of the trial alarms, events of failover or scenarios of proxmox, whose name this `REGEX` matches")
 	flag.BoolVar(&j.plain, "plain", false, "do faults to a cluster in which nobody has to prove who they are, and nothing is encrypted")
 	flag.IntVar(&j.moves, "moves", 100, "planned moves in the trial failover")
 	flag.IntVar(&j.rounds, "rounds", 3, "how often each event of the trial failover happens")
@@ -161,6 +165,7 @@ func run() int {
 	flag.StringVar(&j.raced, "raced", "", "the program built with the race detector, for logins and abuse (default: build it, which needs a C compiler)")
 	flag.StringVar(&j.debian, "debian", "bullseye,bookworm,trixie",
 		"`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
+	flag.StringVar(&j.proxmoxSources, "proxmox", "", "`DIRS` for the trial proxmox, separated by commas, each with lib/PVE and bin/pvesm of a Proxmox VE version")
 	flag.StringVar(&j.pictures, "pictures", "", "`DIR` for pictures of the web console (default: none are taken)")
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	j.mount.add()
