@@ -189,6 +189,7 @@ type path struct {
 	cancel   context.CancelFunc
 	ended    chan struct{}                    // closed when open has returned
 	lost     atomic.Bool                      // the device is unusable: the volume has to be opened again
+	barred   atomic.Bool                      // the host was detached, so this session never opens the volume again
 	late     bool                             // the LUN was added during the session
 	met      bool                             // the initiator has used it; used by the reader
 	warned   int                              // unit attentions sent because of replaced; used by the reader
@@ -216,7 +217,7 @@ const (
 )
 
 // newPath begins to open a LUN for a session. It sends the result of the first attempt to first.
-// Further attempts follow until one succeeds or the path is closed. Called with mu held.
+// Further attempts follow until one succeeds, or the path is barred or closed. Called with mu held.
 func (s *session) newPath(l LUN, first chan<- error) *path {
 	p := &path{sess: s, lun: l, meter: s.srv.metrics.meter(l.Volume), ended: make(chan struct{}), late: first == nil}
 	p.ctx, p.cancel = context.WithCancel(s.srv.ctx)
@@ -237,11 +238,12 @@ func (p *path) open(first chan<- error) {
 		if err == nil {
 			p.attach(u)
 		}
+		p.barred.Store(errors.Is(err, block.ErrDetached))
 		if first != nil {
 			first <- err
 			first = nil
 		}
-		if err == nil || retry.Sleep(p.ctx, backoff.NextBackOff()) != nil {
+		if err == nil || p.barred.Load() || retry.Sleep(p.ctx, backoff.NextBackOff()) != nil {
 			return
 		}
 	}

@@ -54,7 +54,7 @@ func (p *path) awaitOpen() *openLUN {
 
 // answerUnopened answers a command to a LUN whose volume is not open.
 func (s *session) answerUnopened(t *task) {
-	u := scsi.Unopened{Removable: t.path.lun.Removable, Port: t.path.port()}
+	u := scsi.Unopened{Removable: t.path.lun.Removable, Barred: t.path.barred.Load(), Port: t.path.port()}
 	if info := t.path.identity.Load(); info != nil {
 		u.ID = &info.ID
 	}

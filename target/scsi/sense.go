@@ -44,6 +44,7 @@ const (
 	ascParameterListLength   code = 0x1a00
 	ascMiscompare            code = 0x1d00
 	ascInvalidOpcode         code = 0x2000
+	ascNoAccessRights        code = 0x2002
 	ascRange                 code = 0x2100
 	ascInvalidFieldCDB       code = 0x2400
 	ascNoLU                  code = 0x2500

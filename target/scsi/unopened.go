@@ -6,6 +6,7 @@ package scsi
 type Unopened struct {
 	ID        *[16]byte // of the volume; nil: not known yet
 	Removable bool
+	Barred    bool // it will not be opened, so commands fail instead of getting BUSY
 	Port      Port // of the nexus that sends the command
 }
 
@@ -15,7 +16,7 @@ func (u *Unopened) Prepare(t *Task, luns ...uint64) {
 	case t.CDB[0] == opReportLUNs:
 		NoLU(t, true, luns...)
 	case t.CDB[0] != opInquiry || t.CDB[1]&3 == 1 && !u.knows(t.CDB[2]):
-		t.Refuse(Busy)
+		u.refuse(t)
 	default:
 		t.Buf = make([]byte, maxInquiry)
 		lu := &LU{}
@@ -26,6 +27,12 @@ func (u *Unopened) Prepare(t *Task, luns ...uint64) {
 		t.nexus, t.lu = &Nexus{lu: lu, port: u.Port}, lu
 		startInquiry(t)
 		t.nexus, t.lu = nil, nil
+	}
+}
+
+func (u *Unopened) refuse(t *Task) {
+	if t.Refuse(Busy); u.Barred {
+		t.fail(keyIllegal, ascNoAccessRights)
 	}
 }
 
