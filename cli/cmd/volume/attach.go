@@ -14,6 +14,14 @@ import (
 
 const hostUsage = "`NAME` or ID of the host (default: this host)"
 
+// checkHost refuses an empty --host, as from an unset variable, which would select the wrong host.
+func checkHost(cmd *cobra.Command, _ []string) error {
+	if host := cmd.Flag("host"); host.Changed && host.Value.String() == "" {
+		return cmdutil.Usagef("--host is empty; omit it to select this host")
+	}
+	return nil
+}
+
 // AttachCommand returns the command attach.
 func AttachCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.AttachOptions
@@ -30,7 +38,7 @@ Otherwise they can reconnect and write outdated data.`,
 		Example: `  pstorage -c pcs1 attach vm1
   pstorage -c pcs1 attach vm1 --host b2
   pstorage -c pcs1 attach vm1 --fence-dead    # restart a guest whose host has failed`,
-		Args: cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
+		Args: cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes, PreRunE: checkHost,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a, err := env.Admin().Attach(cmd.Context(), args[0], o)
 			return env.Result(a, err, "attached %s to host %s", a.Volume, a.Host)
@@ -56,7 +64,7 @@ unresponsive host takes about 6 seconds. If the command fails or is interrupted,
 		Example: `  pstorage -c pcs1 detach vm1
   pstorage -c pcs1 detach vm1 --host b1 --force
   pstorage -c pcs1 detach vm1 --host b1 --forget`,
-		Args: cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
+		Args: cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes, PreRunE: checkHost,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			a, err := env.Admin().Detach(cmd.Context(), args[0], o)
 			return env.Result(a, err, "detached %s from host %s", a.Volume, a.Host)
@@ -64,7 +72,7 @@ unresponsive host takes about 6 seconds. If the command fails or is interrupted,
 	}
 	cmd.Flags().StringVar(&o.Host, "host", "", hostUsage)
 	cmd.Flags().BoolVarP(&o.Force, "force", "f", false, "detach even if the host has the volume open; its clients get I/O errors")
-	cmd.Flags().BoolVar(&o.Forget, "forget", false, "delete the host's record afterwards, so that it is no longer barred")
+	cmd.Flags().BoolVar(&o.Forget, "forget", false, "delete the host's record afterwards, so that it is no longer barred (not with --force)")
 	return cmd
 }
 
@@ -80,7 +88,9 @@ writes may still take effect; repeat "pstorage detach" to complete the fencing. 
 host has the volume's lease, and forwarding if it sends its requests to the holder.`,
 		Example: "  pstorage -c pcs1 attachments vm1\n  pstorage -c pcs1 attachments --host b1",
 		Args:    cmdutil.AtMost(1), ValidArgsFunction: env.CompleteVolumes,
-		RunE: func(cmd *cobra.Command, args []string) error { return listAttachments(cmd.Context(), env, append(args, "")[0], host) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return listAttachments(cmd.Context(), env, append(args, "")[0], host)
+		},
 	}
 	cmd.Flags().StringVar(&host, "host", "", "list only the host with this `NAME` or ID")
 	return cmd
