@@ -26,10 +26,24 @@ type AttachOptions struct {
 // Attach allows a host's front ends to serve a volume, together with those of other attached hosts.
 // It can be repeated.
 func (c *Client) Attach(ctx context.Context, volume string, o AttachOptions) (views.Attachment, error) {
-	return c.changeAttachment(ctx, "attach "+volume, o.Host,
+	a, err := c.changeAttachment(ctx, "attach "+volume, o.Host,
 		func(ctx context.Context, s metapb.AttachmentsClient, host *metapb.HostName) (*metapb.VolumeAttachment, error) {
 			return s.AttachVolume(ctx, &metapb.AttachVolumeRequest{Path: NamespacePath(volume), Host: host, ReadOnly: o.ReadOnly, FenceDead: o.FenceDead})
 		})
+	if err == nil && o.FenceDead {
+		c.reportBarred(ctx, volume)
+	}
+	return a, err
+}
+
+// reportBarred names the hosts that are fenced off a volume, by this call or an earlier one.
+func (c *Client) reportBarred(ctx context.Context, volume string) {
+	all, _ := c.Attachments(ctx, volume, "") // the attachment has succeeded either way
+	for _, a := range all {
+		if a.State == "detached" {
+			c.notify(Info, "host %s is fenced off %s", a.Host, volume)
+		}
+	}
 }
 
 // DetachOptions modify Detach.

@@ -120,5 +120,10 @@ func TestBadAttachmentsAreRefused(t *testing.T) {
 	wantError(t, err, admin.Invalid, `host "misspelled" is unknown`)
 	_, err = c.Detach(ctx, "demo", admin.DetachOptions{Force: true, Forget: true})
 	wantError(t, err, admin.Invalid, "must stay barred")
+	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"192.0.2.1"}}))
+	ok(c.CreateVolume(ctx, "lun", admin.VolumeOptions{Size: 1 << 20}))
+	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Volume: "lun"}))
+	_, err = c.Detach(ctx, "lun", admin.DetachOptions{Force: true})
+	wantError(t, err, admin.Refused, "is a LUN of target")
 	wantStates(t, c, "demo attached read-write idle local=true")
 }

@@ -25,7 +25,7 @@ func (c *Client) requireProvisioning(ctx context.Context, feature string) error 
 		}
 	}
 	if err != nil {
-		return c.Explain("check the metadata level", err)
+		return c.Explain("contact the cluster", err)
 	}
 	if reply.GetLevel() < provisioningLevel {
 		return Errorf(Refused, "cannot use %s below metadata level %d; %w", feature, provisioningLevel, fsm.ErrLevel)

@@ -3,7 +3,9 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"os/exec"
+	"path"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
+	initiator "pstorage/itest/harness/iscsi"
 	"pstorage/itest/harness/nbd"
 )
 
@@ -118,6 +121,51 @@ func TestAFrozenHostChangesNothingAfterItWasFenced(t *testing.T) {
 	client := connect(t, a.NBD("v"))
 	defer client.Close()
 	must(t, model.Verify(client))
+}
+
+func TestAFrozenHostIsFencedAlthoughItWasOnlyForwarding(t *testing.T) {
+	t.Parallel()
+	c, a, b := twoHosts(t)
+	command(t, c, "set-attr", "v", "multi-attach=on")
+	holder, frozen := connect(t, b.NBD("v")), connect(t, a.NBD("v"))
+	defer holder.Close()
+	defer frozen.Close()
+	must(t, a.Pause())
+	late := make(chan error, 1)
+	go func() { late <- frozen.Write([]byte(strings.Repeat("late", 1024)), 0) }()
+	out, err := b.Run(newContext(t), "attach", "v", "--fence-dead")
+	must(t, errors.Join(err, a.Signal(syscall.SIGCONT)))
+	if err := <-late; err == nil || !strings.Contains(out, "is fenced off v") {
+		t.Errorf("the write of the frozen host: %v; attach has printed %q", err, out)
+	}
+	must(t, expected.New(mib, 3).Verify(holder))
+	wantRefusal(t, a)
+	if out, err := b.Run(newContext(t), "detach", "v", "--host", "", "--force"); err == nil || !strings.Contains(out, "--host is empty") {
+		t.Errorf("detach with an empty host: %v: %s", err, out)
+	}
+}
+
+func TestAnInitiatorOfAFencedHostGetsErrors(t *testing.T) {
+	t.Parallel()
+	_, a, b := twoHosts(t)
+	disk, err := url.Parse(a.ISCSI("v"))
+	must(t, err)
+	s, err := initiator.Login(newContext(t), disk.Host, initiator.Options{Initiator: hostName, Target: path.Dir(disk.Path)[1:]})
+	must(t, err)
+	defer s.Close()
+	_, err = s.DoWhenReady(1, initiator.Write16(0, 1), make([]byte, 512), 0)
+	must(t, err)
+	runOn(t, b, "detach", "v", "--host", a.Host, "--force")
+	eventually.Succeeds(t, time.Minute, func() error {
+		_, err := s.Do(1, initiator.Write16(0, 1), make([]byte, 512), 0)
+		if err == nil {
+			t.Fatal("the fenced host has acknowledged a write")
+		}
+		if !strings.Contains(err.Error(), "status 02") || !strings.Contains(err.Error(), " 20 02 ") { // no access rights
+			return err
+		}
+		return nil
+	})
 }
 
 func TestISCSIAndReadOnlyHostsShareAVolume(t *testing.T) {

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
@@ -38,11 +40,29 @@ func (l *Leader) AttachVolume(ctx context.Context, in *metapb.AttachVolumeReques
 func checkAttachable(v *fsm.View, f *fsm.File, host *fsmpb.Attachment, readOnly bool) error {
 	switch a := recordOf(f, host); {
 	case v.MovesByItself(f):
-		return fmt.Errorf("%s is an iSCSI LUN or part of an HA resource, which selects its host: %w", f.Path, fsm.ErrInUse)
+		return movesByItself(f)
 	case isAttached(a) && a.ReadOnly != readOnly:
-		return fmt.Errorf("%s is attached to host %s in the other mode; detach it first: %w", f.Path, labelOf(a), fsm.ErrInUse)
+		return refusef("%s is attached to host %s %s; detach it first", f.Path, labelOf(a), modeOf(a))
 	}
 	return nil
+}
+
+func movesByItself(f *fsm.File) error {
+	if f.Node.Target != "" {
+		return refusef("%s is a LUN of target %s; move the target, or change its initiators", f.Path, f.Node.Target)
+	}
+	return refusef("%s belongs to an HA resource; move the resource instead", f.Path)
+}
+
+func modeOf(a *fsmpb.Attachment) string {
+	if a.ReadOnly {
+		return "read-only"
+	}
+	return "for reading and writing"
+}
+
+func refusef(format string, args ...any) error {
+	return status.Errorf(codes.FailedPrecondition, format, args...)
 }
 
 // attachHost commits the attachment once it contradicts no current use of the volume.
@@ -51,9 +71,9 @@ func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachme
 		switch own := fsm.IsHost(host, user.name, user.id); {
 		case isAttached(recordOf(f, host)):
 		case own && readOnly:
-			return fmt.Errorf("host %s has %s open for writing; disconnect its clients first: %w", l.hosts.label(user), f.Path, fsm.ErrInUse)
+			return refusef("host %s has %s open for writing; disconnect its clients first", l.hosts.label(user), f.Path)
 		case !own && !f.Serving.MultiAttach && fsm.AttachmentOf(f.Node, user.name, user.id) == nil:
-			return fmt.Errorf("host %s has %s open without an attachment; attach or detach that host first: %w", l.hosts.label(user), f.Path, fsm.ErrInUse)
+			return refusef("host %s has %s open without an attachment; attach or detach that host first", l.hosts.label(user), f.Path)
 		}
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,13 +24,16 @@ var errAttachedAgain = errors.New("was attached again before the detachment had 
 // more (R19).
 func (l *Leader) DetachVolume(ctx context.Context, in *metapb.DetachVolumeRequest) (*metapb.VolumeAttachment, error) {
 	if in.Force && in.Forget {
-		return nil, Status(invalid("a host that is detached by force must stay barred; forget it once its clients are gone"))
+		return nil, Status(invalid("a host that is detached by force must stay barred; forget it after its clients have exited"))
 	}
 	f, host, err := l.volumeAndHost(in.Path, in.Host)
+	if err == nil && recordOf(f, host) == nil {
+		err = l.View(func(v *fsm.View) error { return checkAttachable(v, f, host, false) })
+	}
 	if err == nil && !in.Force {
 		f, err = l.awaitUnused(ctx, f.ID, func(f *fsm.File, user hostKey) error {
 			if fsm.IsHost(host, user.name, user.id) && recordOf(f, host).GetState() == fsmpb.Attachment_ATTACHED {
-				return fmt.Errorf("host %s has %s open; disconnect its clients or use --force: %w", l.hosts.label(user), f.Path, fsm.ErrInUse)
+				return refusef("host %s has %s open; disconnect its clients or use --force", l.hosts.label(user), f.Path)
 			}
 			return nil
 		})
@@ -110,11 +114,14 @@ func (l *Leader) fenceAbandoned(ctx context.Context, f *fsm.File) {
 	}
 }
 
-// detachDead detaches the hosts, other than one, that may still use a volume although their target
-// daemons have stopped reporting.
+// detachDead detaches the hosts, other than one, whose target daemons have stopped reporting.
 func (l *Leader) detachDead(ctx context.Context, f *fsm.File, except *fsmpb.Attachment) error {
 	began := time.Now()
-	for _, host := range l.possibleUsers(f) {
+	var hosts []*fsmpb.Attachment
+	if err := l.View(func(v *fsm.View) error { hosts = l.possibleUsers(v, f); return nil }); err != nil {
+		return err
+	}
+	for _, host := range hosts {
 		if fsm.IsHost(host, except.Host, except.HostId) {
 			continue
 		}
@@ -135,18 +142,11 @@ func (l *Leader) detachDead(ctx context.Context, f *fsm.File, except *fsmpb.Atta
 	return nil
 }
 
-// possibleUsers returns the hosts that are attached or not yet fenced, and the holder's if that has
-// no record.
-func (l *Leader) possibleUsers(f *fsm.File) (hosts []*fsmpb.Attachment) {
-	for _, a := range f.Node.Attachments.GetHosts() {
-		if a.State != fsmpb.Attachment_DETACHED {
-			hosts = append(hosts, a)
-		}
-	}
-	if h := f.Node.Holder; h.GetHost() != "" && !yields(h) && fsm.AttachmentOf(f.Node, h.Host, h.HostId) == nil {
-		hosts = append(hosts, l.hosts.record(hostKey{h.Host, h.HostId}))
-	}
-	return hosts
+// possibleUsers returns every host that is not fenced yet. That includes hosts without a record,
+// because nothing shows whether they had the volume open when they stopped.
+func (l *Leader) possibleUsers(v *fsm.View, f *fsm.File) []*fsmpb.Attachment {
+	hosts := withHosts(slices.Clone(f.Node.Attachments.GetHosts()), l.knownHosts(v, f))
+	return slices.DeleteFunc(hosts, func(a *fsmpb.Attachment) bool { return a.State == fsmpb.Attachment_DETACHED || a.Host == "" })
 }
 
 // isDead waits until a host's target daemon has reported after a moment, or has been silent for as

@@ -86,12 +86,7 @@ func (l *Leader) findHost(v *fsm.View, f *fsm.File, h *metapb.HostName) (*fsmpb.
 	named := func(hosts []*fsmpb.Attachment) []*fsmpb.Attachment {
 		return slices.DeleteFunc(hosts, func(a *fsmpb.Attachment) bool { return !hasName(a, name) })
 	}
-	found := named(slices.Clone(f.Node.Attachments.GetHosts()))
-	for _, other := range named(l.knownHosts(v, f)) {
-		if !slices.ContainsFunc(found, func(a *fsmpb.Attachment) bool { return fsm.IsHost(a, other.Host, other.HostId) }) {
-			found = append(found, other)
-		}
-	}
+	found := withHosts(named(slices.Clone(f.Node.Attachments.GetHosts())), named(l.knownHosts(v, f)))
 	switch len(found) {
 	case 0:
 		return nil, fmt.Errorf("host %.60q %w", name, errUnknownHost)
@@ -99,6 +94,16 @@ func (l *Leader) findHost(v *fsm.View, f *fsm.File, h *metapb.HostName) (*fsmpb.
 		return found[0], nil
 	}
 	return nil, invalid("there are several hosts named %s; use one of the IDs %s and %s", name, found[0].HostId, found[1].HostId)
+}
+
+// withHosts appends the hosts that a list does not have yet.
+func withHosts(list, more []*fsmpb.Attachment) []*fsmpb.Attachment {
+	for _, other := range more {
+		if !slices.ContainsFunc(list, func(a *fsmpb.Attachment) bool { return fsm.IsHost(a, other.Host, other.HostId) }) {
+			list = append(list, other)
+		}
+	}
+	return list
 }
 
 // knownHosts returns the hosts that have run a target daemon, take part in high availability, or
