@@ -194,6 +194,22 @@ func (c *Client) setInitiators(ctx context.Context, r *targetpb.SetTargetRequest
 	return c.requireProvisioning(ctx, "--add-initiator or --remove-initiator")
 }
 
+// warnOfUnlisted warns of initiators to remove that the target does not list. A mistyped name would
+// otherwise look like a successful removal. It is no error, so that a removal can be repeated.
+func (c *Client) warnOfUnlisted(ctx context.Context, iqn string, remove []string) error {
+	if len(remove) == 0 {
+		return nil
+	}
+	t, _, err := c.findTarget(ctx, "target", iqn, false)
+	allowed := t.GetInitiators()
+	for _, name := range remove {
+		if len(allowed) > 0 && !slices.ContainsFunc(allowed, func(a string) bool { return strings.EqualFold(a, name) }) {
+			c.notify(Warning, "initiator %s is not on the list of target %s, which allows %s", name, iqn, strings.Join(allowed, ", "))
+		}
+	}
+	return err
+}
+
 // SetTarget changes a target. Its portals and accounts can change only while it is stopped. After a
 // change of initiators it returns when those that were removed can no longer write. If the target's
 // host does not confirm that in time, the change stays stored and the error is Unavailable.
@@ -220,6 +236,9 @@ func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions)
 			if request.Groups, err = groupStates(now, o.States); err != nil {
 				return nil, err
 			}
+		}
+		if err := c.warnOfUnlisted(ctx, iqn, request.RemoveInitiators); err != nil {
+			return nil, err
 		}
 		t, err := callTargets(ctx, c, "target "+iqn, targetpb.TargetsClient.SetTarget, request)
 		if err != nil || !o.changesInitiators() {
