@@ -7,6 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
@@ -187,6 +190,9 @@ func (c *Client) setLUNVolume(ctx context.Context, r *targetpb.AddLunRequest, vo
 		return err
 	}
 	file, err := c.lookup(ctx, r.Volume)
+	if status.Code(err) == codes.NotFound && strings.Contains(volume, "@") {
+		return Errorf(Invalid, "%s is not a volume; use --from to add a clone of a snapshot as a LUN", volume)
+	}
 	if file.GetHolder() != "" && file.GetTarget() == "" {
 		err = c.Call(ctx, func(ctx context.Context, conn *Conn) error {
 			_, err := conn.Client.Recall(ctx, &metapb.RecallRequest{Id: file.GetId()})

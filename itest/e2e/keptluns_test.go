@@ -52,6 +52,11 @@ func TestAnExistingVolumeIsALUNForAWhile(t *testing.T) {
 	refusedBy(t, c, "remove the LUN", "rm", "db", "--yes")
 	refusedBy(t, c, "LUN", "rm", "db", "--defer", "--yes")
 	refusedBy(t, c, "LUN 1 of target", "rename", "db", "other")
+	refusedBy(t, c, "is a LUN, which only target", "nbd", "export", "db")
+	refusedBy(t, c, "use --from", "iscsi", "lun-add", "-t", "moved", "-l", "2", "--volume", "db@before")
+	if out := command(t, c, "set-attr", "db", "multi-attach=on"); !strings.Contains(out, "no effect") {
+		t.Errorf("multi-attach on a LUN: %s", out)
+	}
 	refusedBy(t, c, "stop the target", "snapshot", "rollback", "db@before", "--yes")
 
 	here.stop("moved")
@@ -96,10 +101,13 @@ func TestARemovedInitiatorLosesItsSessionAndOthersKeepTheirs(t *testing.T) {
 	must(t, writes(stays))
 	must(t, writes(goes))
 
+	if a := here.run("", "set", "-t", "moved", "--remove-initiator", otherName+"x"); a.code != 0 || !strings.Contains(a.err, "is not on the list") {
+		t.Errorf("with a mistyped name: exit %d: %s", a.code, a.err)
+	}
 	must(t, here.daemon.Pause())
 	a := here.run("", "set", "-t", "moved", "--remove-initiator", otherName, "--wait", "100ms")
 	must(t, here.daemon.Signal(syscall.SIGCONT))
-	if a.code == 0 || !strings.Contains(a.err, "has not confirmed") {
+	if a.code == 0 || !strings.Contains(a.err, "has not confirmed") || strings.Contains(a.err, "is not on the list") {
 		t.Errorf("with a frozen host: exit %d: %s", a.code, a.err)
 	}
 	here.must("set", "-t", "moved", "--remove-initiator", otherName)

@@ -38,8 +38,11 @@ func (tx *txn) setExport(c *fsmpb.SetExport) (*fsmpb.Export, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.Directory || n.Target != "" && (e.Snapshot == "" || !tx.lunOn(id, n).GetKept()) {
-		return nil, fmt.Errorf("%s is a directory or belongs to an iSCSI target: %w", e.Path, ErrInvalid)
+	switch {
+	case n.Directory:
+		return nil, fmt.Errorf("%w export: %s is a directory", ErrInvalid, e.Path)
+	case n.Target != "" && (e.Snapshot == "" || !tx.lunOn(id, n).GetKept()):
+		return nil, fmt.Errorf("%w export: %s is a LUN, which only target %s can serve", ErrInvalid, e.Path, n.Target)
 	}
 	if err := tx.checkExportAddress(e); err != nil {
 		return nil, err

@@ -47,15 +47,15 @@ func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node) error {
 	case n.Small != 0 || n.Capacity > n.Size:
 		return fmt.Errorf("the size of %s is controlled by a mount, so it cannot be a LUN: %w", path, ErrInvalid)
 	case n.Target != "":
-		return fmt.Errorf("%s is already a LUN of target %s: %w", path, n.Target, ErrInUse)
+		return fmt.Errorf("%s is already %w as a LUN of target %s", path, ErrInUse, n.Target)
 	case len(n.Attachments.GetHosts()) > 0: // they would bar the hosts that the target moves to
-		return fmt.Errorf("%s has attachments; delete them with detach --forget first: %w", path, ErrInUse)
+		return fmt.Errorf("%s is %w by attachments; delete them with detach --forget first", path, ErrInUse)
 	case n.Incoming != nil:
 		return fmt.Errorf("%s: %w", path, ErrImporting)
 	}
 	for _, key := range keysWith(tx.exports, nil) {
 		if e := tx.export(string(key)); e.GetPath() == path && e.GetSnapshot() == "" {
-			return fmt.Errorf("%s has the NBD export %s; remove the export first: %w", path, e.Name, ErrInUse)
+			return fmt.Errorf("%s is %w by the NBD export %s; remove the export first", path, ErrInUse, e.Name)
 		}
 	}
 	return tx.claimVolume(path, ResourceOf(t), "use a clone")
@@ -97,7 +97,7 @@ func (tx *txn) lunOn(file uint64, n *fsmpb.Node) *fsmpb.Lun {
 // checkNoKeptLun fails if a file is the volume of a kept LUN, or a directory contains one.
 func (tx *txn) checkNoKeptLun(id uint64, n *fsmpb.Node, path string) error {
 	inUse := func(path string, l *fsmpb.Lun, target string) error {
-		return fmt.Errorf("%s is LUN %d of target %s; remove the LUN first: %w", path, l.Number, target, ErrInUse)
+		return fmt.Errorf("%s is %w as LUN %d of target %s; remove the LUN first", path, ErrInUse, l.Number, target)
 	}
 	if l := tx.lunOn(id, n); l.GetKept() {
 		return inUse(path, l, n.Target)

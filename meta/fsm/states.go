@@ -113,7 +113,7 @@ func (tx *txn) checkSwitch(c *fsmpb.SwitchSnapshot) (*fsmpb.Snapshot, *fsmpb.Nod
 	case !n.Clean:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrUnclean)
 	case n.Target != "" && tx.target(n.Target).GetEnabled():
-		return nil, nil, fmt.Errorf("%s is a LUN of target %s; stop the target first: %w", tx.pathOf(c.File), n.Target, ErrInUse)
+		return nil, nil, fmt.Errorf("%s is %w as a LUN of target %s; stop the target first", tx.pathOf(c.File), ErrInUse, n.Target)
 	case tx.depth(s.File) >= MaxParents:
 		return nil, nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), ErrTooDeep)
 	}

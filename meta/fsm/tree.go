@@ -118,7 +118,7 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 	case n.Directory && !tx.isEmpty(id):
 		return nil, fmt.Errorf("%s: %w", c.Path, ErrNotEmpty)
 	case n.Target != "":
-		return nil, fmt.Errorf("%s is a LUN of target %s; remove the LUN instead: %w", c.Path, n.Target, ErrInUse)
+		return nil, fmt.Errorf("%s is %w as a LUN of target %s; remove the LUN instead", c.Path, ErrInUse, n.Target)
 	case !n.Directory && n.Epoch != c.Epoch && !c.Force:
 		return nil, fmt.Errorf("%s was opened concurrently: %w", c.Path, ErrConflict)
 	}
