@@ -47,7 +47,8 @@ cgroup_controllers = []
 max_core = 0
 `
 
-const libvirtDomain = `<domain type='qemu'>
+// libvirtDomain passes guestMemory directly to QEMU, because libvirt rounds the size to whole MiB.
+const libvirtDomain = `<domain type='qemu' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
   <name>%s</name>
   <memory unit='MiB'>256</memory>
   <os><type arch='x86_64' machine='pc'>hvm</type><kernel>%s</kernel><initrd>%s</initrd><cmdline>%s</cmdline></os>
@@ -63,6 +64,11 @@ const libvirtDomain = `<domain type='qemu'>
     <controller type='usb' model='none'/>
     <memballoon model='none'/>
   </devices>
+  <qemu:commandline>
+    <qemu:arg value='-m'/><qemu:arg value='size=` + guestMemory + `'/>
+    <qemu:arg value='-object'/><qemu:arg value='memory-backend-ram,id=odd,size=` + guestMemory + `'/>
+    <qemu:arg value='-machine'/><qemu:arg value='memory-backend=odd'/>
+  </qemu:commandline>
 </domain>
 `
 
