@@ -14,8 +14,11 @@ func TestEachActionOfTheConsoleIsACommandThatTakesItsValues(t *testing.T) {
 		for _, typed := range []string{"1", "--help", "-y"} {
 			values := url.Values{}
 			for _, f := range act.Fields {
-				if values.Set(f.Name, typed); f.Flag == "-l" {
+				switch values.Set(f.Name, typed); f.Flag { // these two are validated while they are parsed
+				case "-l":
 					values.Set(f.Name, "1")
+				case "--label":
+					values.Set(f.Name, "key="+typed)
 				}
 			}
 			if act.Script != nil {
