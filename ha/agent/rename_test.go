@@ -27,7 +27,7 @@ func TestATargetKeepsRunningWhenOthersShareItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		records := Folder(t.TempDir())
 		l := newAgentIn(t, records)
-		time.Sleep(time.Second)
+		l.expect(time.Second, "", "")
 		l.orderTarget(serve, false)
 		l.expect(time.Second, "t:start :start", "single=SERVING")
 		l.orderTarget(serve, true)
@@ -41,7 +41,7 @@ func TestATargetKeepsRunningWhenOthersShareItsAddress(t *testing.T) {
 func TestARenamedResourceIsNotStoppedWhileItHoldsTheAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newAgent(t)
-		time.Sleep(time.Second)
+		l.expect(time.Second, "", "")
 		l.orderTarget(serve, false)
 		l.expect(time.Second, "t:start :start", "single=SERVING")
 		l.set(func() { l.hang[":force"] = true })
