@@ -9,7 +9,7 @@ import (
 
 // A forwarding device learns of lost writes (R9loss) in three ways. The holder reports a loss
 // during a session, before the reply to any later flush. The file's count of losses covers the time
-// between two sessions. A new holder is told that the device's users resume.
+// between two sessions. A new holder is notified that the device's users resume.
 
 // learn takes the size and the count of losses from the leader's description of the file.
 func (d *device) learn(f *metapb.FileInfo) {

@@ -204,7 +204,7 @@ func (a *Agent) Check(selector string) error {
 }
 
 // Quiesce lets the initiators of the selected targets finish their commands, and takes no new ones.
-// They are told nothing.
+// They are not notified.
 func (a *Agent) Quiesce(ctx context.Context, selector string) error {
 	selector = strings.ToLower(selector)
 	running := a.pause(selector, true)
@@ -229,7 +229,7 @@ func (a *Agent) Resume(selector string) {
 }
 
 // Suspend ends the sessions of the selected targets at once, since the node has lost its lease. The
-// initiators are told nothing. Serve or End are called later.
+// initiators are not notified. Serve or End are called later.
 func (a *Agent) Suspend(selector string) { a.cut(strings.ToLower(selector), true) }
 
 // cut ends the sessions of the selected targets, including those that are ending.
