@@ -83,8 +83,8 @@ func (m *fakeMeta) list() (out []*metapb.Server) {
 		if s.up {
 			state = metapb.Server_ACTIVE
 		}
-		s.mu.Unlock()
 		out = append(out, &metapb.Server{Id: s.id, Address: s.addr, Host: s.host, State: state})
+		s.mu.Unlock()
 	}
 	return out
 }
