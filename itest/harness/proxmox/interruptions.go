@@ -17,7 +17,7 @@ type operation struct {
 
 // operations prepare one call each, for a guest that does not exist yet.
 var operations = []func(h *host, vmid int) operation{
-	prepareAlloc, prepareActivate, prepareDeactivate, prepareSnapshot, prepareRollback, prepareSnapshotDelete,
+	prepareAlloc, prepareUnnamedAlloc, prepareActivate, prepareDeactivate, prepareSnapshot, prepareRollback, prepareSnapshotDelete,
 	prepareResize, prepareTemplate, prepareClone, prepareRename, prepareImport, prepareFree,
 }
 
@@ -40,6 +40,7 @@ func recovery(s *site) {
 		kind, command string
 	}{
 		{prepareAlloc, "kill", "create"},
+		{prepareClone, "kill", "clone"},
 		{prepareClone, "lost", "clone"},
 		{prepareTemplate, "kill", "rename"},
 		{prepareRename, "kill", "rename"},
@@ -48,6 +49,37 @@ func recovery(s *site) {
 	} {
 		require(s.a.interrupt(c.prepare, c.kind, c.command), "the call did not run the command")
 	}
+}
+
+// orphans kills calls that are never repeated on the same host. That host must delete their disks,
+// except those that the other host has begun to use.
+func orphans(s *site) {
+	kill := func(prepare func(*host, int) operation, vmid int, command string) operation {
+		op := prepare(s.a, vmid)
+		reached, _, _, err := s.a.disturbed(op, "kill:"+command)
+		require(reached && err != nil, "the call survived")
+		must(os.RemoveAll(s.a.path("shared", "priv", "lock")))
+		return op
+	}
+	kill(prepareUnnamedAlloc, 100, "create")
+	for attempt := 1; s.volumeCount() > 0; attempt++ {
+		require(attempt <= 20, "status does not delete the orphan")
+		s.a.status()
+	}
+
+	kill(prepareImport, 110, "attach")
+	equal("disks", s.a.list(110), "[]")
+	equal("volumes", s.volumeCount(), 0)
+
+	repeated := kill(prepareAlloc, 120, "create")
+	adopted := s.b.call(repeated.function, repeated.args...)
+	equal("disks", s.a.list(120), adopted)
+
+	kill(prepareUnnamedAlloc, 130, "create")
+	used := s.b.list(130)[0]
+	data := s.b.overwrite(s.b.activate(used))
+	equal("disks", s.a.list(130), []string{used})
+	s.b.verify(used, data)
 }
 
 // disturbed makes a call with a fault, and reports whether the call reached the faulty step.
@@ -102,6 +134,11 @@ func (h *host) finish(vmid int, volid string, want []byte) {
 func prepareAlloc(h *host, vmid int) operation {
 	return operation{function: "vdisk_alloc", args: []any{storage, vmid, "raw", fmt.Sprintf("vm-%d-cloudinit", vmid), 4},
 		verify: func(results []string) { h.finish(vmid, results[0], make([]byte, 4096)) }}
+}
+
+func prepareUnnamedAlloc(h *host, vmid int) operation {
+	return operation{function: "vdisk_alloc", args: []any{storage, vmid, "raw", nil, diskSize >> 10},
+		verify: func(results []string) { h.finish(vmid, results[0], make([]byte, diskSize)) }}
 }
 
 // prepareActivate leaves the disk active on the other host, which has to be fenced.
@@ -166,11 +203,10 @@ func prepareTemplate(h *host, vmid int) operation {
 	}}
 }
 
-// prepareClone accepts a second clone after a kill, because the caller does not name the clone.
 func prepareClone(h *host, vmid int) operation {
 	volid, data := h.filled(vmid)
 	template := h.call("vdisk_create_base", volid)[0]
-	return operation{function: "vdisk_clone", args: []any{template, vmid + 1}, verify: func(results []string) { h.verify(results[0], data) }}
+	return operation{function: "vdisk_clone", args: []any{template, vmid + 1}, verify: func(results []string) { h.finish(vmid+1, results[0], data) }}
 }
 
 func prepareRename(h *host, vmid int) operation {

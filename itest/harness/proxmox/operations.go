@@ -16,6 +16,7 @@ var Scenarios = []Scenario{
 	{"snapshots", func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
 	{"hosts", func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
 	{"recovery", recovery},
+	{"orphans", orphans},
 }
 
 // Faults are the scenarios that disturb every step of every call. They take several minutes.

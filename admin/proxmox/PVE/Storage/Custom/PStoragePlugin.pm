@@ -110,6 +110,7 @@ sub status ($class, $storeid, $scfg, @) {
         my $left = max(0, $quota->{limit} - $quota->{used});
         ($total, $free, $used) = ($quota->{limit}, $left, $quota->{used}) if $left < $free;
     }
+    eval { delete_orphans($cluster, quick => 1) };    # in the time that is left
     return ($total, $free, $used, 1);
 }
 
@@ -125,7 +126,7 @@ sub parse_volname ($class, $volname, @) {
 }
 
 sub list_images ($class, $storeid, $scfg, $vmid = undef, $vollist = undef, $cache = undef, @) {
-    my $volumes = $cache->{pstorage}{$storeid} //= [cluster($storeid, $scfg)->volumes];
+    my $volumes = $cache->{pstorage}{$storeid} //= [remaining_volumes(cluster($storeid, $scfg))];
     my %wanted = map { $_ => 1 } @{ $vollist // [] };
     my @images;
     for my $volume (grep { is_disk_name($_->{name}) } @$volumes) {

@@ -37,6 +37,8 @@ sub within ($self, $seconds) {
     return bless { %$self, deadline => now() + $seconds }, ref($self);
 }
 
+sub is_past_deadline ($self) { return $self->{deadline} && now() >= $self->{deadline} }
+
 # Runs a command on the cluster. The options are those of Process::pstorage.
 sub run ($self, $arguments, %options) {
     my ($wait, $limit) = (METADATA_TIMEOUT, COMMAND_TIMEOUT);

@@ -11,16 +11,20 @@ use POSIX qw(ceil);
 
 use PVE::Storage::Custom::PStorage::Access qw(activate release);
 use PVE::Storage::Custom::PStorage::Device qw(mapping wait_for_size);
+use PVE::Storage::Custom::PStorage::Intents;
 use PVE::Storage::Custom::PStorage::Names;
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
 use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot delete_snapshot);
 
 our @EXPORT = qw(
-    clone_disk create_disk create_template delete_disk move_volume rename_disk resize_disk
+    clone_disk create_disk create_template delete_disk delete_orphans move_volume remaining_volumes
+    rename_disk resize_disk
 );
 
 use constant {
     SECTOR_SIZE => 512,
+    # The number of seconds for which the request of a killed command might still take effect.
+    REQUEST_LIFETIME => 300,
     # The label with the previous name of a disk, by which a repeated rename finds its result.
     RENAMED_LABEL => 'proxmox-renamed-from',
 };
@@ -37,37 +41,77 @@ my sub has_changed ($cluster, $volume) {
         || @{ $cluster->attachments($volume) // [] };
 }
 
-# Runs a command that creates a volume under an unused name. The command can succeed although its
-# reply is lost, in which case the volume has to be deleted again.
-my sub create_volume ($cluster, $name, @command) {
-    my $undo = sub {
-        my $volume = $cluster->volume($name);
-        $cluster->run(['rm', '--yes', $cluster->path($name)])
-            if $volume && !has_changed($cluster, $volume);
-    };
-    undo_on_error(sub { $cluster->run(\@command, unless => ['exists']) }, $undo)
-        // die "volume '$name' already exists\n";
+my sub intent_of ($volume) { return $volume->{labels}{ +INTENT_LABEL } // '' }
+
+# Deletes the disk of an abandoned intent, unless the disk has been renamed or used since then.
+my sub settle ($cluster, $intent, $volume) {
+    if (!$volume || intent_of($volume) ne $intent->{id}) {
+        return if $intent->{age} < REQUEST_LIFETIME;
+    } elsif (is_partial($volume->{name})) {
+        delete_disk($cluster, parse_disk($volume->{name}));
+    } elsif (!has_changed($cluster, $volume)) {
+        $cluster->run(['rm', '--yes', $cluster->path($volume->{name})], unless => ['not_found']);
+    }
+    end_intent($intent);
 }
 
-sub create_disk ($cluster, $vmid, $name, $bytes) {
+# Deletes the disks that killed or failed calls of this node have left. A disk that cannot be deleted
+# is left for the next call. With $options{quick}, so are imports, which may still be mapped.
+sub delete_orphans ($cluster, %options) {
+    my @intents = grep { !$options{quick} || !is_partial($_->{name}) } abandoned_intents($cluster);
+    return if !@intents;
+    my %volumes = map { $_->{name} => $_ } $cluster->volumes;
+    for my $intent (@intents) {
+        return if $cluster->is_past_deadline;
+        eval { settle($cluster, $intent, $volumes{ $intent->{name} }) };
+    }
+}
+
+# Runs a command that creates a volume under an unused name, and then $finish, whose result it
+# returns. The command can succeed although its reply is lost, so any failure deletes the volume.
+my sub create_volume ($cluster, $name, $command, $finish) {
+    my $create = sub {
+        my $intent = begin_intent($cluster, $name);
+        $cluster->run([@$command, '--label=' . INTENT_LABEL . "=$intent->{id}"], unless => ['exists'])
+            // die "volume '$name' already exists\n";
+        my $result = $finish->();
+        end_intent($intent);
+        return $result;
+    };
+    return undo_on_error($create, sub { delete_orphans($cluster) });
+}
+
+sub remaining_volumes ($cluster) {
+    delete_orphans($cluster);
+    return $cluster->volumes;
+}
+
+# Takes over a blank volume that an interrupted call on another node has left.
+my sub adopt ($cluster, $volume, $size) {
+    die "volume '$volume->{name}' already exists\n"
+        if $volume->{over} || $volume->{size} != $size || has_changed($cluster, $volume);
+    $cluster->run(['label', $cluster->path($volume->{name}), INTENT_LABEL . '-']);
+}
+
+# Creates a blank disk. If $finish is given, the disk is kept only if that function returns.
+sub create_disk ($cluster, $vmid, $name, $bytes, $finish = undef) {
     my $size = whole_sectors($bytes);
-    my @volumes = $cluster->volumes;
+    my @volumes = remaining_volumes($cluster);
     $name = length($name) ? own_name($name, $vmid) : free_name($vmid, @volumes);
+    $finish //= sub { $name };
     if (my $volume = first { $_->{name} eq $name } @volumes) {
-        my $is_blank = !$volume->{over} && !has_changed($cluster, $volume);
-        return $name if $is_blank && $volume->{size} == $size;    # left by an interrupted call
-        die "volume '$name' already exists\n";
+        adopt($cluster, $volume, $size);
+        return $finish->();
     }
     $cluster->create_directory if !@volumes;
-    create_volume($cluster, $name, 'create', "--size=$size", $cluster->path($name));
-    return $name;
+    return create_volume($cluster, $name, ['create', "--size=$size", $cluster->path($name)], $finish);
 }
 
 # Creates a linked clone of a template or of a snapshot.
 sub clone_disk ($cluster, $disk, $vmid) {
     die "only a template or a snapshot can have linked clones, but '$disk->{name}' is neither\n"
         if !$disk->{is_base} && !$disk->{snapshot};
-    my $name = free_name($vmid, $cluster->volumes);
+    my $name = free_name($vmid, remaining_volumes($cluster));
     my $source = $cluster->export({ %$disk, snapshot => $disk->{snapshot} // BASE_SNAPSHOT });
     my @clone = ('clone', $source, $cluster->path($name));
     if (!$disk->{snapshot}) {
@@ -75,8 +119,8 @@ sub clone_disk ($cluster, $disk, $vmid) {
         my $size = $cluster->existing_volume($disk->{name})->{size};
         push @clone, "--size=$size", '--label=' . BASE_LABEL . "=$disk->{name}";
     }
-    create_volume($cluster, $name, @clone);
-    return $disk->{snapshot} ? $name : "$disk->{name}/$name";
+    my $volname = $disk->{snapshot} ? $name : "$disk->{name}/$name";
+    return create_volume($cluster, $name, \@clone, sub { $volname });
 }
 
 # Renames a volume. If the reply is lost, it finds out whether the rename took effect, because the

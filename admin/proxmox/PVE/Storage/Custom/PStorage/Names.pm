@@ -9,7 +9,8 @@ use Exporter qw(import);
 
 our @EXPORT = qw(
     BASE_LABEL BASE_SNAPSHOT
-    checked free_name is_disk_name own_name parse_disk parse_snapshot volname_of
+    checked free_name is_disk_name is_partial own_name parse_disk parse_snapshot partial_name
+    volname_of
 );
 
 use constant {
@@ -30,6 +31,11 @@ sub checked ($what, $value, $pattern) {
 }
 
 sub is_disk_name ($name) { return $name =~ /\A$DISK\z/ }
+
+# Returns the name that a disk has while it is being imported.
+sub partial_name ($name) { return $name =~ s/\Abase-/vm-/r . '-partial' }
+
+sub is_partial ($name) { return scalar($name =~ /-partial\z/) }
 
 # Returns a disk: a hash with name, vmid and is_base. A linked clone also has base and base_vmid.
 # If a snapshot is given, the disk stands for that snapshot.

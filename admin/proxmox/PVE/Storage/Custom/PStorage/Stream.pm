@@ -13,7 +13,7 @@ use List::Util qw(min);
 use PVE::Storage::Custom::PStorage::Access qw(activate deactivate);
 use PVE::Storage::Custom::PStorage::Device qw(device_path mapping);
 use PVE::Storage::Custom::PStorage::Disks qw(create_disk delete_disk move_volume);
-use PVE::Storage::Custom::PStorage::Names qw(BASE_SNAPSHOT free_name parse_disk);
+use PVE::Storage::Custom::PStorage::Names qw(BASE_SNAPSHOT free_name parse_disk partial_name);
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
 use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot);
 
@@ -97,16 +97,15 @@ my sub final_name ($cluster, $disk, $may_rename) {
 }
 
 # The disk gets its name only when it is complete. Until then it is a disk of the same guest, so
-# that Proxmox VE lists what a killed import has left.
+# that Proxmox VE lists what an import has left when its node failed.
 sub import_disk ($cluster, $disk, $stream, $may_rename) {
     final_name($cluster, $disk, $may_rename);    # fails before any data is copied
     my $header = read_fully($stream, HEADER_SIZE, 'the stream');
     die "the stream has no header\n" if length($header) < HEADER_SIZE;
     my $size = unpack(HEADER_FORMAT, $header);
 
-    my $partial = parse_disk($disk->{name} =~ s/\Abase-/vm-/r . '-partial');
+    my $partial = parse_disk(partial_name($disk->{name}));
     delete_disk($cluster, $partial) if $cluster->volume($partial->{name});
-    create_disk($cluster, $partial->{vmid}, $partial->{name}, $size);
     my $fill_and_rename = sub {
         activate($cluster, $partial);
         receive_device(device_path($cluster->export($partial)), $size, $stream);
@@ -116,7 +115,7 @@ sub import_disk ($cluster, $disk, $stream, $may_rename) {
         move_volume($cluster, $partial->{name}, $name);
         return $name;
     };
-    return undo_on_error($fill_and_rename, sub { delete_disk($cluster, $partial) });
+    return create_disk($cluster, $partial->{vmid}, $partial->{name}, $size, $fill_and_rename);
 }
 
 1;
