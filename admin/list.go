@@ -130,7 +130,8 @@ func (c *Client) listFiles(ctx context.Context, path string, o ListOptions, use 
 }
 
 // SnapshotPage lists the snapshots of a volume, or of all volumes if its name is empty. Volumes are
-// in the order of VolumePage, and the snapshots of each are listed oldest first.
+// in the order of VolumePage, and the snapshots of each are listed oldest first. Snapshots
+// that have outlived their volumes come last.
 func (c *Client) SnapshotPage(ctx context.Context, volume string, f Filter) (page Page[views.Snapshot], err error) {
 	request := &metapb.ListSnapshotsRequest{Path: NamespacePath(volume), All: volume == ""}
 	if request.Labels, err = c.selectors(ctx, f); err != nil {
@@ -164,7 +165,7 @@ func (c *Client) snapshotPosition(ctx context.Context, volume, after string) (*m
 	switch p := (&metapb.SnapshotPosition{}); {
 	case after == "":
 		return nil, nil
-	case at > 0:
+	case at >= 0:
 		if _, err := fmt.Sscanf(after[at:], positionFormat, &p.File, &p.Layer); err == nil {
 			p.Path = NamespacePath(after[:at])
 			return p, nil

@@ -87,6 +87,41 @@ func TestAKeptSnapshotIsClonedByItsUUID(t *testing.T) {
 	wantBlock(t, c, "demo", 0, 1)
 }
 
+func TestPagesOfSnapshotsEndWithKeptOnes(t *testing.T) {
+	_, c := withVolume(t, 0)
+	ctx, volumes := t.Context(), []string{"d/gone", "d/v", "demo"}
+	ok(c.CreateDirectory(ctx, "d", nil))
+	for _, name := range volumes[:2] {
+		ok(c.CreateVolume(ctx, name, smallVolume))
+	}
+	for _, name := range []string{"a", "b", "c"} {
+		ok(c.TakeSnapshots(ctx, volumes, admin.SnapshotOptions{Name: name, Labels: views.Labels{"skip": fmt.Sprint(name == "b")}}))
+	}
+	kept := ok(c.Snapshot(ctx, "d/gone@a")).UUID
+	for _, name := range []string{"d/gone", "demo"} {
+		plan := ok(c.PlanRemoveVolume(ctx, name))
+		plan.KeepSnapshots = true
+		check(c.RemoveVolume(ctx, plan))
+	}
+	for _, k := range []struct{ directory, after, want string }{
+		{"", "", "d/v@a d/v@c demo (deleted)@a demo (deleted)@c d/gone (deleted)@a d/gone (deleted)@c"},
+		{"d", "", "d/v@a d/v@c d/gone (deleted)@a d/gone (deleted)@c"},
+		{"", kept, "d/gone (deleted)@c"},
+	} {
+		for limit := range 4 {
+			var names []string
+			filter := admin.Filter{Labels: []string{"skip=false"}, Limit: limit, After: k.after}
+			for more := true; more; more = filter.After != "" {
+				page := ok(c.SnapshotPage(ctx, k.directory, filter))
+				names, filter.After = append(names, views.Map(page.Items, views.Snapshot.At)...), page.Next
+			}
+			if got := strings.Join(names, " "); got != k.want {
+				t.Errorf("%q after %q, in pages of %d: %s", k.directory, k.after, limit, got)
+			}
+		}
+	}
+}
+
 // deepChain refuses rollbacks until a merge ends.
 type deepChain struct {
 	metapb.MetaClient

@@ -130,8 +130,11 @@ func (v *View) appendSnapshotDeletion(list []Deletion, s *fsmpb.Snapshot) []Dele
 	return append(list, Deletion{Path: v.pathOf(s.File), Snapshot: s, Time: s.Deferred, Allocated: v.allocated(s.File), Clones: clones})
 }
 
+// formerPath returns the path of the volume that a tombstone has replaced.
+func formerPath(tombstone *fsmpb.Node) string { return "/" + strings.TrimSuffix(tombstone.Name, deletedSuffix) }
+
 func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
-	d := Deletion{Path: "/" + strings.TrimSuffix(n.Name, deletedSuffix), Time: n.Deleted}
+	d := Deletion{Path: formerPath(n), Time: n.Deleted}
 	for _, file := range v.statesOf(tombstone) {
 		d.Allocated += v.allocated(file)
 	}

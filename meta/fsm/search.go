@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"math"
+	"slices"
 
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -57,11 +58,15 @@ func (v *View) SearchVolumes(s Search, after string) (files []*File, next string
 
 // SnapshotPosition is a place in the list of all snapshots. Volumes are in the order of List, and
 // the snapshots of each are ordered by file and layer, which is the order of their creation.
+// Snapshots that have outlived their volumes come last, also by file and layer, at keptPath.
 type SnapshotPosition struct {
 	Path  string
 	File  uint64
 	Layer uint32
 }
+
+// keptPath is the path of positions among kept snapshots. No volume has it.
+const keptPath = "/"
 
 // precedes reports whether a snapshot of the position's volume comes after the position.
 func (p SnapshotPosition) precedes(s *fsmpb.Snapshot) bool {
@@ -78,7 +83,7 @@ type SnapshotPage struct {
 }
 
 // SearchSnapshots returns the readable snapshots that match, starting after a position. They belong
-// to the volume at the search's path, or to the volumes below it.
+// to the volume at the search's path, or to the volumes below it, including deleted ones.
 func (v *View) SearchSnapshots(s Search, after SnapshotPosition) (*SnapshotPage, error) {
 	id, n, err := v.find(s.Path)
 	if err != nil {
@@ -89,15 +94,55 @@ func (v *View) SearchSnapshots(s Search, after SnapshotPosition) (*SnapshotPage,
 		page.add(v, id, after)
 		return page, v.err
 	}
+	if v.isAmongKept(after) {
+		page.addKept(v, v.pathOf(id), after)
+		return page, v.err
+	}
 	position, err := v.positionOf(id, after.Path)
 	if err != nil {
 		return nil, err
 	}
 	v.cacheDirectories()
-	if begun, _, err := v.find(after.Path); err != nil || page.add(v, begun, after) { // the volume may be deleted by now
-		v.walkRecords(id, s.Recursive, position, func(volume uint64, _ []byte) bool { return page.add(v, volume, SnapshotPosition{}) })
+	if begun, _, err := v.find(after.Path); err == nil && !page.add(v, begun, after) { // the volume may be deleted by now
+		return page, v.err
+	}
+	if v.walkRecords(id, s.Recursive, position, func(volume uint64, _ []byte) bool { return page.add(v, volume, SnapshotPosition{}) }) {
+		page.addKept(v, v.pathOf(id), SnapshotPosition{})
 	}
 	return page, v.err
+}
+
+// isAmongKept also accepts the position of a kept snapshot that has the path of its tombstone.
+func (v *View) isAmongKept(p SnapshotPosition) bool {
+	volume := v.volumeOf(p.File)
+	return p.Path == keptPath || v.node(volume).GetDeleted() != 0 && v.pathOf(volume) == p.Path
+}
+
+// addKept adds the matching snapshots of the volumes that were deleted below a directory.
+func (p *SnapshotPage) addKept(v *View, directory string, after SnapshotPosition) {
+	var files []uint64
+	for _, key := range keysWith(v.retired, nil) {
+		if file := number(key[8:]); file >= after.File {
+			files = append(files, file)
+		}
+	}
+	slices.Sort(files)
+	after.Path = keptPath
+	for _, file := range files {
+		if n := v.node(v.volumeOf(file)); n.GetDeleted() == 0 || !Within(formerPath(n), directory) || formerPath(n) == directory {
+			continue
+		}
+		for _, s := range shown(v.snapshotsOf(file)) {
+			if !after.precedes(s) || !p.search.Selector.Matches(s.Labels) {
+				continue
+			}
+			if len(p.Snapshots) == p.search.Limit {
+				p.Next = after
+				return
+			}
+			p.Snapshots, after.File, after.Layer = append(p.Snapshots, s), s.File, s.Layer
+		}
+	}
 }
 
 // add adds the matching snapshots of a volume that come after a position. It returns false when the
