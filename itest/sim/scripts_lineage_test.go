@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/blockstore/blocktest"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -284,4 +285,41 @@ func TestACopyGivesWayWhenSpaceRunsOut(t *testing.T) {
 		l.heal()
 		time.Sleep(time.Minute)
 	}))
+}
+
+// TestACorruptBlockStaysAnErrorWhenLevelsAreMerged corrupts all replicas of a block in a level that
+// is then due to be merged. The template's older data must not show through.
+func TestACorruptBlockStaysAnErrorWhenLevelsAreMerged(t *testing.T) {
+	playWithoutFindings(t, 1, withLineage(false, func(l *lineage) {
+		m, snapshots := l.spareLevels()
+		l.shut(m)
+		l.cutPower(l.servers...) // empties the journals
+		l.corruptEverywhere(snapshots[0], hot[0])
+		for _, a := range snapshots {
+			l.deleteSnapshot(a)
+		}
+		time.Sleep(10 * time.Minute)
+		reads := m.reads()
+		blocktest.Do(l.opened(m), reads...)
+		if reads[0].Err == nil {
+			l.wrong("the corrupt block was read without an error")
+		}
+		l.expect(firstError(reads[1:]))
+		l.compare(m.path, m.image, m.dev.Size(), reads[1:])
+		l.put(m, hot[0]*blockSectors, blockSectors, false)
+	}))
+}
+
+// corruptEverywhere damages a block of a snapshot's first chunk on all servers.
+func (l *lineage) corruptEverywhere(a *ancestor, b int64) {
+	var key fsm.ChunkKey
+	l.view(func(v *fsm.View) {
+		s, err := v.Snapshot(a.id)
+		l.need(err)
+		key.File = s.File
+	})
+	l.diskFaults.Store(true)
+	for _, c := range l.servers {
+		l.rotChunk(c, b, func(k fsm.ChunkKey) bool { return k == key })
+	}
 }

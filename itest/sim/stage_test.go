@@ -185,18 +185,25 @@ func (s *stage) isUp(c *chunkServer) bool {
 
 // rotAt damages a block of a replica of a volume's first chunk.
 func (s *stage) rotAt(c *chunkServer, v *volume, b int64) {
+	if !s.rotChunk(c, b, func(k fsm.ChunkKey) bool { return k.Index == 0 && s.volumeOf(k.File) == v }) {
+		s.need(fmt.Errorf("%s has no file of the chunk", c.name))
+	}
+}
+
+// rotChunk damages a block in a server's first file of a wanted chunk, and reports whether it has
+// such a file.
+func (s *stage) rotChunk(c *chunkServer, b int64, wanted func(fsm.ChunkKey) bool) bool {
 	for _, name := range c.files(c.dir + "/store/chunks") {
-		k, is := chunkOf(name)
-		if !is || k.Index != 0 || s.volumeOf(k.File) != v {
+		if k, is := chunkOf(name); !is || !wanted(k) {
 			continue
 		}
 		f, err := c.disk.Open(name)
 		s.need(err)
 		_, err = f.WriteAt([]byte{0xaa}, dataAt(b)+9)
 		s.need(errors.Join(err, f.Close()))
-		return
+		return true
 	}
-	s.need(fmt.Errorf("%s has no file of the chunk", c.name))
+	return false
 }
 
 // kill kills a server's process, or with power its machine, between two operations of its disk.
