@@ -3,31 +3,37 @@ package upgrade
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/failover"
 	"pstorage/itest/harness/hosts"
+	"pstorage/itest/harness/iscsi"
 )
+
+// newLab starts three hosts that run a program, with a target at a moving address.
+func (u *upgrade) newLab(program string) *failover.Lab {
+	lab, err := failover.New(eventually.Context(u.t), program, u.t.TempDir(), 3)
+	if errors.Is(err, hosts.ErrUnable) {
+		u.t.Skip(err)
+	}
+	u.must(err)
+	u.t.Cleanup(func() {
+		if u.t.Failed() {
+			u.t.Log(lab.Logs())
+		}
+		if err := lab.Close(); err != nil {
+			u.t.Error(err)
+		}
+	})
+	return lab
+}
 
 // A closed cluster of three hosts is upgraded host by host, as the manual says, while an initiator
 // writes to a target that moves between both versions. Afterwards it still survives a dead host.
 func TestHostsThatFailOverAreUpgradedOneByOne(t *testing.T) {
-	program := second.program(t)
-	ctx := eventually.Context(t)
-	lab, err := failover.New(ctx, program, t.TempDir(), 3)
-	if errors.Is(err, hosts.ErrUnable) {
-		t.Skip(err)
-	}
-	u := &upgrade{t: t}
-	u.must(err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(lab.Logs())
-		}
-		if err := lab.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	ctx, u := eventually.Context(t), &upgrade{t: t}
+	lab := u.newLab(second.program(t))
 	u.must(lab.RequireAuth(ctx))
 	user, err := lab.StartUser()
 	u.must(err)
@@ -42,6 +48,45 @@ func TestHostsThatFailOverAreUpgradedOneByOne(t *testing.T) {
 	server, err := lab.Served(ctx)
 	u.must(err)
 	u.must(errors.Join(server.PowerOff(), user.Await(ctx), lab.Reserved()))
+	_, err = user.Stop()
+	u.must(err)
+}
+
+// A released front end would serve only one of the targets that share an address.
+func TestASharedAddressFailsOverPastAnOldFrontEnd(t *testing.T) {
+	const tenant = "iqn.2014-04.com.pstorage:tenant"
+	ctx, u, program := eventually.Context(t), &upgrade{t: t}, second.program(t)
+	lab := u.newLab(today)
+	server, err := lab.Served(ctx)
+	u.must(err)
+	old := lab.After(server)
+	current := lab.After(old)
+	old.Crash()
+	lab.Binary = program
+	u.must(old.Serve(ctx))
+	lab.Binary = today
+	for _, command := range [][]string{
+		{"iscsi", "create", "-n", tenant, "-a", failover.Address, "-a", failover.SecondAddress},
+		{"iscsi", "lun-add", "-t", tenant, "-l", "1", "-s", "1M"},
+		{"iscsi", "start", "-t", tenant},
+	} {
+		_, err := current.Run(ctx, command...)
+		u.must(err)
+	}
+	u.must(lab.Ready(ctx))
+	user, err := lab.StartUser()
+	u.must(err)
+	u.must(errors.Join(server.PowerOff(), user.Await(ctx)))
+	if server, err = lab.Served(ctx); err != nil || server != current {
+		t.Errorf("the address did not move to the upgraded host: %v", err)
+	}
+	eventually.Succeeds(t, time.Minute, func() error {
+		session, err := lab.Login(iscsi.Options{Initiator: "iqn.2014-04.com.example:host", Target: tenant})
+		if err != nil {
+			return err
+		}
+		return session.Close()
+	})
 	_, err = user.Stop()
 	u.must(err)
 }
