@@ -67,11 +67,11 @@ var (
 	// ErrPending: a snapshot is not on stable storage yet.
 	ErrPending = errors.New("it is still being flushed; try again shortly")
 	// ErrProtected: a snapshot may not be deleted.
-	ErrProtected = errors.New("protected against deletion")
+	ErrProtected = errors.New("protected against deletion; unprotect it first")
 	// ErrTooMany: the file has as many snapshots as a file may have.
 	ErrTooMany = errors.New("too many snapshots")
 	// ErrCloned: clones still read from the snapshot.
-	ErrCloned = errors.New("it has clones; flatten or delete them first")
+	ErrCloned = errors.New("it has clones; defer the deletion, or flatten or delete them first")
 	// ErrTooDeep: the chain of clones would be too long.
 	ErrTooDeep = errors.New("the chain of clones is too long; flatten the volume first")
 	// ErrOldHolder: a client would not notice that a copy has replaced a parent of its volume.
