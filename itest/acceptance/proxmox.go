@@ -29,7 +29,7 @@ func (j *runner) proxmox(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	scenarios := slices.Concat([]proxmox.Scenario{proxmox.Commands}, proxmox.Scenarios, proxmox.Faults)
+	scenarios := slices.Concat([]proxmox.Scenario{proxmox.Commands}, proxmox.Scenarios, proxmox.Faults, proxmox.Extremes)
 	scenarios = slices.DeleteFunc(scenarios, func(s proxmox.Scenario) bool { return !wanted.MatchString(s.Name) })
 	if len(scenarios) == 0 {
 		return "", fmt.Errorf("no scenario matches %q", j.kinds)

@@ -12,17 +12,17 @@ import (
 
 // Scenarios work both with the stand-ins and with the modules of Proxmox VE.
 var Scenarios = []Scenario{
-	{"disks", func(s *site) { s.each(allocation, refusals, resizing, renaming, streams, space) }},
-	{"snapshots", func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
-	{"hosts", func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
-	{"recovery", recovery},
-	{"orphans", orphans},
+	{Name: "disks", steps: func(s *site) { s.each(allocation, refusals, resizing, renaming, streams, space) }},
+	{Name: "snapshots", steps: func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
+	{Name: "hosts", steps: func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
+	{Name: "recovery", steps: recovery},
+	{Name: "orphans", steps: orphans},
 }
 
 // Faults are the scenarios that disturb every step of every call. They take several minutes.
 var Faults = []Scenario{
-	{"killed", func(s *site) { s.interruptAll("kill") }},
-	{"lost-replies", func(s *site) { s.interruptAll("lost") }},
+	{Name: "killed", steps: func(s *site) { s.interruptAll("kill") }},
+	{Name: "lost-replies", steps: func(s *site) { s.interruptAll("lost") }},
 }
 
 // each runs parts of a scenario. Each part must delete everything that it creates.

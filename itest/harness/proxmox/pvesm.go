@@ -7,7 +7,7 @@ import (
 )
 
 // Commands is the scenario for pvesm, which requires the modules of Proxmox VE.
-var Commands = Scenario{"pvesm", func(s *site) { s.each(commands, linkedCloneGuard) }}
+var Commands = Scenario{Name: "pvesm", steps: func(s *site) { s.each(commands, linkedCloneGuard) }}
 
 func commands(s *site) {
 	s.doing = "pvesm"

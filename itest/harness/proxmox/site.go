@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"syscall"
 
 	"pstorage/itest/harness/cluster"
 )
@@ -39,6 +40,7 @@ type Options struct {
 type Scenario struct {
 	Name  string
 	steps func(*site)
+	disk  string // the size of a file system for the chunk server; empty: it shares the test's
 }
 
 // Available returns an error if this machine cannot run the scenarios.
@@ -63,6 +65,7 @@ type site struct {
 	a, b    *host
 	guests  map[string]guest
 	seed    uint64
+	mounted bool   // the chunk server has a file system of its own
 	doing   string // the context of a failure
 
 	lastGuest int // the ID of the guest whose call was last interrupted
@@ -89,12 +92,12 @@ func (sc Scenario) Run(ctx context.Context, o Options) (err error) {
 			err = fmt.Errorf("%s: %w", s.doing, f.error)
 		}
 	}()
-	s.start()
+	s.start(sc.disk)
 	sc.steps(s)
 	return nil
 }
 
-func (s *site) start() {
+func (s *site) start(disk string) {
 	s.doing = "setup"
 	content, err := fs.Sub(files, "files")
 	must(err)
@@ -102,7 +105,13 @@ func (s *site) start() {
 	must(os.MkdirAll(s.path("shared", "priv"), 0o755))
 	must(os.Symlink("priv", s.path("shared", "local"))) // a writable link means that there is a quorum
 	s.writeJSON(".vmlist", map[string]any{"ids": s.guests})
-	s.cluster, err = cluster.New(s.ctx, s.Binary, s.path("cluster"), cluster.Options{Servers: 1, Closed: true})
+	options := cluster.Options{Servers: 1, Closed: true}
+	if disk != "" {
+		must(os.Mkdir(s.path("disk"), 0o700))
+		must(syscall.Mount("tmpfs", s.path("disk"), "tmpfs", 0, "size="+disk))
+		s.mounted, options.CSDirs = true, []string{s.path("disk", "cs")}
+	}
+	s.cluster, err = cluster.New(s.ctx, s.Binary, s.path("cluster"), options)
 	must(err)
 	s.pstorage("set-attr", "/", "chunk-size=1M")
 	s.a, s.b = s.newHost("a"), s.newHost("b")
@@ -111,16 +120,19 @@ func (s *site) start() {
 	s.addStorage()
 }
 
-func (s *site) stop() error {
+func (s *site) stop() (err error) {
 	for _, h := range []*host{s.a, s.b} {
 		if h != nil {
 			h.powerOff()
 		}
 	}
-	if s.cluster == nil {
-		return nil
+	if s.cluster != nil {
+		err = s.cluster.Stop()
 	}
-	return s.cluster.Stop()
+	if s.mounted {
+		err = errors.Join(err, syscall.Unmount(s.path("disk"), syscall.MNT_DETACH))
+	}
+	return err
 }
 
 func (s *site) addStorage() {
