@@ -17,6 +17,7 @@ depends:
   - pstorage (>= ${PACKAGE_VERSION})
   - libpve-storage-perl (>= 8)
   - libjson-perl
+  - lvm2
   - systemd
 scripts:
   postinstall: postinstall
