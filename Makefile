@@ -29,7 +29,7 @@ LDFLAGS = -s -w -X main.version=$(VERSION)
 INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
-.PHONY: help build run quick test race fuzz sim sim-bugs model bench judge interop lint proto docs install uninstall packages clean
+.PHONY: help build run quick test race fuzz sim sim-bugs model bench judge interop lint proto docs install uninstall packages image clean
 
 help:
 	@sed -n '/^##/s/^## //p' Makefile
@@ -124,6 +124,11 @@ packages: build .cache/nfpm-$(NFPM)/nfpm
 	install -D $(PROGRAM) "$$tree/usr/bin/pstorage" && \
 	$(INSTALL_FILES) --destdir "$$tree" --prefix /usr --helpers /usr/sbin && \
 	cli/packaging/scripts/build .cache/nfpm-$(NFPM)/nfpm '$(VERSION)' $$($(GO) env GOARCH) "$$tree" "$(PACKAGES)"
+
+## image      Build the container image for Kubernetes as PACKAGES/pstorage-image.tar, an OCI archive.
+image: export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
+image: build
+	admin/csi/image/build $(PROGRAM) '$(VERSION)' $$($(GO) env GOARCH) .cache/image "$(PACKAGES)/pstorage-image.tar"
 
 # nfpm is a tool: go.mod does not know of it.
 .cache/nfpm-$(NFPM)/nfpm:
