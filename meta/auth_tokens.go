@@ -17,20 +17,27 @@ import (
 	"pstorage/meta/trust/transport"
 )
 
-// maxTokenTime is the longest time that a token can be valid.
-const maxTokenTime = 30 * 24 * time.Hour
+// The maximum lifetimes of join tokens.
+const (
+	maxTokenTime         = 30 * 24 * time.Hour
+	maxReusableTokenTime = 365 * 24 * time.Hour
+)
 
 func (m *membership) CreateToken(ctx context.Context, in *metapb.CreateTokenRequest) (*metapb.CreateTokenReply, error) {
 	roles, err := trust.ParseRoles(in.Roles)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if in.Seconds <= 0 || in.Seconds > int64(maxTokenTime/time.Second) {
+	limit := maxTokenTime
+	if in.Reusable {
+		limit = maxReusableTokenTime
+	}
+	if in.Seconds <= 0 || in.Seconds > int64(limit/time.Second) {
 		return nil, status.Errorf(codes.InvalidArgument, "the lifetime of a token must be between 1s and %v, not %v",
-			maxTokenTime, time.Duration(in.Seconds)*time.Second)
+			limit, time.Duration(in.Seconds)*time.Second)
 	}
 	now := time.Now().Unix()
-	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds}
+	token := &fsmpb.JoinToken{Id: in.Id, Hash: in.Hash, Roles: roles.String(), Expires: now + in.Seconds, Reusable: in.Reusable}
 	err = m.t.View(func(v *fsm.View) error {
 		if !v.KnowsAccess() {
 			return nil
@@ -66,7 +73,7 @@ func (m *membership) ListTokens(context.Context, *metapb.ListTokensRequest) (*me
 	err := m.t.View(func(v *fsm.View) error {
 		for _, t := range usableTokens(v) {
 			out.Tokens = append(out.Tokens, &metapb.JoinToken{Id: t.Id, Roles: t.Roles, ExpiresUnix: t.Expires,
-				CreatedUnix: t.Created, Issuer: t.Issuer, IssuerMachine: v.CertifiedNode(t.Issuer).GetMachine()})
+				CreatedUnix: t.Created, Issuer: t.Issuer, IssuerMachine: v.CertifiedNode(t.Issuer).GetMachine(), Reusable: t.Reusable, Uses: t.Uses})
 		}
 		return nil
 	})

@@ -60,6 +60,14 @@ func (c *Console) Account(name string) (role string, hash []byte) {
 // HasLeader tells whether the server knows of one that leads.
 func (c *Console) HasLeader() bool { return c.server.Leading() || c.server.leaderAddress() != "" }
 
+// HasTasks reports whether this server leads and has unfinished tasks to run.
+func (c *Console) HasTasks() (has bool) {
+	if c.server.Leading() {
+		_ = c.server.View(func(v *fsm.View) error { has = v.HasTasks(); return nil }) // without a state there are none
+	}
+	return has
+}
+
 // Authority returns the certificate (DER) of the authority that signs; nil: there is none yet.
 func (c *Console) Authority() []byte { return c.server.protection.now.Load().Certificate }
 
@@ -147,11 +155,14 @@ func (c *Console) credentials() (*trust.Credentials, error) {
 	return c.own, err
 }
 
-// consoleUser returns the words by which an event names the user of the web console for whom a
-// request was made; empty if it was not.
-func consoleUser(ctx context.Context) string {
-	if names := metadata.ValueFromIncomingContext(ctx, client.UserHeader); len(names) > 0 {
-		return fmt.Sprintf(", by console user %.64s", names[0])
+// requester returns the words by which an event names the origin of a request: the machine, and the
+// API token or the user of the web console for which it was made.
+func requester(ctx context.Context) string {
+	if names := metadata.ValueFromIncomingContext(ctx, client.TokenHeader); len(names) > 0 {
+		return fmt.Sprintf("%s, by API token %.64s", caller(ctx), names[0])
 	}
-	return ""
+	if names := metadata.ValueFromIncomingContext(ctx, client.UserHeader); len(names) > 0 && names[0] != "" {
+		return fmt.Sprintf("%s, by console user %.64s", caller(ctx), names[0])
+	}
+	return caller(ctx)
 }

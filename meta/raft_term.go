@@ -72,8 +72,9 @@ func (t *term) Committed() *metapb.Position {
 func (t *term) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 	call := completedBy(ctx, c)
 	if call != nil {
-		c.Request = &fsmpb.Request{Key: call.key[:], Time: int64(t.clock.now())}
+		c.Request = &fsmpb.Request{Key: call.key[:], Time: int64(t.clock.now()), Claim: call.terms.GetKey(), Nonce: call.terms.GetNonce()}
 	}
+	c.Precondition = preconditionOf(ctx, c)
 	if err := t.node.machine.CheckLevel(c); err != nil {
 		return nil, err
 	}

@@ -34,7 +34,7 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 	case *hapb.Node: // requests may name it by its identity
 		e.Objects = []string{cmp.Or(r.Name, r.Id)}
 	}
-	e.What += "; requested from " + caller(ctx) + consoleUser(ctx)
+	e.What += "; requested from " + requester(ctx)
 	l.Report(e)
 	return reply, nil
 }
@@ -42,7 +42,7 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 // eventOf describes a request. The code is empty if the request is worth no event.
 func (s *Server) eventOf(req any) events.Event {
 	for _, describe := range [...]func(any) events.Event{volumeEvent, s.removalEvent, s.snapshotEvent,
-		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent} {
+		serverEvent, s.trustEvent, targetEvent, nodeEvent, consoleEvent, licenseEvent, s.automationEvent} {
 		if e := describe(req); e.Code != "" {
 			return e
 		}
@@ -204,7 +204,7 @@ func (s *Server) trustEvent(req any) (none events.Event) {
 		_ = s.View(func(v *fsm.View) error { machine = v.CertifiedNode(in.Id).GetMachine(); return nil }) // without a state, the request fails
 		return event("node-revoked", "{was|were} revoked", machine)
 	case *metapb.CreateTokenRequest:
-		return event("token-made", "a join token was created with the roles "+in.Roles)
+		return event("token-made", "a "+either(in.Reusable, "reusable ", "")+"join token was created with the roles "+in.Roles)
 	case *metapb.RevokeTokenRequest:
 		return event("token-revoked", "token "+join.TokenID(in.Id)+" was revoked")
 	case *metapb.SetProtectionRequest:

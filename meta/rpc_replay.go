@@ -20,7 +20,7 @@ type replayer func(ctx context.Context, req, result any) (proto.Message, error)
 
 // replay answers a repeated call.
 func (l *leading) replay(ctx context.Context, method string, req, result any) (proto.Message, error) {
-	for _, replay := range []replayer{l.Replay, l.members.replay, l.targets.Replay, l.ha.Replay} {
+	for _, replay := range []replayer{l.Replay, l.members.replay, l.members.t.replayAPIToken, l.targets.Replay, l.ha.Replay} {
 		if reply, err := replay(ctx, req, result); reply != nil || err != nil {
 			return reply, leader.Status(err)
 		}

@@ -16,6 +16,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
 	"pstorage/meta/requestid"
 	"pstorage/meta/trust/transport"
 )
@@ -34,7 +35,11 @@ type requestKey [fsm.RequestKeySize]byte
 
 func requestKeyOf(ctx context.Context, id, method string, req proto.Message) (requestKey, error) {
 	peer, _ := transport.PeerOf(ctx)
-	data, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(slices.Concat(peer.Node[:], []byte(id+method+"\x00")), req)
+	return hashRequest(slices.Concat(peer.Node[:], []byte(id)), method, req)
+}
+
+func hashRequest(origin []byte, method string, req proto.Message) (requestKey, error) {
+	data, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(slices.Concat(origin, []byte(method+"\x00")), req)
 	sum := sha256.Sum256(data)
 	return requestKey(sum[:fsm.RequestKeySize]), err
 }
@@ -42,7 +47,8 @@ func requestKeyOf(ctx context.Context, id, method string, req proto.Message) (re
 // call is a request under execution. It travels in the handler's context to term.Propose.
 type call struct {
 	key       requestKey
-	command   string // the field of fsmpb.Command that completes it
+	command   string        // the field of fsmpb.Command that completes it
+	terms     *metapb.Terms // may be nil
 	committed atomic.Bool
 }
 
@@ -101,11 +107,11 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 	if !identified || !requestid.Covers(info.FullMethod) {
 		return handler(ctx, req)
 	}
-	key, err := requestKeyOf(ctx, attempt.ID, info.FullMethod, req.(proto.Message))
+	call, err := newCall(ctx, attempt, info.FullMethod, req.(proto.Message))
 	if err != nil {
 		return nil, leader.Status(err)
 	}
-	leave, err := s.calls.enter(ctx, key)
+	leave, err := s.calls.enter(ctx, call.key)
 	if err != nil {
 		return nil, leader.Status(err)
 	}
@@ -114,11 +120,11 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 	if l == nil {
 		return nil, s.notLeader()
 	}
-	past, err := l.members.t.lookUpRequest(ctx, key, attempt)
+	past, err := l.members.t.lookUpRequest(ctx, call, attempt)
 	if err != nil {
 		return nil, leader.Status(err)
 	}
-	if !past.recorded {
+	if !past.recorded && call.terms == nil {
 		return handler(ctx, req)
 	}
 	if attempt.Repeat {
@@ -130,7 +136,10 @@ func (s *Server) deduplicate(ctx context.Context, req any, info *grpc.UnaryServe
 	case past.forgotten:
 		return nil, errForgotten
 	}
-	ctx = context.WithValue(ctx, callKey{}, &call{key: key, command: requestid.Command(info.FullMethod)})
+	if err := l.members.t.checkTerms(ctx, call.terms); err != nil {
+		return nil, leader.Status(err)
+	}
+	ctx = context.WithValue(ctx, callKey{}, call)
 	reply, err := handler(ctx, req)
 	if err == nil && requestid.Converges(info.FullMethod) {
 		l.members.t.rememberReply(ctx, reply.(proto.Message))
@@ -146,7 +155,7 @@ type pastRequest struct {
 	forgotten bool // an earlier attempt may have been removed from the record
 }
 
-func (t *term) lookUpRequest(ctx context.Context, key requestKey, attempt requestid.Attempt) (past pastRequest, err error) {
+func (t *term) lookUpRequest(ctx context.Context, c *call, attempt requestid.Attempt) (past pastRequest, err error) {
 	if attempt.Repeat { // a deposed leader may lack the result, and would refuse the call for the wrong reason
 		if err := t.Barrier(ctx); err != nil {
 			return past, err
@@ -154,7 +163,11 @@ func (t *term) lookUpRequest(ctx context.Context, key requestKey, attempt reques
 	}
 	err = t.View(func(v *fsm.View) error {
 		past.recorded = v.KnowsRequests()
-		past.result, past.found = v.RequestResult(key[:])
+		if claim := c.terms.GetKey(); len(claim) > 0 {
+			past.result, past.found = v.StepResult(claim, c.key[:])
+			return nil
+		}
+		past.result, past.found = v.RequestResult(c.key[:])
 		forgotten := v.RequestLog().Forgotten
 		past.forgotten = attempt.Repeat && forgotten != 0 && attempt.Age+requestTransit >= t.clock.now()-forgotten
 		return nil

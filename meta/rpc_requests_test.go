@@ -35,6 +35,8 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed`),
 	// These change only what the leader has in memory.
 	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall`),
+	// These only read, or return the stored record when they are repeated.
+	strings.Fields(`Automation/VerifyApiToken Automation/ClaimKey Automation/CompleteKey Automation/UpdateTask Automation/CancelTask`),
 	// This has a nonce of its own, and its reply contains the cluster's key.
 	strings.Fields(`Meta/JoinMds`))
 
@@ -106,7 +108,7 @@ func TestARepeatedChangeGetsTheFirstReply(t *testing.T) {
 	leads(t, s)
 	for name, calls := range map[string]func(context.Context, *client.Client){
 		"volumes": changeVolumes, "snapshots": changeSnapshots, "files": changeFiles,
-		"targets": changeTargets, "cluster": changeCluster, "failover": changeFailover,
+		"targets": changeTargets, "cluster": changeCluster, "failover": changeFailover, "automation": changeAutomation,
 	} {
 		t.Run(name, func(t *testing.T) { calls(within(t), sendingTwice(t, s)) })
 	}
@@ -187,6 +189,14 @@ func changeCluster(ctx context.Context, c *client.Client) {
 	console := metapb.NewConsoleClient(c)
 	sure(console.SetConsoleAccount(ctx, &metapb.SetConsoleAccountRequest{Name: "ann", Role: "admin", Hash: []byte("hash"), Create: true}))
 	sure(console.DeleteConsoleAccount(ctx, &metapb.DeleteConsoleAccountRequest{Name: "ann"}))
+}
+
+func changeAutomation(ctx context.Context, c *client.Client) {
+	a := metapb.NewAutomationClient(c)
+	sure(a.CreateApiToken(ctx, apiTokenRequest("t", 60)))
+	sure(a.RevokeApiToken(ctx, &metapb.RevokeApiTokenRequest{Name: "t"}))
+	sure(c.Create(ctx, &metapb.CreateRequest{Path: "/flat", Size: 1 << 30}))
+	sure(a.StartTask(ctx, &metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: "/flat"}))
 }
 
 func changeFailover(ctx context.Context, c *client.Client) {

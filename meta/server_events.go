@@ -70,7 +70,7 @@ func (s *Server) setConfig(l *leader.Leader, ctx context.Context, in *metapb.Set
 	for _, name := range slices.Sorted(maps.Keys(in.Set)) {
 		if was, is := before[name], out.Config[name]; was != is {
 			l.Report(events.Event{Code: "setting-changed", What: fmt.Sprintf("parameter %s was changed from %s to %s; requested from %s",
-				name, quoted(was), quoted(is), caller(ctx)+consoleUser(ctx))})
+				name, quoted(was), quoted(is), requester(ctx))})
 		}
 	}
 	return out, nil

@@ -18,7 +18,7 @@ import (
 
 // change makes a call that changes the metadata. All attempts carry the same request ID.
 func (c *Client) change(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) error {
-	request := requestid.Of(ctx)
+	request, ctx := requestid.Of(ctx), requestid.SendTerms(ctx, method)
 	return c.repeat(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		var trailer metadata.MD
 		var server peer.Peer // stays empty if no connection took the attempt

@@ -12,6 +12,9 @@ import (
 // is for the log of events, and gives no rights.
 const UserHeader = "pstorage-user"
 
+// TokenHeader names the API token for which a call is made. Like UserHeader, it gives no rights.
+const TokenHeader = "pstorage-token"
+
 // WithEndpoint makes the client prove the identity that an endpoint has, in place of this
 // machine's. Whoever owns the endpoint renews its certificate.
 func WithEndpoint(e *transport.Endpoint) Option {

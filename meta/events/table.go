@@ -158,6 +158,8 @@ var Kinds = []Kind{
 	{Code: "node-refused", System: Trust, Severity: Warning, Object: health.Host, Hourly: few},
 	{Code: "token-made", System: Trust, Hourly: many},
 	{Code: "token-revoked", System: Trust, Hourly: many},
+	{Code: "api-token-created", System: Trust, Hourly: many},
+	{Code: "api-token-revoked", System: Trust, Hourly: many},
 	{Code: "console-access", System: Trust, Hourly: many},
 	{Code: "protection-changed", System: Trust},
 	{Code: "certificate-expires", System: Trust, Severity: Warning, Object: health.Host, Ended: "the certificate was renewed or is no longer in use"},

@@ -122,7 +122,7 @@ func checkCertifiedNode(n *fsmpb.CertifiedNode) error {
 	return nil
 }
 
-// admitNode notes that a machine gets a certificate, and uses its token up. One that is refused
+// admitNode notes that a machine gets a certificate, and uses its token. One that is refused
 // leaves the token as it was.
 func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 	n := c.Node
@@ -145,7 +145,7 @@ func (tx *txn) admitNode(c *fsmpb.AdmitNode) error {
 		return fmt.Errorf("the maximum of %d hosts with certificates has been reached: %w", tx.certifiedLimit(), ErrInvalid)
 	}
 	if len(c.Token) > 0 {
-		tx.delete(tx.tokens, c.Token)
+		tx.useToken(c.Token)
 	}
 	joined := c.Now
 	if have != nil {

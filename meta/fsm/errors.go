@@ -93,6 +93,16 @@ var (
 	ErrUnclean = errors.New("it was not closed cleanly; open and close it first")
 	// ErrQuota: the volumes below a folder would exceed its quota.
 	ErrQuota = errors.New("quota exceeded")
+	// ErrPrecondition: the object is not as the caller has last seen it.
+	ErrPrecondition = errors.New("it has changed since it was read")
+	// ErrUnknownAPIToken: no API token has the name or the hash.
+	ErrUnknownAPIToken = errors.New("no such API token")
+	// ErrUnknownTask: no task has the number, or its record has been deleted.
+	ErrUnknownTask = errors.New("no such task")
+	// ErrClaimEnded: the request has been completed by another attempt, or its key has expired.
+	ErrClaimEnded = errors.New("the idempotency key is no longer in progress")
+	// ErrTooManyTasks: a task cannot start before others have finished.
+	ErrTooManyTasks = errors.New("too many unfinished tasks; wait for some to finish")
 	// ErrTerm: the leader that proposed the command was deposed.
 	ErrTerm = errors.New("the leader has changed")
 	// ErrNewer: the log or the state has something that this version does not know, and must not skip.

@@ -23,6 +23,12 @@
 //	                               u64
 //	                  requests     u64 bytes remembered, u64 time of the newest request, u64 time of
 //	                               the newest forgotten one (requests.go)
+//	                  claims       bytes in the bucket of that name: u64
+//	                  last-task    a counter
+//	"api-tokens"    SHA-256 of the secret -> fsmpb.ApiToken
+//	"claims"        key (16 bytes) -> fsmpb.KeyRecord: idempotency keys (claims.go)
+//	"claim-order"   time u64, key -> nothing: the same keys, oldest first
+//	"tasks"         finished u8, number u64 -> fsmpb.Task (tasks.go)
 //	"requests"      key (16 bytes) -> fsmpb.RequestResult: the results of recent calls
 //	"request-order" log index u64 -> key (16 bytes), time u64: the same calls, oldest first
 //	"config"        parameter -> value
@@ -40,7 +46,7 @@
 //	"hosts"         identity -> fsmpb.Host: those that serve targets; a target's host is one's
 //	                identity, or the name of one that has not said its identity yet
 //	"certified"     id (UUID) -> fsmpb.CertifiedNode: the machines that have got a certificate
-//	"tokens"        id -> fsmpb.JoinToken: by which one machine each may join
+//	"tokens"        id -> fsmpb.JoinToken: by which machines may join
 //	"contents"      file u64 -> bytes: the content of a small file, whose fsmpb.Node has small
 //	"serving"       identity -> fsmpb.ServingNode: the hosts that take part in high availability
 //	"resources"     name -> fsmpb.Resource: what they serve in turn, as far as that does not follow

@@ -40,6 +40,8 @@ func newBench(t testing.TB) *bench {
 
 func wrap(c any) *fsmpb.Command {
 	switch c := c.(type) {
+	case *fsmpb.Command:
+		return c
 	case *fsmpb.Init:
 		return &fsmpb.Command{Command: &fsmpb.Command_Init{Init: c}}
 	case *fsmpb.CreateNode:

@@ -57,13 +57,18 @@ var (
 	samplesBucket      = []byte("samples")
 	requestsBucket     = []byte("requests")
 	requestOrderBucket = []byte("request-order")
+	apiTokensBucket    = []byte("api-tokens")
+	claimsBucket       = []byte("claims")
+	claimOrderBucket   = []byte("claim-order")
+	tasksBucket        = []byte("tasks")
 
 	allBuckets = slices.Concat([][]byte{clusterBucket, configBucket, serversBucket, membersBucket, nodesBucket, namesBucket,
 		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
 		snapshotsBucket, layersBucket, childrenBucket, retiredBucket, exportsBucket}, laterBuckets)
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
-		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket}
+		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket,
+		apiTokensBucket, claimsBucket, claimOrderBucket, tasksBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")
@@ -253,7 +258,15 @@ func (tx *txn) apply(l *raft.Log) (any, error) {
 	if c.Request != nil {
 		return tx.applyOnce(&c, l.Index)
 	}
-	return tx.execute(&c)
+	return tx.executeIf(&c)
+}
+
+// executeIf executes a command if its precondition holds.
+func (tx *txn) executeIf(c *fsmpb.Command) (any, error) {
+	if err := tx.checkPrecondition(c.Precondition); err != nil {
+		return nil, err
+	}
+	return tx.execute(c)
 }
 
 func (tx *txn) execute(c *fsmpb.Command) (any, error) {
@@ -452,6 +465,5 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 	case *fsmpb.Command_DeleteConsoleAccount:
 		return nil, tx.deleteConsoleAccount(c.DeleteConsoleAccount)
 	}
-	tx.err = ErrNewer
-	return nil, tx.err
+	return tx.applyAutomation(c)
 }

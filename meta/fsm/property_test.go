@@ -24,7 +24,9 @@ func drawCommand(t *rapid.T) any {
 		return rapid.SliceOfNDistinct(server, least, limit, rapid.ID[uint32]).Draw(t, name)
 	}
 	index := rapid.SampledFrom([]uint32{0, 1, 511, 512, 513}).Draw(t, "index")
-	switch rapid.IntRange(0, 40).Draw(t, "kind") {
+	switch rapid.IntRange(0, 42).Draw(t, "kind") {
+	case 41, 42:
+		return drawAutomation(t, path)
 	case 40:
 		return drawEvents(t)
 	case 17:

@@ -52,11 +52,15 @@ func (v *View) RequestResult(key []byte) (result any, found bool) {
 	if !v.getMessage(v.requests, key, r) {
 		return nil, false
 	}
-	result = v.decodeResult(r)
+	return v.recalledResult(r), true
+}
+
+func (tx *txn) recalledResult(r *fsmpb.RequestResult) any {
+	result := tx.decodeResult(r)
 	if f, _ := result.(*File); f != nil {
-		f.UUID = v.uuidOf(f.ID, f.Node)
+		f.UUID = tx.uuidOf(f.ID, f.Node)
 	}
-	return result, true
+	return result
 }
 
 // applyOnce executes a command unless its request is remembered, and remembers the result.
@@ -65,10 +69,13 @@ func (tx *txn) applyOnce(c *fsmpb.Command, index uint64) (any, error) {
 	if len(key) != RequestKeySize || now <= 0 {
 		return nil, fmt.Errorf("request %.32x at %v: %w", key, now, ErrInvalid)
 	}
+	if len(c.Request.Claim) > 0 {
+		return tx.applyStep(c)
+	}
 	if tx.requests.Get(key) != nil {
 		return nil, fmt.Errorf("request %x was already executed: %w", key, ErrConflict)
 	}
-	result, err := tx.execute(c)
+	result, err := tx.executeIf(c)
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +85,12 @@ func (tx *txn) applyOnce(c *fsmpb.Command, index uint64) (any, error) {
 	tx.put(tx.requestOrder, nodeKey(index), binary.BigEndian.AppendUint64(slices.Clone(key), uint64(log.Newest)))
 	log.Bytes += tx.requestBytes(key)
 	tx.expireRequests(&log)
-	tx.put(tx.cluster, requestsKey, slices.Concat(nodeKey(log.Bytes), nodeKey(uint64(log.Newest)), nodeKey(uint64(log.Forgotten))))
+	tx.putRequestLog(log)
 	return result, nil
+}
+
+func (tx *txn) putRequestLog(log RequestLog) {
+	tx.put(tx.cluster, requestsKey, slices.Concat(nodeKey(log.Bytes), nodeKey(uint64(log.Newest)), nodeKey(uint64(log.Forgotten))))
 }
 
 func (tx *txn) requestBytes(key []byte) uint64 {
@@ -129,6 +140,8 @@ func encodeResult(result any) *fsmpb.RequestResult {
 		out.Result = &fsmpb.RequestResult_Reservations{Reservations: r}
 	case *fsmpb.Reply:
 		out.Result = &fsmpb.RequestResult_Reply{Reply: r}
+	case *fsmpb.Task:
+		out.Result = &fsmpb.RequestResult_Task{Task: r}
 	}
 	return out
 }
@@ -147,6 +160,8 @@ func (tx *txn) decodeResult(r *fsmpb.RequestResult) any {
 		return r.Reservations
 	case *fsmpb.RequestResult_Reply:
 		return r.Reply
+	case *fsmpb.RequestResult_Task:
+		return r.Task
 	}
 	return nil
 }

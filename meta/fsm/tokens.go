@@ -30,7 +30,7 @@ func (tx *txn) tokenList() (out []*fsmpb.JoinToken) {
 	return out
 }
 
-// addToken lets one machine join. Tokens that have expired go.
+// addToken stores a join token, and deletes the expired ones.
 func (tx *txn) addToken(c *fsmpb.AddToken) error {
 	t := c.Token
 	if len(t.GetId()) != tokenIDSize || len(t.GetHash()) != hashSize || t.GetRoles() == "" || len(t.GetRoles()) > MaxHost || t.GetExpires() <= c.Now {
@@ -60,6 +60,17 @@ func (tx *txn) addToken(c *fsmpb.AddToken) error {
 	}
 	tx.putMessage(tx.tokens, t.Id, t)
 	return nil
+}
+
+// useToken deletes a one-time token, or counts a use of a reusable one.
+func (tx *txn) useToken(id []byte) {
+	t := tx.token(id)
+	if !t.GetReusable() {
+		tx.delete(tx.tokens, id)
+		return
+	}
+	t.Uses++
+	tx.putMessage(tx.tokens, id, t)
 }
 
 func (tx *txn) revokeToken(c *fsmpb.RevokeToken) error {

@@ -58,7 +58,7 @@ func info(f *fsm.File) *metapb.FileInfo {
 		Losses: f.Node.Losses, LostBlocks: f.Node.LostBlocks, Identity: f.Identity(),
 	}
 	out.Capacity, out.Small, out.Link, out.Disk = f.Node.Capacity, f.Node.Small != 0, f.Node.Link, f.Node.Disk
-	out.Target = f.Node.Target
+	out.Target, out.Revision = f.Node.Target, f.Revision()
 	if !f.Node.Directory {
 		out.Id, out.Snapshots = f.ID, uint64(f.Snapshots)
 		out.Own.ChunkSize = f.Node.ChunkSize

@@ -88,6 +88,10 @@ var statusCodes = []struct {
 	{fsm.ErrUnknownLUN, codes.NotFound},
 	{fsm.ErrUnknownAccount, codes.NotFound},
 	{fsm.ErrUnknownNode, codes.NotFound},
+	{fsm.ErrUnknownAPIToken, codes.NotFound},
+	{fsm.ErrUnknownTask, codes.NotFound},
+	{fsm.ErrClaimEnded, codes.FailedPrecondition},
+	{fsm.ErrTooManyTasks, codes.FailedPrecondition},
 	{fsm.ErrRevoked, codes.FailedPrecondition},
 	{fsm.ErrToken, codes.FailedPrecondition},
 	{fsm.ErrNoAuthority, codes.FailedPrecondition},
@@ -135,6 +139,9 @@ func Status(err error) error {
 	}
 	if errors.Is(err, fsm.ErrTooDeep) {
 		return detailed(codes.FailedPrecondition, err, &metapb.TooDeep{})
+	}
+	if errors.Is(err, fsm.ErrPrecondition) {
+		return detailed(codes.FailedPrecondition, err, &metapb.PreconditionFailed{})
 	}
 	for _, c := range statusCodes {
 		if errors.Is(err, c.err) {

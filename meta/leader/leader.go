@@ -107,6 +107,7 @@ type Consensus interface {
 type Leader struct {
 	metapb.UnimplementedMetaServer
 	metapb.UnimplementedAttachmentsServer
+	metapb.UnimplementedAutomationServer
 	metapb.UnimplementedFilesServer
 	metapb.UnimplementedChunkServersServer
 	metapb.UnimplementedConsoleServer

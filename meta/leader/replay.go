@@ -25,6 +25,8 @@ func (l *Leader) Replay(ctx context.Context, req, result any) (proto.Message, er
 		return inode(result.(*fsm.File)), nil
 	case *metapb.SetLabelsRequest:
 		return l.labelsReply(result)
+	case *metapb.StartTaskRequest:
+		return taskOut(result.(*fsmpb.Task)), nil
 	case *metapb.SetExportRequest:
 		return exportOut(result.(*fsmpb.Export)), nil
 	case *metapb.ProtectSnapshotRequest:

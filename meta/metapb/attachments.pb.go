@@ -339,13 +339,14 @@ func (x *VolumeAttachment) GetForwarding() bool {
 	return false
 }
 
-// fence_dead: also detach the other hosts whose target daemons have stopped reporting.
+// fence_dead: also detach the other hosts whose target daemons have stopped reporting. exclusive: refuse if another host is attached or detaching.
 type AttachVolumeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Host          *HostName              `protobuf:"bytes,2,opt,name=host,proto3" json:"host,omitempty"`
 	ReadOnly      bool                   `protobuf:"varint,3,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	FenceDead     bool                   `protobuf:"varint,4,opt,name=fence_dead,json=fenceDead,proto3" json:"fence_dead,omitempty"`
+	Exclusive     bool                   `protobuf:"varint,5,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +405,13 @@ func (x *AttachVolumeRequest) GetReadOnly() bool {
 func (x *AttachVolumeRequest) GetFenceDead() bool {
 	if x != nil {
 		return x.FenceDead
+	}
+	return false
+}
+
+func (x *AttachVolumeRequest) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
 	}
 	return false
 }
@@ -605,13 +613,14 @@ const file_meta_metapb_attachments_proto_rawDesc = "" +
 	"\x06holder\x18\x03 \x01(\bR\x06holder\x12\x1e\n" +
 	"\n" +
 	"forwarding\x18\x04 \x01(\bR\n" +
-	"forwarding\"\x95\x01\n" +
+	"forwarding\"\xb3\x01\n" +
 	"\x13AttachVolumeRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12.\n" +
 	"\x04host\x18\x02 \x01(\v2\x1a.pstorage.meta.v1.HostNameR\x04host\x12\x1b\n" +
 	"\tread_only\x18\x03 \x01(\bR\breadOnly\x12\x1d\n" +
 	"\n" +
-	"fence_dead\x18\x04 \x01(\bR\tfenceDead\"\x87\x01\n" +
+	"fence_dead\x18\x04 \x01(\bR\tfenceDead\x12\x1c\n" +
+	"\texclusive\x18\x05 \x01(\bR\texclusive\"\x87\x01\n" +
 	"\x13DetachVolumeRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12.\n" +
 	"\x04host\x18\x02 \x01(\v2\x1a.pstorage.meta.v1.HostNameR\x04host\x12\x14\n" +

@@ -452,7 +452,8 @@ type FileInfo struct {
 	Disk             string                 `protobuf:"bytes,70,opt,name=disk,proto3" json:"disk,omitempty"`                                                  // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data
 	Uuid             []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`                                                 // of a volume; it stays the same through rename and rollback
 	Labels           map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"` // the iSCSI target of which it is a LUN; empty: none
+	Revision         uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // a digest of its settings, for a Precondition
+	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"`        // the iSCSI target of which it is a LUN; empty: none
 	// Scrubbing, on the servers that are up: the oldest time at which a replica was last verified (0: none ever was), and how many never were.
 	VerifiedUnix  int64    `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
 	NeverVerified uint64   `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
@@ -727,6 +728,13 @@ func (x *FileInfo) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *FileInfo) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 func (x *FileInfo) GetTarget() string {
@@ -4147,6 +4155,7 @@ type Snapshot struct {
 	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"` // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
 	Clones        []string               `protobuf:"bytes,13,rep,name=clones,proto3" json:"clones,omitempty"`        // its clones, without states of the same volume
 	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // as in FileInfo
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4291,6 +4300,13 @@ func (x *Snapshot) GetLabels() map[string]string {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *Snapshot) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // The snapshots get the given ids, one per path: so a repeated request takes no snapshot twice.
@@ -8405,6 +8421,7 @@ type CreateTokenRequest struct {
 	Hash          []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	Roles         string                 `protobuf:"bytes,3,opt,name=roles,proto3" json:"roles,omitempty"`
 	Seconds       int64                  `protobuf:"varint,4,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	Reusable      bool                   `protobuf:"varint,400,opt,name=reusable,proto3" json:"reusable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8465,6 +8482,13 @@ func (x *CreateTokenRequest) GetSeconds() int64 {
 		return x.Seconds
 	}
 	return 0
+}
+
+func (x *CreateTokenRequest) GetReusable() bool {
+	if x != nil {
+		return x.Reusable
+	}
+	return false
 }
 
 type CreateTokenReply struct {
@@ -8591,6 +8615,8 @@ type JoinToken struct {
 	CreatedUnix   int64                  `protobuf:"varint,4,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
 	Issuer        []byte                 `protobuf:"bytes,5,opt,name=issuer,proto3" json:"issuer,omitempty"`
 	IssuerMachine string                 `protobuf:"bytes,6,opt,name=issuer_machine,json=issuerMachine,proto3" json:"issuer_machine,omitempty"`
+	Reusable      bool                   `protobuf:"varint,400,opt,name=reusable,proto3" json:"reusable,omitempty"`
+	Uses          uint64                 `protobuf:"varint,401,opt,name=uses,proto3" json:"uses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8665,6 +8691,20 @@ func (x *JoinToken) GetIssuerMachine() string {
 		return x.IssuerMachine
 	}
 	return ""
+}
+
+func (x *JoinToken) GetReusable() bool {
+	if x != nil {
+		return x.Reusable
+	}
+	return false
+}
+
+func (x *JoinToken) GetUses() uint64 {
+	if x != nil {
+		return x.Uses
+	}
+	return 0
 }
 
 type RevokeTokenRequest struct {
@@ -12466,8 +12506,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xeb\n" +
-	"\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\x88\v\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -12510,7 +12549,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04link\x18> \x01(\tR\x04link\x12\x12\n" +
 	"\x04disk\x18F \x01(\tR\x04disk\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12?\n" +
-	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12\x16\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12\x1b\n" +
+	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12\x16\n" +
 	"\x06target\x18G \x01(\tR\x06target\x12#\n" +
 	"\rverified_unix\x18\x1e \x01(\x03R\fverifiedUnix\x12%\n" +
 	"\x0enever_verified\x18\x1f \x01(\x04R\rneverVerified\x124\n" +
@@ -12824,7 +12864,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x1c\n" +
 	"\tavailable\x18\x03 \x01(\x04R\tavailable\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\xfb\x03\n" +
+	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\x98\x04\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -12842,7 +12882,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06origin\x18\x14 \x01(\fR\x06origin\x12\x1c\n" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x16\n" +
 	"\x06clones\x18\r \x03(\tR\x06clones\x12?\n" +
-	"\x06labels\x18\xac\x02 \x03(\v2&.pstorage.meta.v1.Snapshot.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\xac\x02 \x03(\v2&.pstorage.meta.v1.Snapshot.LabelsEntryR\x06labels\x12\x1b\n" +
+	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x02\n" +
@@ -13220,23 +13261,26 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x0fRevokeNodeReply\x123\n" +
 	"\aservers\x18\x01 \x03(\v2\x19.pstorage.meta.v1.RemovalR\aservers\x12%\n" +
 	"\x0erevoked_tokens\x18\x02 \x01(\rR\rrevokedTokens\x12)\n" +
-	"\x10remaining_tokens\x18\x03 \x01(\rR\x0fremainingTokens\"h\n" +
+	"\x10remaining_tokens\x18\x03 \x01(\rR\x0fremainingTokens\"\x85\x01\n" +
 	"\x12CreateTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
 	"\x05roles\x18\x03 \x01(\tR\x05roles\x12\x18\n" +
-	"\aseconds\x18\x04 \x01(\x03R\aseconds\"\x12\n" +
+	"\aseconds\x18\x04 \x01(\x03R\aseconds\x12\x1b\n" +
+	"\breusable\x18\x90\x03 \x01(\bR\breusable\"\x12\n" +
 	"\x10CreateTokenReply\"\x13\n" +
 	"\x11ListTokensRequest\"F\n" +
 	"\x0fListTokensReply\x123\n" +
-	"\x06tokens\x18\x01 \x03(\v2\x1b.pstorage.meta.v1.JoinTokenR\x06tokens\"\xb6\x01\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x1b.pstorage.meta.v1.JoinTokenR\x06tokens\"\xe8\x01\n" +
 	"\tJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05roles\x18\x02 \x01(\tR\x05roles\x12!\n" +
 	"\fexpires_unix\x18\x03 \x01(\x03R\vexpiresUnix\x12!\n" +
 	"\fcreated_unix\x18\x04 \x01(\x03R\vcreatedUnix\x12\x16\n" +
 	"\x06issuer\x18\x05 \x01(\fR\x06issuer\x12%\n" +
-	"\x0eissuer_machine\x18\x06 \x01(\tR\rissuerMachine\"$\n" +
+	"\x0eissuer_machine\x18\x06 \x01(\tR\rissuerMachine\x12\x1b\n" +
+	"\breusable\x18\x90\x03 \x01(\bR\breusable\x12\x13\n" +
+	"\x04uses\x18\x91\x03 \x01(\x04R\x04uses\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\"\x12\n" +
 	"\x10RevokeTokenReply\"_\n" +

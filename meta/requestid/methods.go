@@ -58,6 +58,10 @@ var commands = map[string]string{
 	metapb.Console_SetConsoleAccount_FullMethodName:    "set_console_account",
 	metapb.Console_DeleteConsoleAccount_FullMethodName: "delete_console_account",
 
+	metapb.Automation_CreateApiToken_FullMethodName: "create_api_token",
+	metapb.Automation_RevokeApiToken_FullMethodName: "revoke_api_token",
+	metapb.Automation_StartTask_FullMethodName:      "start_task",
+
 	targetpb.Targets_CreateTarget_FullMethodName:     "create_target",
 	targetpb.Targets_SetTarget_FullMethodName:        "set_target",
 	targetpb.Targets_RegisterTarget_FullMethodName:   "set_target",

@@ -1,0 +1,184 @@
+package fsm
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// # Idempotency keys
+//
+// A request of the REST API can take several calls, and any server may receive a repeat of it.
+//
+//  1. ClaimKey binds the key to the request's digest. The record has a nonce, from which every
+//     attempt derives the same UUIDs for the objects that it creates.
+//  2. Each call is a step. The command that completes it adds its result to the record, so a repeat
+//     of the call gets that result.
+//  3. CompleteKey replaces the steps by the response. A later step is refused.
+//
+// No attempt owns the key, so there is no lock to expire after a crash. Times are those of the
+// request clock (requests.go).
+const (
+	// ClaimSize is the size of a key, a digest and a nonce. Part of the format, as are the limits.
+	ClaimSize = 16
+	// ClaimRetention is how long a key is kept. It is shorter if the records take more than
+	// maxClaimBytes.
+	ClaimRetention = 24 * time.Hour
+	maxClaimBytes  = 128 << 20
+	// MaxResponse is the maximum size of a stored response.
+	MaxResponse = 256 << 10
+	maxSteps    = 256
+)
+
+var claimsKey = []byte("claims")
+
+// CheckResponse fails if a response is too large to be stored.
+func CheckResponse(response []byte) error {
+	if len(response) > MaxResponse {
+		return fmt.Errorf("a response of %d bytes exceeds the maximum of %d: %w", len(response), MaxResponse, ErrInvalid)
+	}
+	return nil
+}
+
+// StepResult is RequestResult for a step of the request that has claimed a key.
+func (v *View) StepResult(claim, step []byte) (result any, found bool) {
+	if s := stepOf(v.claim(claim), step); s != nil {
+		return v.recalledResult(s.Result), true
+	}
+	return nil, false
+}
+
+func stepOf(r *fsmpb.KeyRecord, key []byte) *fsmpb.KeyRecord_Step {
+	for _, s := range r.GetSteps() {
+		if bytes.Equal(s.Key, key) {
+			return s
+		}
+	}
+	return nil
+}
+
+func (tx *txn) claim(key []byte) *fsmpb.KeyRecord {
+	r := &fsmpb.KeyRecord{}
+	if len(key) != ClaimSize || !tx.getMessage(tx.claims, key, r) {
+		return nil
+	}
+	return r
+}
+
+// openClaim returns the record of a request that has no response yet.
+func (tx *txn) openClaim(key, nonce []byte) (*fsmpb.KeyRecord, error) {
+	r := tx.claim(key)
+	if r == nil || r.Complete || !bytes.Equal(r.Nonce, nonce) {
+		return nil, ErrClaimEnded
+	}
+	return r, nil
+}
+
+func (tx *txn) claimKey(c *fsmpb.ClaimKey) (*fsmpb.KeyRecord, error) {
+	if len(c.Key) != ClaimSize || len(c.Digest) != ClaimSize || len(c.Nonce) != ClaimSize || c.Time <= 0 {
+		return nil, fmt.Errorf("idempotency key %.32x: %w", c.Key, ErrInvalid)
+	}
+	log := tx.requestLog()
+	log.Newest = max(log.Newest, time.Duration(c.Time))
+	switch have := tx.claim(c.Key); {
+	case have == nil:
+	case log.Newest-time.Duration(have.Time) >= ClaimRetention:
+		tx.deleteClaim(claimOrderKey(have.Time, c.Key))
+	case bytes.Equal(have.Digest, c.Digest):
+		return have, nil
+	default:
+		return nil, fmt.Errorf("the idempotency key of a different request %w", ErrExists)
+	}
+	r := &fsmpb.KeyRecord{Digest: c.Digest, Nonce: c.Nonce, Time: int64(log.Newest)}
+	tx.putRequestLog(log)
+	tx.put(tx.claimOrder, claimOrderKey(r.Time, c.Key), nil)
+	tx.putClaim(c.Key, r)
+	return r, nil
+}
+
+// applyStep executes a command unless the record of its request has the step, and adds the result.
+func (tx *txn) applyStep(c *fsmpb.Command) (any, error) {
+	r, err := tx.openClaim(c.Request.Claim, c.Request.Nonce)
+	switch {
+	case err != nil:
+		return nil, err
+	case stepOf(r, c.Request.Key) != nil:
+		return nil, fmt.Errorf("request %x was already executed: %w", c.Request.Key, ErrConflict)
+	case len(r.Steps) >= maxSteps:
+		return nil, fmt.Errorf("a request with an idempotency key can make at most %d changes: %w", maxSteps, ErrInvalid)
+	}
+	result, err := tx.executeIf(c)
+	if err != nil {
+		return nil, err
+	}
+	r.Steps = append(r.Steps, &fsmpb.KeyRecord_Step{Key: c.Request.Key, Result: encodeResult(result)})
+	tx.putClaim(c.Request.Claim, r)
+	return result, nil
+}
+
+func (tx *txn) completeKey(c *fsmpb.CompleteKey) (*fsmpb.KeyRecord, error) {
+	if err := CheckResponse(c.Response); err != nil {
+		return nil, err
+	}
+	r := tx.claim(c.Key)
+	if r == nil || !bytes.Equal(r.Nonce, c.Nonce) {
+		return nil, ErrClaimEnded
+	}
+	if !r.Complete {
+		r.Steps, r.Complete, r.Response = nil, true, c.Response
+		tx.putClaim(c.Key, r)
+	}
+	return r, nil
+}
+
+func claimOrderKey(at int64, key []byte) []byte { return append(nodeKey(uint64(at)), key...) }
+
+// claimBytes is what the record of a key counts for; 0 if there is none.
+func (tx *txn) claimBytes(key []byte) uint64 {
+	if v := tx.claims.Get(key); v != nil {
+		return requestOverhead + uint64(len(v))
+	}
+	return 0
+}
+
+// putClaim stores a record. It then removes the oldest records while they are expired or take too
+// much space.
+func (tx *txn) putClaim(key []byte, r *fsmpb.KeyRecord) {
+	others := number(tx.cluster.Get(claimsKey)) - tx.claimBytes(key)
+	tx.putMessage(tx.claims, key, r)
+	tx.put(tx.cluster, claimsKey, nodeKey(others+tx.claimBytes(key)))
+	now := tx.requestLog().Newest
+	for n := 0; tx.err == nil; n++ {
+		oldest, _ := tx.claimOrder.Cursor().First()
+		if len(oldest) != 8+ClaimSize {
+			return
+		}
+		expired := now-time.Duration(number(oldest[:8])) >= ClaimRetention && n < maxExpiries
+		if !expired && number(tx.cluster.Get(claimsKey)) <= maxClaimBytes {
+			return
+		}
+		tx.deleteClaim(slices.Clone(oldest))
+	}
+}
+
+func (tx *txn) deleteClaim(orderKey []byte) {
+	key := orderKey[8:]
+	tx.put(tx.cluster, claimsKey, nodeKey(number(tx.cluster.Get(claimsKey))-tx.claimBytes(key)))
+	tx.delete(tx.claims, key)
+	tx.delete(tx.claimOrder, orderKey)
+}
+
+func (v *View) checkClaims() error {
+	order, total := map[string][]byte{}, uint64(0)
+	for _, key := range keysWith(v.claims, nil) {
+		order[string(claimOrderKey(v.claim(key).GetTime(), key))] = nil
+		total += v.claimBytes(key)
+	}
+	if counted := number(v.cluster.Get(claimsKey)); counted != total {
+		return fmt.Errorf("idempotency keys take %d bytes, but are counted as %d: %w", total, counted, ErrCorrupt)
+	}
+	return compareBucket("claim-order", v.claimOrder, order)
+}

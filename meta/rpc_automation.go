@@ -1,0 +1,141 @@
+package meta
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/meta/events"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
+)
+
+// maxAPITokenTime is the maximum lifetime of an API token that expires.
+const maxAPITokenTime = 100 * 365 * 24 * time.Hour
+
+// automationService adds the calls that need the request clock to the leader's calls about tasks.
+type automationService struct {
+	*leader.Leader
+	t *term
+}
+
+func (a automationService) CreateApiToken(ctx context.Context, in *metapb.CreateApiTokenRequest) (*metapb.ApiToken, error) {
+	if in.Seconds < 0 || in.Seconds > int64(maxAPITokenTime/time.Second) {
+		return nil, status.Error(codes.InvalidArgument, "the lifetime of an API token must be between 1 second and 100 years")
+	}
+	token := &fsmpb.ApiToken{Id: in.Id, Name: in.Name, Role: in.Role, Directory: in.Directory, Created: time.Now().Unix(), Creator: requester(ctx)}
+	if in.Seconds > 0 {
+		token.Expires, token.Deadline = token.Created+in.Seconds, int64(a.t.clock.now()+time.Duration(in.Seconds)*time.Second)
+	}
+	result, err := a.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_CreateApiToken{CreateApiToken: &fsmpb.CreateApiToken{Hash: in.Hash, Token: token}}})
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	return a.t.apiTokenOut(result.(*fsmpb.ApiToken)), nil
+}
+
+func (t *term) apiTokenOut(k *fsmpb.ApiToken) *metapb.ApiToken {
+	return &metapb.ApiToken{Id: k.Id, Name: k.Name, Role: k.Role, Directory: k.Directory, CreatedUnix: k.Created, ExpiresUnix: k.Expires,
+		Expired: fsm.APITokenExpired(k, time.Now(), t.clock.now()), Creator: k.Creator}
+}
+
+// replayAPIToken describes a token that an earlier attempt has created. If the token has been
+// revoked since, the caller must not receive it as a working one.
+func (t *term) replayAPIToken(_ context.Context, req, _ any) (reply proto.Message, err error) {
+	in, ok := req.(*metapb.CreateApiTokenRequest)
+	if !ok {
+		return nil, nil
+	}
+	err = t.View(func(v *fsm.View) error {
+		k := v.APIToken(in.Hash)
+		if k == nil {
+			return status.Error(codes.FailedPrecondition, "the token was created, but has already been revoked")
+		}
+		reply = t.apiTokenOut(k)
+		return nil
+	})
+	return reply, err
+}
+
+func (a automationService) ListApiTokens(ctx context.Context, _ *metapb.ListApiTokensRequest) (*metapb.ListApiTokensReply, error) {
+	if err := a.t.Verify(ctx); err != nil {
+		return nil, leader.Status(err)
+	}
+	out := &metapb.ListApiTokensReply{}
+	err := a.t.View(func(v *fsm.View) error {
+		for _, k := range v.APITokens() {
+			out.Tokens = append(out.Tokens, a.t.apiTokenOut(k))
+		}
+		return nil
+	})
+	return out, leader.Status(err)
+}
+
+func (a automationService) RevokeApiToken(ctx context.Context, in *metapb.RevokeApiTokenRequest) (*metapb.RevokeApiTokenReply, error) {
+	_, err := a.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RevokeApiToken{RevokeApiToken: &fsmpb.RevokeApiToken{Name: in.Name}}})
+	return &metapb.RevokeApiTokenReply{}, leader.Status(err)
+}
+
+// VerifyApiToken confirms the quorum first, so that a deposed leader does not accept a token that
+// its successor has revoked.
+func (a automationService) VerifyApiToken(ctx context.Context, in *metapb.VerifyApiTokenRequest) (out *metapb.ApiToken, err error) {
+	if err := a.t.Verify(ctx); err != nil {
+		return nil, leader.Status(err)
+	}
+	err = a.t.View(func(v *fsm.View) error {
+		k := v.APIToken(in.Hash)
+		if k == nil {
+			return fsm.ErrUnknownAPIToken
+		}
+		out = a.t.apiTokenOut(k)
+		return nil
+	})
+	return out, leader.Status(err)
+}
+
+func (a automationService) ClaimKey(ctx context.Context, in *metapb.ClaimKeyRequest) (*metapb.KeyRecord, error) {
+	c := &fsmpb.ClaimKey{Key: in.Key, Digest: in.Digest, Nonce: in.Nonce, Time: int64(a.t.clock.now())}
+	return keyRecordOut(a.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_ClaimKey{ClaimKey: c}}))
+}
+
+func (a automationService) CompleteKey(ctx context.Context, in *metapb.CompleteKeyRequest) (*metapb.KeyRecord, error) {
+	if err := fsm.CheckResponse(in.Response); err != nil { // keeps it out of the log
+		return nil, leader.Status(err)
+	}
+	c := &fsmpb.CompleteKey{Key: in.Key, Nonce: in.Nonce, Response: in.Response}
+	return keyRecordOut(a.t.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_CompleteKey{CompleteKey: c}}))
+}
+
+func keyRecordOut(result any, err error) (*metapb.KeyRecord, error) {
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	r := result.(*fsmpb.KeyRecord)
+	return &metapb.KeyRecord{Nonce: r.Nonce, Complete: r.Complete, Response: r.Response}, nil
+}
+
+func (s *Server) automationEvent(req any) (e events.Event) {
+	switch in := req.(type) {
+	case *metapb.CreateApiTokenRequest:
+		what := fmt.Sprintf("API token %s was created with the role %s", in.Name, in.Role)
+		return event("api-token-created", what+either(in.Directory == "", "", " for directory "+named(in.Directory)[0]))
+	case *metapb.RevokeApiTokenRequest:
+		return event("api-token-revoked", "API token "+in.Name+" was revoked")
+	case *metapb.StartTaskRequest:
+		return event("volume-changed", "a "+in.Kind+" task was started", named(in.Path)...)
+	case *metapb.CancelTaskRequest:
+		_ = s.View(func(v *fsm.View) error { // a finished task stays as it is
+			if t, _ := v.Task(in.Id); t != nil && !fsm.TaskFinished(t) {
+				e = event("volume-changed", "a "+t.Kind+" task was canceled", named(t.Path)...)
+			}
+			return nil
+		})
+	}
+	return e
+}

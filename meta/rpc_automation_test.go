@@ -1,0 +1,90 @@
+package meta
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/requestid"
+	"pstorage/meta/trust"
+	"pstorage/meta/trust/join"
+)
+
+func apiTokenRequest(name string, seconds int64) *metapb.CreateApiTokenRequest {
+	hash := sha256.Sum256([]byte(name))
+	return &metapb.CreateApiTokenRequest{Id: hash[:fsm.APITokenIDSize], Hash: hash[:], Name: name, Role: fsm.RoleAdmin, Seconds: seconds}
+}
+
+func TestOnlyAdministratorsManageAPITokens(t *testing.T) {
+	c := foundWith(t, "secret", 1)
+	admin, ctx, request := c.joined(trust.Admin).client(), within(t), apiTokenRequest("ci", 0)
+	sure(metapb.NewAutomationClient(admin).CreateApiToken(ctx, request))
+	other, _ := c.invited(admin, "other", trust.Everything&^trust.Admin)
+	a := metapb.NewAutomationClient(other)
+	for i, err := range []error{
+		errorOf(a.CreateApiToken(ctx, apiTokenRequest("mine", 0))), errorOf(a.ListApiTokens(ctx, &metapb.ListApiTokensRequest{})),
+		errorOf(a.RevokeApiToken(ctx, &metapb.RevokeApiTokenRequest{Name: "ci"})), errorOf(a.VerifyApiToken(ctx, &metapb.VerifyApiTokenRequest{Hash: request.Hash})),
+		errorOf(a.ClaimKey(ctx, &metapb.ClaimKeyRequest{})), errorOf(a.CancelTask(ctx, &metapb.CancelTaskRequest{Id: 1})),
+	} {
+		if status.Code(err) != codes.PermissionDenied {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+	c.stop(0)
+	dump := string(sure(json.Marshal(sure(Dump(c.dirs[0], true)))))
+	for _, hash := range []string{hex.EncodeToString(request.Hash), strings.Trim(string(sure(json.Marshal(request.Hash))), `"`)} {
+		if strings.Contains(dump, hash) {
+			t.Errorf("the dump has the hash %s", hash)
+		}
+	}
+}
+
+func TestHostsJoinWithAReusableTokenUntilItIsRevoked(t *testing.T) {
+	c := foundWith(t, "secret", 1)
+	admin, ctx := c.joined(trust.Admin).client(), within(t)
+	token := sure(join.NewToken(sure(admin.ListNodes(ctx, &metapb.ListNodesRequest{})).Authority))
+	hash := join.Hash(token.Secret[:])
+	request := &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: "client", Seconds: int64(maxReusableTokenTime.Seconds())}
+	if _, err := admin.CreateToken(ctx, request); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("a one-time token for a year: %v", err)
+	}
+	request.Reusable = true
+	sure(admin.CreateToken(ctx, request))
+	for _, name := range []string{"a", "b"} {
+		if err := (&machine{c: c, name: name}).withToken(token); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if all := sure(admin.ListTokens(ctx, &metapb.ListTokensRequest{})).Tokens; len(all) != 1 || !all[0].Reusable || all[0].Uses != 2 {
+		t.Errorf("tokens: %v", all)
+	}
+	sure(admin.RevokeToken(ctx, &metapb.RevokeTokenRequest{Id: token.ID[:]}))
+	if err := (&machine{c: c, name: "c"}).withToken(token); err == nil {
+		t.Error("a host has joined with a revoked token")
+	}
+}
+
+// Below the level a call is refused. It must not take effect without its terms.
+func TestTermsNeedTheLevel(t *testing.T) {
+	c := &servers{t: t, level: fsm.Level - 1}
+	c.run(1)
+	m, ctx, key := c.client(), within(t), make([]byte, fsm.ClaimSize)
+	create := &metapb.CreateRequest{Path: "/v", Size: 1 << 20}
+	for i, err := range []error{
+		errorOf(m.Create(requestid.WithPrecondition(ctx, &metapb.Precondition{Path: "/"}), create)),
+		errorOf(m.Create(requestid.WithClaim(ctx, key, key), create)),
+		errorOf(metapb.NewAutomationClient(m).CreateApiToken(ctx, apiTokenRequest("ci", 0))),
+	} {
+		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "upgrade all metadata servers") {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+	sure(m.Create(ctx, create))
+}
