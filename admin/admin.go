@@ -29,6 +29,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/blockstore"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
@@ -57,6 +58,8 @@ type Config struct {
 	Hint func(client.Silence) string
 	// Dial replaces the connection to the metadata servers that the fields above describe.
 	Dial func(...client.Option) (*Conn, error)
+	// DialChunks replaces the connections to chunk servers. It may be nil.
+	DialChunks blockstore.Dialer
 	// Networks replaces the request for the cluster's networks, for callers that know them.
 	Networks func() networks.Texts
 }
@@ -122,6 +125,9 @@ func (c *Client) Close() error {
 func (c *Client) Call(ctx context.Context, f func(context.Context, *Conn) error) error {
 	if f == nil {
 		return errMissing("function")
+	}
+	if err := c.requireConditions(ctx); err != nil {
+		return err
 	}
 	conn, err := c.Conn()
 	if err != nil {

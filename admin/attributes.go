@@ -25,6 +25,7 @@ func (c *Client) SetAttributes(ctx context.Context, name string, o AttributeOpti
 	path := NamespacePath(name)
 	file, err := callMeta(ctx, c, metapb.MetaClient.SetAttributes, &metapb.SetAttributesRequest{Path: path, Attributes: attributes})
 	if err = c.Explain(name, err); err == nil && o.Recursive {
+		ctx := unconditional(ctx)                     // the first change has met the condition
 		ofVolumes, _ := o.Values.Changeable().Proto() // validated above
 		err = c.eachFile(ctx, path, ListOptions{Recursive: true}, func(f *metapb.FileInfo) error {
 			set := ofVolumes

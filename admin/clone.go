@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/google/uuid"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -47,7 +46,7 @@ func (c *Client) CreateClones(ctx context.Context, source string, names []string
 	if err != nil {
 		return nil, err
 	}
-	path, snapshot, err := c.cloneSource(ctx, source, o.UUID != "")
+	path, snapshot, err := c.cloneSource(ctx, source, o.UUID != "" || hasKey(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +123,7 @@ func (c *Client) cloneSource(ctx context.Context, source string, repeatable bool
 // cloneVolume clones the present data of a volume. The UUID lets the leader recognize a repeat.
 func (c *Client) cloneVolume(ctx context.Context, request *metapb.CloneRequest) (*metapb.FileInfo, error) {
 	if request.Uuid == nil {
-		request.Uuid = new(uuid.New())[:]
+		request.Uuid = new(NewUUID(ctx, "clone "+request.NewPath))[:]
 	}
 	file, err := callHolding(ctx, c, metapb.MetaClient.CloneVolume, request)
 	if errors.Is(err, errContended) {

@@ -144,5 +144,6 @@ func (c *Client) BlockClientAs(identity blockstore.Identity) (*blockstore.Client
 	if err != nil {
 		return nil, err
 	}
-	return blockstore.New(blockstore.Config{Meta: conn.Meta, Identity: identity, Host: host.Name, HostID: host.ID, Logger: c.config.Logger})
+	return blockstore.New(blockstore.Config{Meta: conn.Meta, Identity: identity, Host: host.Name,
+		HostID: host.ID, Logger: c.config.Logger, Dial: c.config.DialChunks})
 }

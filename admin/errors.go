@@ -25,6 +25,10 @@ const (
 	Refused     Code = "refused"     // the object is in use, protected or changed, or the caller lacks the right
 	Unavailable Code = "unavailable" // no metadata server answers, or the cluster cannot do it now: retry
 	Damaged     Code = "damaged"     // an export or image is damaged or incomplete
+
+	Unauthenticated Code = "unauthenticated" // the API token is unknown, revoked or expired
+	Changed         Code = "changed"         // the condition of If does not hold
+	KeyReused       Code = "key_reused"      // the idempotency key belongs to a different request
 )
 
 // Error is an error with its code.
@@ -102,6 +106,9 @@ func (c *Client) Explain(what string, err error) error {
 		return err
 	}
 	message := stripSubject(what, serverMessage(err))
+	if isChanged(err) {
+		return Errorf(Changed, "%s: %s", what, message)
+	}
 	switch status.Code(err) {
 	case codes.NotFound:
 		return Errorf(NotFound, "%s: no such volume or directory (run %q to list them)", what, "pstorage ls -R")

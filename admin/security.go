@@ -51,7 +51,18 @@ func (c *Client) RevokeNode(ctx context.Context, which string, force bool) (*Rev
 	if reply.GetRemainingTokens() > 0 {
 		c.notify(Warning, "unused tokens issued by this host remain valid; upgrade all metadata servers, then run list-tokens and revoke-token")
 	}
+	c.warnOfReusableTokens(ctx)
 	return &Revocation{node, uint64(reply.GetRevokedTokens()), views.NewRemovals(&metapb.RemoveServersReply{Servers: reply.GetServers()})}, nil
+}
+
+// warnOfReusableTokens names the tokens with which a revoked machine could join again.
+func (c *Client) warnOfReusableTokens(ctx context.Context) {
+	all, _ := c.Tokens(ctx) // the revocation has succeeded either way
+	for _, t := range all {
+		if t.Reusable {
+			c.notify(Warning, "the host can join again if it has the reusable token %s; revoke that token with revoke-token", t.ID)
+		}
+	}
 }
 
 // machineNamed returns the node with an ID, or the only node with a name that is not revoked.
@@ -82,6 +93,19 @@ func machineNamed(all []views.Node, which string) (found views.Node, err error) 
 // CreateToken returns a token with which one machine can join the cluster, and the token's ID.
 // roles is a comma-separated list.
 func (c *Client) CreateToken(ctx context.Context, roles string, valid time.Duration) (secret, id string, err error) {
+	return c.createToken(ctx, roles, valid, false)
+}
+
+// CreateReusableToken is CreateToken for a token with which any number of machines can join, until
+// it expires or is revoked.
+func (c *Client) CreateReusableToken(ctx context.Context, roles string, valid time.Duration) (secret, id string, err error) {
+	if err := c.requireProvisioning(ctx, "reusable join tokens"); err != nil {
+		return "", "", err
+	}
+	return c.createToken(ctx, roles, valid, true)
+}
+
+func (c *Client) createToken(ctx context.Context, roles string, valid time.Duration, reusable bool) (secret, id string, err error) {
 	nodes, err := c.listNodes(ctx, "token")
 	if err != nil {
 		return "", "", err
@@ -91,18 +115,18 @@ func (c *Client) CreateToken(ctx context.Context, roles string, valid time.Durat
 		return "", "", err
 	}
 	hash := join.Hash(token.Secret[:])
-	request := &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second)}
+	request := &metapb.CreateTokenRequest{Id: token.ID[:], Hash: hash[:], Roles: roles, Seconds: int64(valid / time.Second), Reusable: reusable}
 	_, err = callMeta(ctx, c, metapb.MetaClient.CreateToken, request)
 	return token.String(), join.TokenID(token.ID[:]), c.Explain("token", err)
 }
 
-// Tokens returns the tokens that are unused and have not expired.
+// Tokens returns the join tokens that can still be used.
 func (c *Client) Tokens(ctx context.Context) ([]views.Token, error) {
 	reply, err := callMeta(ctx, c, metapb.MetaClient.ListTokens, &metapb.ListTokensRequest{})
 	return views.NewTokens(reply), c.Explain("tokens", err)
 }
 
-// RevokeToken revokes an unused token, given its ID or the token itself. It returns the ID.
+// RevokeToken revokes a join token, given its ID or the token itself. It returns the ID.
 func (c *Client) RevokeToken(ctx context.Context, which string) (string, error) {
 	token, err := join.ParseToken(which)
 	id := token.ID[:]

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,8 +60,8 @@ func (c *Client) TakeSnapshots(ctx context.Context, volumes []string, o Snapshot
 		return nil, err
 	}
 	request := &metapb.SnapshotRequest{Paths: paths, Name: o.Name, Description: o.Description, Protected: o.Protected, Labels: o.Labels}
-	for range paths {
-		id, err := snapshotID(o.UUID)
+	for _, path := range paths {
+		id, err := snapshotID(cmp.Or(o.UUID, NewUUID(ctx, "snapshot "+path+"@"+o.Name).String()))
 		if err != nil {
 			return nil, err
 		}

@@ -52,7 +52,7 @@ func NewNodes(reply *metapb.ListNodesReply) Nodes {
 	return view
 }
 
-// Token is an unused token, without its secret.
+// Token is a join token that can still be used, without its secret.
 type Token struct {
 	ID         string    `json:"id"`
 	Roles      string    `json:"roles"`
@@ -60,12 +60,15 @@ type Token struct {
 	Created    time.Time `json:"created,omitzero"`
 	Issuer     string    `json:"issuer,omitempty"` // the name of the machine
 	IssuerNode string    `json:"issuer_node,omitempty"`
+	Reusable   bool      `json:"reusable,omitempty"`
+	Uses       uint64    `json:"uses,omitempty"` // how often a host has joined with a reusable token
 }
 
 // NewTokens converts tokens to their views, in the order in which they expire.
 func NewTokens(reply *metapb.ListTokensReply) (all []Token) {
 	for _, t := range reply.GetTokens() {
-		view := Token{ID: hex.EncodeToString(t.Id), Roles: t.Roles, Expires: time.Unix(t.ExpiresUnix, 0).UTC(), Issuer: t.IssuerMachine}
+		view := Token{ID: hex.EncodeToString(t.Id), Roles: t.Roles, Expires: time.Unix(t.ExpiresUnix, 0).UTC(), Issuer: t.IssuerMachine,
+			Reusable: t.Reusable, Uses: t.Uses}
 		if t.CreatedUnix != 0 {
 			view.Created = time.Unix(t.CreatedUnix, 0).UTC()
 		}

@@ -56,6 +56,7 @@ type Snapshot struct {
 	Target      string    `json:"target,omitempty"`
 	LUN         *uint32   `json:"lun,omitempty"`
 	Labels      Labels    `json:"labels,omitempty"`
+	Revision    uint64    `json:"-"` // for admin.Condition
 
 	Clones []string `json:"clones,omitempty"` // volumes that still read from it
 }
@@ -65,7 +66,7 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 	view := Snapshot{
 		UUID: UUIDText(s.GetId()), Volume: strings.TrimPrefix(s.GetPath(), "/"), Name: s.GetName(), Description: s.GetDescription(),
 		Parent: UUIDText(s.GetParent()), Created: s.GetCreatedUnix(), CreatedAt: Time(s.GetCreatedUnix()),
-		Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(), Labels: s.GetLabels(),
+		Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(), Labels: s.GetLabels(), Revision: s.GetRevision(),
 	}
 	for _, path := range s.GetClones() {
 		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))

@@ -31,6 +31,7 @@ type Volume struct {
 	Directory     bool      `json:"directory,omitempty"`
 	ID            uint64    `json:"id,omitempty"`
 	UUID          string    `json:"uuid,omitempty"` // unlike ID, it stays the same after a rollback
+	Revision      uint64    `json:"-"`              // for admin.Condition
 	Labels        Labels    `json:"labels,omitempty"`
 	Size          uint64    `json:"size"`
 	Allocated     uint64    `json:"allocated"`        // bytes in the chunks that were written to, before replication
@@ -72,7 +73,7 @@ func NewVolume(f *metapb.FileInfo) Volume {
 		Losses: f.GetLosses(), Lost: f.GetLostBlocks(), Waiting: f.GetWaiting(),
 		Epoch: f.GetEpoch(), Holder: f.GetHolder(), HolderHost: f.GetHolderHost(), Clean: f.GetClean(), Created: f.GetCreatedUnix(),
 		Snapshots:  max(f.GetSnapshots(), uint64(max(len(f.GetLayers()), 1)-1)),
-		Flattening: f.GetFlattening(), Link: f.GetLink(),
+		Flattening: f.GetFlattening(), Link: f.GetLink(), Revision: f.GetRevision(),
 		Dates: newDates(f.GetVerifiedUnix(), f.GetNeverVerified()), CreatedAt: Time(f.GetCreatedUnix()),
 		Allocated: min(f.GetChunks()*f.GetEffective().GetChunkSize(), f.GetSize()),
 	}

@@ -74,6 +74,7 @@ func Usagef(format string, args ...any) error {
 var exitCodes = map[admin.Code]int{
 	admin.Invalid: ExitUsage, admin.NotFound: ExitNotFound, admin.Unavailable: ExitUnreachable,
 	admin.Exists: ExitRefused, admin.Refused: ExitRefused, admin.Damaged: ExitDamaged,
+	admin.Unauthenticated: ExitRefused, admin.Changed: ExitRefused, admin.KeyReused: ExitRefused,
 }
 
 var errorCodes = map[int]admin.Code{

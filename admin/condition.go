@@ -1,0 +1,59 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/requestid"
+)
+
+// Condition describes a volume, directory or snapshot as the caller has last seen it.
+type Condition struct {
+	Volume   string // the name of a volume or directory
+	UUID     string // that the volume of this name must have; empty: any
+	Snapshot string // the UUID of a snapshot, in place of Volume and UUID
+	Revision uint64 // as in its view; 0: any
+}
+
+// If returns a context in which a change takes effect only if a condition holds. Otherwise the
+// error has the code Changed, or NotFound if the object has been deleted. The condition replaces
+// any earlier one.
+//
+// The state machine checks the condition together with the change. Only operations that take a
+// snapshot, which include the clone of a volume, check it when they start.
+func If(ctx context.Context, c Condition) context.Context {
+	p := &metapb.Precondition{Path: NamespacePath(c.Volume), Uuid: conditionID(c.UUID), Snapshot: conditionID(c.Snapshot), Revision: c.Revision}
+	return requestid.WithPrecondition(ctx, p)
+}
+
+// conditionID parses an optional UUID. For an invalid one it returns an ID that no object has.
+func conditionID(text string) []byte {
+	if text == "" {
+		return nil
+	}
+	if id, ok := fsm.ParseSnapshotID(text); ok {
+		return id
+	}
+	return make([]byte, fsm.SnapshotIDSize)
+}
+
+func unconditional(ctx context.Context) context.Context { return requestid.WithPrecondition(ctx, nil) }
+
+// requireConditions fails if the context has a condition that the leader could ignore.
+func (c *Client) requireConditions(ctx context.Context) error {
+	if requestid.TermsOf(ctx).GetPrecondition() == nil {
+		return nil
+	}
+	return c.requireProvisioning(unconditional(ctx), "conditional changes")
+}
+
+func isChanged(err error) bool {
+	return slices.ContainsFunc(status.Convert(err).Details(), func(detail any) bool {
+		_, is := detail.(*metapb.PreconditionFailed)
+		return is
+	})
+}

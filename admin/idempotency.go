@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"context"
+	"crypto/sha256"
+
+	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+	"pstorage/meta/requestid"
+)
+
+// MaxIdempotencyKey is the maximum length of an idempotency key, in bytes.
+const MaxIdempotencyKey = 255
+
+// Idempotent executes a request at most once for a key, and returns its response. Every call with
+// the same key and request gets the same response, on any host, for fsm.ClaimRetention. With a
+// different request, the error has the code KeyReused. Each API token has its own keys (WithToken).
+//
+// create calls operations with the context that it receives. It runs again after an error or a
+// crash, and may run on several hosts at once. An operation that has taken effect then returns its
+// first result, provided that its arguments are the same (see NewUUID). The response is stored in
+// the metadata, so it must not contain a secret. replayed is true if another call has stored it.
+func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
+	create func(context.Context) ([]byte, error)) (response []byte, replayed bool, err error) {
+	if create == nil {
+		return nil, false, errMissing("function")
+	}
+	if len(key) == 0 || len(key) > MaxIdempotencyKey {
+		return nil, false, Errorf(Invalid, "an idempotency key must have 1 to %d bytes", MaxIdempotencyKey)
+	}
+	claim := &metapb.ClaimKeyRequest{Key: shortHash([]byte(tokenOf(ctx).ID + "/" + key)), Digest: shortHash(request), Nonce: randomBytes(fsm.ClaimSize)}
+	record, err := c.claimKey(ctx, claim)
+	if err != nil || record.Complete {
+		return record.GetResponse(), err == nil, err
+	}
+	if response, err = create(requestid.WithClaim(ctx, claim.Key, record.Nonce)); err != nil {
+		if CodeOf(err) != Unavailable { // a concurrent attempt may have completed the request
+			if now, _ := c.claimKey(ctx, claim); now.GetComplete() {
+				return now.Response, true, nil
+			}
+		}
+		return nil, false, err
+	}
+	record, err = callAutomation(ctx, c, "idempotency keys", metapb.AutomationClient.CompleteKey,
+		&metapb.CompleteKeyRequest{Key: claim.Key, Nonce: record.Nonce, Response: response})
+	return record.GetResponse(), false, c.Explain("store the response", err)
+}
+
+func (c *Client) claimKey(ctx context.Context, claim *metapb.ClaimKeyRequest) (*metapb.KeyRecord, error) {
+	record, err := callAutomation(ctx, c, "idempotency keys", metapb.AutomationClient.ClaimKey, claim)
+	if status.Code(err) == codes.AlreadyExists {
+		return nil, Errorf(KeyReused, "the idempotency key was already used for a different request; use a new key")
+	}
+	return record, c.Explain("record the idempotency key", err)
+}
+
+func shortHash(data []byte) []byte { return new(sha256.Sum256(data))[:fsm.ClaimSize] }
+
+func hasKey(ctx context.Context) bool { return len(requestid.TermsOf(ctx).GetKey()) > 0 }
+
+// NewUUID returns a UUID for a new object. Within Idempotent, every attempt gets the same UUID for
+// the same purpose; otherwise it is random.
+func NewUUID(ctx context.Context, purpose string) uuid.UUID {
+	nonce, err := uuid.FromBytes(requestid.TermsOf(ctx).GetNonce())
+	if err != nil {
+		return uuid.New()
+	}
+	return uuid.NewHash(sha256.New(), nonce, []byte(purpose), 4)
+}

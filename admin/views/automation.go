@@ -1,0 +1,95 @@
+package views
+
+import (
+	"encoding/hex"
+	"strconv"
+	"strings"
+	"time"
+
+	"pstorage/meta/metapb"
+)
+
+// APIToken is a bearer token of the REST API, without its secret.
+type APIToken struct {
+	ID        string     `json:"id"` // differs from that of an earlier token of the same name
+	Name      string     `json:"name"`
+	Role      string     `json:"role"`                // viewer, provisioner or admin
+	Directory string     `json:"directory,omitempty"` // empty: the token is not confined
+	Expires   *time.Time `json:"expires,omitempty"`
+	Expired   bool       `json:"expired"`
+	Created   time.Time  `json:"created"`
+	Creator   string     `json:"creator"` // the host, and the console user if there was one
+}
+
+// NewAPIToken converts an API token to its view.
+func NewAPIToken(t *metapb.ApiToken) APIToken {
+	return APIToken{ID: hex.EncodeToString(t.GetId()), Name: t.GetName(), Role: t.GetRole(), Directory: strings.TrimPrefix(t.GetDirectory(), "/"),
+		Expires: optionalTime(t.GetExpiresUnix()), Expired: t.GetExpired(), Created: Time(t.GetCreatedUnix()), Creator: t.GetCreator()}
+}
+
+// Expiry returns when the token expires, in UTC, or that it has expired.
+func (t APIToken) Expiry() string {
+	switch {
+	case t.Expired:
+		return "expired"
+	case t.Expires == nil:
+		return "never"
+	}
+	return t.Expires.Format(time.DateTime)
+}
+
+// States of tasks.
+const (
+	TaskPending   = "pending"
+	TaskRunning   = "running"
+	TaskSucceeded = "succeeded"
+	TaskFailed    = "failed"
+	TaskCanceled  = "canceled"
+)
+
+// Task is long work that the cluster does in the background.
+type Task struct {
+	ID         string     `json:"id"`
+	Kind       string     `json:"kind"` // flatten
+	Volume     string     `json:"volume"`
+	VolumeUUID string     `json:"volume_uuid"`
+	State      string     `json:"state"`
+	Done       uint64     `json:"done"`            // in chunks
+	Total      uint64     `json:"total"`           // an upper bound; 0: not known yet
+	Error      string     `json:"error,omitempty"` // why it has failed, or why it is being retried
+	ErrorCode  string     `json:"error_code,omitempty"`
+	Token      string     `json:"token,omitempty"` // the API token that started it
+	TokenID    string     `json:"token_id,omitempty"`
+	Created    time.Time  `json:"created"`
+	Finished   *time.Time `json:"finished,omitempty"`
+}
+
+// NewTask converts a task to its view.
+func NewTask(t *metapb.Task) Task {
+	return Task{ID: strconv.FormatUint(t.GetId(), 10), Kind: t.GetKind(), Volume: strings.TrimPrefix(t.GetPath(), "/"), VolumeUUID: UUIDText(t.GetVolume()),
+		State: strings.ToLower(t.GetState().String()), Done: t.GetDone(), Total: t.GetTotal(), Error: t.GetError(), ErrorCode: t.GetErrorCode(),
+		Token: t.GetToken(), TokenID: hex.EncodeToString(t.GetTokenId()), Created: Time(t.GetCreatedUnix()), Finished: optionalTime(t.GetFinishedUnix())}
+}
+
+// Progress returns how much of the work is done, as a percentage.
+func (t Task) Progress() string {
+	if t.State == TaskSucceeded {
+		return "100%"
+	}
+	return strconv.FormatUint(min(t.Done*100/max(t.Total, 1), 99), 10) + "%"
+}
+
+// Outcome describes a task after a request to cancel it.
+func (t Task) Outcome() string {
+	if t.State == TaskCanceled {
+		return "canceled task " + t.ID
+	}
+	return "task " + t.ID + " has already " + t.State
+}
+
+func optionalTime(unix int64) *time.Time {
+	if unix == 0 {
+		return nil
+	}
+	return new(Time(unix))
+}

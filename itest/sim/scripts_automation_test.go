@@ -1,0 +1,171 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/meta/client"
+	"pstorage/meta/fsm"
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// adminOn returns a client on a machine. If that is a metadata server's, it shares the server's
+// fate, as the REST API and the task runner do.
+func (s *stage) adminOn(machine string) *admin.Client {
+	return admin.New(admin.Config{Root: filepath.Join(s.dir, machine+"-root"), Timeout: 5 * time.Second, DialChunks: s.storeDialer(machine),
+		Dial: func(...client.Option) (*admin.Conn, error) { return admin.NewConn(s.metaClient(machine)) }})
+}
+
+// withAPIs gives a script a client on the machine of each metadata server.
+func withAPIs(script func(*lineage, []*admin.Client)) func(*stage) {
+	return withLineage(false, func(l *lineage) {
+		time.Sleep(voting)
+		var apis []*admin.Client
+		for _, m := range l.mds {
+			c := l.adminOn(m.name)
+			defer c.Close()
+			apis = append(apis, c)
+		}
+		script(l, apis)
+	})
+}
+
+// createUntilDone sends a creation to one server after the other, as an HTTP client would. Its
+// first attempt is abandoned after a moment, at whatever step it has reached.
+func createUntilDone(apis []*admin.Client, n int) (uuid string, err error) {
+	name, timeout := fmt.Sprint("many/v", n), time.Duration(1+n%40)*time.Millisecond
+	for attempt := range 20 {
+		c := apis[(n+attempt)%len(apis)]
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		var response []byte
+		response, _, err = c.Idempotent(ctx, name, []byte(name), func(ctx context.Context) ([]byte, error) {
+			v, err := c.CreateVolume(ctx, name, admin.VolumeOptions{Size: 1 << 20})
+			return []byte(v.UUID), err
+		})
+		if cancel(); admin.CodeOf(err) != admin.Unavailable {
+			return string(response), err
+		}
+		timeout = 3 * time.Second
+	}
+	return "", err
+}
+
+func TestRetriedCreationsCreateEachVolumeOnce(t *testing.T) {
+	count := 1000
+	if testing.Short() {
+		count = 150
+	}
+	playLineage(t, 1, withAPIs(func(l *lineage, apis []*admin.Client) {
+		ctx, c := context.Background(), apis[0]
+		_, err := c.CreateDirectory(ctx, "many", nil)
+		l.need(err)
+		var next atomic.Int64
+		var workers sync.WaitGroup
+		uuids, errs := make([]string, count), make([]error, count)
+		for range 50 {
+			workers.Go(func() {
+				for n := int(next.Add(1) - 1); n < count; n = int(next.Add(1) - 1) {
+					uuids[n], errs[n] = createUntilDone(apis, n)
+				}
+			})
+		}
+		for next.Load() < int64(count/2) {
+			time.Sleep(time.Millisecond)
+		}
+		l.killLeader()
+		workers.Wait()
+		for n, uuid := range uuids {
+			l.expect(errs[n])
+			plan, err := c.PlanRemoveVolume(ctx, fmt.Sprint("many/v", n))
+			if l.expect(err); plan.Volume.UUID != uuid {
+				l.wrong("creation %d has returned %q, but the volume is %+v", n, uuid, plan.Volume)
+			}
+			l.expect(c.RemoveVolume(ctx, plan))
+		}
+		l.expect(c.RemoveVolume(ctx, &admin.RemoveVolumePlan{Volume: views.Volume{Name: "many"}})) // it must be empty now
+	}))
+}
+
+func TestATaskContinuesUnderTheNextLeader(t *testing.T) {
+	playLineage(t, 1, withAPIs(func(l *lineage, apis []*admin.Client) {
+		ctx, stop := context.WithCancel(context.Background())
+		var runners sync.WaitGroup
+		defer runners.Wait()
+		defer stop()
+		for i, m := range l.mds {
+			runners.Go(func() {
+				apis[i].RunTasks(ctx, func() bool { server := m.running(); return server != nil && server.Console().HasTasks() })
+			})
+		}
+		template := l.create()
+		for _, first := range hotSectors(template.size) {
+			l.put(template, first, blockSectors, false)
+		}
+		clone := l.branch(l.snapshot(template))
+		l.copyAt(4 << 10)
+		task, err := apis[0].StartFlatten(ctx, clone.path)
+		l.need(err)
+		l.until("the clone is being flattened", func() bool {
+			v, err := apis[0].Volume(ctx, clone.path)
+			return err == nil && v.Flattening
+		})
+		l.killLeader()
+		l.view(func(v *fsm.View) {
+			if all := v.Tasks(false); len(all) != 1 || all[0].State != fsmpb.Task_RUNNING {
+				l.need(fmt.Errorf("the task does not outlast its first leader: %v", all))
+			}
+		})
+		l.copyAt(1 << 20)
+		l.until("the task has finished", func() bool {
+			task, err = apis[0].Task(ctx, task.ID)
+			l.need(err)
+			return task.Finished != nil
+		})
+		if v, err := apis[0].Volume(ctx, clone.path); err != nil || v.Parent != "" || task.State != views.TaskSucceeded {
+			l.wrong("task %+v, volume %+v, error %v", task, v, err)
+		}
+	}))
+}
+
+// The old leader has the token in its state, and does not know yet that it was deposed.
+func TestNoServerAcceptsARevokedOrExpiredToken(t *testing.T) {
+	playLineage(t, 1, withAPIs(func(l *lineage, apis []*admin.Client) {
+		ctx, old := context.Background(), 0
+		revoked, _, err := apis[0].CreateAPIToken(ctx, "revoked", admin.APITokenOptions{Role: admin.RoleAdmin})
+		l.need(err)
+		brief, _, err := apis[0].CreateAPIToken(ctx, "brief", admin.APITokenOptions{Role: admin.RoleAdmin, Lifetime: 30 * time.Second})
+		l.need(err)
+		verify := func(c *admin.Client, secret string, want admin.Code) {
+			if _, err := c.VerifyAPIToken(ctx, secret); admin.CodeOf(err) != want {
+				l.wrong("verification: %v, want code %q", err, want)
+			}
+		}
+		for i, m := range l.mds {
+			verify(apis[i], revoked, "")
+			if verify(apis[i], brief, ""); m.running().Leading() {
+				old = i
+			}
+		}
+		others := append(l.metaNames()[:old], l.metaNames()[old+1:]...)
+		l.part(l.mds[old].name, others, true)
+		verify(apis[old], revoked, admin.Unavailable)
+		time.Sleep(voting)
+		l.until("the token is revoked", func() bool {
+			return admin.CodeOf(apis[(old+1)%len(apis)].RevokeAPIToken(ctx, "revoked")) != admin.Unavailable
+		})
+		verify(apis[old], revoked, admin.Unavailable)
+		l.part(l.mds[old].name, others, false)
+		time.Sleep(30 * time.Second)
+		for _, c := range apis {
+			verify(c, revoked, admin.Unauthenticated)
+			verify(c, brief, admin.Unauthenticated)
+		}
+	}))
+}
