@@ -108,7 +108,7 @@ var groups = []struct {
 	}},
 	{"Monitoring and configuration", []constructor{
 		cluster.GetEventCommand, cluster.HistoryCommand, cluster.GetConfigCommand, cluster.SetConfigCommand,
-		cluster.DiscoverCommand, cluster.MakeReportCommand,
+		cluster.TaskCommand, cluster.DiscoverCommand, cluster.MakeReportCommand,
 	}},
 	{"Servers and upgrades", []constructor{
 		mds.MakeCommand, cs.MakeCommand, service.ListServicesCommand, mds.ConfigureCommand, cs.ConfigureCommand,
@@ -118,7 +118,7 @@ var groups = []struct {
 	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
-		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand,
+		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand, security.APITokenCommand,
 		security.RequireAuthCommand, security.EncryptDataCommand, security.RotateCACommand,
 	}},
 	{"Offline inspection and recovery", []constructor{cs.CheckCommand, cs.DumpCommand, cs.RecoverCommand, mds.DumpCommand, mds.RecoverCommand}},

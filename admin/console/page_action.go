@@ -200,9 +200,20 @@ func (a *attachment) Write(p []byte) (int, error) {
 	return n, cmp.Or(err, control.SetWriteDeadline(time.Time{})) // the action may wait long for its next piece
 }
 
+type tasksData struct {
+	Jobs       listing[action.State]
+	Background listing[views.Task]
+}
+
 func (c *Console) tasks(p *page) {
-	all := views.Map(c.jobs.Of(p.User.Name), (*action.Job).State)
-	p.show("tasks", "tasks", "Tasks", paged(p, all, pageRows, "page"))
+	data := tasksData{Jobs: paged(p, views.Map(c.jobs.Of(p.User.Name), (*action.Job).State), pageRows, "page")}
+	problem := p.ask(func(ctx context.Context) error {
+		all, err := c.cluster.Tasks(ctx)
+		data.Background = paged(p, all, pageRows, "background")
+		return err
+	})
+	data.Background.Problem = problem
+	p.show("tasks", "tasks", "Tasks", data)
 }
 
 // job returns the one that the request names. If there is none, it answers and returns nil.

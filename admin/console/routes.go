@@ -36,8 +36,8 @@ func (c *Console) handler() http.Handler {
 		"GET /password": c.forAccounts(c.passwordPage), "POST /password": c.forAccounts(c.changePassword),
 		"GET /": c.forViewers(func(p *page) { p.missing("This page does not exist.") }),
 
-		"GET /accounts": c.forAdmins(c.accounts),
-		"GET /do/{id}":  c.forAdmins(c.form), "GET /do/{id}/line": c.forAdmins(c.line), "POST /do/{id}": c.forAdmins(c.do),
+		"GET /accounts": c.forAdmins(c.accounts), "GET /tokens": c.forAdmins(c.tokens),
+		"GET /do/{id}": c.forAdmins(c.form), "GET /do/{id}/line": c.forAdmins(c.line), "POST /do/{id}": c.forAdmins(c.do),
 		"GET /tasks": c.forAdmins(c.tasks), "GET /tasks/{id}": c.forAdmins(c.task), "POST /tasks/{id}": c.forAdmins(c.answer),
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { serve(c.newPage(w, r)) })

@@ -109,6 +109,7 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		if at, err := meta.AddressOf(dir); err == nil && o.address == "" {
 			r.moved = readdressed(ctx, at, nextOfMDS(dir))
 		}
+		runTasks(env, server, h.Logger, r)
 		serveConsole(env, webConsole{at: o.console, server: server, cluster: host.ClusterName(dir), flags: []string{"-c", host.ClusterName(dir)}}, h.Logger, r)
 		if o.announced {
 			r.Close = announceMDS(dir, h.Logger, r.Close)

@@ -31,7 +31,11 @@ func NodeTable(w io.Writer, all views.Nodes) error {
 
 // TokenTable writes tokens as a table.
 func TokenTable(w io.Writer, all []views.Token) error {
-	return List(w, []string{"ID", "ROLES", "ISSUER", "EXPIRES (UTC)"}, all, func(t views.Token) []string {
-		return []string{t.ID, t.Roles, orDash(t.Issuer), t.Expires.Format(time.DateTime)}
+	return List(w, []string{"ID", "ROLES", "ISSUER", "EXPIRES (UTC)", "USES"}, all, func(t views.Token) []string {
+		uses := "0 of 1"
+		if t.Reusable {
+			uses = fmt.Sprintf("%d, reusable", t.Uses)
+		}
+		return []string{t.ID, t.Roles, orDash(t.Issuer), t.Expires.Format(time.DateTime), uses}
 	})
 }

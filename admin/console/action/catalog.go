@@ -8,7 +8,7 @@ import (
 )
 
 var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, labelActions, attachmentActions,
-	servingActions, iscsiActions, serverActions, accountActions, settingActions)
+	servingActions, iscsiActions, serverActions, accountActions, automationActions, settingActions)
 
 // Pages that show the results.
 const (

@@ -178,6 +178,14 @@ var accountSteps = []step{
 	{form: "delete-account?account=anna", code: admin.NotFound},
 }
 
+var automationSteps = []step{
+	{form: "create-token?name=ci&role=viewer&expires=soon", code: admin.Invalid, says: "invalid lifetime"},
+	{form: "create-token?name=ci&role=provisioner&directory=old&expires=90d", says: "created API token ci with the role provisioner"},
+	{form: "revoke-token?token=ci", says: "revoked API token ci"},
+	{form: "revoke-token?token=ci", code: admin.NotFound},
+	{form: "cancel-task?task=1", code: admin.NotFound, says: "task 1 does not exist"},
+}
+
 // servedTargets and movingHA supply the replies that need a target daemon.
 type servedTargets struct{ targetpb.TargetsClient }
 
@@ -294,6 +302,9 @@ func (s *session) do(step step) State {
 	if secret := values.Get("password"); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
 		s.Errorf("the password is in %+v", state)
 	}
+	if secret := job.TakeSecret(); secret != "" && strings.Contains(fmt.Sprint(state), secret) {
+		s.Errorf("the token is in %+v", state)
+	}
 	s.done[id] = true
 	return state
 }
@@ -314,7 +325,8 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 	s := newSession(t)
 	s.removeServers()
 	s.createData()
-	for _, step := range slices.Concat(volumeSteps, snapshotSteps, labelSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps, accountSteps) {
+	for _, step := range slices.Concat(volumeSteps, snapshotSteps, labelSteps, attachmentSteps, servingSteps, iscsiSteps, bulkSteps, settingSteps,
+		accountSteps, automationSteps) {
 		s.do(step)
 	}
 	s.checkReportsAndExport()

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/admin"
@@ -95,6 +96,7 @@ type Job struct {
 	answers chan bool
 	asking  chan struct{} // gets one when a question is asked
 	done    chan struct{}
+	secret  atomic.Pointer[string] // until TakeSecret
 
 	mu     sync.Mutex
 	state  State

@@ -76,7 +76,7 @@ func (o *cloneOptions) run(ctx context.Context, env *cmdutil.Env, source string,
 
 // FlattenCommand returns the command flatten.
 func FlattenCommand(env *cmdutil.Env) *cobra.Command {
-	var cancel bool
+	var cancel, background bool
 	cmd := &cobra.Command{
 		Use: "flatten VOLUME", Short: "Make a clone independent of its snapshot",
 		Long: `Copy all data that a clone still reads from its snapshot into the clone, and wait until the clone is
@@ -86,14 +86,31 @@ If a front end has the volume open, it copies the data in the background at the 
 limits, and continues if you interrupt this command. Otherwise, the command opens the volume and
 copies the data itself.
 
+With --background, the command starts a task and returns immediately. Use "task list" to follow its
+progress.
+
 You must delete the clone's own snapshots first. No snapshots of the clone can be created until
 flattening completes.`,
 		Example: "  pstorage -c pcs1 flatten vm1\n  pstorage -c pcs1 flatten vm1 --cancel",
 		Args:    cmdutil.Exactly("VOLUME"), ValidArgsFunction: env.CompleteVolumes,
-		RunE: func(cmd *cobra.Command, args []string) error { return runFlatten(cmd.Context(), env, args[0], cancel) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if background {
+				return startFlatten(cmd.Context(), env, args[0], cancel)
+			}
+			return runFlatten(cmd.Context(), env, args[0], cancel)
+		},
 	}
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "stop flattening; the volume remains a clone")
+	cmd.Flags().BoolVar(&background, "background", false, "start a task instead of waiting")
 	return cmd
+}
+
+func startFlatten(ctx context.Context, env *cmdutil.Env, volume string, cancel bool) error {
+	if cancel {
+		return cmdutil.Usagef("--background cannot be combined with --cancel; use %q to cancel a task", "task cancel")
+	}
+	task, err := env.Admin().StartFlatten(ctx, volume)
+	return env.Result(task, err, "started task %s", task.ID)
 }
 
 func runFlatten(ctx context.Context, env *cmdutil.Env, volume string, cancel bool) (err error) {

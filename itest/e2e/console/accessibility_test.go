@@ -33,7 +33,8 @@ func auditPages(t *testing.T, s *site, b *browser.Browser, base string) {
 	furnish(t, s.signedIn("admin"))
 	b.Open(base + "/volumes")
 	b.SeeIn(".pager", "1 to 50")
-	for _, address := range slices.Concat(pages, []string{"/target?name=t", "/accounts", "/tasks", "/do/create", "/do/delete-volumes?volumes=demo", "/none"}) {
+	for _, address := range slices.Concat(pages, []string{"/target?name=t", "/accounts", "/tokens",
+		"/tasks", "/do/create", "/do/delete-volumes?volumes=demo", "/none"}) {
 		b.Open(base + address)
 		audit(address)
 	}

@@ -1,0 +1,60 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/print"
+)
+
+// TaskCommand returns `pstorage task`.
+func TaskCommand(env *cmdutil.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "task", Short: "List and cancel background tasks",
+		Long: `Manage the tasks that were started with "flatten --background" or through the REST API. The leader
+runs the tasks, and they continue after a change of leader.`,
+		Example: "  pstorage -c pcs1 task list\n  pstorage -c pcs1 task cancel 7",
+		Args:    env.UnknownCommand,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	ids := cmdutil.First(cmdutil.CompleteFrom(env, (*admin.Client).Tasks, func(t views.Task) string { return t.ID }))
+	cmd.AddCommand(&cobra.Command{
+		Use: "list [ID]", Short: "List tasks with their state and progress",
+		Long:    "List the unfinished tasks and the last 1,024 finished ones, newest first, or only the task ID.",
+		Example: "  pstorage -c pcs1 task list\n  pstorage -c pcs1 task list 7 --json",
+		Args:    cmdutil.AtMost(1), ValidArgsFunction: ids, RunE: env.RunE(runListTasks),
+	}, &cobra.Command{
+		Use: "cancel ID", Short: "Cancel a task",
+		Long:    "Cancel a task that has not finished. A volume that was being flattened remains a clone.",
+		Example: "  pstorage -c pcs1 task cancel 7",
+		Args:    cmdutil.Exactly("ID"), ValidArgsFunction: ids, RunE: env.RunE(runCancelTask),
+	})
+	return cmd
+}
+
+func runListTasks(ctx context.Context, env *cmdutil.Env, args []string) error {
+	if len(args) == 0 {
+		all, err := env.Admin().Tasks(ctx)
+		return cmdutil.Show(env, all, err, taskTable)
+	}
+	task, err := env.Admin().Task(ctx, args[0])
+	return cmdutil.Show(env, []views.Task{task}, err, taskTable)
+}
+
+func taskTable(w io.Writer, all []views.Task) error {
+	return print.List(w, []string{"ID", "KIND", "VOLUME", "STATE", "PROGRESS", "TOKEN", "STARTED (UTC)", "ERROR"}, all, func(t views.Task) []string {
+		return []string{t.ID, t.Kind, t.Volume, t.State, t.Progress(), cmp.Or(t.Token, "-"), t.Created.Format(time.DateTime), cmp.Or(t.Error, "-")}
+	})
+}
+
+func runCancelTask(ctx context.Context, env *cmdutil.Env, args []string) error {
+	task, err := env.Admin().CancelTask(ctx, args[0])
+	return env.Result(task, err, "%s", task.Outcome())
+}

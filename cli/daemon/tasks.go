@@ -1,0 +1,31 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+
+	"pstorage/admin"
+	"pstorage/cli/cmdutil"
+	"pstorage/meta"
+	"pstorage/meta/client"
+	"pstorage/meta/discovery"
+)
+
+// runTasks has a service do the work of the cluster's tasks while its metadata server leads. It
+// does not depend on the console, which may be disabled.
+func runTasks(env *cmdutil.Env, server *meta.Server, log *slog.Logger, r *Service) {
+	part := server.Console()
+	runner := admin.New(admin.Config{Servers: []string{discovery.ServerAddress(server.ClientAddr())}, Root: env.Root(), Logger: log,
+		Dial: func(...client.Option) (*admin.Conn, error) { return admin.NewConn(part.Connect("")) }})
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { runner.RunTasks(ctx, part.HasTasks) })
+	closeRest := r.Close
+	r.Close = func() error {
+		stop()
+		running.Wait()
+		_ = runner.Close() // it has only connections
+		return closeRest()
+	}
+}
