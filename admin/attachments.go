@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -21,6 +22,12 @@ type AttachOptions struct {
 	ReadOnly bool
 	// FenceDead first detaches, by force, the other hosts whose target daemons have stopped reporting.
 	FenceDead bool
+	// Exclusive refuses the attachment if another host is attached or is not yet fenced.
+	Exclusive bool
+	// HostID names a host that the cluster need not know, together with its name in Host.
+	HostID string
+	// Alias is listed instead of the name of this host, or of the host with HostID.
+	Alias string
 }
 
 // Attach allows a host's front ends to serve a volume, together with those of other attached hosts.
@@ -28,7 +35,9 @@ type AttachOptions struct {
 func (c *Client) Attach(ctx context.Context, volume string, o AttachOptions) (views.Attachment, error) {
 	a, err := c.changeAttachment(ctx, "attach "+volume, o.Host,
 		func(ctx context.Context, s metapb.AttachmentsClient, host *metapb.HostName) (*metapb.VolumeAttachment, error) {
-			return s.AttachVolume(ctx, &metapb.AttachVolumeRequest{Path: NamespacePath(volume), Host: host, ReadOnly: o.ReadOnly, FenceDead: o.FenceDead})
+			host.Id, host.Shown = cmp.Or(o.HostID, host.Id), cmp.Or(o.Alias, host.Shown)
+			return s.AttachVolume(ctx, &metapb.AttachVolumeRequest{Path: NamespacePath(volume), Host: host,
+				ReadOnly: o.ReadOnly, FenceDead: o.FenceDead, Exclusive: o.Exclusive})
 		})
 	if err == nil && o.FenceDead {
 		c.reportBarred(ctx, volume)

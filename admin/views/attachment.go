@@ -20,13 +20,15 @@ type Attachment struct {
 	// Use is holder or forwarding while the host has the volume open, and otherwise idle.
 	Use       string    `json:"use"`
 	ChangedAt time.Time `json:"changed_at"`
+	// Generation increases with each detachment of the host, until its record is deleted.
+	Generation uint64 `json:"-"`
 }
 
 // NewAttachment converts a record.
 func NewAttachment(in *metapb.VolumeAttachment) Attachment {
 	a := in.GetAttachment()
 	out := Attachment{Volume: strings.TrimPrefix(in.GetPath(), "/"), Host: a.GetHost().GetShown(), HostID: a.GetHost().GetId(), ReadOnly: a.GetReadOnly(),
-		State: strings.ToLower(a.GetState().String()), Use: "idle", ChangedAt: time.Unix(a.GetChangedUnix(), 0).UTC()}
+		State: strings.ToLower(a.GetState().String()), Use: "idle", ChangedAt: time.Unix(a.GetChangedUnix(), 0).UTC(), Generation: a.GetFenced()}
 	switch {
 	case in.GetHolder():
 		out.Use = "holder"

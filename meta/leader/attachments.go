@@ -29,7 +29,7 @@ func (l *Leader) AttachVolume(ctx context.Context, in *metapb.AttachVolumeReques
 		err = l.detachDead(ctx, f, host)
 	}
 	if err == nil {
-		f, err = l.attachHost(ctx, f.ID, host, in.ReadOnly)
+		f, err = l.attachHost(ctx, f.ID, host, in.ReadOnly, in.Exclusive)
 	}
 	if err != nil {
 		return nil, Status(err)
@@ -66,7 +66,7 @@ func refusef(format string, args ...any) error {
 }
 
 // attachHost commits the attachment once it contradicts no current use of the volume.
-func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachment, readOnly bool) (*fsm.File, error) {
+func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachment, readOnly, exclusive bool) (*fsm.File, error) {
 	f, err := l.awaitUnused(ctx, id, func(f *fsm.File, user hostKey) error {
 		switch own := fsm.IsHost(host, user.name, user.id); {
 		case isAttached(recordOf(f, host)):
@@ -77,6 +77,9 @@ func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachme
 		}
 		return nil
 	})
+	if err == nil && exclusive {
+		err = checkExclusive(f, host) // setAttachment fails if another host is attached after this
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +89,16 @@ func (l *Leader) attachHost(ctx context.Context, id uint64, host *fsmpb.Attachme
 	a := inState(host, fsmpb.Attachment_ATTACHED)
 	a.ReadOnly = readOnly
 	return l.setAttachment(ctx, f, a, false)
+}
+
+// checkExclusive fails if a write of another host with a record can still take effect.
+func checkExclusive(f *fsm.File, host *fsmpb.Attachment) error {
+	for _, a := range f.Node.Attachments.GetHosts() {
+		if a != recordOf(f, host) && a.State != fsmpb.Attachment_DETACHED {
+			return refusef("%s is still attached to host %s", f.Path, labelOf(a))
+		}
+	}
+	return nil
 }
 
 func isAttached(a *fsmpb.Attachment) bool { return a != nil && a.State == fsmpb.Attachment_ATTACHED }
