@@ -8,6 +8,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/itest/harness/inprocess"
+	"pstorage/meta"
 	"pstorage/meta/client"
 )
 
@@ -23,10 +24,10 @@ type Cluster struct {
 }
 
 // Start starts a metadata server and that many chunk servers, each on a host of its own. Tests that
-// write no data need none.
-func Start(t testing.TB, chunkServers int) *Cluster {
+// write no data need none. The options modify the metadata server's configuration.
+func Start(t testing.TB, chunkServers int, options ...func(*meta.Config)) *Cluster {
 	t.Helper()
-	cluster, err := inprocess.Start(t.Context(), t.TempDir(), chunkServers, nil)
+	cluster, err := inprocess.Start(t.Context(), t.TempDir(), chunkServers, nil, options...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,17 +18,18 @@ import (
 type Cluster struct {
 	dir     string
 	log     *slog.Logger
+	options []func(*meta.Config)
 	meta    *meta.Server
 	servers []*cs.Server // nil: stopped
 }
 
 // Start starts a cluster in an empty folder. Each chunk server counts as a host of its own. If log
-// is nil, nothing is logged.
-func Start(ctx context.Context, dir string, servers int, log *slog.Logger) (*Cluster, error) {
+// is nil, nothing is logged. The options modify the metadata server's configuration.
+func Start(ctx context.Context, dir string, servers int, log *slog.Logger, options ...func(*meta.Config)) (*Cluster, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	c := &Cluster{dir: dir, log: log, servers: make([]*cs.Server, servers)}
+	c := &Cluster{dir: dir, log: log, options: options, servers: make([]*cs.Server, servers)}
 	if err := c.start(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -60,7 +61,11 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 func (c *Cluster) metaDir() string { return filepath.Join(c.dir, "mds") }
 
 func (c *Cluster) startMeta(ctx context.Context) (err error) {
-	c.meta, err = meta.Start(context.WithoutCancel(ctx), meta.Config{Dir: c.metaDir(), Logger: c.log})
+	config := meta.Config{Dir: c.metaDir(), Logger: c.log}
+	for _, option := range c.options {
+		option(&config)
+	}
+	c.meta, err = meta.Start(context.WithoutCancel(ctx), config)
 	return err
 }
 
