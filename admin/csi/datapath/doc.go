@@ -1,0 +1,20 @@
+// Package datapath maps volumes to block devices for the CSI driver's node service. It runs in a
+// process of its own, so that the driver can restart without interrupting I/O.
+//
+// # DESIGN
+//
+// A Server is a front end for its host. A Client controls it with JSON over HTTP on a Unix socket.
+// Both use one directory, which must be empty after a reboot and must otherwise outlive them. It
+// holds the socket and a record for each device.
+//
+// There are two kinds of devices. NBD devices belong to the kernel, which holds their requests
+// while the server restarts, and a new server takes them over. Loop devices are for kernels without
+// NBD. Each is backed by a file that the server provides through FUSE, so it fails with the server.
+//
+// Invariants:
+//   - A device belongs to one generation of one attachment. It is connected to its volume, at first
+//     and after each interruption, only if that attachment still exists after the volume has been
+//     opened. So the cached writes of a fenced host never take effect.
+//   - A record is written before its device is created, and deleted after the device is gone.
+//   - The server never opens its own devices. A process that waits for itself cannot be killed.
+package datapath

@@ -1,0 +1,112 @@
+package csi
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+
+	"golang.org/x/sys/unix"
+
+	"pstorage/admin/csi/datapath"
+)
+
+// fileSystem describes a type of file system.
+type fileSystem struct {
+	name         string
+	minimumSize  int64
+	mkfsOptions  []string
+	mountOptions []string
+	noReplay     string // the mount option that skips the journal
+}
+
+const defaultFileSystem = "ext4"
+
+// A new volume has nothing to discard. A smaller ext4 would have no journal. A clone has the UUID
+// of its source, which XFS refuses without nouuid.
+var (
+	ext4 = &fileSystem{name: "ext4", minimumSize: 8 << 20, mkfsOptions: []string{"-F", "-q", "-b", "4096", "-m", "0", "-E", "nodiscard"}, noReplay: "noload"}
+	xfs  = &fileSystem{name: "xfs", minimumSize: 300 << 20, mkfsOptions: []string{"-f", "-q", "-K"}, mountOptions: []string{"nouuid"}, noReplay: "norecovery"}
+
+	fileSystems = map[string]*fileSystem{ext4.name: ext4, xfs.name: xfs}
+)
+
+// options returns the mount options that the driver adds.
+func (f *fileSystem) options(readOnlyDevice bool) (options []string) {
+	if readOnlyDevice {
+		options = append(options, f.noReplay)
+	}
+	return append(options, f.mountOptions...)
+}
+
+// probe reads the type and size of a file system from its superblock. The type is nil for other
+// content. Unlike blkid, probe distinguishes that from a read error.
+func probe(device string) (_ *fileSystem, bytes int64, _ error) {
+	file, err := os.Open(device)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer file.Close()
+	start := make([]byte, 2048)
+	if _, err := file.ReadAt(start, 0); err != nil {
+		return nil, 0, err
+	}
+	if string(start[:4]) == "XFSB" { // sb_blocksize and sb_dblocks follow
+		return xfs, int64(binary.BigEndian.Uint32(start[4:])) * int64(binary.BigEndian.Uint64(start[8:])), nil
+	}
+	const blocksLow, logBlockSize, magic, blocksHigh = 0x4, 0x18, 0x38, 0x150
+	super, le := start[1024:], binary.LittleEndian
+	if le.Uint16(super[magic:]) != unix.EXT4_SUPER_MAGIC {
+		return nil, 0, nil
+	}
+	blocks := int64(le.Uint32(super[blocksHigh:]))<<32 | int64(le.Uint32(super[blocksLow:]))
+	return ext4, blocks << (10 + le.Uint32(super[logBlockSize:])), nil
+}
+
+// prepare checks an ext4 file system before it is mounted for writing. XFS recovers in the kernel.
+// ext4 grows here only if it cannot grow later, because only online growth is journaled.
+func (n *node) prepare(f *fileSystem, device string, tooSmall bool) error {
+	if f != ext4 {
+		return nil
+	}
+	offline, args := tooSmall && !canGrowExt4Online(), []string{"-p", device}
+	if offline {
+		args = []string{"-p", "-f", device}
+	}
+	const corrected = 3 // higher exit codes mean that errors remain
+	_, err := n.run("e2fsck", args...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && exit.ExitCode() <= corrected {
+		err = nil
+	}
+	if err == nil && offline {
+		_, err = n.run("resize2fs", device)
+	}
+	return err
+}
+
+// canGrowExt4Online reports whether this process has CAP_SYS_RESOURCE.
+func canGrowExt4Online() bool {
+	var sets [2]unix.CapUserData
+	return unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]) != nil || sets[0].Effective&(1<<unix.CAP_SYS_RESOURCE) != 0
+}
+
+// growMounted grows a mounted file system to the size of its device.
+func (n *node) growMounted(device, path string) error {
+	available, err := datapath.Size(device)
+	if err != nil {
+		return err
+	}
+	f, bytes, err := probe(device)
+	switch {
+	case err != nil || bytes >= available:
+		return err
+	case f == xfs:
+		_, err = n.run("xfs_growfs", "-d", path)
+	default:
+		if _, err = n.run("resize2fs", device); err != nil && !canGrowExt4Online() {
+			err = fmt.Errorf("%w; growing a mounted ext4 requires CAP_SYS_RESOURCE", err)
+		}
+	}
+	return err
+}

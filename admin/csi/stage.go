@@ -1,0 +1,147 @@
+package csi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+
+	"pstorage/admin"
+	"pstorage/admin/csi/datapath"
+	"pstorage/admin/views"
+)
+
+// NodeStageVolume maps a volume. Unless it is a raw block volume, the call also formats it if it is
+// new, mounts it, and grows its file system to the size of the volume.
+func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeRequest) (*spec.NodeStageVolumeResponse, error) {
+	capability, staging := r.GetVolumeCapability(), r.GetStagingTargetPath()
+	if err := cmp.Or(required("staging target path", staging), checkCapability(capability)); err != nil {
+		return nil, err
+	}
+	device, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
+	if err == nil && capability.GetMount() != nil && !isReadOnlyAt(staging) {
+		err = n.growMounted(device.Path, staging)
+	}
+	return &spec.NodeStageVolumeResponse{}, err
+}
+
+// stage performs the steps of staging that are not done yet.
+func (n *node) stage(ctx context.Context, id, staging string, capability *spec.VolumeCapability) (device datapath.Device, _ error) {
+	v, err := n.volume(ctx, id)
+	if err != nil {
+		return device, err
+	}
+	if device, err = n.mapVolume(ctx, v, staging); err != nil {
+		return device, err
+	}
+	if capability.GetBlock() != nil {
+		if device.ReadOnly {
+			return device, nil
+		}
+		return device, n.markUsed(ctx, v)
+	}
+	wanted := capability.GetMount().GetFsType()
+	switch m, err := mountAt(staging); {
+	case err != nil:
+		return device, err
+	case m == nil:
+		return device, n.mountVolume(ctx, v, device, staging, capability)
+	case !isMountOf(m, device.Path) || wanted != "" && wanted != m.FSType:
+		return device, admin.Errorf(admin.Exists, "%s is already a mount of %s with type %s", staging, m.Source, m.FSType)
+	}
+	return device, nil
+}
+
+// attachment returns the device that this node's current attachment entitles it to.
+func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request, error) {
+	r, attached, err := datapath.Entitlement(ctx, n.Admin, v)
+	if err == nil && !attached {
+		err = refusef("%s is not published to node %s", v.Name, n.NodeID)
+	}
+	return r, err
+}
+
+// mapVolume returns a working device with the size of the volume. It replaces a device that has
+// failed or that belongs to an earlier attachment, provided that no container still uses it.
+func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (datapath.Device, error) {
+	wanted, err := n.attachment(ctx, v)
+	if err != nil {
+		return datapath.Device{}, err
+	}
+	old, err := n.DataPath.Device(ctx, v.UUID)
+	if err == nil && (old.Request != wanted || old.Failure != "") {
+		if err = checkUnpublished(old, staging); err == nil {
+			err = n.unstage(ctx, v.UUID, staging)
+		}
+		if err != nil {
+			err = fmt.Errorf("cannot replace %s (%s); stop the containers that use it: %w", old.Path, cmp.Or(old.Failure, "this node was fenced"), err)
+		}
+	}
+	if err != nil && !isNotFound(err) {
+		return datapath.Device{}, err
+	}
+	device, err := n.DataPath.Map(ctx, wanted)
+	if err != nil {
+		return device, fmt.Errorf("cannot map %s on node %s: %w", v.Name, n.NodeID, err)
+	}
+	return device, n.DataPath.Grow(ctx, v.UUID, int64(v.Size))
+}
+
+func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.Device, staging string, capability *spec.VolumeCapability) error {
+	wanted := capability.GetMount().GetFsType()
+	if err := n.formatIfNew(ctx, v, device, fileSystems[cmp.Or(wanted, defaultFileSystem)]); err != nil {
+		return err
+	}
+	f, bytes, err := probe(device.Path)
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot read %s: %w", v.Name, err)
+	case f == nil:
+		return refusef("%s contains neither ext4 nor XFS, and is not formatted because it may contain other data", v.Name)
+	case wanted != "" && wanted != f.name:
+		return refusef("%s contains %s, but %s was requested", v.Name, f.name, wanted)
+	}
+	options := append(f.options(device.ReadOnly), capability.GetMount().GetMountFlags()...)
+	if device.ReadOnly || isReaderOnly(capability) {
+		options = append(options, "ro")
+	} else if err := n.prepare(f, device.Path, bytes < int64(v.Size)); err != nil {
+		return fmt.Errorf("cannot prepare %s: %w", v.Name, err)
+	}
+	if err := os.MkdirAll(staging, 0o750); err != nil {
+		return err
+	}
+	if err := mount(device.Path, staging, f.name, options); err != nil {
+		return fmt.Errorf("cannot mount %s (%s on %s): %w; check the mount options and the node's kernel log", v.Name, f.name, device.Path, err)
+	}
+	return nil
+}
+
+// NodeUnstageVolume unmounts and unmaps a volume, also on a node that was fenced.
+func (n *node) NodeUnstageVolume(ctx context.Context, r *spec.NodeUnstageVolumeRequest) (*spec.NodeUnstageVolumeResponse, error) {
+	if err := cmp.Or(required("volume ID", r.GetVolumeId()), required("staging target path", r.GetStagingTargetPath())); err != nil {
+		return nil, err
+	}
+	return &spec.NodeUnstageVolumeResponse{}, n.unstage(ctx, r.GetVolumeId(), r.GetStagingTargetPath())
+}
+
+func (n *node) unstage(ctx context.Context, id, staging string) error {
+	device, err := n.DataPath.Device(ctx, id)
+	if isNotFound(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	m, err := mountAt(staging)
+	if m != nil && isMountOf(m, device.Path) {
+		err = unmount(staging)
+	}
+	if err == nil {
+		err = n.removeView(device.Path)
+	}
+	if err != nil {
+		return err
+	}
+	return n.DataPath.Unmap(ctx, id)
+}
