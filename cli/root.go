@@ -114,7 +114,7 @@ var groups = []struct {
 		mds.MakeCommand, cs.MakeCommand, service.ListServicesCommand, mds.ConfigureCommand, cs.ConfigureCommand,
 		mds.RemoveCommand, cs.RemoveCommand, service.HostIDCommand, service.UpgradeCheckCommand, service.RestartServicesCommand,
 	}},
-	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand}},
+	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand, daemon.CSICommand, daemon.CSIDataPathCommand}},
 	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
