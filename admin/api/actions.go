@@ -1,0 +1,125 @@
+package api
+
+import (
+	"cmp"
+	"context"
+
+	"pstorage/admin"
+	"pstorage/admin/views"
+)
+
+// ResizeRequest enlarges a volume.
+type ResizeRequest struct {
+	Size uint64 `json:"size" doc:"A multiple of 512, and at least the current size."`
+}
+
+func (c *caller) resizeVolume(ctx context.Context, in *struct {
+	VolumeChange
+	Body ResizeRequest
+}) (*tagged[Volume], error) {
+	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	if err == nil {
+		v, err = c.admin.ResizeVolume(ctx, v.Name, in.Body.Size)
+	}
+	return c.volumeReply(v), err
+}
+
+// RenameRequest renames a volume that is not in use.
+type RenameRequest struct {
+	Name string `json:"name" doc:"The new name, which can be in another directory."`
+}
+
+func (c *caller) renameVolume(ctx context.Context, in *struct {
+	VolumeChange
+	Body RenameRequest
+}) (*tagged[Volume], error) {
+	change, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	name, invalid := c.scope.newName(in.Body.Name)
+	if err = cmp.Or(invalid, err); err == nil && name != v.Name {
+		err = c.admin.RenameVolume(change, v.Name, name)
+	}
+	if err == nil {
+		v, err = c.volume(ctx, v.UUID)
+	}
+	return c.volumeReply(v), err
+}
+
+// RollbackRequest discards what was written to a volume since its most recent snapshot.
+type RollbackRequest struct {
+	Snapshot string `json:"snapshot" doc:"A snapshot of the volume, as NAME, VOLUME@NAME or UUID."`
+}
+
+func (c *caller) rollBackVolume(ctx context.Context, in *struct {
+	VolumeChange
+	Body RollbackRequest
+}) (*tagged[Volume], error) {
+	change, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	if err != nil {
+		return nil, err
+	}
+	given := in.Body.Snapshot
+	if !isUUID(given) && !isSnapshotName(given) {
+		given = v.Name + "@" + given
+	}
+	s, err := c.snapshot(ctx, given)
+	if err != nil {
+		return nil, err
+	}
+	if s.Volume != v.Name {
+		return nil, problem(admin.Invalid, "%q is not a snapshot of %q", given, v.Name)
+	}
+	v, err = c.admin.Rollback(change, &admin.RollbackPlan{Snapshot: s, Volume: v})
+	return c.volumeReply(v), err
+}
+
+func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) (*located[Task], error) {
+	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	if err != nil {
+		return nil, err
+	}
+	t, err := c.admin.StartFlatten(ctx, v.Name)
+	return &located[Task]{location("tasks", t.ID), c.newTask(t)}, err
+}
+
+// CloneRequest describes a new clone.
+type CloneRequest struct {
+	Name   string       `json:"name" doc:"Its directory must exist."`
+	Size   uint64       `json:"size,omitempty" doc:"At least the size of the source, which is the default."`
+	Labels views.Labels `json:"labels,omitempty"`
+	Attributes
+}
+
+func (c *caller) cloneVolume(ctx context.Context, in *struct {
+	VolumeChange
+	Body CloneRequest
+}) (*created[Volume], error) {
+	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	if err = cmp.Or(err, checkUnambiguous(v)); err != nil {
+		return nil, err
+	}
+	return c.clone(ctx, "/"+v.Name, in.Body) // the slash keeps a name from being read as a UUID
+}
+
+func (c *caller) cloneSnapshot(ctx context.Context, in *struct {
+	SnapshotPath
+	Body CloneRequest
+}) (*created[Volume], error) {
+	s, err := c.snapshot(ctx, in.Snapshot)
+	if err != nil {
+		return nil, err
+	}
+	return c.clone(ctx, s.UUID, in.Body)
+}
+
+func (c *caller) clone(ctx context.Context, source string, r CloneRequest) (*created[Volume], error) {
+	name, err := c.scope.newName(r.Name)
+	values, invalid := r.values(c.scope)
+	if err = cmp.Or(err, invalid); err != nil {
+		return nil, err
+	}
+	clones, err := c.admin.CreateClones(ctx, source, []string{name}, admin.CloneOptions{Size: r.Size, Attributes: values, Labels: r.Labels})
+	if err != nil {
+		return nil, err
+	}
+	return c.volumeReply(clones[0]).at("volumes", clones[0].UUID), nil
+}

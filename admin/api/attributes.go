@@ -1,0 +1,66 @@
+package api
+
+import (
+	"fmt"
+
+	"pstorage/admin"
+	"pstorage/admin/attr"
+)
+
+// Attributes are those of admin/attr. A request omits the ones that are inherited or unchanged, and
+// a response has the effective values.
+type Attributes struct {
+	Replicas       *string `json:"replicas,omitempty" doc:"NORM[:MIN]. Writes block below MIN replicas." example:"3:2"`
+	FailureDomain  *string `json:"failure_domain,omitempty" doc:"The level at which replicas are kept apart: disk, host, rack, row or room."`
+	ChunkSize      *uint64 `json:"chunk_size,omitempty" doc:"In bytes. It cannot be changed on an existing volume."`
+	Tier           *int    `json:"tier,omitempty" doc:"The preferred storage tier, 0 to 3."`
+	MultiAttach    *bool   `json:"multi_attach,omitempty" doc:"Several hosts can use the volume at the same time."`
+	MaxIOPS        *uint64 `json:"max_iops,omitempty" doc:"0 means no limit."`
+	MaxBandwidth   *uint64 `json:"max_bandwidth,omitempty" doc:"In bytes per second. 0 means no limit."`
+	BurstIOPS      *uint64 `json:"burst_iops,omitempty"`
+	BurstBandwidth *uint64 `json:"burst_bandwidth,omitempty"`
+	BurstSeconds   *uint32 `json:"burst_seconds,omitempty"`
+}
+
+func newAttributes(v attr.View) Attributes {
+	return Attributes{unlessZero(v.Replicas), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize), v.Tier, v.MultiAttach,
+		v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds)}
+}
+
+func unlessZero[T comparable](value T) *T {
+	if value == *new(T) {
+		return nil
+	}
+	return &value
+}
+
+// values validates the attributes of a request. A confined token may only set multi-attach. Any
+// other attribute would override what the administrator has set on its directory.
+func (a Attributes) values(s scope) (attr.Values, error) {
+	values := attr.Values{}
+	put(values, "replicas", a.Replicas)
+	put(values, "failure-domain", a.FailureDomain)
+	put(values, "chunk-size", a.ChunkSize)
+	put(values, "tier", a.Tier)
+	put(values, "max-iops", a.MaxIOPS)
+	put(values, "max-bandwidth", a.MaxBandwidth)
+	put(values, "burst-iops", a.BurstIOPS)
+	put(values, "burst-bandwidth", a.BurstBandwidth)
+	put(values, "burst-seconds", a.BurstSeconds)
+	if s.confined() && len(values) > 0 {
+		return nil, problem(forbidden, "a confined token cannot set placement attributes or I/O limits; they are inherited from its directory")
+	}
+	if a.MultiAttach != nil {
+		values["multi-attach"] = map[bool]string{false: "off", true: "on"}[*a.MultiAttach]
+	}
+	if _, err := values.Proto(); err != nil {
+		return nil, problem(admin.Invalid, "%v", err)
+	}
+	return values, nil
+}
+
+func put[T any](values attr.Values, name string, value *T) {
+	if value != nil {
+		values[name] = fmt.Sprint(*value)
+	}
+}

@@ -1,0 +1,71 @@
+package api
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"pstorage/admin/attr"
+)
+
+var update = flag.Bool("update", false, "rewrite the golden file")
+
+// Clients are generated from the document, so a change of the golden file may only add to it.
+func TestTheDocumentIsValidAndUnchanged(t *testing.T) {
+	const golden = "testdata/openapi.json"
+	document() // validates it
+	var got bytes.Buffer
+	if err := json.Indent(&got, append(servedDocument(), '\n'), "", " "); err != nil {
+		t.Fatal(err)
+	}
+	if *update {
+		if err := os.WriteFile(golden, got.Bytes(), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !bytes.Equal(got.Bytes(), ok(os.ReadFile(golden))) {
+		t.Errorf("the document differs from %s; run the test with -update, and review the difference", golden)
+	}
+}
+
+func TestEveryAttributeCanBeSetAndRead(t *testing.T) {
+	values := attr.Values{"replicas": "3:1", "failure-domain": "rack", "chunk-size": "1048576", "tier": "0", "multi-attach": "on",
+		"max-iops": "10", "max-bandwidth": "0", "burst-iops": "20", "burst-bandwidth": "2097152", "burst-seconds": "7"}
+	if len(values) != len(attr.Table) {
+		t.Fatal("add the new attribute to Attributes and to this test")
+	}
+	if got := ok(newAttributes(attr.NewView(ok(values.Proto()))).values("")); !maps.Equal(got, values) {
+		t.Errorf("got %v, want %v", got, values)
+	}
+}
+
+func TestTheManualHasTheCodesAndLimits(t *testing.T) {
+	page := string(ok(os.ReadFile("../../docs/reference/api.md")))
+	var listed, want []string
+	for _, m := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\d{3}) \\|").FindAllStringSubmatch(page, -1) {
+		listed = append(listed, m[1]+" "+m[2])
+	}
+	for code, status := range statuses {
+		want = append(want, fmt.Sprint(code, " ", status))
+	}
+	if slices.Sort(listed); !slices.Equal(listed, slices.Sorted(slices.Values(want))) {
+		t.Errorf("the manual lists %q, want %q", listed, want)
+	}
+	l := DefaultLimits
+	for _, text := range []string{
+		fmt.Sprintf("| %d KiB |", l.Body>>10), fmt.Sprintf("| %v per second, in bursts of up to %d |", l.Rate, l.Burst),
+		fmt.Sprintf("| %d |", l.Concurrent), fmt.Sprintf("| %v per second, in bursts of up to %d |", l.FailureRate, l.FailureBurst),
+		fmt.Sprintf("| %d, and %d from one address |", l.Connections, l.ConnectionsPerAddress),
+	} {
+		if !strings.Contains(strings.ReplaceAll(page, ",000", "000"), text) {
+			t.Errorf("the manual lacks the limit %q", text)
+		}
+	}
+}

@@ -1,0 +1,222 @@
+package api
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin"
+)
+
+// step is a request of the tour. $D is a directory, $H a host, and the other variables are objects
+// that earlier steps have created.
+type step struct {
+	request string
+	// who lists the tokens that may send it: Viewer, Provisioner and Admin, and in lower case those
+	// that are confined to $D.
+	who    string
+	status int
+	has    string // a part of the response
+	keeps  string // the variable for the new object
+}
+
+const everyone, writers = "VPAvpa", "PApa"
+
+// tour uses every route. It states the rights independently of routes.go.
+var tour = []step{
+	{"GET /token", everyone, 200, `"role"`, ""},
+	{"GET /status", "VPA", 200, `"chunk_servers":[{`, ""},
+	{`POST /directories {"name":"$D/sub"}`, writers, 201, `"name":"$D/sub"`, ""},
+	{`PATCH /directories/$D%2Fsub {"quota":4096}`, "Aa", 200, `"limit":4096`, ""},
+	{"GET /capacity?directory=$D/sub", everyone, 200, `"available":4096`, ""},
+	{"GET /capacity", everyone, 200, `"quotas"`, ""},
+	{"GET /directories/$D%2Fsub", everyone, 200, `"limit":4096`, ""},
+	{"GET /directories?directory=$D", everyone, 200, `"name":"$D/sub"`, ""},
+	{"GET /directories", everyone, 200, `"name":"$D/sub"`, ""},
+	{"DELETE /directories/$D%2Fsub", "Aa", 204, "", ""},
+	{`POST /directories {"name":"$D/sub"}`, writers, 201, "", ""},
+	{"DELETE /directories/$D%2Fsub", writers, 204, "", ""},
+	{`POST /directories {"name":"$D/limited","quota":512}`, "Aa", 201, `"limit":512`, ""},
+
+	{`POST /volumes {"name":"$D/v","size":1048576}`, writers, 201, `"size":1048576`, "$V=$D/v"},
+	{"GET /volumes/$V", everyone, 200, `"name":"$D/v"`, ""},
+	{`PATCH /volumes/$V {"labels":{"k":"1"},"multi_attach":true}`, writers, 200, `"labels":{"k":"1"}`, ""},
+	{`PATCH /volumes/$V {"max_iops":100}`, "PA", 200, `"multi_attach":true,"max_iops":100`, ""},
+	{"GET /volumes?label=k=1", everyone, 200, `"name":"$D/v"`, ""},
+	{"GET /volumes?directory=$D&recursive=false", everyone, 200, `"name":"$D/v"`, ""},
+	{`POST /volumes/$V/resize {"size":2097152}`, writers, 200, `"size":2097152`, ""},
+	{`POST /volumes {"name":"$D/n","size":512}`, writers, 201, "", "$N=$D/n"}, // a scheduled snapshot must not disturb later steps
+	{`PUT /schedules/$N {"weekly":2}`, writers, 200, `"weekly":2`, ""},
+	{"GET /schedules/$N", everyone, 200, `"weekly":2`, ""},
+	{"GET /schedules", everyone, 200, `"volume":"$D/n"`, ""},
+	{"DELETE /schedules/$N", writers, 204, "", ""},
+
+	{`POST /snapshots {"volume":"$V","name":"s","protected":true}`, writers, 201, `"protected":true`, "$S=$D/v@s"},
+	{`PATCH /snapshots/$S {"protected":false,"labels":{"k":"2"}}`, writers, 200, `"labels":{"k":"2"}`, ""},
+	{"GET /snapshots/$S", everyone, 200, `"protected":false`, ""},
+	{"GET /snapshots?volume=$V", everyone, 200, `"name":"s"`, ""},
+	{"GET /snapshots?directory=$D", everyone, 200, `"name":"s"`, ""},
+	{"GET /snapshots", everyone, 200, `"volume":"$D/v"`, ""},
+	{`POST /volumes/$V/resize {"size":3145728}`, writers, 200, "", ""},
+	{`POST /volumes/$V/rollback {"snapshot":"$S"}`, writers, 200, `"size":2097152`, ""},
+	{`POST /snapshots/$S/clone {"name":"$D/c"}`, writers, 201, `"clone_of":"$D/v@s"`, "$C=$D/c"},
+	{`POST /volumes/$V/clone {"name":"$D/w","size":4194304}`, writers, 201, `"size":4194304`, "$W=$D/w"},
+	{`POST /snapshot-groups {"volumes":["$V","$W"],"name":"g"}`, writers, 201, `"volume":"$D/w"`, "$G"},
+	{"GET /snapshot-groups/$G", everyone, 200, `"volume":"$D/v"`, ""},
+	{"GET /snapshot-groups", everyone, 200, `"volume":"$D/w"`, ""},
+	{"DELETE /snapshot-groups/$G", writers, 204, "", ""},
+	{"POST /volumes/$C/flatten", writers, 202, `"volume":"$D/c"`, "$T"},
+	{"GET /tasks/$T", everyone, 200, `"kind":"flatten"`, ""},
+	{"GET /tasks", everyone, 200, `"volume":"$D/c"`, ""},
+	{"POST /tasks/$T/cancel", writers, 200, `"state":"canceled"`, ""},
+
+	{`POST /attachments {"volume":"$V","host":"$H"}`, writers, 201, `"state":"attached"`, ""},
+	{"GET /attachments?volume=$V", everyone, 200, `"volume":"$D/v"`, ""},
+	{"GET /attachments", everyone, 200, `"volume":"$D/v"`, ""},
+	{"DELETE /attachments/$V/$H?forget=true", writers, 200, `"state":"detached"`, ""},
+	{`POST /exports {"source":"$V"}`, writers, 201, `"name":"$D/v"`, ""},
+	{`POST /exports {"source":"$S","name":"$D/old"}`, writers, 201, `"snapshot":"s","read_only":true`, ""},
+	{`PUT /exports/$D%2Fv {"clients":["unix"]}`, writers, 200, `"clients":["unix"]`, ""},
+	{"GET /exports/$D%2Fv", everyone, 200, `"clients":["unix"]`, ""},
+	{"GET /exports", everyone, 200, `"name":"$D/old"`, ""},
+	{"DELETE /exports/$D%2Fv", writers, 204, "", ""},
+	{"DELETE /exports/$D%2Fold", writers, 204, "", ""},
+
+	{"POST /targets/$D/start", "A", 404, "", ""}, // starting needs a target daemon, as in itest/e2e
+	{`POST /targets {"name":"$D","portals":["127.0.0.1:3260"]}`, "A", 201, `"state":"stopped"`, ""},
+	{`PATCH /targets/$D {"comment":"text"}`, "A", 200, `"comment":"text"`, ""},
+	{`POST /targets/$D/luns {"lun":1,"volume":"$W"}`, "A", 201, `"volume":"$D/w"`, ""},
+	{"GET /targets/$D", "VPA", 200, `"kept":true`, ""},
+	{"GET /targets", "VPA", 200, `$D"`, ""},
+	{"POST /targets/$D/stop", "A", 200, `"state":"stopped"`, ""},
+	{"DELETE /targets/$D/luns/1", "A", 200, `"luns":[]`, ""},
+	{"DELETE /targets/$D", "A", 204, "", ""},
+
+	{"GET /events", everyone, 200, `"items"`, ""},
+	{"DELETE /snapshots/$S?defer=true", writers, 204, "", ""},
+	{`POST /volumes/$W/rename {"name":"$D/x"}`, writers, 200, `"name":"$D/x"`, ""},
+	{"DELETE /volumes/$V?defer=true", writers, 204, "", ""},
+}
+
+// variables are the values of the tour's variables.
+type variables map[string]string
+
+func (v variables) expand(text string) string {
+	for name, value := range v {
+		text = strings.ReplaceAll(text, name, value)
+	}
+	return text
+}
+
+func (v variables) request(s step) string {
+	escaped := variables{}
+	for name, value := range v {
+		escaped[name] = url.PathEscape(value)
+	}
+	head, body, _ := strings.Cut(s.request, " {")
+	if body != "" {
+		body = " {" + v.expand(body)
+	}
+	return escaped.expand(head) + body
+}
+
+// absent replaces every object by one that does not exist.
+func (v variables) absent() variables {
+	out := variables{"$D": "absent", "$H": v["$H"], "$T": "987654321"}
+	for name, value := range v {
+		if isUUID(value) {
+			out[name] = uuid.NewSHA1(uuid.Nil, []byte(value)).String()
+		} else if out[name] == "" {
+			out[name] = strings.ReplaceAll(value, v["$D"], "absent")
+		}
+	}
+	return out
+}
+
+func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
+	roles := map[rune]string{'v': admin.RoleViewer, 'p': admin.RoleProvisioner, 'a': admin.RoleAdmin}
+	for i, who := range everyone {
+		role, confined := roles[who|' '], who >= 'a'
+		t.Run(string(who)+"-"+role, func(t *testing.T) {
+			s := newSite(t, 1)
+			root := s.administrator()
+			root.do(`POST /directories {"name":"hidden"}`)
+			root.do(`POST /volumes {"name":"anchor","size":512}`)
+			ok(s.Admin.JoinHA(t.Context(), admin.JoinHAOptions{})) // makes the host known without a target daemon
+			host := ok(s.Admin.ThisHost()).ID
+			actor := s.user("actor", role, map[bool]string{true: "hidden"}[confined])
+			w := walk{root, actor, s.user("outsider", admin.RoleAdmin, "hid"), who, i%2 == 0, variables{"$D": "hidden", "$H": host}}
+			var used []string
+			for _, step := range tour {
+				used = append(used, w.take(step))
+			}
+			for _, r := range routes() {
+				if !slices.Contains(used, r.id) {
+					t.Errorf("the tour does not use the route %s", r.pattern)
+				}
+			}
+		})
+	}
+}
+
+// walk is the tour of one token.
+type walk struct {
+	root, actor, outsider user
+	who                   rune
+	byUUID                bool
+	variables
+}
+
+// take tries a step without the right to it, then performs it. It returns the operation.
+func (w walk) take(s step) string {
+	t, request := w.root.t, w.request(s)
+	user{t: t, api: w.root.api}.send(request).fails(admin.Unauthenticated)
+	w.probe(s)
+	sender := w.actor
+	if !strings.ContainsRune(s.who, w.who) {
+		w.actor.send(request).fails(forbidden)
+		sender = w.root
+	}
+	r := sender.send(request, keyHeader, uuid.NewString())
+	if r.Code != s.status {
+		t.Fatalf("%s: %d %s; want %d", request, r.Code, r.Body, s.status)
+	}
+	if r.has(w.expand(s.has)); w.who >= 'a' && sender == w.actor {
+		r.lacks("anchor")
+	}
+	if location := r.Header().Get("Location"); location != "" {
+		w.root.do("GET " + strings.TrimPrefix(location, Prefix))
+	}
+	if variable, name, _ := strings.Cut(s.keeps, "="); name != "" && !w.byUUID {
+		w.variables[variable] = w.expand(name)
+	} else if variable != "" {
+		object := decode[struct{ UUID, ID string }](r)
+		w.variables[variable] = cmp.Or(object.UUID, object.ID)
+	}
+	return r.operation
+}
+
+// probe checks that a token which is confined to another directory achieves nothing, and that it
+// cannot tell the objects of the step from ones that do not exist.
+func (w walk) probe(s step) {
+	got := w.outsider.send(w.request(s))
+	if !strings.Contains(s.request, "$") && strings.Contains(s.who, "a") { // it lists the outsider's own directory
+		if got.lacks("hidden", "anchor"); got.Code != http.StatusOK {
+			got.t.Errorf("%s: the outsider gets %d", got.request, got.Code)
+		}
+		return
+	}
+	absent := w.absent()
+	want := w.outsider.send(absent.request(s)).Body.String()
+	for name, value := range absent {
+		want = strings.ReplaceAll(want, value, w.variables[name])
+	}
+	if got.Code != http.StatusForbidden && got.Code != http.StatusNotFound || got.Body.String() != want {
+		got.t.Errorf("%s: the outsider gets %d %s; for absent objects it gets %s", got.request, got.Code, got.Body, want)
+	}
+}

@@ -1,0 +1,70 @@
+package api
+
+// routes lists every operation with the right that it needs. A route that is open to confined
+// tokens must keep to the caller's scope.
+func routes() []route {
+	return []route{
+		{"GET /token", "getToken", viewers, 200, "Describe the token of the request", by((*caller).getToken)},
+		{"GET /status", "getStatus", clusterViewers, 200, "Get the health of the cluster", by((*caller).getStatus)},
+		{"GET /capacity", "getCapacity", viewers, 200, "Get quotas and free space", by((*caller).getCapacity)},
+		{"GET /events", "listEvents", viewers, 200, "List events, the oldest first", by((*caller).listEvents)},
+
+		{"GET /directories", "listDirectories", viewers, 200, "List directories", by((*caller).listDirectories)},
+		{"POST /directories", "createDirectory", provisioners, 201, "Create a directory", by((*caller).createDirectory)},
+		{"GET /directories/{directory}", "getDirectory", viewers, 200, "Get a directory", by((*caller).getDirectory)},
+		{"PATCH /directories/{directory}", "updateDirectory", admins, 200, "Set the quota and attributes of a directory", by((*caller).updateDirectory)},
+		{"DELETE /directories/{directory}", "deleteDirectory", provisioners, 204, "Delete an empty directory", by((*caller).deleteDirectory)},
+
+		{"GET /volumes", "listVolumes", viewers, 200, "List volumes", by((*caller).listVolumes)},
+		{"POST /volumes", "createVolume", provisioners, 201, "Create a volume", by((*caller).createVolume)},
+		{"GET /volumes/{volume}", "getVolume", viewers, 200, "Get a volume", by((*caller).getVolume)},
+		{"PATCH /volumes/{volume}", "updateVolume", provisioners, 200, "Set the attributes and labels of a volume", by((*caller).updateVolume)},
+		{"DELETE /volumes/{volume}", "deleteVolume", provisioners, 204, "Delete a volume with its data and snapshots", by((*caller).deleteVolume)},
+		{"POST /volumes/{volume}/resize", "resizeVolume", provisioners, 200, "Enlarge a volume", by((*caller).resizeVolume)},
+		{"POST /volumes/{volume}/rename", "renameVolume", provisioners, 200, "Rename or move a volume", by((*caller).renameVolume)},
+		{"POST /volumes/{volume}/clone", "cloneVolume", provisioners, 201, "Clone the current data of a volume", by((*caller).cloneVolume)},
+		{"POST /volumes/{volume}/rollback", "rollBackVolume", provisioners, 200, "Roll a volume back to a snapshot", by((*caller).rollBackVolume)},
+		{"POST /volumes/{volume}/flatten", "flattenVolume", provisioners, 202, "Make a clone independent of its source", by((*caller).flattenVolume)},
+
+		{"GET /schedules", "listSchedules", viewers, 200, "List snapshot schedules", by((*caller).listSchedules)},
+		{"GET /schedules/{volume}", "getSchedule", viewers, 200, "Get the snapshot schedule of a volume", by((*caller).getSchedule)},
+		{"PUT /schedules/{volume}", "setSchedule", provisioners, 200, "Schedule snapshots and set their retention", by((*caller).setSchedule)},
+		{"DELETE /schedules/{volume}", "deleteSchedule", provisioners, 204, "Stop taking scheduled snapshots", by((*caller).deleteSchedule)},
+
+		{"GET /snapshots", "listSnapshots", viewers, 200, "List snapshots", by((*caller).listSnapshots)},
+		{"POST /snapshots", "createSnapshot", provisioners, 201, "Take a snapshot", by((*caller).createSnapshot)},
+		{"GET /snapshots/{snapshot}", "getSnapshot", viewers, 200, "Get a snapshot", by((*caller).getSnapshot)},
+		{"PATCH /snapshots/{snapshot}", "updateSnapshot", provisioners, 200, "Set the protection and labels of a snapshot", by((*caller).updateSnapshot)},
+		{"DELETE /snapshots/{snapshot}", "deleteSnapshot", provisioners, 204, "Delete a snapshot", by((*caller).deleteSnapshot)},
+		{"POST /snapshots/{snapshot}/clone", "cloneSnapshot", provisioners, 201, "Create a volume from a snapshot", by((*caller).cloneSnapshot)},
+
+		{"GET /snapshot-groups", "listSnapshotGroups", viewers, 200, "List snapshot groups", by((*caller).listGroups)},
+		{"POST /snapshot-groups", "createSnapshotGroup", provisioners, 201, "Take snapshots of several volumes at one moment", by((*caller).createGroup)},
+		{"GET /snapshot-groups/{group}", "getSnapshotGroup", viewers, 200, "Get a snapshot group", by((*caller).getGroup)},
+		{"DELETE /snapshot-groups/{group}", "deleteSnapshotGroup", provisioners, 204, "Delete the snapshots of a group", by((*caller).deleteGroup)},
+
+		{"GET /attachments", "listAttachments", viewers, 200, "List attachments", by((*caller).listAttachments)},
+		{"POST /attachments", "attachVolume", provisioners, 201, "Attach a volume to a host", by((*caller).attachVolume)},
+		{"DELETE /attachments/{volume}/{host}", "detachVolume", provisioners, 200, "Detach a volume and fence the host", by((*caller).detachVolume)},
+
+		{"GET /exports", "listExports", viewers, 200, "List NBD exports", by((*caller).listExports)},
+		{"POST /exports", "createExport", provisioners, 201, "Export a volume or snapshot over NBD", by((*caller).createExport)},
+		{"GET /exports/{export}", "getExport", viewers, 200, "Get an NBD export", by((*caller).getExport)},
+		{"PUT /exports/{export}", "replaceExport", provisioners, 200, "Replace the settings of an NBD export", by((*caller).replaceExport)},
+		{"DELETE /exports/{export}", "deleteExport", provisioners, 204, "Delete an NBD export and its restrictions", by((*caller).deleteExport)},
+
+		{"GET /targets", "listTargets", clusterViewers, 200, "List iSCSI targets", by((*caller).listTargets)},
+		{"POST /targets", "createTarget", clusterAdmins, 201, "Create an iSCSI target on this server's host", by((*caller).createTarget)},
+		{"GET /targets/{target}", "getTarget", clusterViewers, 200, "Get an iSCSI target", by((*caller).getTarget)},
+		{"PATCH /targets/{target}", "updateTarget", clusterAdmins, 200, "Change an iSCSI target", by((*caller).updateTarget)},
+		{"DELETE /targets/{target}", "deleteTarget", clusterAdmins, 204, "Delete a target and the volumes that are not kept", by((*caller).deleteTarget)},
+		{"POST /targets/{target}/start", "startTarget", clusterAdmins, 200, "Start an iSCSI target", by((*caller).startTarget)},
+		{"POST /targets/{target}/stop", "stopTarget", clusterAdmins, 200, "Stop an iSCSI target", by((*caller).stopTarget)},
+		{"POST /targets/{target}/luns", "addLUN", clusterAdmins, 201, "Add a volume to a target as a LUN", by((*caller).addLUN)},
+		{"DELETE /targets/{target}/luns/{lun}", "removeLUN", clusterAdmins, 200, "Remove a LUN, and delete its volume unless it is kept", by((*caller).removeLUN)},
+
+		{"GET /tasks", "listTasks", viewers, 200, "List tasks, the oldest first", by((*caller).listTasks)},
+		{"GET /tasks/{task}", "getTask", viewers, 200, "Get a task", by((*caller).getTask)},
+		{"POST /tasks/{task}/cancel", "cancelTask", provisioners, 200, "Cancel a task", by((*caller).cancelTask)},
+	}
+}
