@@ -6,7 +6,8 @@
 // view). They work without a script; the one script (assets/console.js) asks for the same page
 // again every two seconds, and merges it into the document. Each change of the cluster is an
 // operation of package admin, which a job performs for its user (package action). Package signin
-// decides who is let in.
+// decides who is let in. The paths below /api/ belong to package api, and nothing here applies to
+// them.
 //
 // Invariants:
 //   - Only POST changes anything, and only if it comes from one of the console's own pages.
@@ -36,6 +37,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"pstorage/admin"
+	"pstorage/admin/api"
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/signin"
 	"pstorage/admin/console/view"
@@ -45,7 +47,7 @@ import (
 
 // Limits of a listener.
 const (
-	maxConnections = 128
+	maxConnections = 1024 // more than the API admits, so that it can refuse the excess
 	maxHeader      = 32 << 10
 	maxForm        = 32 << 10
 	readTimeout    = 10 * time.Second
@@ -95,12 +97,19 @@ func (c Config) pageClient() *admin.Client {
 	return admin.New(admin.Config{Servers: c.Admin.Servers, Root: c.Admin.Root, Timeout: callTimeout, Dial: dial})
 }
 
+// apiClient returns the client of the REST API. Like pageClient, it tracks no unreachable servers.
+func (c Config) apiClient() *admin.Client {
+	dial := func(...client.Option) (*admin.Conn, error) { return admin.NewConn(c.Server.Connect("")) }
+	return admin.New(admin.Config{Servers: c.Admin.Servers, Root: c.Admin.Root, Networks: c.Server.Networks, Logger: c.Logger, Dial: dial})
+}
+
 // Console is a running console.
 type Console struct {
 	config    Config
 	listeners []net.Listener
 	http      *http.Server
 	cluster   *admin.Client // of the pages
+	apiAdmin  *admin.Client
 	gate      *signin.Gate
 	jobs      *action.Jobs
 	watcher   *watcher
@@ -110,7 +119,7 @@ type Console struct {
 
 // Start serves a console until Close.
 func Start(config Config) (_ *Console, err error) {
-	c := &Console{config: config, cluster: config.pageClient(), gate: signin.New(config.Server.Account)}
+	c := &Console{config: config, cluster: config.pageClient(), apiAdmin: config.apiClient(), gate: signin.New(config.Server.Account)}
 	if c.listeners, err = listen(config.Addresses); err != nil {
 		return nil, err
 	}
@@ -125,6 +134,7 @@ func Start(config Config) (_ *Console, err error) {
 		ErrorLog:    slog.NewLogLogger(config.Logger.Handler(), slog.LevelDebug), // mostly browsers that do not trust the authority
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12,
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return config.Server.Certificate(hosts) }}}
+	c.addAPI()
 	c.running.Go(func() { c.watcher.run(alive, c.gate.Occupied) })
 	for _, l := range c.listeners {
 		c.running.Go(func() {
@@ -134,6 +144,20 @@ func Start(config Config) (_ *Console, err error) {
 		})
 	}
 	return c, nil
+}
+
+// addAPI passes the paths below /api/ to the REST API, which shares nothing with the pages but the
+// connections.
+func (c *Console) addAPI() {
+	pages, rest := c.http.Handler, api.New(api.Config{Admin: c.apiAdmin, Logger: c.config.Logger})
+	rest.CountConnections(c.http)
+	c.http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path+"/", "/api/") {
+			rest.ServeHTTP(w, r)
+		} else {
+			pages.ServeHTTP(w, r)
+		}
+	})
 }
 
 func listen(addresses []string) (all []net.Listener, err error) {
@@ -201,5 +225,5 @@ func (c *Console) Close() error {
 	case <-ended:
 	case <-time.After(closeTimeout):
 	}
-	return errors.Join(err, c.cluster.Close())
+	return errors.Join(err, c.cluster.Close(), c.apiAdmin.Close())
 }
