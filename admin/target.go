@@ -165,6 +165,9 @@ type SetTargetOptions struct {
 	// Wait limits the wait for the target's host to apply a change of initiators; 0:
 	// DefaultTargetWait.
 	Wait time.Duration
+	// Revision is that of the target as the caller has seen it. If the target has changed since, the
+	// error has the code Refused. 0 accepts any revision.
+	Revision uint64
 }
 
 func (o *SetTargetOptions) changesInitiators() bool {
@@ -214,7 +217,7 @@ func (c *Client) warnOfUnlisted(ctx context.Context, iqn string, remove []string
 // change of initiators it returns when those that were removed can no longer write. If the target's
 // host does not confirm that in time, the change stays stored and the error is Unavailable.
 func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions) (view views.Target, err error) {
-	request := &targetpb.SetTargetRequest{Account: o.Account, Mutual: o.Mutual, Comment: o.Comment}
+	request := &targetpb.SetTargetRequest{Account: o.Account, Mutual: o.Mutual, Comment: o.Comment, Revision: o.Revision}
 	if len(o.Portals) > 0 {
 		if request.Portals, err = c.portals(ctx, o.Portals); err != nil {
 			return view, err
@@ -232,7 +235,7 @@ func (c *Client) SetTarget(ctx context.Context, name string, o SetTargetOptions)
 			if err != nil {
 				return nil, err
 			}
-			request.Revision = now.GetRevision()
+			request.Revision = cmp.Or(o.Revision, now.GetRevision())
 			if request.Groups, err = groupStates(now, o.States); err != nil {
 				return nil, err
 			}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 
 	"pstorage/admin"
@@ -92,16 +93,20 @@ type AddLUNRequest struct {
 
 var targetWait = admin.TargetWait{Timeout: admin.DefaultTargetWait}
 
-// checkTarget evaluates If-Match.
+// targetRevision evaluates If-Match, and returns the revision for which it holds. That is 0 if any
+// will do.
+func (c *caller) targetRevision(ctx context.Context, in TargetChange) (uint64, error) {
+	if in.any() {
+		return 0, nil
+	}
+	t, err := c.admin.Target(ctx, in.Target)
+	now, err := targetReply(t, missing(err, "target", in.Target))
+	return t.Revision, cmp.Or(err, in.check(now.ETag))
+}
+
 func (c *caller) checkTarget(ctx context.Context, in TargetChange) error {
-	if in.IfMatch == "" {
-		return nil
-	}
-	now, err := c.getTarget(ctx, &struct{ TargetPath }{in.TargetPath})
-	if err != nil {
-		return err
-	}
-	return in.check(now.ETag)
+	_, err := c.targetRevision(ctx, in)
+	return err
 }
 
 func (c *caller) listTargets(ctx context.Context, in *struct{ Paging }) (*reply[Page[Target]], error) {
@@ -129,12 +134,17 @@ func (c *caller) updateTarget(ctx context.Context, in *struct {
 	TargetChange
 	Body UpdateTargetRequest
 }) (*tagged[Target], error) {
-	if err := c.checkTarget(ctx, in.TargetChange); err != nil {
+	revision, err := c.targetRevision(ctx, in.TargetChange)
+	if err != nil {
 		return nil, err
 	}
 	b := in.Body
-	return targetReply(c.admin.SetTarget(ctx, in.Target, admin.SetTargetOptions{Portals: b.Portals, Initiators: b.Initiators,
-		AddInitiators: b.AddInitiators, RemoveInitiators: b.RemoveInitiators, Account: b.Account, Mutual: b.MutualAccount, Comment: b.Comment}))
+	t, err := c.admin.SetTarget(ctx, in.Target, admin.SetTargetOptions{Portals: b.Portals, Initiators: b.Initiators, Revision: revision,
+		AddInitiators: b.AddInitiators, RemoveInitiators: b.RemoveInitiators, Account: b.Account, Mutual: b.MutualAccount, Comment: b.Comment})
+	if admin.CodeOf(err) == admin.Refused { // perhaps because the revision has changed
+		err = cmp.Or(c.checkTarget(ctx, in.TargetChange), err)
+	}
+	return targetReply(t, err)
 }
 
 func (c *caller) deleteTarget(ctx context.Context, in *struct {

@@ -27,6 +27,8 @@ type Target struct {
 
 	// SharedAddress identifies the targets that share their addresses and move together.
 	SharedAddress string `json:"shared_address,omitempty"`
+	// Revision changes with every change of the target.
+	Revision uint64 `json:"-"`
 }
 
 // Portal is an address of a target.
@@ -87,7 +89,7 @@ var states = map[targetpb.Target_Status]string{
 
 // NewTarget converts a target to the view of a host.
 func NewTarget(t *targetpb.Target, host string) Target {
-	v := Target{IQN: t.GetName(), State: states[t.GetStatus()], Failure: t.GetFailure(),
+	v := Target{IQN: t.GetName(), State: states[t.GetStatus()], Failure: t.GetFailure(), Revision: t.GetRevision(),
 		Registered: t.GetHost() != "", Host: t.GetHost(), HostName: t.GetHostName(), SharedAddress: t.GetSharedAddress(),
 		Account: t.GetAccount(), Mutual: t.GetMutual(), Initiators: t.GetInitiators(), Comment: t.GetComment(), Portals: []Portal{}, LUNs: []LUN{}}
 	switch {
