@@ -20,6 +20,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/meta/metapb"
+	"pstorage/meta/targetpb"
 )
 
 const createA = `POST /volumes {"name":"a","size":1048576}`
@@ -84,6 +85,8 @@ func TestBadRequestsGetProblems(t *testing.T) {
 		`POST /volumes {"name":"b","size":1e30}`:                            admin.Invalid,
 		`POST /volumes {"name":"b","size":512,"replica":"1"}`:               admin.Invalid,
 		`POST /volumes {"name":"b","size":512,"tier":9}`:                    admin.Invalid,
+		`POST /volumes {"name":"b","size":512,"Size":1024}`:                 admin.Invalid,
+		`PATCH /volumes/a {"replicas_min":1}`:                               admin.Invalid,
 		`POST /volumes {"name":"x/b","size":512}`:                           admin.NotFound,
 		`POST /volumes/a/rename {"name":"b@c"}`:                             admin.Invalid,
 		`POST /volumes/a/rename {"name":"d/v"}`:                             admin.Exists,
@@ -201,6 +204,28 @@ func TestAChangeBetweenCheckAndWriteIsNoticed(t *testing.T) {
 	if left := all[Volume](root, "/volumes?limit=10"); len(left) != 3 {
 		t.Errorf("left: %v", left)
 	}
+}
+
+// racingTargets calls a function before each change of a target.
+type racingTargets struct {
+	targetpb.TargetsClient
+	before func()
+}
+
+func (r racingTargets) SetTarget(ctx context.Context, in *targetpb.SetTargetRequest, o ...grpc.CallOption) (*targetpb.Target, error) {
+	r.before()
+	return r.TargetsClient.SetTarget(ctx, in, o...)
+}
+
+func TestAConcurrentChangeOfATargetIsNotOverwritten(t *testing.T) {
+	s := newSite(t, 0)
+	root := s.administrator()
+	etag := root.do(`POST /targets {"name":"t","portals":["127.0.0.1:3260"]}`).etag()
+	slow := New(Config{Admin: s.NewClient(func(conn *admin.Conn) {
+		conn.Targets = racingTargets{conn.Targets, func() { root.do(`PATCH /targets/t {"comment":"first"}`) }}
+	})})
+	root.via(slow).send(`PATCH /targets/t {"comment":"second"}`, "If-Match", etag).fails(admin.Changed)
+	root.do("GET /targets/t").has("first")
 }
 
 func TestPagesHaveEachItemOnce(t *testing.T) {

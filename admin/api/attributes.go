@@ -10,7 +10,8 @@ import (
 // Attributes are those of admin/attr. A request omits the ones that are inherited or unchanged, and
 // a response has the effective values.
 type Attributes struct {
-	Replicas       *string `json:"replicas,omitempty" doc:"NORM[:MIN]. Writes block below MIN replicas." example:"3:2"`
+	ReplicasNorm   *uint32 `json:"replicas_norm,omitempty" doc:"The number of replicas to keep."`
+	ReplicasMin    *uint32 `json:"replicas_min,omitempty" doc:"Writes block below it. The default is half, rounded up."`
 	FailureDomain  *string `json:"failure_domain,omitempty" doc:"The level at which replicas are kept apart: disk, host, rack, row or room."`
 	ChunkSize      *uint64 `json:"chunk_size,omitempty" doc:"In bytes. It cannot be changed on an existing volume."`
 	Tier           *int    `json:"tier,omitempty" doc:"The preferred storage tier, 0 to 3."`
@@ -23,8 +24,8 @@ type Attributes struct {
 }
 
 func newAttributes(v attr.View) Attributes {
-	return Attributes{unlessZero(v.Replicas), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize), v.Tier, v.MultiAttach,
-		v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds)}
+	return Attributes{unlessZero(v.ReplicasNorm), unlessZero(v.ReplicasMin), unlessZero(v.FailureDomain), unlessZero(v.ChunkSize),
+		v.Tier, v.MultiAttach, v.MaxIOPS, v.MaxBandwidth, v.BurstIOPS, v.BurstBandwidth, unlessZero(v.BurstSeconds)}
 }
 
 func unlessZero[T comparable](value T) *T {
@@ -38,7 +39,12 @@ func unlessZero[T comparable](value T) *T {
 // other attribute would override what the administrator has set on its directory.
 func (a Attributes) values(s scope) (attr.Values, error) {
 	values := attr.Values{}
-	put(values, "replicas", a.Replicas)
+	if put(values, "replicas", a.ReplicasNorm); a.ReplicasMin != nil {
+		if a.ReplicasNorm == nil {
+			return nil, problem(admin.Invalid, "replicas_min requires replicas_norm")
+		}
+		values["replicas"] += fmt.Sprint(":", *a.ReplicasMin)
+	}
 	put(values, "failure-domain", a.FailureDomain)
 	put(values, "chunk-size", a.ChunkSize)
 	put(values, "tier", a.Tier)

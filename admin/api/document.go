@@ -24,6 +24,7 @@ const (
 func init() {
 	huma.NewError = requestProblem
 	huma.DefaultArrayNullable = false
+	huma.ValidateStrictCasing = true
 }
 
 // These are the common inputs and outputs of handlers, in the form that huma requires.

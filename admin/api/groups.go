@@ -16,8 +16,9 @@ const groupLabel = "pstorage.io/group"
 
 // SnapshotGroup is a set of snapshots that were taken at one moment.
 type SnapshotGroup struct {
-	UUID      string     `json:"uuid"`
-	Snapshots []Snapshot `json:"snapshots" doc:"The members that still exist."`
+	UUID          string     `json:"uuid"`
+	SnapshotCount int        `json:"snapshot_count"`
+	Snapshots     []Snapshot `json:"snapshots" doc:"The members that still exist."`
 }
 
 // GroupPath names a snapshot group in a URL.
@@ -40,7 +41,7 @@ func checkNoGroup(set views.Labels, remove []string) error {
 }
 
 func (c *caller) newGroup(members []views.Snapshot) SnapshotGroup {
-	return SnapshotGroup{members[0].Labels[groupLabel], views.Map(members, c.newSnapshot)}
+	return SnapshotGroup{members[0].Labels[groupLabel], len(members), views.Map(members, c.newSnapshot)}
 }
 
 // members returns the snapshots of a group that are in the scope.

@@ -83,7 +83,7 @@ func TestAConfinedTokenCannotRaiseItsLimits(t *testing.T) {
 	for _, request := range []string{
 		`PATCH /directories/top%2Fown {"quota":0}`, `PATCH /directories/%2Ftop%2Fown {"multi_attach":true}`, "DELETE /directories/top%2Fown",
 		`PATCH /directories/top {"quota":0}`, `PATCH /volumes/top%2Fown%2Fv {"max_iops":0}`, `PATCH /volumes/top%2Fown%2Fv {"burst_iops":9999}`,
-		`POST /volumes {"name":"top/own/w","size":512,"replicas":"16"}`, `POST /directories {"name":"top/own/d","max_iops":0}`,
+		`POST /volumes {"name":"top/own/w","size":512,"replicas_norm":16}`, `POST /directories {"name":"top/own/d","max_iops":0}`,
 		`POST /volumes/top%2Fown%2Fv/clone {"name":"top/own/c","tier":3}`, `POST /exports {"source":"top/own/v","address":"127.0.0.9"}`,
 	} {
 		tenant.send(request).fails(forbidden)
