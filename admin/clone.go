@@ -142,6 +142,8 @@ type FlattenProgress struct {
 // FlattenOptions are the options of Flatten.
 type FlattenOptions struct {
 	Progress func(FlattenProgress) // called for each change; may be nil
+
+	wanted func() // as in holder
 }
 
 // Flatten copies into a clone what it still reads from its snapshot, and waits until it is
@@ -152,7 +154,7 @@ func (c *Client) Flatten(ctx context.Context, volume string, o FlattenOptions) (
 	if err != nil {
 		return views.Volume{}, err
 	}
-	h := holder{c: c}
+	h := holder{c: c, wanted: o.wanted}
 	defer h.release() // flushes the copied data; the volume still reads the rest from its snapshot
 	var reported FlattenProgress
 	for poll := 0; ; poll++ {

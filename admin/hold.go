@@ -28,6 +28,7 @@ var errContended = errors.New("other clients keep opening and closing the volume
 type holder struct {
 	c       *Client
 	clients []*blockstore.Client
+	wanted  func() // called when another client needs one of the volumes; may be nil
 }
 
 // do repeats a request that fails because volumes are idle, after it has opened them.
@@ -54,10 +55,13 @@ func (h *holder) open(ctx context.Context, paths []string) error {
 	h.clients = append(h.clients, client)
 	for _, path := range paths {
 		opening, cancel := context.WithTimeout(ctx, holdTimeout)
-		_, err := client.Open(opening, path, blockstore.OpenOptions{ReadOnly: true})
+		volume, err := client.Open(opening, path, blockstore.OpenOptions{ReadOnly: true})
 		cancel()
 		if err != nil {
 			return err
+		}
+		if h.wanted != nil {
+			volume.OnWanted(h.wanted)
 		}
 	}
 	return nil

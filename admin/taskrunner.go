@@ -18,7 +18,7 @@ const (
 	// taskInterval is how often the runner checks for new and canceled tasks.
 	taskInterval = 250 * time.Millisecond
 	// A task that fails for a temporary reason is retried after a pause between these.
-	firstTaskPause = time.Second
+	firstTaskPause = 2 * time.Second
 	lastTaskPause  = 30 * time.Second
 )
 
@@ -96,7 +96,8 @@ func (r *taskRunner) report(ctx context.Context, update *metapb.UpdateTaskReques
 }
 
 // flatten makes one attempt. Its precondition keeps it from starting to flatten another volume of
-// the same name, or after the task was canceled.
+// the same name, or after the task was canceled. The attempt ends if another client needs the
+// volume, and that client continues the copying while it has the volume open.
 func (r *taskRunner) flatten(ctx context.Context, t *metapb.Task) error {
 	id := views.UUIDText(t.Volume)
 	before, err := r.c.VolumeByUUID(ctx, id)
@@ -105,11 +106,15 @@ func (r *taskRunner) flatten(ctx context.Context, t *metapb.Task) error {
 	} else if err != nil {
 		return err
 	}
-	guarded := requestid.WithPrecondition(ctx, &metapb.Precondition{Path: NamespacePath(before.Name), Uuid: t.Volume, Task: t.Id})
-	after, err := r.c.Flatten(guarded, before.Name, FlattenOptions{Progress: func(p FlattenProgress) {
-		r.report(ctx, &metapb.UpdateTaskRequest{Id: t.Id, State: metapb.Task_RUNNING, Done: p.Chunks, Total: p.Chunks + p.Remaining})
+	attempt, giveWay := context.WithCancel(requestid.WithPrecondition(ctx, &metapb.Precondition{Path: NamespacePath(before.Name), Uuid: t.Volume, Task: t.Id}))
+	defer giveWay()
+	after, err := r.c.Flatten(attempt, before.Name, FlattenOptions{wanted: giveWay, Progress: func(p FlattenProgress) {
+		r.report(attempt, &metapb.UpdateTaskRequest{Id: t.Id, State: metapb.Task_RUNNING, Done: p.Chunks, Total: p.Chunks + p.Remaining})
 	}})
-	if CodeOf(err) == NotFound || err == nil && after.UUID != id {
+	switch {
+	case err != nil && attempt.Err() != nil:
+		return Errorf(Unavailable, "paused, because another client needs volume %s", before.Name)
+	case CodeOf(err) == NotFound, err == nil && after.UUID != id:
 		return Errorf(Unavailable, "volume %s was renamed or deleted", before.Name)
 	}
 	return err

@@ -9,18 +9,37 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/meta/client"
-	"pstorage/meta/fsm"
-	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
 )
 
 // adminOn returns a client on a machine. If that is a metadata server's, it shares the server's
 // fate, as the REST API and the task runner do.
 func (s *stage) adminOn(machine string) *admin.Client {
 	return admin.New(admin.Config{Root: filepath.Join(s.dir, machine+"-root"), Timeout: 5 * time.Second, DialChunks: s.storeDialer(machine),
-		Dial: func(...client.Option) (*admin.Conn, error) { return admin.NewConn(s.metaClient(machine)) }})
+		Dial: func(...client.Option) (*admin.Conn, error) {
+			conn, err := admin.NewConn(s.metaClient(machine))
+			if err == nil {
+				conn.Meta = slowOpen{conn.Meta}
+			}
+			return conn, err
+		}})
+}
+
+// slowOpen delays the opening of a volume until its lease has been renewed. The renewal brings the
+// rate limit, without which a small clone is flattened at once.
+type slowOpen struct{ metapb.MetaClient }
+
+const openDelay = 3 * leader.RenewEvery / 2
+
+func (m slowOpen) Settled(ctx context.Context, in *metapb.SettledRequest, opts ...grpc.CallOption) (*metapb.SettledReply, error) {
+	time.Sleep(openDelay)
+	return m.MetaClient.Settled(ctx, in, opts...)
 }
 
 // withAPIs gives a script a client on the machine of each metadata server.
@@ -93,8 +112,17 @@ func TestRetriedCreationsCreateEachVolumeOnce(t *testing.T) {
 	}))
 }
 
-func TestATaskContinuesUnderTheNextLeader(t *testing.T) {
-	playLineage(t, 1, withAPIs(func(l *lineage, apis []*admin.Client) {
+// slowTask is a task that flattens an idle clone, and takes long until finish is called.
+type slowTask struct {
+	*lineage
+	api   *admin.Client
+	clone *member
+	id    string
+}
+
+// withSlowTask runs a script while a runner is flattening. Every metadata server has a runner.
+func withSlowTask(script func(slowTask)) func(*stage) {
+	return withAPIs(func(l *lineage, apis []*admin.Client) {
 		ctx, stop := context.WithCancel(context.Background())
 		var runners sync.WaitGroup
 		defer runners.Wait()
@@ -108,28 +136,78 @@ func TestATaskContinuesUnderTheNextLeader(t *testing.T) {
 		for _, first := range hotSectors(template.size) {
 			l.put(template, first, blockSectors, false)
 		}
-		clone := l.branch(l.snapshot(template))
-		l.copyAt(4 << 10)
-		task, err := apis[0].StartFlatten(ctx, clone.path)
+		s := slowTask{lineage: l, api: apis[0], clone: l.branch(l.snapshot(template))}
+		l.copyAt(1 << 10)
+		task, err := s.api.StartFlatten(ctx, s.clone.path)
 		l.need(err)
-		l.until("the clone is being flattened", func() bool {
-			v, err := apis[0].Volume(ctx, clone.path)
-			return err == nil && v.Flattening
-		})
-		l.killLeader()
-		l.view(func(v *fsm.View) {
-			if all := v.Tasks(false); len(all) != 1 || all[0].State != fsmpb.Task_RUNNING {
-				l.need(fmt.Errorf("the task does not outlast its first leader: %v", all))
-			}
-		})
-		l.copyAt(1 << 20)
-		l.until("the task has finished", func() bool {
-			task, err = apis[0].Task(ctx, task.ID)
-			l.need(err)
-			return task.Finished != nil
-		})
-		if v, err := apis[0].Volume(ctx, clone.path); err != nil || v.Parent != "" || task.State != views.TaskSucceeded {
-			l.wrong("task %+v, volume %+v, error %v", task, v, err)
+		s.id = task.ID
+		s.awaitCopying()
+		script(s)
+	})
+}
+
+func (s slowTask) volume() views.Volume {
+	v, err := s.api.Volume(context.Background(), s.clone.path)
+	s.need(err)
+	return v
+}
+
+func (s slowTask) awaitCopying() {
+	s.until("the clone is open and being flattened", func() bool { v := s.volume(); return v.Flattening && v.Holder != "" })
+	time.Sleep(openDelay + time.Second) // a client that is still opening a volume misses a request to close it
+	if v := s.volume(); !v.Flattening || v.Chunks == 0 {
+		s.need(fmt.Errorf("the clone is not partly copied: %+v", v))
+	}
+}
+
+// finish lifts the rate limit, and checks the state in which the task ends.
+func (s slowTask) finish(want string) {
+	s.copyAt(1 << 20)
+	var task views.Task
+	s.until("the task has finished", func() bool {
+		var err error
+		task, err = s.api.Task(context.Background(), s.id)
+		s.need(err)
+		return task.Finished != nil
+	})
+	if task.State != want || want == views.TaskSucceeded && s.volume().Parent != "" {
+		s.wrong("task %+v, want %s", task, want)
+	}
+}
+
+func TestATaskContinuesUnderTheNextLeader(t *testing.T) {
+	playLineage(t, 1, withSlowTask(func(s slowTask) {
+		s.killLeader()
+		s.awaitCopying()
+		s.finish(views.TaskSucceeded)
+	}))
+}
+
+func TestATaskGivesWayToUsersOfItsVolume(t *testing.T) {
+	playLineage(t, 1, withSlowTask(func(s slowTask) {
+		s.write(s.clone)
+		s.check(s.clone)
+		s.shut(s.clone)
+		s.awaitCopying()
+		s.expect(s.api.RenameVolume(context.Background(), s.clone.path, "renamed"))
+		s.clone.path = "/renamed"
+		s.awaitCopying()
+		s.finish(views.TaskSucceeded)
+	}))
+	playLineage(t, 1, withSlowTask(func(s slowTask) {
+		s.remove(s.clone, false)
+		s.finish(views.TaskFailed)
+	}))
+}
+
+func TestACanceledTaskReleasesItsVolume(t *testing.T) {
+	playLineage(t, 1, withSlowTask(func(s slowTask) {
+		_, err := s.api.CancelTask(context.Background(), s.id)
+		s.expect(err)
+		s.until("the clone is closed", func() bool { return s.volume().Holder == "" })
+		s.finish(views.TaskCanceled)
+		if v := s.volume(); v.Flattening || v.Parent == "" {
+			s.wrong("volume %+v", v)
 		}
 	}))
 }
