@@ -266,6 +266,34 @@ func TestAFencedNodeNeverWritesAgain(t *testing.T) {
 	}
 }
 
+// republishing simulates the kernel's reuse of a device number, by binding each new device.
+type republishing struct {
+	DataPath
+	path string
+}
+
+func (r republishing) Map(ctx context.Context, request datapath.Request) (datapath.Device, error) {
+	d := ok(r.DataPath.Map(ctx, request))
+	return d, publishDevice(d.Path, r.path)
+}
+
+func (r republishing) Unmap(ctx context.Context, id string) error {
+	return errors.Join(unmount(r.path), r.DataPath.Unmap(ctx, id)) // otherwise parallel tests would find it
+}
+
+func TestADeviceThatAnEarlierContainerCanOpenIsNotUsed(t *testing.T) {
+	needDevices(t)
+	s := newSite(t, 1)
+	w := s.worker("a", s.NewClient(nil))
+	w.config.DataPath = republishing{w.config.DataPath, filepath.Join(w.dir, "earlier")}
+	w.restart()
+	c := w.claim(s.create("v", mib, nil), rawBlock(singleWriter))
+	wantStatus(t, c.stage(), codes.FailedPrecondition, "/earlier for an earlier volume")
+	if _, err := w.config.DataPath.Device(w.ctx, c.id); !isNotFound(err) {
+		t.Errorf("the volume is still mapped: %v", err)
+	}
+}
+
 // crash fails a staging at its nth point. There is a point before and after each step. All later
 // steps fail too, as if the driver had died.
 type crash struct {

@@ -3,6 +3,7 @@ package csi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -71,7 +72,8 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (d
 		return datapath.Device{}, err
 	}
 	old, err := n.DataPath.Device(ctx, v.UUID)
-	if err == nil && (old.Request != wanted || old.Failure != "") {
+	isCurrent := err == nil && old.Request == wanted && old.Failure == ""
+	if err == nil && !isCurrent {
 		if err = checkUnpublished(old, staging); err == nil {
 			err = n.unstage(ctx, v.UUID, staging)
 		}
@@ -86,7 +88,25 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (d
 	if err != nil {
 		return device, fmt.Errorf("cannot map %s on node %s: %w", v.Name, n.NodeID, err)
 	}
+	if !isCurrent {
+		if err := n.checkUnreachable(ctx, device); err != nil {
+			return device, err
+		}
+	}
 	return device, n.DataPath.Grow(ctx, v.UUID, int64(v.Size))
+}
+
+// checkUnreachable unmaps a new device if a container can already open it. The kernel reuses the
+// number of a fenced device that no process has open, even while that device is still published.
+func (n *node) checkUnreachable(ctx context.Context, device datapath.Device) error {
+	paths, err := usesOf(device.Path)
+	if err == nil && len(paths) > 0 {
+		err = refusef("cannot map %s: %s is still published at %s for an earlier volume; stop that container", device.Name, device.Path, paths[0])
+	}
+	if err != nil {
+		return errors.Join(err, n.DataPath.Unmap(ctx, device.UUID))
+	}
+	return nil
 }
 
 func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.Device, staging string, capability *spec.VolumeCapability) error {
