@@ -52,6 +52,7 @@ type runner struct {
 	moves, rounds int // of the trial failover
 
 	mount mountFlags
+	csi   csiFlags
 
 	pictures string // folder for those of the web console
 
@@ -127,6 +128,10 @@ var trials = []trial{
 	{"guest-mount", (*runner).guestMount},
 	{"proxmox", (*runner).proxmox},
 	{"proxmox-kernel", (*runner).proxmoxKernel},
+	{"csi-sanity", (*runner).csiSanity},
+	{"csi-nodes", (*runner).csiNodes},
+	{"csi-full", (*runner).csiFull},
+	{"guest-csi", (*runner).guestCSI},
 	{"packages-deb", packagesDeb},
 	{"packages-rpm", packagesRPM},
 	{"packages-release", packagesRelease},
@@ -172,6 +177,7 @@ func run() int {
 	flag.StringVar(&j.pictures, "pictures", "", "`DIR` for pictures of the web console (default: none are taken)")
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	j.mount.add()
+	j.csi.add()
 	flag.Parse()
 	if err := j.complete(map[*int64]string{&j.bytes: *fio, &j.copied: *copied, &j.written: *written, &j.recovered: *recovered, &j.spaced: *spaced}); err != nil {
 		fmt.Fprintln(os.Stderr, "judge:", err)
