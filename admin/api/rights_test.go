@@ -140,7 +140,11 @@ func (v variables) absent() variables {
 
 func TestEveryRouteAgainstEveryRoleAndAnOutsider(t *testing.T) {
 	roles := map[rune]string{'v': admin.RoleViewer, 'p': admin.RoleProvisioner, 'a': admin.RoleAdmin}
-	for i, who := range everyone {
+	tokens := everyone
+	if testing.Short() {
+		tokens = "Pa"
+	}
+	for i, who := range tokens {
 		role, confined := roles[who|' '], who >= 'a'
 		t.Run(string(who)+"-"+role, func(t *testing.T) {
 			s := newSite(t, 1)
