@@ -11,6 +11,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
+	"pstorage/meta/metapb"
 )
 
 func TestTasksFollowTheirVolumes(t *testing.T) {
@@ -57,6 +58,13 @@ func TestTasksFollowTheirVolumes(t *testing.T) {
 	if got := ok(c.CancelTask(ctx, tasks["renamed"].ID)); got.Volume != "moved" || !strings.HasSuffix(got.Outcome(), "has already succeeded") {
 		t.Errorf("a finished task: %+v", got)
 	}
+	eventually.Succeeds(t, time.Minute, func() error {
+		events := ok(ok(c.Conn()).Events.ListEvents(ctx, &metapb.ListEventsRequest{})).String()
+		if !strings.Contains(events, "task was canceled") {
+			return fmt.Errorf("events: %s", events)
+		}
+		return nil
+	})
 	for _, id := range []string{"0", "99", "x"} {
 		wantError(t, errorOnly(c.Task(ctx, id)), admin.NotFound, "does not exist")
 	}

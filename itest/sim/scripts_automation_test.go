@@ -56,24 +56,58 @@ func withAPIs(script func(*lineage, []*admin.Client)) func(*stage) {
 	})
 }
 
-// createUntilDone sends a creation to one server after the other, as an HTTP client would. Its
-// first attempt is abandoned after a moment, at whatever step it has reached.
-func createUntilDone(apis []*admin.Client, n int) (uuid string, err error) {
-	name, timeout := fmt.Sprint("many/v", n), time.Duration(1+n%40)*time.Millisecond
-	for attempt := range 20 {
+// untilDone sends request n to one server after the other, as an HTTP client would. The first
+// attempt is abandoned after a moment, at whatever step it has reached.
+func untilDone(apis []*admin.Client, n int, moment time.Duration, create func(context.Context, *admin.Client) (string, error)) (result string, err error) {
+	key := fmt.Sprint(n)
+	for attempt, timeout := 0, moment; attempt < 20; attempt, timeout = attempt+1, 3*time.Second {
 		c := apis[(n+attempt)%len(apis)]
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		var response []byte
-		response, _, err = c.Idempotent(ctx, name, []byte(name), func(ctx context.Context) ([]byte, error) {
-			v, err := c.CreateVolume(ctx, name, admin.VolumeOptions{Size: 1 << 20})
-			return []byte(v.UUID), err
+		response, _, err = c.Idempotent(ctx, key, nil, func(ctx context.Context) ([]byte, error) {
+			result, err := create(ctx, c)
+			return []byte(result), err
 		})
 		if cancel(); admin.CodeOf(err) != admin.Unavailable {
 			return string(response), err
 		}
-		timeout = 3 * time.Second
 	}
 	return "", err
+}
+
+func createUntilDone(apis []*admin.Client, n int) (uuid string, err error) {
+	return untilDone(apis, n, time.Duration(1+n%40)*time.Millisecond, func(ctx context.Context, c *admin.Client) (string, error) {
+		v, err := c.CreateVolume(ctx, fmt.Sprint("many/v", n), admin.VolumeOptions{Size: 1 << 20})
+		return v.UUID, err
+	})
+}
+
+// A snapshot is taken even if its caller has left, and then no step records it.
+func TestRetriedSnapshotsAndClonesAreCreatedOnce(t *testing.T) {
+	const count = 60
+	playLineage(t, 1, withAPIs(func(l *lineage, apis []*admin.Client) {
+		ctx, c, m := context.Background(), apis[0], l.create()
+		for n := range count {
+			l.write(m)
+			moment := time.Duration(1+n) * 100 * time.Microsecond
+			_, err := untilDone(apis, n, moment, func(ctx context.Context, c *admin.Client) (string, error) {
+				_, err := c.TakeSnapshots(ctx, []string{m.path}, admin.SnapshotOptions{})
+				return "", err
+			})
+			l.expect(err)
+			clone := l.newMember(m.clone())
+			_, err = untilDone(apis, count+n, moment, func(ctx context.Context, c *admin.Client) (string, error) {
+				_, err := c.Clone(ctx, m.path, []string{clone.path}, nil)
+				return "", err
+			})
+			l.expect(err)
+			l.check(clone)
+			l.remove(clone, false)
+		}
+		if all, err := c.ListSnapshots(ctx, m.path); err != nil || len(all) != count {
+			l.wrong("%d requests have taken %d snapshots: %v", count, len(all), err)
+		}
+	}))
 }
 
 func TestRetriedCreationsCreateEachVolumeOnce(t *testing.T) {
