@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
@@ -190,16 +191,18 @@ func (s *site) wantEmpty() {
 	})
 }
 
-// race runs a call on several controllers at once, and repeats it while the error is temporary.
+// race runs a call on several controllers at once. It repeats the call while the error is
+// temporary, which includes a volume that another controller has open.
 func race(controllers []*driver, call func(i int, d *driver) error) []error {
 	errs := make([]error, len(controllers))
 	var all sync.WaitGroup
 	for i, d := range controllers {
 		all.Go(func() {
-			for range 100 {
-				if errs[i] = call(i, d); status.Code(errs[i]) != codes.Unavailable {
+			for range 1000 {
+				if errs[i] = call(i, d); status.Code(errs[i]) != codes.Unavailable && !strings.Contains(fmt.Sprint(errs[i]), "in use") {
 					return
 				}
+				time.Sleep(50 * time.Millisecond)
 			}
 		})
 	}
@@ -232,7 +235,10 @@ func TestTwoControllersAgree(t *testing.T) {
 	check(errors.Join(race(both, func(_ int, d *driver) error {
 		return errorOf(d.CreateSnapshot(d.ctx, &spec.CreateSnapshotRequest{Name: "s", SourceVolumeId: sources[0]}))
 	})...))
-	if volumes, snapshots := len(ok(s.ListVolumes(s.ctx, nil)).GetEntries()), len(ok(s.Admin.AllSnapshots(s.ctx))); volumes != rounds || snapshots != 1 {
+	check(errors.Join(race(both, func(_ int, d *driver) error {
+		return errorOf(d.CreateVolumeGroupSnapshot(d.ctx, &spec.CreateVolumeGroupSnapshotRequest{Name: "g", SourceVolumeIds: sources}))
+	})...))
+	if volumes, snapshots := len(ok(s.ListVolumes(s.ctx, nil)).GetEntries()), len(ok(s.Admin.AllSnapshots(s.ctx))); volumes != rounds || snapshots != 3 {
 		t.Errorf("there are %d volumes and %d snapshots", volumes, snapshots)
 	}
 	check(errors.Join(race(both, func(_ int, d *driver) error { return d.delete(sources[1]) })...))
@@ -280,6 +286,7 @@ func TestNodeIDsNameOneHostEach(t *testing.T) {
 }
 
 func TestOldFencesAreForgotten(t *testing.T) {
+	long(t)
 	s := newSite(t, 0)
 	id := s.create("v", mib, nil)
 	s.host("a")

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -151,13 +152,18 @@ func bindReadOnly(source, target string) error {
 	return nil
 }
 
+// busyTimeout is how long unmount waits for brief uses, such as the collection of statistics.
+const busyTimeout = 5 * time.Second
+
 // unmount removes all mounts at a path.
 func unmount(path string) error {
-	for {
+	for began := time.Now(); ; {
 		if m, err := mountAt(path); m == nil {
 			return err
 		}
-		if err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW); err != nil {
+		if err := unix.Unmount(path, unix.UMOUNT_NOFOLLOW); errors.Is(err, unix.EBUSY) && time.Since(began) < busyTimeout {
+			time.Sleep(busyTimeout / 100)
+		} else if err != nil {
 			return &fs.PathError{Op: "unmount", Path: path, Err: err}
 		}
 	}

@@ -34,7 +34,7 @@ import (
 // needDevices skips a test unless it can create real loop devices and file systems.
 func needDevices(t *testing.T, programs ...string) {
 	for _, path := range []string{"/dev/fuse", "/dev/loop-control"} {
-		if err := unix.Access(path, unix.W_OK); err != nil || os.Geteuid() != 0 {
+		if err := unix.Access(path, unix.W_OK); err != nil || os.Getenv(isolated) == "" {
 			t.Skipf("this test needs root and %s", path)
 		}
 	}
@@ -59,9 +59,7 @@ func (s *site) worker(nodeID string, host *admin.Client) *worker {
 	catalog := target.NewVolumes(store, ok(host.Conn()).Meta, time.Second)
 	catalog.Share(ok(host.Conn()).Client.Leader, 0, slog.New(slog.DiscardHandler))
 	server := ok(datapath.Start(datapath.Config{Directory: dir, Kind: datapath.Loop, Admin: host, Catalog: catalog, Logger: slog.New(slog.DiscardHandler),
-		Flush: func(_ context.Context, device string, readOnly bool) error {
-			return attach.FlushUnused(device, readOnly)
-		}}))
+		Flush: flush}))
 	s.t.Cleanup(func() {
 		server.Close()
 		catalog.Close()
@@ -70,6 +68,16 @@ func (s *site) worker(nodeID string, host *admin.Client) *worker {
 	w := &worker{site: s, config: Config{Admin: host, NodeID: nodeID, DataPath: datapath.NewClient(dir, nil)}, dir: dir}
 	w.restart()
 	return w
+}
+
+// flush is patient, because a program that a parallel test starts briefly inherits open devices.
+func flush(_ context.Context, device string, readOnly bool) (err error) {
+	for range 100 {
+		if err = attach.FlushUnused(device, readOnly); !errors.Is(err, attach.ErrInUse) {
+			break
+		}
+	}
+	return err
 }
 
 // restart replaces the node's driver with a new one.
@@ -169,7 +177,9 @@ func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 		"ext4": mounted("", singleWriter, "noatime,nodev", "discard"), "xfs": mounted("xfs", singleWriter), "block": rawBlock(singleWriter),
 	} {
 		t.Run(name, func(t *testing.T) {
-			needDevices(t, "mkfs.xfs")
+			if needDevices(t, "mkfs.xfs"); name != "block" {
+				long(t)
+			}
 			s, size := newSite(t, 1), max(32*mib, minimumSize([]*spec.VolumeCapability{capability}))
 			w := s.worker("a", s.NewClient(nil))
 			c := w.claim(s.create("v", size, nil), capability).start()
@@ -238,7 +248,9 @@ func TestAccessModesAreEnforced(t *testing.T) {
 func TestAFencedNodeNeverWritesAgain(t *testing.T) {
 	for name, capability := range map[string]*spec.VolumeCapability{"ext4": mounted("ext4", singleWriter), "block": rawBlock(singleWriter)} {
 		t.Run(name, func(t *testing.T) {
-			needDevices(t)
+			if needDevices(t); name != "block" {
+				long(t)
+			}
 			s := newSite(t, 1)
 			id := s.create("v", 16*mib, nil)
 			old := s.worker("a", s.NewClient(nil)).claim(id, capability).start()
@@ -342,6 +354,7 @@ func (c *crash) intercept(ctx context.Context, method string, request, reply any
 }
 
 func TestStagingSurvivesACrashAtEachStep(t *testing.T) {
+	long(t)
 	needDevices(t)
 	s, crash := newSite(t, 1), &crash{}
 	const never = 1 << 20
@@ -374,6 +387,7 @@ func TestStagingSurvivesACrashAtEachStep(t *testing.T) {
 }
 
 func TestOnlyVolumesThatWereNeverUsedAreFormatted(t *testing.T) {
+	long(t)
 	needDevices(t)
 	s, asExt4 := newSite(t, 1), mounted("ext4", singleWriter)
 	var full atomic.Bool

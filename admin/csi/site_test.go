@@ -54,6 +54,13 @@ func ok[T any](value T, err error) T {
 
 func errorOf(_ any, err error) error { return err }
 
+// long skips a test with -short, which the race detector uses.
+func long(t *testing.T) {
+	if testing.Short() {
+		t.Skip("this test is too long for -short")
+	}
+}
+
 func wantStatus(t *testing.T, err error, code codes.Code, text string) {
 	t.Helper()
 	if s := status.Convert(err); s.Code() != code || !strings.Contains(s.Message(), text) {
