@@ -85,6 +85,9 @@ func TestKeysExpire(t *testing.T) {
 }
 
 func TestKeysTakeBoundedSpace(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes 128 MiB")
+	}
 	const size = 8 << 20
 	b := requestBench(t, automationLevel)
 	for n := range maxClaimBytes / size {
