@@ -60,6 +60,9 @@ func (c *Client) SetQuota(ctx context.Context, directory string, limit uint64) (
 // the client that serves the volume would say so. It does not warn about a cluster without chunk
 // servers, which is still being set up.
 func (c *Client) warnOfWaits(ctx context.Context, file *metapb.FileInfo) {
+	if c.config.Notify == nil { // the status takes time in proportion to the number of volumes
+		return
+	}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.Status, &metapb.StatusRequest{})
 	if err != nil || len(reply.GetServers()) == 0 {
 		return // the operation itself has succeeded
