@@ -133,3 +133,15 @@ func TestAKeyBelongsToOneRequestOfOneToken(t *testing.T) {
 	wantError(t, errorOnly(create(ctx, "other", "d/v")), admin.Exists, "already exists")
 	ok(create(admin.WithToken(ctx, views.APIToken{ID: "01", Name: "ci"}), "k", "w"))
 }
+
+func TestARepeatedRollbackKeepsLaterWrites(t *testing.T) {
+	_, c := withVolume(t, 1)
+	takeSnapshot(t, c, "demo", "s")
+	rollBack := creation(func(ctx context.Context, c *admin.Client) (any, error) {
+		return c.Rollback(ctx, ok(c.PlanRollback(ctx, "demo@s")))
+	})
+	ok(rollBack.attempt(t.Context(), c, "k", true))
+	writeBlock(t, c, "demo", 0, 7)
+	ok(rollBack.attempt(t.Context(), c, "k", false))
+	wantBlock(t, c, "demo", 0, 7)
+}

@@ -29,12 +29,15 @@ func newCall(ctx context.Context, attempt requestid.Attempt, method string, req 
 	return c, err
 }
 
-// portable returns a request without the fields that describe the host that sends it.
+// portable returns a request without the fields that differ between its attempts.
 func portable(req proto.Message) proto.Message {
-	if in, ok := req.(*targetpb.CreateTargetRequest); ok {
+	switch in := req.(type) {
+	case *targetpb.CreateTargetRequest: // any host can send it
 		in = proto.CloneOf(in)
 		in.Host, in.HostId, in.Boot = "", "", ""
 		return in
+	case *metapb.SwitchSnapshotRequest: // the first attempt changes the volume's file
+		return &metapb.SwitchSnapshotRequest{Id: in.Id}
 	}
 	return req
 }
