@@ -31,6 +31,8 @@ func auditPages(t *testing.T, s *site, b *browser.Browser, base string) {
 		}
 	}
 	furnish(t, s.signedIn("admin"))
+	s.command("api-token", "create", "ci", "--role", "viewer")
+	s.command("flatten", "demo", "--background")
 	b.Open(base + "/volumes")
 	b.SeeIn(".pager", "1 to 50")
 	for _, address := range slices.Concat(pages, []string{"/target?name=t", "/accounts", "/tokens",
