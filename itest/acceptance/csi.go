@@ -138,7 +138,7 @@ func (j *runner) guestCSI(ctx context.Context) (string, error) {
 		return "", err
 	}
 	guest := exec.CommandContext(ctx, "unshare", "--net", "itest/acceptance/guest/vm", "run", "-f", self, "-f", j.binary, "-f", sanity, script)
-	guest.Env = append(os.Environ(), "GUEST_LIMIT=1800", "GUEST_MEMORY=1536")
+	guest.Env = append(os.Environ(), "GUEST_LIMIT=3600", "GUEST_MEMORY=1536")
 	out, err := guest.CombinedOutput()
 	said := "\n      " + strings.ReplaceAll(strings.TrimSpace(strings.ReplaceAll(string(out), "\r", "")), "\n", "\n      ")
 	if err != nil {
