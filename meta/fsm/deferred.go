@@ -131,7 +131,9 @@ func (v *View) appendSnapshotDeletion(list []Deletion, s *fsmpb.Snapshot) []Dele
 }
 
 // formerPath returns the path of the volume that a tombstone has replaced.
-func formerPath(tombstone *fsmpb.Node) string { return "/" + strings.TrimSuffix(tombstone.Name, deletedSuffix) }
+func formerPath(tombstone *fsmpb.Node) string {
+	return "/" + strings.TrimSuffix(tombstone.Name, deletedSuffix)
+}
 
 func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
 	d := Deletion{Path: formerPath(n), Time: n.Deleted}
