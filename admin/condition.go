@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/requestid"
@@ -28,6 +29,11 @@ type Condition struct {
 func If(ctx context.Context, c Condition) context.Context {
 	p := &metapb.Precondition{Path: NamespacePath(c.Volume), Uuid: conditionID(c.UUID), Snapshot: conditionID(c.Snapshot), Revision: c.Revision}
 	return requestid.WithPrecondition(ctx, p)
+}
+
+// IfSame returns a context in which a change fails if another volume has taken the name of v.
+func IfSame(ctx context.Context, v views.Volume) context.Context {
+	return If(ctx, Condition{Volume: v.Name, UUID: v.UUID})
 }
 
 // conditionID parses an optional UUID. For an invalid one it returns an ID that no object has.

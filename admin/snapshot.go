@@ -25,6 +25,10 @@ const (
 	flushTimeout = time.Minute
 )
 
+// GroupLabel has the UUID of the group to which a snapshot belongs. The REST API and the CSI driver
+// both store it, so it is part of the format.
+const GroupLabel = "pstorage.io/group"
+
 // SnapshotOptions describe new snapshots.
 type SnapshotOptions struct {
 	Name, Description string

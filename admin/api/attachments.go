@@ -37,7 +37,7 @@ func (c *caller) attachVolume(ctx context.Context, in *body[AttachRequest]) (*re
 	if err != nil {
 		return nil, err
 	}
-	a, err := c.admin.Attach(pinned(ctx, v), v.Name, admin.AttachOptions{Host: in.Body.Host, ReadOnly: in.Body.ReadOnly, FenceDead: in.Body.FenceDead})
+	a, err := c.admin.Attach(admin.IfSame(ctx, v), v.Name, admin.AttachOptions{Host: in.Body.Host, ReadOnly: in.Body.ReadOnly, FenceDead: in.Body.FenceDead})
 	return &reply[Attachment]{newAttachment(a)}, err
 }
 
@@ -51,7 +51,7 @@ func (c *caller) detachVolume(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	a, err := c.admin.Detach(pinned(ctx, v), v.Name, admin.DetachOptions{Host: in.Host, Force: in.Force, Forget: in.Forget})
+	a, err := c.admin.Detach(admin.IfSame(ctx, v), v.Name, admin.DetachOptions{Host: in.Host, Force: in.Force, Forget: in.Forget})
 	return &reply[Attachment]{newAttachment(a)}, err
 }
 

@@ -75,8 +75,3 @@ func (c Conditional) next(ctx context.Context, v views.Volume) context.Context {
 	ctx, _ = c.after(v.Revision).on(ctx, v) // it holds by construction
 	return ctx
 }
-
-// pinned is on without a condition.
-func pinned(ctx context.Context, v views.Volume) context.Context {
-	return admin.If(ctx, admin.Condition{Volume: v.Name, UUID: v.UUID})
-}

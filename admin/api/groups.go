@@ -11,9 +11,6 @@ import (
 	"pstorage/admin/views"
 )
 
-// groupLabel has the UUID of the group to which a snapshot belongs.
-const groupLabel = "pstorage.io/group"
-
 // SnapshotGroup is a set of snapshots that were taken at one moment.
 type SnapshotGroup struct {
 	UUID          string     `json:"uuid"`
@@ -34,19 +31,19 @@ type CreateSnapshotGroupRequest struct {
 
 // checkNoGroup keeps requests from changing the members of a group.
 func checkNoGroup(set views.Labels, remove []string) error {
-	if _, sets := set[groupLabel]; sets || slices.Contains(remove, groupLabel) {
-		return problem(admin.Invalid, "the label %s is reserved for snapshot groups", groupLabel)
+	if _, sets := set[admin.GroupLabel]; sets || slices.Contains(remove, admin.GroupLabel) {
+		return problem(admin.Invalid, "the label %s is reserved for snapshot groups", admin.GroupLabel)
 	}
 	return nil
 }
 
 func (c *caller) newGroup(members []views.Snapshot) SnapshotGroup {
-	return SnapshotGroup{members[0].Labels[groupLabel], len(members), views.Map(members, c.newSnapshot)}
+	return SnapshotGroup{members[0].Labels[admin.GroupLabel], len(members), views.Map(members, c.newSnapshot)}
 }
 
 // members returns the snapshots of a group that are in the scope.
 func (c *caller) members(ctx context.Context, group string) ([]views.Snapshot, error) {
-	page, err := c.snapshots(ctx, string(c.scope), admin.Filter{Labels: []string{groupLabel + "=" + strings.ToLower(group)}})
+	page, err := c.snapshots(ctx, string(c.scope), admin.Filter{Labels: []string{admin.GroupLabel + "=" + strings.ToLower(group)}})
 	if err == nil && len(page.Items) == 0 {
 		err = notFound("snapshot group", group)
 	}
@@ -54,13 +51,13 @@ func (c *caller) members(ctx context.Context, group string) ([]views.Snapshot, e
 }
 
 func (c *caller) listGroups(ctx context.Context, in *struct{ Paging }) (*reply[Page[SnapshotGroup]], error) {
-	page, err := c.snapshots(ctx, string(c.scope), admin.Filter{Labels: []string{groupLabel}})
+	page, err := c.snapshots(ctx, string(c.scope), admin.Filter{Labels: []string{admin.GroupLabel}})
 	if err != nil {
 		return nil, err
 	}
 	groups := map[string][]views.Snapshot{}
 	for _, s := range page.Items {
-		groups[s.Labels[groupLabel]] = append(groups[s.Labels[groupLabel]], s)
+		groups[s.Labels[admin.GroupLabel]] = append(groups[s.Labels[admin.GroupLabel]], s)
 	}
 	return pageOf(views.Map(slices.Collect(maps.Values(groups)), c.newGroup), in.Paging, func(g SnapshotGroup) string { return g.UUID })
 }
@@ -83,13 +80,13 @@ func (c *caller) createGroup(ctx context.Context, in *body[CreateSnapshotGroupRe
 		}
 		names = append(names, v.Name)
 	}
-	options.Labels = views.Labels{groupLabel: admin.NewUUID(ctx, "group").String()}
+	options.Labels = views.Labels{admin.GroupLabel: admin.NewUUID(ctx, "group").String()}
 	maps.Copy(options.Labels, in.Body.Labels)
 	members, err := c.admin.TakeSnapshots(ctx, names, options)
 	if err != nil {
 		return nil, err
 	}
-	return &located[SnapshotGroup]{location("snapshot-groups", options.Labels[groupLabel]), c.newGroup(members)}, nil
+	return &located[SnapshotGroup]{location("snapshot-groups", options.Labels[admin.GroupLabel]), c.newGroup(members)}, nil
 }
 
 func (c *caller) deleteGroup(ctx context.Context, in *struct {

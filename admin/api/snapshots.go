@@ -147,7 +147,7 @@ func (c *caller) createSnapshot(ctx context.Context, in *body[CreateSnapshotRequ
 	if err = cmp.Or(err, invalid); err != nil {
 		return nil, err
 	}
-	taken, err := c.admin.TakeSnapshots(pinned(ctx, v), []string{v.Name}, options)
+	taken, err := c.admin.TakeSnapshots(admin.IfSame(ctx, v), []string{v.Name}, options)
 	if err != nil {
 		return nil, err
 	}

@@ -109,7 +109,7 @@ func (c *controller) ControllerExpandVolume(ctx context.Context, r *spec.Control
 		if err != nil {
 			return nil, err
 		}
-		if v, err = c.Admin.ResizeVolume(pinned(ctx, v), v.Name, uint64(bytes)); err != nil {
+		if v, err = c.Admin.ResizeVolume(admin.IfSame(ctx, v), v.Name, uint64(bytes)); err != nil {
 			return nil, explainQuota(err)
 		}
 	}
@@ -125,7 +125,7 @@ func (c *controller) ControllerModifyVolume(ctx context.Context, r *spec.Control
 	}
 	values, err := parseMutable(r.GetMutableParameters())
 	if err == nil && len(values) > 0 {
-		_, err = c.Admin.SetAttributes(pinned(ctx, v), v.Name, admin.AttributeOptions{Values: values})
+		_, err = c.Admin.SetAttributes(admin.IfSame(ctx, v), v.Name, admin.AttributeOptions{Values: values})
 	}
 	return &spec.ControllerModifyVolumeResponse{}, err
 }

@@ -101,7 +101,7 @@ func (c *controller) create(ctx context.Context, id string, class class, r *spec
 		return c.Admin.CreateVolume(ctx, name, admin.VolumeOptions{Size: uint64(bytes), Attributes: class.attributes, Labels: class.labels, UUID: id})
 	}
 	if from.volume.UUID != "" {
-		ctx = pinned(ctx, from.volume)
+		ctx = admin.IfSame(ctx, from.volume)
 	}
 	clones, err := c.Admin.CreateClones(ctx, from.name, []string{name},
 		admin.CloneOptions{Size: uint64(bytes), Attributes: class.attributes.Changeable(), Labels: class.labels, UUID: id})

@@ -49,7 +49,7 @@ func (n *node) formatIfNew(ctx context.Context, v views.Volume, device datapath.
 		return err
 	}
 	// Unlike a lookup, the reply to a change cannot be out of date.
-	now, err := n.Admin.SetLabels(pinned(ctx, v), v.Name, admin.LabelChange{Set: views.Labels{labelFormatting: f.name}})
+	now, err := n.Admin.SetLabels(admin.IfSame(ctx, v), v.Name, admin.LabelChange{Set: views.Labels{labelFormatting: f.name}})
 	if err != nil {
 		return err
 	}
@@ -81,6 +81,6 @@ func (n *node) markUsed(ctx context.Context, v views.Volume) error {
 	if v.Labels[labelUnformatted] == "" && v.Labels[labelFormatting] == "" {
 		return nil
 	}
-	_, err := n.Admin.SetLabels(pinned(ctx, v), v.Name, admin.LabelChange{Remove: []string{labelUnformatted, labelFormatting}})
+	_, err := n.Admin.SetLabels(admin.IfSame(ctx, v), v.Name, admin.LabelChange{Remove: []string{labelUnformatted, labelFormatting}})
 	return err
 }

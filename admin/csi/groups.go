@@ -31,7 +31,7 @@ func (c *controller) CreateVolumeGroupSnapshot(ctx context.Context, r *spec.Crea
 		return nil, invalidf("at least one source volume ID is required")
 	}
 	id := derivedID("group", r.GetName())
-	labels[labelGroup] = id
+	labels[admin.GroupLabel] = id
 	members, err := c.groupMembers(ctx, id)
 	if err == nil && len(members) == 0 {
 		members, err = c.takeGroup(ctx, r.GetSourceVolumeIds(), admin.SnapshotOptions{Name: storedName(r.GetName(), id), Labels: labels})
@@ -60,7 +60,7 @@ func (c *controller) takeGroup(ctx context.Context, volumeIDs []string, o admin.
 	}
 	members, err := c.Admin.TakeSnapshots(ctx, names, o)
 	if admin.CodeOf(err) == admin.Exists { // an earlier call may still be flushing its data
-		if members, _ = c.groupMembers(ctx, o.Labels[labelGroup]); len(members) == 0 {
+		if members, _ = c.groupMembers(ctx, o.Labels[admin.GroupLabel]); len(members) == 0 {
 			return nil, admin.Errorf(admin.Unavailable, "%v", err)
 		}
 		return members, nil
@@ -91,7 +91,7 @@ func (c *controller) groupMembers(ctx context.Context, id string) ([]views.Snaps
 	if err := required("group snapshot ID", id); err != nil || !isID(id) {
 		return nil, err
 	}
-	page, err := c.Admin.SnapshotPage(ctx, "", admin.Filter{Labels: []string{labelGroup + "=" + id}})
+	page, err := c.Admin.SnapshotPage(ctx, "", admin.Filter{Labels: []string{admin.GroupLabel + "=" + id}})
 	return page.Items, err
 }
 

@@ -20,7 +20,6 @@ const (
 	labelSource      = DriverName + "/source"      // of a snapshot: the UUID of its volume
 	labelUnformatted = DriverName + "/unformatted" // see format.go
 	labelFormatting  = DriverName + "/formatting"
-	labelGroup       = "pstorage.io/group" // of a snapshot: the UUID of its group
 )
 
 // maxName is the specification's limit for the names of volumes and snapshots, in bytes.
@@ -71,11 +70,6 @@ func (c *Config) volume(ctx context.Context, id string) (views.Volume, error) {
 		return views.Volume{}, admin.Errorf(admin.NotFound, "volume %q does not exist: volume IDs are UUIDs", id)
 	}
 	return c.Admin.VolumeByUUID(ctx, id)
-}
-
-// pinned returns a context in which a change fails if another volume has taken the name of v.
-func pinned(ctx context.Context, v views.Volume) context.Context {
-	return admin.If(ctx, admin.Condition{Volume: v.Name, UUID: v.UUID})
 }
 
 // snapshot looks up a snapshot by its ID.

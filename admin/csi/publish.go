@@ -55,7 +55,7 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, r *spec.Contro
 	}
 	c.forgetOldFences(ctx, records)
 	o.Alias = r.GetNodeId()
-	a, err := c.Admin.Attach(pinned(ctx, v), v.Name, o)
+	a, err := c.Admin.Attach(admin.IfSame(ctx, v), v.Name, o)
 	if o.HostID == "" && admin.CodeOf(err) == admin.Invalid {
 		err = admin.Errorf(admin.NotFound, "node %s is unknown; check that its CSI driver is running and has joined the cluster (%v)", r.GetNodeId(), err)
 	} else if err == nil && !c.isNode(a, r.GetNodeId()) {
@@ -121,7 +121,7 @@ func (c *controller) ControllerUnpublishVolume(ctx context.Context, r *spec.Cont
 	records, err := c.Admin.Attachments(ctx, v.Name, "")
 	for _, a := range records {
 		if err == nil && a.State != "detached" && (r.GetNodeId() == "" || c.isNode(a, r.GetNodeId())) {
-			err = c.fence(pinned(ctx, v), a)
+			err = c.fence(admin.IfSame(ctx, v), a)
 		}
 	}
 	return &spec.ControllerUnpublishVolumeResponse{}, retryIfRenamed(err)

@@ -40,7 +40,7 @@ func (c *controller) takeSnapshot(ctx context.Context, volumeID string, o admin.
 		return views.Snapshot{}, err
 	}
 	maps.Copy(o.Labels, inheritedLabels(v))
-	taken, err := c.Admin.TakeSnapshots(pinned(ctx, v), []string{v.Name}, o)
+	taken, err := c.Admin.TakeSnapshots(admin.IfSame(ctx, v), []string{v.Name}, o)
 	if err != nil {
 		return views.Snapshot{}, err
 	}
@@ -76,7 +76,7 @@ func (c *controller) describeSnapshot(ctx context.Context, s views.Snapshot) (*s
 		source = cmp.Or(v.UUID, s.Volume)
 	}
 	return &spec.Snapshot{SnapshotId: s.UUID, SourceVolumeId: source, SizeBytes: int64(s.Size), CreationTime: timestamppb.New(s.CreatedAt),
-		ReadyToUse: true, GroupSnapshotId: s.Labels[labelGroup]}, nil
+		ReadyToUse: true, GroupSnapshotId: s.Labels[admin.GroupLabel]}, nil
 }
 
 // DeleteSnapshot deletes a snapshot. Volumes that were restored from it are unaffected.
@@ -85,8 +85,8 @@ func (c *controller) DeleteSnapshot(ctx context.Context, r *spec.DeleteSnapshotR
 	switch {
 	case isNotFound(err):
 		err = nil
-	case err == nil && s.Labels[labelGroup] != "":
-		err = invalidf("snapshot %s belongs to group snapshot %s; delete the group instead", s.At(), s.Labels[labelGroup])
+	case err == nil && s.Labels[admin.GroupLabel] != "":
+		err = invalidf("snapshot %s belongs to group snapshot %s; delete the group instead", s.At(), s.Labels[admin.GroupLabel])
 	case err == nil:
 		err = c.deleteSnapshot(ctx, s)
 	}
