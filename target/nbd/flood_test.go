@@ -162,7 +162,8 @@ func TestGrownVolume(t *testing.T) {
 // TestAVolumeThatHangsLeavesMemoryForOthers: the clients of the volume send more and more, and get
 // no answer.
 func TestAVolumeThatHangsLeavesMemoryForOthers(t *testing.T) {
-	const size = 4 << 20
+	// Each connection sends more than the volume may hold, so that even the faster one must wait.
+	const size, writes = 4 << 20, minConnectionBytes/(4<<20) + 1
 	g := newHeldDevice(block.NewMemory(size))
 	server, path := start(t, newShelf().add("hangs", g, false).add("demo", block.NewMemory(size), false), Limits{TotalBytes: 1})
 	data := make([]byte, size)
@@ -170,12 +171,12 @@ func TestAVolumeThatHangsLeavesMemoryForOthers(t *testing.T) {
 	for range 2 {
 		p := connect(t, path, "hangs", false)
 		writers.Go(func() {
-			for range 8 {
+			for range writes {
 				if _, err := p.Write(encodeRequest(header{cmd: cmdWrite, length: size}, data)); err != nil {
 					t.Error(err)
 				}
 			}
-			_, _ = io.CopyN(io.Discard, p, 8*simpleSize)
+			_, _ = io.CopyN(io.Discard, p, writes*simpleSize)
 		})
 	}
 	await(t, "both wait for memory", func() bool {
