@@ -57,10 +57,12 @@ func TestASharedAddressFailsOverPastAnOldFrontEnd(t *testing.T) {
 	const tenant = "iqn.2014-04.com.pstorage:tenant"
 	ctx, u, program := eventually.Context(t), &upgrade{t: t}, second.program(t)
 	lab := u.newLab(today)
-	server, err := lab.Served(ctx)
+	// The leader must survive, because it logs a new connection only up to a second later.
+	current, err := lab.Leading(ctx)
 	u.must(err)
+	server := lab.After(current)
 	old := lab.After(server)
-	current := lab.After(old)
+	u.must(lab.Move(ctx, server))
 	old.Crash()
 	lab.Binary = program
 	u.must(old.Serve(ctx))
@@ -76,7 +78,7 @@ func TestASharedAddressFailsOverPastAnOldFrontEnd(t *testing.T) {
 	u.must(lab.Ready(ctx))
 	user, err := lab.StartUser()
 	u.must(err)
-	u.must(errors.Join(server.PowerOff(), user.Await(ctx)))
+	u.must(errors.Join(user.Await(ctx), server.PowerOff(), user.Await(ctx)))
 	if server, err = lab.Served(ctx); err != nil || server != current {
 		t.Errorf("the address did not move to the upgraded host: %v", err)
 	}
