@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/admin/csi/datapath"
+	"pstorage/blockstore/block"
 )
 
 // fileSystem describes a type of file system.
@@ -17,6 +18,7 @@ type fileSystem struct {
 	name         string
 	minimumSize  int64
 	mkfsOptions  []string
+	uuidOption   string // of mkfs; the UUID follows directly
 	mountOptions []string
 	noReplay     string // the mount option that skips the journal
 }
@@ -26,8 +28,10 @@ const defaultFileSystem = "ext4"
 // A new volume has nothing to discard. A smaller ext4 would have no journal. A clone has the UUID
 // of its source, which XFS refuses without nouuid.
 var (
-	ext4 = &fileSystem{name: "ext4", minimumSize: 8 << 20, mkfsOptions: []string{"-F", "-q", "-b", "4096", "-m", "0", "-E", "nodiscard"}, noReplay: "noload"}
-	xfs  = &fileSystem{name: "xfs", minimumSize: 300 << 20, mkfsOptions: []string{"-f", "-q", "-K"}, mountOptions: []string{"nouuid"}, noReplay: "norecovery"}
+	ext4 = &fileSystem{name: "ext4", minimumSize: 8 << 20, mkfsOptions: []string{"-F", "-q", "-b", "4096", "-m", "0", "-E", "nodiscard"},
+		uuidOption: "-U", noReplay: "noload"}
+	xfs = &fileSystem{name: "xfs", minimumSize: 300 << 20, mkfsOptions: []string{"-f", "-q", "-K"},
+		uuidOption: "-muuid=", mountOptions: []string{"nouuid"}, noReplay: "norecovery"}
 
 	fileSystems = map[string]*fileSystem{ext4.name: ext4, xfs.name: xfs}
 )
@@ -40,16 +44,23 @@ func (f *fileSystem) options(readOnlyDevice bool) (options []string) {
 	return append(options, f.mountOptions...)
 }
 
+// readFirstBlock returns the block that contains the superblock of ext4 and XFS.
+func readFirstBlock(device string) ([]byte, error) {
+	file, err := os.Open(device)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	first := make([]byte, block.Size)
+	_, err = file.ReadAt(first, 0)
+	return first, err
+}
+
 // probe reads the type and size of a file system from its superblock. The type is nil for other
 // content. Unlike blkid, probe distinguishes that from a read error.
 func probe(device string) (_ *fileSystem, bytes int64, _ error) {
-	file, err := os.Open(device)
+	start, err := readFirstBlock(device)
 	if err != nil {
-		return nil, 0, err
-	}
-	defer file.Close()
-	start := make([]byte, 2048)
-	if _, err := file.ReadAt(start, 0); err != nil {
 		return nil, 0, err
 	}
 	if string(start[:4]) == "XFSB" { // sb_blocksize and sb_dblocks follow

@@ -20,6 +20,7 @@ const (
 	labelSource      = DriverName + "/source"      // of a snapshot: the UUID of its volume
 	labelUnformatted = DriverName + "/unformatted" // see format.go
 	labelFormatting  = DriverName + "/formatting"
+	labelFormatter   = DriverName + "/formatter"
 )
 
 // maxName is the specification's limit for the names of volumes and snapshots, in bytes.

@@ -410,7 +410,7 @@ func TestOnlyVolumesThatWereNeverUsedAreFormatted(t *testing.T) {
 	raw.stop()
 	wantKept(s.create("clone", 0, fromVolume(raw.id)), 1)
 	wantKept(s.create("restored", 0, fromSnapshot(s.snapshot("s", raw.id))), 1)
-	relabel(raw.id, views.Labels{labelFormatting: "ext4"}) // by a delayed request of a fenced node
+	relabel(raw.id, views.Labels{labelFormatting: raw.id}) // by a delayed request of a fenced node
 	wantKept(raw.id, 1)
 
 	imported := s.create("imported", 8*mib, nil)
@@ -439,6 +439,50 @@ func TestOnlyVolumesThatWereNeverUsedAreFormatted(t *testing.T) {
 	unused := s.create("unused", 8*mib, nil)
 	w.claim(s.create("clone-of-unused", 0, fromVolume(unused)), asExt4).start()
 	w.claim(s.create("restored-unused", 0, fromSnapshot(s.snapshot("unused", unused))), asExt4).start()
+}
+
+// An administrator restores a backup into a volume whose first mkfs was interrupted.
+func TestDataWrittenAfterAnInterruptedFormatIsKept(t *testing.T) {
+	long(t)
+	needDevices(t, "mkfs.xfs")
+	s := newSite(t, 1)
+	w := s.worker("a", s.NewClient(nil))
+	interrupt := func(name string, f *fileSystem) *claim {
+		w.config.run = func(program string, args ...string) (string, error) {
+			return ok(datapath.Run(program, args...)), errCrashed
+		}
+		w.restart()
+		c := w.claim(s.create(name, f.minimumSize, nil), mounted(f.name, singleWriter))
+		wantStatus(t, c.stage(), codes.Internal, "crashed")
+		w.config.run = nil
+		w.restart()
+		return c
+	}
+	snapshots := func(name string) []views.Snapshot { return ok(s.Admin.ListSnapshots(s.ctx, "csi/"+name)) }
+
+	if interrupt("repeated", xfs).start(); len(snapshots("repeated")) > 0 {
+		t.Error("a repetition under the same attachment took a snapshot")
+	}
+
+	c := interrupt("image", ext4)
+	c.stop()
+	s.write(c.id, 0, content(1))
+	c = w.claim(c.id, c.capability)
+	wantStatus(t, c.stage(), codes.FailedPrecondition, "is not formatted because it may contain other data")
+	c.stop()
+	w.claim(c.id, rawBlock(singleWriter)).start().want(1)
+
+	c = interrupt("unrecognizable", ext4)
+	c.stop()
+	s.write(c.id, mib, content(2))
+	ok(s.Admin.Attach(s.ctx, "csi/unrecognizable", admin.AttachOptions{HostID: ok(w.config.Admin.ThisHost()).ID, Alias: "a"}))
+	wantStatus(t, c.stage(), codes.FailedPrecondition, "interrupted under an earlier attachment")
+	check(s.publish(c.id, "a", c.capability))
+	w.claim(c.id, c.capability).start()
+	kept := snapshots("unrecognizable")
+	if len(kept) != 1 || !bytes.Equal(s.read(s.create("recovered", 0, fromSnapshot(kept[0].UUID)), mib, len(content(2))), content(2)) {
+		t.Errorf("the snapshots %v do not have the data that was formatted", kept)
+	}
 }
 
 func TestAMissingModuleOrDataPathIsExplained(t *testing.T) {

@@ -60,6 +60,8 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, r *spec.Contro
 		err = admin.Errorf(admin.NotFound, "node %s is unknown; check that its CSI driver is running and has joined the cluster (%v)", r.GetNodeId(), err)
 	} else if err == nil && !c.isNode(a, r.GetNodeId()) {
 		err = refusef("%s is already attached to the host of node %s under the name %s", v.Name, r.GetNodeId(), a.Host)
+	} else if err == nil {
+		err = c.passOnFormatting(ctx, v, r.GetNodeId(), a)
 	}
 	return &spec.ControllerPublishVolumeResponse{}, err
 }

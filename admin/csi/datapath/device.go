@@ -40,11 +40,16 @@ func Entitlement(ctx context.Context, c *admin.Client, v views.Volume) (_ Reques
 	records, err := c.Attachments(ctx, v.Name, "")
 	for _, a := range records {
 		if a.Local && a.State == "attached" {
-			// The time distinguishes attachments whose records were forgotten in between.
-			return Request{v.UUID, v.Name, fmt.Sprintf("%d-%d", a.Generation, a.ChangedAt.Unix()), a.ReadOnly}, true, nil
+			return Request{v.UUID, v.Name, Generation(a), a.ReadOnly}, true, nil
 		}
 	}
 	return Request{}, false, err
+}
+
+// Generation distinguishes the attachments of one host to a volume. It includes the time, because
+// the counter restarts when a record is forgotten.
+func Generation(a views.Attachment) string {
+	return fmt.Sprintf("%d-%d", a.Generation, a.ChangedAt.Unix())
 }
 
 // Size returns the size of a block device in bytes, without opening it.
