@@ -75,26 +75,21 @@ func probe(device string) (_ *fileSystem, bytes int64, _ error) {
 	return ext4, blocks << (10 + le.Uint32(super[logBlockSize:])), nil
 }
 
-// prepare checks an ext4 file system before it is mounted for writing. XFS recovers in the kernel.
-// ext4 grows here only if it cannot grow later, because only online growth is journaled.
-func (n *node) prepare(f *fileSystem, device string, tooSmall bool) error {
+// check checks an ext4 file system before it is mounted for writing. XFS recovers in the kernel.
+func (n *node) check(f *fileSystem, device string) error {
 	if f != ext4 {
 		return nil
 	}
-	offline, args := tooSmall && !canGrowExt4Online(), []string{"-p", device}
-	if offline {
-		args = []string{"-p", "-f", device}
-	}
 	const corrected = 3 // higher exit codes mean that errors remain
-	_, err := n.run("e2fsck", args...)
+	_, err := n.run("e2fsck", "-p", device)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() && exit.ExitCode() <= corrected {
-		err = nil
-	}
-	if err == nil && offline {
-		_, err = n.run("resize2fs", device)
+		return nil
 	}
 	return err
 }
+
+// errCannotGrow is final. The driver never grows an unmounted ext4, because that is not journaled.
+var errCannotGrow = errors.New("growing a mounted ext4 requires CAP_SYS_RESOURCE")
 
 // canGrowExt4Online reports whether this process has CAP_SYS_RESOURCE.
 func canGrowExt4Online() bool {
@@ -116,7 +111,7 @@ func (n *node) growMounted(device, path string) error {
 		_, err = n.run("xfs_growfs", "-d", path)
 	default:
 		if _, err = n.run("resize2fs", device); err != nil && !canGrowExt4Online() {
-			err = fmt.Errorf("%w; growing a mounted ext4 requires CAP_SYS_RESOURCE", err)
+			err = fmt.Errorf("%w; %w", err, errCannotGrow)
 		}
 	}
 	return err

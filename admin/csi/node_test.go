@@ -191,17 +191,16 @@ func TestDataSurvivesSnapshotsClonesExpansionAndRestarts(t *testing.T) {
 			clone := w.claim(s.create("clone", 0, fromVolume(c.id)), capability).start()
 			check(c.put(c.path, 3))
 			restored := w.claim(s.create("restored", 2*size, fromSnapshot(snapshot)), capability).start()
-			if restored.total() <= size {
-				t.Errorf("the larger volume offers only %d bytes", restored.total())
+			grows := name != "ext4" || canGrowExt4Online()
+			if (restored.total() > size) != grows {
+				t.Errorf("the larger volume offers %d bytes", restored.total())
 			}
-			if err := c.grow(2 * size); name == "ext4" && !canGrowExt4Online() {
-				wantStatus(t, err, codes.Internal, "requires CAP_SYS_RESOURCE")
-				c.stop()
-				c = w.claim(c.id, capability).start()
-			} else {
+			if err := c.grow(2 * size); grows {
 				check(err)
+			} else {
+				wantStatus(t, err, codes.Internal, "requires CAP_SYS_RESOURCE")
 			}
-			if c.total() <= size || c.health() != "" {
+			if (c.total() > size) != grows || c.health() != "" {
 				t.Errorf("the expanded volume offers %d bytes; problems: %q", c.total(), c.health())
 			}
 			restored.want(1)

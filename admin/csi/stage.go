@@ -25,6 +25,10 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	if err == nil && capability.GetMount() != nil && !isReadOnlyAt(staging) {
 		err = n.growMounted(device.Path, staging)
 	}
+	if errors.Is(err, errCannotGrow) { // the data must stay accessible
+		n.Logger.Warn("the file system is smaller than its volume", "volume", device.Name, "error", err)
+		err = nil
+	}
 	return &spec.NodeStageVolumeResponse{}, err
 }
 
@@ -114,7 +118,7 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 	if err := n.formatIfNew(ctx, v, device, fileSystems[cmp.Or(wanted, defaultFileSystem)]); err != nil {
 		return err
 	}
-	f, bytes, err := probe(device.Path)
+	f, _, err := probe(device.Path)
 	switch {
 	case err != nil:
 		return fmt.Errorf("cannot read %s: %w", v.Name, err)
@@ -126,8 +130,8 @@ func (n *node) mountVolume(ctx context.Context, v views.Volume, device datapath.
 	options := append(f.options(device.ReadOnly), capability.GetMount().GetMountFlags()...)
 	if device.ReadOnly || isReaderOnly(capability) {
 		options = append(options, "ro")
-	} else if err := n.prepare(f, device.Path, bytes < int64(v.Size)); err != nil {
-		return fmt.Errorf("cannot prepare %s: %w", v.Name, err)
+	} else if err := n.check(f, device.Path); err != nil {
+		return fmt.Errorf("cannot check %s: %w", v.Name, err)
 	}
 	if err := os.MkdirAll(staging, 0o750); err != nil {
 		return err
