@@ -484,6 +484,14 @@ func TestDataWrittenAfterAnInterruptedFormatIsKept(t *testing.T) {
 	}
 }
 
+func TestAReinstalledNodeIsToldAboutItsPredecessor(t *testing.T) {
+	s, dir := newSite(t, 0), shortDirectory(t)
+	s.host("a")
+	w := &worker{site: s, config: Config{Admin: s.NewClient(nil), NodeID: "a", DataPath: datapath.NewClient(dir, nil)}, dir: dir}
+	w.restart()
+	wantStatus(t, w.claim(s.create("v", mib, nil), rawBlock(singleWriter)).stage(), codes.FailedPrecondition, "another host that had the node ID a")
+}
+
 func TestAMissingModuleOrDataPathIsExplained(t *testing.T) {
 	s, dir := newSite(t, 0), shortDirectory(t)
 	host := s.host("a")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 
@@ -62,10 +63,13 @@ func (n *node) stage(ctx context.Context, id, staging string, capability *spec.V
 // attachment returns the device that this node's current attachment entitles it to.
 func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request, error) {
 	r, attached, err := datapath.Entitlement(ctx, n.Admin, v)
-	if err == nil && !attached {
-		err = refusef("%s is not published to node %s", v.Name, n.NodeID)
+	if err != nil || attached {
+		return r, err
 	}
-	return r, err
+	if records, _ := n.Admin.Attachments(ctx, v.Name, ""); slices.Contains(publishedNodes(records), n.NodeID) {
+		return r, refusef("%s is still published to another host that had the node ID %s; unpublish it, and publish it again", v.Name, n.NodeID)
+	}
+	return r, refusef("%s is not published to node %s", v.Name, n.NodeID)
 }
 
 // mapVolume returns a working device with the size of the volume. It replaces a device that has
