@@ -1,0 +1,43 @@
+# These pods carry the I/O of all volumes on their node. An upgrade leaves them running, and each
+# gets the new version when it is deleted.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  name: pstorage-datapath
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "pstorage.labels" . | nindent 4 }}
+spec:
+  updateStrategy:
+    type: OnDelete
+  selector:
+    matchLabels: {{- include "pstorage.selector" "datapath" | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "pstorage.selector" "datapath" | nindent 8 }}
+    spec:
+      {{- include "pstorage.nodePod" . | nindent 6 }}
+      containers:
+        - name: datapath
+          {{- include "pstorage.image" . | nindent 10 }}
+          args:
+            - csi-datapath
+            - --device={{ .Values.dataPath.device }}
+            {{- with .Values.dataPath.forwardPort }}
+            - --forward-port={{ . }}
+            {{- end }}
+            {{- include "pstorage.flags" . | nindent 12 }}
+          securityContext:
+            privileged: true
+          resources: {{ toJson .Values.dataPath.resources }}
+          volumeMounts:
+            - {name: dev, mountPath: /dev}
+            {{- if .Values.dataPath.modulesDirectory }}
+            - {name: modules, mountPath: /lib/modules, readOnly: true}
+            {{- end }}
+            {{- include "pstorage.mounts" . | nindent 12 }}
+      volumes:
+        {{- include "pstorage.nodeVolumes" . | nindent 8 }}
+        {{- with .Values.dataPath.modulesDirectory }}
+        - name: modules
+          hostPath: {path: {{ quote . }}}
+        {{- end }}

@@ -1,0 +1,76 @@
+# See docs/how-to/kubernetes.md.
+
+cluster:
+  # The name of the pstorage cluster. Required.
+  name: ""
+  # The HOST[:PORT] addresses of the metadata servers. If empty, they are discovered by name.
+  metadataServers: []
+  # An existing Secret with reusable join tokens under the keys "controller" (role admin) and
+  # "node" (role client).
+  tokenSecret: pstorage-join
+
+# The image that "make image" builds. The repository and the tag are required.
+image:
+  repository: ""
+  tag: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+logLevel: info
+
+sidecars:
+  provisioner: registry.k8s.io/sig-storage/csi-provisioner:v6.4.1
+  attacher: registry.k8s.io/sig-storage/csi-attacher:v4.13.1
+  resizer: registry.k8s.io/sig-storage/csi-resizer:v2.3.1
+  snapshotter: registry.k8s.io/sig-storage/csi-snapshotter:v8.7.1
+  registrar: registry.k8s.io/sig-storage/csi-node-driver-registrar:v2.18.1
+  resources:
+    requests: {cpu: 10m, memory: 32Mi}
+
+controller:
+  # A second replica can detach the volumes of a dead node that ran the first.
+  replicas: 2
+  # Enable this if the pod network cannot reach the metadata servers and chunk servers. Each
+  # replica then needs a node of its own.
+  hostNetwork: false
+  nodeSelector: {}
+  tolerations: []
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+
+# The placement and the directories apply to both DaemonSets.
+node:
+  kubeletDirectory: /var/lib/kubelet
+  # This directory holds the node's identity and certificate.
+  stateDirectory: /var/lib/pstorage-csi
+  nodeSelector: {}
+  tolerations:
+    - operator: Exists
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+
+dataPath:
+  # "loop" needs no kernel module, but its volumes fail when the pod restarts. Use it only for tests.
+  device: nbd
+  # The host's kernel modules, from which the pod loads nbd. If empty, the host must load it.
+  modulesDirectory: /lib/modules
+  # The TCP port at which nodes that share a volume reach each other. 0 selects a free port.
+  forwardPort: 0
+  # All I/O of a node passes through this pod, so do not set tight limits.
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
+# Each key is the name of a StorageClass. Set a key to null to omit that class.
+storageClasses:
+  pstorage:
+    default: false
+    fsType: ext4
+    reclaimPolicy: Delete
+    mountOptions: []
+    parameters: {}
+
+# Snapshots require the snapshot controller and its CRDs. The classes are created only if the
+# cluster has their CRDs.
+snapshots:
+  enabled: true
+  className: pstorage
+  deletionPolicy: Delete

@@ -1,0 +1,77 @@
+package lint
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"text/template/parse"
+)
+
+// These checks need no Helm. The acceptance test "kubernetes" lints and installs the chart.
+
+const chartDir = moduleDir + "/admin/csi/chart"
+
+var (
+	usedValue = regexp.MustCompile(`\.Values((?:\.\w+)+)`)
+	// pstorageArguments matches a container's list of arguments that begins with a pstorage command.
+	pstorageArguments = regexp.MustCompile(`(?s)args:\s+- (csi[\w-]*)\n(.*?)include "pstorage.flags"`)
+	commonArguments   = regexp.MustCompile(`(?s)define "pstorage.flags".*?\n\n`)
+	passedFlag        = regexp.MustCompile(`(--[\w-]+)=`)
+)
+
+func chartTemplates(t *testing.T) map[string]string {
+	paths, err := filepath.Glob(chartDir + "/templates/*")
+	if err != nil || len(paths) == 0 {
+		t.Fatalf("the chart has no templates: %v", err)
+	}
+	templates := map[string]string{}
+	for _, path := range paths {
+		templates[filepath.Base(path)] = readPage(t, path)
+	}
+	return templates
+}
+
+type valuesSchema struct{ Properties map[string]*valuesSchema }
+
+func TestChartTemplatesParseAndUseOnlyDeclaredValues(t *testing.T) {
+	var root valuesSchema
+	if err := json.Unmarshal([]byte(readPage(t, chartDir+"/values.schema.json")), &root); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range chartTemplates(t) {
+		tree := parse.New(name)
+		tree.Mode = parse.SkipFuncCheck
+		if _, err := tree.Parse(text, "", "", map[string]*parse.Tree{}); err != nil {
+			t.Error(err)
+		}
+		for _, used := range usedValue.FindAllStringSubmatch(text, -1) {
+			schema := &root
+			for key := range strings.SplitSeq(used[1][1:], ".") {
+				if schema = schema.Properties[key]; schema == nil {
+					t.Errorf("%s: the schema does not declare %s", name, used[0])
+					break
+				}
+			}
+		}
+	}
+}
+
+func TestChartPassesOnlyFlagsThatExist(t *testing.T) {
+	templates, reference := chartTemplates(t), readPage(t, moduleDir+"/docs/reference/commands.md")
+	common := commonArguments.FindString(templates["_helpers.tpl"])
+	for _, name := range []string{"controller.yaml", "node.yaml", "datapath.yaml"} {
+		found := pstorageArguments.FindStringSubmatch(templates[name])
+		if found == nil || common == "" {
+			t.Fatalf("%s: cannot find the arguments of pstorage", name)
+		}
+		_, help, _ := strings.Cut(reference, "# pstorage "+found[1]+"\n")
+		help, _, _ = strings.Cut(help, "\n#")
+		for _, flag := range passedFlag.FindAllStringSubmatch(found[2]+common, -1) {
+			if global := flag[1] == "--cluster" || flag[1] == "--mds"; !global && !strings.Contains(help, flag[1]+" ") {
+				t.Errorf("%s: pstorage %s has no flag %s", name, found[1], flag[1])
+			}
+		}
+	}
+}
