@@ -146,8 +146,8 @@ func TestTheFormatOfAutomationIsStable(t *testing.T) {
 	b.copyTo(t, restored)
 	restored.check(t)
 	d := restored.dump()
-	have := fmt.Sprintf("api-tokens %x\nclaims %x\nclaim-order %x\ntasks %x\ncounters %x %x\nrevisions %x %x\n",
-		d["api-tokens"], d["claims"], d["claim-order"], d["tasks"], d["cluster"][string(claimsKey)], d["cluster"][string(lastTaskKey)],
+	have := fmt.Sprintf("api-tokens %x\nclaims %x\nclaim-order %x\nclaim-owners %x\ntasks %x\ncounters %x %x\nrevisions %x %x\n",
+		d["api-tokens"], d["claims"], d["claim-order"], d["claim-owners"], d["tasks"], d["cluster"][string(claimsKey)], d["cluster"][string(lastTaskKey)],
 		restored.lookup(t, "/v").Revision(), restored.snapshotRevision(t, 1))
 	const golden = "testdata/automation.golden"
 	if *update {

@@ -124,7 +124,7 @@ func (v *View) Dump() map[string]map[string]string {
 		{servingBucket, v.serving}, {resourcesBucket, v.resources},
 		{eventsBucket, v.events}, {conditionsBucket, v.conditions}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
 		{requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
-		{apiTokensBucket, v.apiTokens}, {claimsBucket, v.claims}, {claimOrderBucket, v.claimOrder}, {tasksBucket, v.tasks},
+		{apiTokensBucket, v.apiTokens}, {claimsBucket, v.claims}, {claimOrderBucket, v.claimOrder}, {claimOwnersBucket, v.claimOwners}, {tasksBucket, v.tasks},
 	} {
 		m := map[string]string{}
 		_ = b.bucket.ForEach(func(k, v []byte) error {

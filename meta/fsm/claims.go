@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -21,9 +22,14 @@ import (
 //
 // No attempt owns the key, so there is no lock to expire after a crash. Times are those of the
 // request clock (requests.go).
+//
+// The first bytes of a key identify its owner, an API token. When the records take too much space,
+// the owner that has the most loses its oldest ones, so each keeps at least an equal share.
 const (
 	// ClaimSize is the size of a key, a digest and a nonce. Part of the format, as are the limits.
 	ClaimSize = 16
+	// ClaimOwnerSize is the size of the part of a key that identifies its owner.
+	ClaimOwnerSize = 4
 	// ClaimRetention is how long a key is kept. It is shorter if the records take more than
 	// maxClaimBytes.
 	ClaimRetention = 24 * time.Hour
@@ -34,6 +40,12 @@ const (
 )
 
 var claimsKey = []byte("claims")
+
+// Prefixes in the bucket "claim-owners".
+const (
+	ownerBytes = iota
+	ownerOrder
+)
 
 // CheckResponse fails if a response is too large to be stored.
 func CheckResponse(response []byte) error {
@@ -95,6 +107,7 @@ func (tx *txn) claimKey(c *fsmpb.ClaimKey) (*fsmpb.KeyRecord, error) {
 	r := &fsmpb.KeyRecord{Digest: c.Digest, Nonce: c.Nonce, Time: int64(log.Newest)}
 	tx.putRequestLog(log)
 	tx.put(tx.claimOrder, claimOrderKey(r.Time, c.Key), nil)
+	tx.put(tx.claimOwners, ownerOrderKey(claimOrderKey(r.Time, c.Key)), nil)
 	tx.putClaim(c.Key, r)
 	return r, nil
 }
@@ -136,6 +149,13 @@ func (tx *txn) completeKey(c *fsmpb.CompleteKey) (*fsmpb.KeyRecord, error) {
 
 func claimOrderKey(at int64, key []byte) []byte { return append(nodeKey(uint64(at)), key...) }
 
+// ownerKey returns a prefix followed by the owner of an idempotency key.
+func ownerKey(prefix byte, key []byte) []byte { return append([]byte{prefix}, key[:ClaimOwnerSize]...) }
+
+func ownerOrderKey(orderKey []byte) []byte {
+	return append(ownerKey(ownerOrder, orderKey[8:]), orderKey...)
+}
+
 // claimBytes is what the record of a key counts for; 0 if there is none.
 func (tx *txn) claimBytes(key []byte) uint64 {
 	if v := tx.claims.Get(key); v != nil {
@@ -144,41 +164,71 @@ func (tx *txn) claimBytes(key []byte) uint64 {
 	return 0
 }
 
-// putClaim stores a record. It then removes the oldest records while they are expired or take too
-// much space.
+// countClaim updates the total size of the records, and that of one owner's, after a record has
+// changed from a size.
+func (tx *txn) countClaim(key []byte, from uint64) {
+	change, owner := tx.claimBytes(key)-from, ownerKey(ownerBytes, key) // modulo 2^64
+	tx.put(tx.cluster, claimsKey, nodeKey(number(tx.cluster.Get(claimsKey))+change))
+	if total := number(tx.claimOwners.Get(owner)) + change; total != 0 {
+		tx.put(tx.claimOwners, owner, nodeKey(total))
+	} else {
+		tx.delete(tx.claimOwners, owner)
+	}
+}
+
+// putClaim stores a record. It then removes records that have expired or take too much space.
 func (tx *txn) putClaim(key []byte, r *fsmpb.KeyRecord) {
-	others := number(tx.cluster.Get(claimsKey)) - tx.claimBytes(key)
+	before := tx.claimBytes(key)
 	tx.putMessage(tx.claims, key, r)
-	tx.put(tx.cluster, claimsKey, nodeKey(others+tx.claimBytes(key)))
+	tx.countClaim(key, before)
 	now := tx.requestLog().Newest
-	for n := 0; tx.err == nil; n++ {
+	for range maxExpiries {
 		oldest, _ := tx.claimOrder.Cursor().First()
-		if len(oldest) != 8+ClaimSize {
-			return
-		}
-		expired := now-time.Duration(number(oldest[:8])) >= ClaimRetention && n < maxExpiries
-		if !expired && number(tx.cluster.Get(claimsKey)) <= maxClaimBytes {
-			return
+		if len(oldest) != 8+ClaimSize || now-time.Duration(number(oldest[:8])) < ClaimRetention {
+			break
 		}
 		tx.deleteClaim(slices.Clone(oldest))
 	}
+	for tx.err == nil && number(tx.cluster.Get(claimsKey)) > maxClaimBytes {
+		tx.evictClaim()
+	}
+}
+
+// evictClaim deletes the oldest record of the owner whose records take the most space.
+func (tx *txn) evictClaim() {
+	c, prefix, largest := tx.claimOwners.Cursor(), []byte(nil), uint64(0)
+	for key, size := c.First(); key != nil && key[0] == ownerBytes; key, size = c.Next() {
+		if number(size) > largest {
+			prefix, largest = ownerKey(ownerOrder, key[1:]), number(size)
+		}
+	}
+	oldest, _ := c.Seek(prefix)
+	if prefix == nil || !bytes.HasPrefix(oldest, prefix) {
+		tx.fail(fmt.Errorf("idempotency keys are counted for owner %x, which has none: %w", prefix, ErrCorrupt))
+		return
+	}
+	tx.deleteClaim(slices.Clone(oldest[len(prefix):]))
 }
 
 func (tx *txn) deleteClaim(orderKey []byte) {
 	key := orderKey[8:]
-	tx.put(tx.cluster, claimsKey, nodeKey(number(tx.cluster.Get(claimsKey))-tx.claimBytes(key)))
+	before := tx.claimBytes(key)
 	tx.delete(tx.claims, key)
 	tx.delete(tx.claimOrder, orderKey)
+	tx.delete(tx.claimOwners, ownerOrderKey(orderKey))
+	tx.countClaim(key, before)
 }
 
 func (v *View) checkClaims() error {
-	order, total := map[string][]byte{}, uint64(0)
+	order, owners, total := map[string][]byte{}, map[string][]byte{}, uint64(0)
 	for _, key := range keysWith(v.claims, nil) {
-		order[string(claimOrderKey(v.claim(key).GetTime(), key))] = nil
+		orderKey, owner := claimOrderKey(v.claim(key).GetTime(), key), string(ownerKey(ownerBytes, key))
+		order[string(orderKey)], owners[string(ownerOrderKey(orderKey))] = nil, nil
+		owners[owner] = nodeKey(number(owners[owner]) + v.claimBytes(key))
 		total += v.claimBytes(key)
 	}
 	if counted := number(v.cluster.Get(claimsKey)); counted != total {
 		return fmt.Errorf("idempotency keys take %d bytes, but are counted as %d: %w", total, counted, ErrCorrupt)
 	}
-	return compareBucket("claim-order", v.claimOrder, order)
+	return errors.Join(compareBucket("claim-order", v.claimOrder, order), compareBucket("claim-owners", v.claimOwners, owners))
 }

@@ -84,20 +84,28 @@ func TestKeysExpire(t *testing.T) {
 	b.check(t)
 }
 
-func TestKeysTakeBoundedSpace(t *testing.T) {
+func TestKeysTakeBoundedSpaceAtTheCostOfTheLargestOwner(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it writes 128 MiB")
 	}
 	const size = 8 << 20
 	b := requestBench(t, automationLevel)
+	modest := claimOf(0, 1)
+	modest.Key[0] = 1
+	mustDo(t, b, modest)
 	for n := range maxClaimBytes / size {
-		mustDo(t, b, claimOf(n, time.Duration(n+1)))
+		mustDo(t, b, claimOf(n, time.Duration(n+2)))
 		mustDo(t, b, stepCommand(n, 1, reply(size)))
 		b.log = nil
 	}
 	if got := b.claimed(t, 0, 1); !slices.Equal(got, []bool{false, true}) {
 		t.Errorf("kept: %v", got)
 	}
+	b.inspect(t, func(v *View) {
+		if v.claim(modest.Key) == nil {
+			t.Error("the only key of another owner was evicted")
+		}
+	})
 }
 
 func TestOneKeyIsBounded(t *testing.T) {

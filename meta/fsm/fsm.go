@@ -28,6 +28,8 @@
 //	"api-tokens"    SHA-256 of the secret -> fsmpb.ApiToken
 //	"claims"        key (16 bytes) -> fsmpb.KeyRecord: idempotency keys (claims.go)
 //	"claim-order"   time u64, key -> nothing: the same keys, oldest first
+//	"claim-owners"  0, owner (4 bytes) -> u64: the bytes of its records in "claims"
+//	                1, owner, time u64, key -> nothing: its keys, oldest first
 //	"tasks"         finished u8, number u64 -> fsmpb.Task (tasks.go)
 //	"requests"      key (16 bytes) -> fsmpb.RequestResult: the results of recent calls
 //	"request-order" log index u64 -> key (16 bytes), time u64: the same calls, oldest first

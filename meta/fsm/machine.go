@@ -59,6 +59,7 @@ var (
 	requestOrderBucket = []byte("request-order")
 	apiTokensBucket    = []byte("api-tokens")
 	claimsBucket       = []byte("claims")
+	claimOwnersBucket  = []byte("claim-owners")
 	claimOrderBucket   = []byte("claim-order")
 	tasksBucket        = []byte("tasks")
 
@@ -68,7 +69,7 @@ var (
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
 		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket,
-		apiTokensBucket, claimsBucket, claimOrderBucket, tasksBucket}
+		apiTokensBucket, claimsBucket, claimOrderBucket, claimOwnersBucket, tasksBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")

@@ -21,15 +21,16 @@ type txn struct {
 	cluster, config, servers, members, nodes, names, chunks, counts, replicas, garbage, watch *bucket
 	targets, accounts, reservations, snapshots, layers, children, retired, exports, hosts     *bucket
 	certified, tokens, contents, serving, resources, events, conditions, delivered, samples   *bucket
-	requests, requestOrder, apiTokens, claims, claimOrder, tasks                              *bucket
+	requests, requestOrder, apiTokens, claims, claimOrder, claimOwners, tasks                 *bucket
 
 	index *bucket
 	delta indexDelta // not yet stored
 
-	directories map[uint64]*fsmpb.Node // as far as read; nil: they are not cached
-	policies    map[uint64]Policy      // of files, as far as read
-	changed     map[uint64]Counts      // not yet stored, since a batch often changes the same file several times
-	blocks      map[blockID]*Block     // read, and perhaps changed and not yet stored
+	directories map[uint64]*fsmpb.Node     // as far as read; nil: they are not cached
+	parents     map[string]*ParentSnapshot // by ID; cached together with directories
+	policies    map[uint64]Policy          // of files, as far as read
+	changed     map[uint64]Counts          // not yet stored, since a batch often changes the same file several times
+	blocks      map[blockID]*Block         // read, and perhaps changed and not yet stored
 }
 
 func open(tx *bolt.Tx) *txn {
@@ -51,7 +52,7 @@ func open(tx *bolt.Tx) *txn {
 		events: lazy(eventsBucket), conditions: lazy(conditionsBucket), delivered: lazy(deliveredBucket), samples: lazy(samplesBucket),
 		requests: lazy(requestsBucket), requestOrder: lazy(requestOrderBucket),
 		apiTokens: lazy(apiTokensBucket), claims: lazy(claimsBucket), claimOrder: lazy(claimOrderBucket), tasks: lazy(tasksBucket),
-		index:    lazy(indexBucket),
+		claimOwners: lazy(claimOwnersBucket), index: lazy(indexBucket),
 		policies: map[uint64]Policy{}, changed: map[uint64]Counts{}, blocks: map[blockID]*Block{},
 	}
 }
