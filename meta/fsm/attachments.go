@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -76,4 +77,15 @@ func (tx *txn) setAttachment(c *fsmpb.SetAttachment) (*File, error) {
 	n.Attachments = &fsmpb.Attachments{Revision: c.Revision + 1, Hosts: hosts}
 	tx.putNode(c.File, n)
 	return tx.file(c.File, n), nil
+}
+
+// attachedError explains how to remove the records of hosts that keep a volume from becoming a LUN.
+func attachedError(path string, records []*fsmpb.Attachment) error {
+	for _, a := range records {
+		if a.State == fsmpb.Attachment_ATTACHED {
+			return fmt.Errorf("%s is %w: it is attached to host %s; stop using it there, then run detach --forget", path, ErrInUse, cmp.Or(a.Shown, a.Host))
+		}
+	}
+	return fmt.Errorf("%s is %w: it has a record of the detached host %s; delete the record with detach --forget",
+		path, ErrInUse, cmp.Or(records[0].Shown, records[0].Host))
 }

@@ -49,7 +49,7 @@ func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node) error {
 	case n.Target != "":
 		return fmt.Errorf("%s is already %w as a LUN of target %s", path, ErrInUse, n.Target)
 	case len(n.Attachments.GetHosts()) > 0: // they would bar the hosts that the target moves to
-		return fmt.Errorf("%s is %w by attachments; delete them with detach --forget first", path, ErrInUse)
+		return attachedError(path, n.Attachments.Hosts)
 	case n.Incoming != nil:
 		return fmt.Errorf("%s: %w", path, ErrImporting)
 	}

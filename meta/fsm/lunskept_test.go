@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"pstorage/meta/fsm/fsmpb"
@@ -77,6 +78,9 @@ func TestVolumesThatCannotBecomeLuns(t *testing.T) {
 	attachment := &fsmpb.SetAttachment{File: b.lookup(t, "/attached").ID, Attachment: &fsmpb.Attachment{Host: "h"}}
 	mustDo(t, b, attachment)
 	b.refused(t, b.keep(t, "t", 1, "/attached"), ErrInUse)
+	if _, err := b.do(b.keep(t, "t", 1, "/attached")); !strings.Contains(err.Error(), "attached to host h; stop using it there") {
+		t.Error(err)
+	}
 	b.refused(t, b.keep(t, "t", 1, "/exported"), ErrInUse)
 	b.refused(t, b.keep(t, "t", 1, "/moving"), ErrInUse)
 	b.refused(t, b.keep(t, "t", 1, "/d"), ErrNotFound) // the leader has a better message

@@ -21,8 +21,8 @@ type QuotaError struct {
 }
 
 func (e *QuotaError) Error() string {
-	return fmt.Sprintf("%v: directory %s has a quota of %d bytes, of which %d are used; cannot add %d bytes",
-		ErrQuota, e.Path, e.Limit, e.Used, e.More)
+	return fmt.Sprintf("%v: cannot add %d bytes to directory %s, which uses %d bytes of its quota of %d bytes",
+		ErrQuota, e.More, e.Path, e.Used, e.Limit)
 }
 
 func (e *QuotaError) Unwrap() error { return ErrQuota }

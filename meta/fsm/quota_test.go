@@ -42,8 +42,8 @@ func TestNothingGrowsBeyondAQuota(t *testing.T) {
 	must[*File](t, b, &fsmpb.CreateNode{Path: "/q/d", Directory: true})
 	b.refused(t, &fsmpb.CreateNode{Path: "/q/d/w", Size: 7 * gib}, ErrQuota)
 	_, err := b.do(&fsmpb.CreateNode{Path: "/q/d/w", Size: 7 * gib})
-	if want := "/q/d/w: quota exceeded: directory /q has a quota of 10737418240 bytes, of which 4294967296 are used; " +
-		"cannot add 7516192768 bytes"; err == nil || err.Error() != want {
+	if want := "/q/d/w: quota exceeded: cannot add 7516192768 bytes to directory /q, which uses 4294967296 bytes " +
+		"of its quota of 10737418240 bytes"; err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
 	b.snap(t, f, 1)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"pstorage/meta/fsm/fsmpb"
 )
@@ -60,8 +61,8 @@ func (tx *txn) checkSharing(t *fsmpb.Target) error {
 			return fmt.Errorf("address %s belongs to target %s, and targets cannot share an address until all metadata servers are upgraded: %w",
 				common, other.Name, ErrExists)
 		case !sameAddresses(t, other):
-			return fmt.Errorf("address %s belongs to target %s, and targets that share one address must share all of them, %v: %w",
-				common, other.Name, addressesOf(other), ErrExists)
+			return fmt.Errorf("a target with the address %s %w (%s); targets can share an address only if they have the same addresses, so specify exactly %s",
+				common, ErrExists, other.Name, strings.Trim(fmt.Sprint(addressesOf(other)), "[]"))
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -43,6 +44,9 @@ func TestTargetsThatShareAnAddressAreOneResource(t *testing.T) {
 	}
 	b.refused(t, goes(theTarget, 1, "b", "a"), ErrUnknownResource)
 	b.refused(t, targetOn("b", "w", "10.0.0.1", "10.0.0.2"), ErrExists)
+	if _, err := b.do(targetOn("b", "w", "10.0.0.1", "10.0.0.2")); !strings.HasSuffix(err.Error(), "so specify exactly 10.0.0.1") {
+		t.Error(err)
+	}
 	b.refused(t, withParts("r", address("10.0.0.1")), ErrExists)
 	mustDo(t, b, b.edit(t, "u", func(x *fsmpb.Target) { x.Enabled = true }))
 	if r := must[*fsmpb.Resource](t, b, goes(sharedResource, 1, "b", "a")); r.Settings.Stopped || b.registeredOn(t, "t")+b.registeredOn(t, "u") != "aa" {

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -103,8 +104,8 @@ func (l *Leader) Removing(f *fsm.File, givesWay func(*fsmpb.Holder) bool) (end f
 	h := f.Node.Holder
 	if h != nil {
 		if left := l.leases.beginGrant(f.ID, h, yields(h) || givesWay(h)); left > 0 {
-			return nil, fmt.Errorf("%s: %w by %s on %s; close it there, or try again in %v if that client has died", f.Path, fsm.ErrInUse,
-				clientName(h.Id), h.Host, left.Truncate(time.Second)+time.Second)
+			return nil, fmt.Errorf("%s: %w on %s; close it there, or try again in %v if that client has died", f.Path, fsm.ErrInUse,
+				cmp.Or(h.Host, clientName(h.Id)), left.Truncate(time.Second)+time.Second)
 		}
 	}
 	return func(gone bool) {

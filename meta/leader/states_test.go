@@ -43,7 +43,7 @@ func TestAVolumeIsSwitchedWhenNobodyHasItOpen(t *testing.T) {
 		a := newHolder(t, c, 'a', "/f")
 		one, two := taken(t, c, 1, "/f"), taken(t, c, 2, "/f")
 		_, err := c.Leader().SwitchSnapshot(context.Background(), &metapb.SwitchSnapshotRequest{Id: one.Id})
-		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "in use by") || len(status.Convert(err).Details()) != 0 {
+		if wantCode(t, err, codes.FailedPrecondition); !strings.Contains(err.Error(), "in use on client-") || len(status.Convert(err).Details()) != 0 {
 			t.Errorf("while it is used: %v", err)
 		}
 		if still, _ := a.Renew(); !still {
