@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,6 +22,7 @@ import (
 // record has the log of events say what administrators have changed, and from which machine.
 func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	e := s.eventOf(req) // before the request removes what it names
+	e.What += s.revokedBy(req, e.Objects)
 	l := s.leader.Load()
 	reply, err := handler(ctx, req)
 	if err != nil || e.Code == "" || l == nil {
@@ -37,6 +39,24 @@ func (s *Server) record(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h
 	e.What += "; requested from " + requester(ctx)
 	l.Report(e)
 	return reply, nil
+}
+
+// revokedBy names the API tokens that are revoked if a request deletes their directory.
+func (s *Server) revokedBy(req any, deleted []string) (text string) {
+	switch req.(type) {
+	case *metapb.RemoveRequest, *metapb.RemoveNameRequest, *metapb.RenameRequest:
+	default:
+		return ""
+	}
+	_ = s.View(func(v *fsm.View) error { // without a state, the request fails
+		for _, k := range v.APITokens() {
+			if k.Directory != "" && slices.Contains(deleted, k.Directory[1:]) {
+				text += "; API token " + k.Name + " was revoked"
+			}
+		}
+		return nil
+	})
+	return text
 }
 
 // eventOf describes a request. The code is empty if the request is worth no event.

@@ -84,7 +84,7 @@ func (tx *txn) createAPIToken(c *fsmpb.CreateApiToken) (*fsmpb.ApiToken, error) 
 		case !f.Node.Directory || f.ID == Root:
 			return nil, fmt.Errorf("%s is not a directory below the root: %w", f.Path, ErrInvalid)
 		}
-		t.Directory = f.Path
+		tx.confine(t, f.Path, t.EventsSince)
 	}
 	tx.putMessage(tx.apiTokens, c.Hash, t)
 	return t, nil

@@ -18,13 +18,16 @@ import (
 // directory entry, which counts as its own retired state. All files of the volume become retired
 // states of the tombstone, so they cannot be opened, do not count in quotas, and are pruned when
 // nothing reads from them. The tombstone is deleted with the last of them.
+//
+// A tombstone's parent is the directory of its volume, so its path follows renames. See
+// directories.go for the deletion of that directory.
 
 const (
 	// deferralLevel: deletions can be deferred, and copies replace snapshots as parents (BeginCopy,
 	// EndCopy, and the fields in usesDeferral).
 	deferralLevel = 12
-	// deletedSuffix follows the former path in the name of a tombstone. Part of the format.
-	deletedSuffix = " (deleted)"
+	// DeletedSuffix follows the former name in the name of a tombstone. Part of the format.
+	DeletedSuffix = " (deleted)"
 )
 
 // usesDeferral reports whether a command needs deferralLevel.
@@ -51,7 +54,7 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	gone := tx.file(id, n)
 	p := gone.Policy // the directories that it was inherited from may be deleted
 	tombstone := tx.count(lastNodeKey)
-	t := &fsmpb.Node{Parent: Root, Name: gone.Path[1:] + deletedSuffix, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
+	t := &fsmpb.Node{Parent: n.Parent, Name: n.Name + DeletedSuffix, ChunkSize: n.ChunkSize, Layers: []uint32{FirstLayer}, Clean: true,
 		Own:     &fsmpb.Attributes{Norm: p.Norm, Min: p.Min, FailureDomain: p.Domain, Tier: p.Tier},
 		Created: n.Created, ReplacedBy: tombstone, Deleted: max(c.Deferred, 1)}
 	tx.putNode(tombstone, t)
@@ -130,13 +133,8 @@ func (v *View) appendSnapshotDeletion(list []Deletion, s *fsmpb.Snapshot) []Dele
 	return append(list, Deletion{Path: v.pathOf(s.File), Snapshot: s, Time: s.Deferred, Allocated: v.allocated(s.File), Clones: clones})
 }
 
-// formerPath returns the path of the volume that a tombstone has replaced.
-func formerPath(tombstone *fsmpb.Node) string {
-	return "/" + strings.TrimSuffix(tombstone.Name, deletedSuffix)
-}
-
 func (v *View) volumeDeletion(tombstone uint64, n *fsmpb.Node) Deletion {
-	d := Deletion{Path: formerPath(n), Time: n.Deleted}
+	d := Deletion{Path: strings.TrimSuffix(v.pathOf(tombstone), DeletedSuffix), Time: n.Deleted}
 	for _, file := range v.statesOf(tombstone) {
 		d.Allocated += v.allocated(file)
 	}
@@ -157,9 +155,9 @@ func (tx *txn) allocated(file uint64) uint64 {
 	return min(tx.fileCounts(file).Chunks*n.GetChunkSize(), n.GetSize())
 }
 
-// checkTombstone: a tombstone has retired states, and no data of its own.
+// checkTombstone: a tombstone has a directory and retired states, and no data of its own.
 func (v *View) checkTombstone(id uint64, n *fsmpb.Node) error {
-	if n.ReplacedBy != id || n.Parent != Root || len(v.statesOf(id)) < 2 || len(n.Layers) != 1 || v.fileCounts(id).Chunks > 0 {
+	if n.ReplacedBy != id || !v.node(n.Parent).GetDirectory() || len(v.statesOf(id)) < 2 || len(n.Layers) != 1 || v.fileCounts(id).Chunks > 0 {
 		return fmt.Errorf("tombstone %d is unreferenced or has data: %v: %w", id, n, ErrCorrupt)
 	}
 	return nil

@@ -100,10 +100,14 @@ func TestADeferredVolumeLeavesItsDirectoryAndQuota(t *testing.T) {
 	b.removeDeferred(t, "/dir/v", false)
 	must[*File](t, b, &fsmpb.CreateNode{Path: "/dir/v", Size: 1 << 30})
 	must[*File](t, b, &fsmpb.RemoveNode{Path: "/dir/v"})
+	if len(b.deletions(t, "/dir")) != 1 || len(b.deletions(t, "/di")) != 0 {
+		t.Errorf("%q", b.deletions(t, "/dir"))
+	}
 	must[*File](t, b, &fsmpb.RemoveNode{Path: "/dir"})
-	if got := b.look(t, f.ID).Policy; got != f.Policy || len(b.deletions(t, "/dir")) != 1 || len(b.deletions(t, "/di")) != 0 {
+	if got := b.look(t, f.ID).Policy; got != f.Policy || len(b.deletions(t, "/dir")) != 0 {
 		t.Errorf("%+v, %q", got, b.deletions(t, "/dir"))
 	}
+	b.wantDeletions(t, "/dir:v@ [/c], 0 kept, 0 MiB")
 }
 
 func TestSnapshotsCanOutliveTheirVolume(t *testing.T) {

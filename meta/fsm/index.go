@@ -19,6 +19,7 @@ import (
 //	0, counter u8, server u32 or 0 -> u64, absent if 0
 //	set u8, node u64               -> u64: 1, or for Chunked the bytes of the file's chunks
 //	200, UUID; 201, identity u64   -> node u64 (uuids.go)
+//	202, directory u64, node u64   -> node u64: a tombstone (directories.go)
 //	255                            -> indexVersion u64, applied u64
 //
 // It is a function of "nodes", "counts" and "replicas". txn.put and txn.delete keep it up to date,
@@ -29,7 +30,7 @@ import (
 // therefore names the entry that the index is valid for, and Restore rebuilds an outdated index.
 
 // indexVersion must be raised with each change of what the index holds.
-const indexVersion = 2
+const indexVersion = 3
 
 var (
 	indexBucket = []byte("index")
@@ -122,7 +123,7 @@ func (d *indexDelta) addNode(id uint64, n *fsmpb.Node, sign uint64) {
 		d.sum(sumFiles, sign)
 		d.sum(sumBytes, sign*n.Size)
 	}
-	if key := aliasOf(n); key != "" {
+	if key := aliasOf(id, n); key != "" {
 		d.aliases[key] += sign * id
 	}
 	small := n.Small != 0 || n.Link != ""

@@ -68,6 +68,9 @@ func (tx *txn) renameChecked(r *renaming) {
 		tx.move(r.id, r.n, r.NewFolder, r.NewName)
 	}
 	tx.moveExports(r)
+	if r.n.Directory || r.How == renameExchange && r.oldNode.Directory {
+		tx.followDirectory(r)
+	}
 	tx.touch(r.Folder, r.Now)
 	if r.NewFolder != r.Folder {
 		tx.touch(r.NewFolder, r.Now)
@@ -219,15 +222,19 @@ func (tx *txn) moveRetired(id uint64, n *fsmpb.Node) {
 func (tx *txn) moveExports(r *renaming) {
 	for _, key := range keysWith(tx.exports, nil) {
 		e := tx.export(string(key))
-		path, moved := movedPath(e.GetPath(), r.from, r.to)
-		if !moved && r.How == renameExchange {
-			path, moved = movedPath(e.GetPath(), r.to, r.from)
-		}
-		if moved {
+		if path, moved := r.moved(e.GetPath()); moved {
 			e.Path = path
 			tx.putMessage(tx.exports, key, e)
 		}
 	}
+}
+
+// moved returns what a path has become, and whether the rename affects it.
+func (r *renaming) moved(path string) (string, bool) {
+	if now, moved := movedPath(path, r.from, r.to); moved || r.How != renameExchange {
+		return now, moved
+	}
+	return movedPath(path, r.to, r.from)
 }
 
 // movedPath returns what a path has become when a file or directory was renamed.

@@ -95,7 +95,7 @@ func (v *View) SearchSnapshots(s Search, after SnapshotPosition) (*SnapshotPage,
 		return page, v.err
 	}
 	if v.isAmongKept(after) {
-		page.addKept(v, v.pathOf(id), after)
+		page.addKept(v, id, after)
 		return page, v.err
 	}
 	position, err := v.positionOf(id, after.Path)
@@ -107,7 +107,7 @@ func (v *View) SearchSnapshots(s Search, after SnapshotPosition) (*SnapshotPage,
 		return page, v.err
 	}
 	if v.walkRecords(id, s.Recursive, position, func(volume uint64, _ []byte) bool { return page.add(v, volume, SnapshotPosition{}) }) {
-		page.addKept(v, v.pathOf(id), SnapshotPosition{})
+		page.addKept(v, id, SnapshotPosition{})
 	}
 	return page, v.err
 }
@@ -119,7 +119,7 @@ func (v *View) isAmongKept(p SnapshotPosition) bool {
 }
 
 // addKept adds the matching snapshots of the volumes that were deleted below a directory.
-func (p *SnapshotPage) addKept(v *View, directory string, after SnapshotPosition) {
+func (p *SnapshotPage) addKept(v *View, directory uint64, after SnapshotPosition) {
 	var files []uint64
 	for _, key := range keysWith(v.retired, nil) {
 		if file := number(key[8:]); file >= after.File {
@@ -129,7 +129,7 @@ func (p *SnapshotPage) addKept(v *View, directory string, after SnapshotPosition
 	slices.Sort(files)
 	after.Path = keptPath
 	for _, file := range files {
-		if n := v.node(v.volumeOf(file)); n.GetDeleted() == 0 || !Within(formerPath(n), directory) || formerPath(n) == directory {
+		if n := v.node(v.volumeOf(file)); n.GetDeleted() == 0 || !v.isBelow(n, directory) {
 			continue
 		}
 		for _, s := range shown(v.snapshotsOf(file)) {

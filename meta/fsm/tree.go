@@ -138,7 +138,9 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 
 // forgetNode deletes one file, with its reservations and snapshots, or an empty directory.
 func (tx *txn) forgetNode(id uint64, n *fsmpb.Node) {
-	if !n.Directory {
+	if n.Directory {
+		tx.vacate(id, n)
+	} else {
 		tx.discardChunks(id)
 		tx.delete(tx.reservations, nodeKey(id))
 		tx.forgetSnapshots(id)

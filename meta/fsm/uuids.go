@@ -23,8 +23,9 @@ import (
 
 // Prefixes of the aliases in the index.
 const (
-	uuidAlias     = 200
-	identityAlias = 201
+	uuidAlias      = 200
+	identityAlias  = 201
+	tombstoneAlias = 202
 )
 
 // uuidVariant is the variant of RFC 9562 in the second half of a UUID. No file has so high a
@@ -32,8 +33,10 @@ const (
 const uuidVariant = 1 << 63
 
 // aliasOf returns the key by which the index finds a node, or "" if it needs none.
-func aliasOf(n *fsmpb.Node) string {
+func aliasOf(id uint64, n *fsmpb.Node) string {
 	switch {
+	case n.Deleted != 0:
+		return aliasKey(tombstoneAlias, slices.Concat(nodeKey(n.Parent), nodeKey(id)))
 	case n.ReplacedBy != 0:
 	case n.Creation != nil:
 		return aliasKey(uuidAlias, n.Creation.Uuid)

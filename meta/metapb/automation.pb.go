@@ -79,17 +79,20 @@ func (Task_State) EnumDescriptor() ([]byte, []int) {
 }
 
 type ApiToken struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Role          string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
-	Directory     string                 `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"` // absolute; empty: the token is not confined
-	CreatedUnix   int64                  `protobuf:"varint,5,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
-	ExpiresUnix   int64                  `protobuf:"varint,6,opt,name=expires_unix,json=expiresUnix,proto3" json:"expires_unix,omitempty"` // 0: never
-	Expired       bool                   `protobuf:"varint,7,opt,name=expired,proto3" json:"expired,omitempty"`
-	Creator       string                 `protobuf:"bytes,8,opt,name=creator,proto3" json:"creator,omitempty"` // as events name it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Role        string                 `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
+	Directory   string                 `protobuf:"bytes,4,opt,name=directory,proto3" json:"directory,omitempty"` // absolute; empty: the token is not confined
+	CreatedUnix int64                  `protobuf:"varint,5,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
+	ExpiresUnix int64                  `protobuf:"varint,6,opt,name=expires_unix,json=expiresUnix,proto3" json:"expires_unix,omitempty"` // 0: never
+	Expired     bool                   `protobuf:"varint,7,opt,name=expired,proto3" json:"expired,omitempty"`
+	Creator     string                 `protobuf:"bytes,8,opt,name=creator,proto3" json:"creator,omitempty"` // as events name it
+	// Events up to this number, or before this time, can be about an earlier directory of the same path.
+	EventsAfter       uint64 `protobuf:"varint,9,opt,name=events_after,json=eventsAfter,proto3" json:"events_after,omitempty"`
+	EventsSinceUnixMs int64  `protobuf:"varint,10,opt,name=events_since_unix_ms,json=eventsSinceUnixMs,proto3" json:"events_since_unix_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ApiToken) Reset() {
@@ -176,6 +179,20 @@ func (x *ApiToken) GetCreator() string {
 		return x.Creator
 	}
 	return ""
+}
+
+func (x *ApiToken) GetEventsAfter() uint64 {
+	if x != nil {
+		return x.EventsAfter
+	}
+	return 0
+}
+
+func (x *ApiToken) GetEventsSinceUnixMs() int64 {
+	if x != nil {
+		return x.EventsSinceUnixMs
+	}
+	return 0
 }
 
 // hash: of the secret (SHA-256), which the servers never see. seconds: its lifetime; 0: unlimited.
@@ -710,6 +727,7 @@ func (x *Terms) GetPrecondition() *Precondition {
 }
 
 // Precondition: the snapshot with this ID, or else the file at this path, has this revision (0: any) and this UUID (empty: any); and the task, if not 0, has not finished.
+// If export or target is set, that object has exactly this revision instead; 0: it does not exist.
 type Precondition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -717,6 +735,8 @@ type Precondition struct {
 	Snapshot      []byte                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Revision      uint64                 `protobuf:"fixed64,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	Task          uint64                 `protobuf:"varint,5,opt,name=task,proto3" json:"task,omitempty"`
+	Export        string                 `protobuf:"bytes,6,opt,name=export,proto3" json:"export,omitempty"`
+	Target        string                 `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -784,6 +804,20 @@ func (x *Precondition) GetTask() uint64 {
 		return x.Task
 	}
 	return 0
+}
+
+func (x *Precondition) GetExport() string {
+	if x != nil {
+		return x.Export
+	}
+	return ""
+}
+
+func (x *Precondition) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
 }
 
 // PreconditionFailed is a detail of FAILED_PRECONDITION.
@@ -1259,7 +1293,7 @@ var File_meta_metapb_automation_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/metapb/automation.proto\x12\x10pstorage.meta.v1\"\xda\x01\n" +
+	"\x1cmeta/metapb/automation.proto\x12\x10pstorage.meta.v1\"\xae\x02\n" +
 	"\bApiToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1268,7 +1302,10 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\fcreated_unix\x18\x05 \x01(\x03R\vcreatedUnix\x12!\n" +
 	"\fexpires_unix\x18\x06 \x01(\x03R\vexpiresUnix\x12\x18\n" +
 	"\aexpired\x18\a \x01(\bR\aexpired\x12\x18\n" +
-	"\acreator\x18\b \x01(\tR\acreator\"\x9b\x01\n" +
+	"\acreator\x18\b \x01(\tR\acreator\x12!\n" +
+	"\fevents_after\x18\t \x01(\x04R\veventsAfter\x12/\n" +
+	"\x14events_since_unix_ms\x18\n" +
+	" \x01(\x03R\x11eventsSinceUnixMs\"\x9b\x01\n" +
 	"\x15CreateApiTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x12\n" +
@@ -1299,13 +1336,15 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\x05Terms\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x12B\n" +
-	"\fprecondition\x18\x03 \x01(\v2\x1e.pstorage.meta.v1.PreconditionR\fprecondition\"\x82\x01\n" +
+	"\fprecondition\x18\x03 \x01(\v2\x1e.pstorage.meta.v1.PreconditionR\fprecondition\"\xb2\x01\n" +
 	"\fPrecondition\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\fR\bsnapshot\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x06R\brevision\x12\x12\n" +
-	"\x04task\x18\x05 \x01(\x04R\x04task\"\x14\n" +
+	"\x04task\x18\x05 \x01(\x04R\x04task\x12\x16\n" +
+	"\x06export\x18\x06 \x01(\tR\x06export\x12\x16\n" +
+	"\x06target\x18\a \x01(\tR\x06target\"\x14\n" +
 	"\x12PreconditionFailed\"\xae\x03\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +

@@ -1605,6 +1605,7 @@ type ListRequest struct {
 	After         string                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	Volumes       bool                   `protobuf:"varint,5,opt,name=volumes,proto3" json:"volumes,omitempty"`
 	Labels        []*LabelSelector       `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty"`
+	Brief         bool                   `protobuf:"varint,400,opt,name=brief,proto3" json:"brief,omitempty"` // the leader may omit own, revision, waiting, the dates of verification, and all of the conditions but the highest severity
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1679,6 +1680,13 @@ func (x *ListRequest) GetLabels() []*LabelSelector {
 		return x.Labels
 	}
 	return nil
+}
+
+func (x *ListRequest) GetBrief() bool {
+	if x != nil {
+		return x.Brief
+	}
+	return false
 }
 
 type ListReply struct {
@@ -4155,7 +4163,8 @@ type Snapshot struct {
 	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"` // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
 	Clones        []string               `protobuf:"bytes,13,rep,name=clones,proto3" json:"clones,omitempty"`        // its clones, without states of the same volume
 	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // as in FileInfo
+	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"`                               // as in FileInfo
+	VolumeDeleted bool                   `protobuf:"varint,401,opt,name=volume_deleted,json=volumeDeleted,proto3" json:"volume_deleted,omitempty"` // it has outlived its volume, and path ends with " (deleted)"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4307,6 +4316,13 @@ func (x *Snapshot) GetRevision() uint64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Snapshot) GetVolumeDeleted() bool {
+	if x != nil {
+		return x.VolumeDeleted
+	}
+	return false
 }
 
 // The snapshots get the given ids, one per path: so a repeated request takes no snapshot twice.
@@ -9054,7 +9070,8 @@ type Export struct {
 	Hosts         []string               `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	Clients       []string               `protobuf:"bytes,6,rep,name=clients,proto3" json:"clients,omitempty"`
 	CreatedUnix   int64                  `protobuf:"varint,7,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
-	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"` // IP or IP:PORT of its own, which moves with it from node to node; empty: none
+	Address       string                 `protobuf:"bytes,20,opt,name=address,proto3" json:"address,omitempty"`      // IP or IP:PORT of its own, which moves with it from node to node; empty: none
+	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // as in FileInfo; ignored in a request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9143,6 +9160,13 @@ func (x *Export) GetAddress() string {
 		return x.Address
 	}
 	return ""
+}
+
+func (x *Export) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 type SetExportRequest struct {
@@ -12623,14 +12647,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bidentity\x18\x03 \x01(\x04R\bidentity\x12\x15\n" +
 	"\x05defer\x18\xd4\x02 \x01(\bR\x05defer\x12&\n" +
 	"\x0ekeep_snapshots\x18\xd5\x02 \x01(\bR\rkeepSnapshots\"\r\n" +
-	"\vRemoveReply\"\xbf\x01\n" +
+	"\vRemoveReply\"\xd6\x01\n" +
 	"\vListRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
 	"\trecursive\x18\x02 \x01(\bR\trecursive\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\tR\x05after\x12\x18\n" +
 	"\avolumes\x18\x05 \x01(\bR\avolumes\x128\n" +
-	"\x06labels\x18\xac\x02 \x03(\v2\x1f.pstorage.meta.v1.LabelSelectorR\x06labels\"f\n" +
+	"\x06labels\x18\xac\x02 \x03(\v2\x1f.pstorage.meta.v1.LabelSelectorR\x06labels\x12\x15\n" +
+	"\x05brief\x18\x90\x03 \x01(\bR\x05brief\"f\n" +
 	"\tListReply\x120\n" +
 	"\x05files\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.FileInfoR\x05files\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x13\n" +
@@ -12864,7 +12889,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x1c\n" +
 	"\tavailable\x18\x03 \x01(\x04R\tavailable\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\x98\x04\n" +
+	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\xc0\x04\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -12883,7 +12908,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x16\n" +
 	"\x06clones\x18\r \x03(\tR\x06clones\x12?\n" +
 	"\x06labels\x18\xac\x02 \x03(\v2&.pstorage.meta.v1.Snapshot.LabelsEntryR\x06labels\x12\x1b\n" +
-	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x1a9\n" +
+	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12&\n" +
+	"\x0evolume_deleted\x18\x91\x03 \x01(\bR\rvolumeDeleted\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa8\x02\n" +
@@ -13295,7 +13321,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x10RemoveMdsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"\x10\n" +
-	"\x0eRemoveMdsReply\"\xd6\x01\n" +
+	"\x0eRemoveMdsReply\"\xf3\x01\n" +
 	"\x06Export\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1a\n" +
@@ -13304,7 +13330,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12!\n" +
 	"\fcreated_unix\x18\a \x01(\x03R\vcreatedUnix\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"D\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\x12\x1b\n" +
+	"\brevision\x18\x90\x03 \x01(\x06R\brevision\"D\n" +
 	"\x10SetExportRequest\x120\n" +
 	"\x06export\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ExportR\x06export\")\n" +
 	"\x13DeleteExportRequest\x12\x12\n" +

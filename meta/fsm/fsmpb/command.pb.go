@@ -1660,6 +1660,8 @@ type Precondition struct {
 	Snapshot      []byte                 `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Revision      uint64                 `protobuf:"fixed64,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	Task          uint64                 `protobuf:"varint,5,opt,name=task,proto3" json:"task,omitempty"`
+	Export        string                 `protobuf:"bytes,6,opt,name=export,proto3" json:"export,omitempty"`
+	Target        string                 `protobuf:"bytes,7,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1727,6 +1729,20 @@ func (x *Precondition) GetTask() uint64 {
 		return x.Task
 	}
 	return 0
+}
+
+func (x *Precondition) GetExport() string {
+	if x != nil {
+		return x.Export
+	}
+	return ""
+}
+
+func (x *Precondition) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
 }
 
 // ClaimKey creates the record of an idempotency key, unless there is one. time is the request clock.
@@ -2041,6 +2057,7 @@ func (x *RevokeApiToken) GetName() string {
 }
 
 // ApiToken: expires is a unix time, and deadline the same moment on the request clock; 0: never.
+// events_after and events_since (unix ms) are the last event and the time when the token got its directory's present path.
 type ApiToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2051,6 +2068,8 @@ type ApiToken struct {
 	Expires       int64                  `protobuf:"varint,6,opt,name=expires,proto3" json:"expires,omitempty"`
 	Deadline      int64                  `protobuf:"varint,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	Creator       string                 `protobuf:"bytes,8,opt,name=creator,proto3" json:"creator,omitempty"`
+	EventsAfter   uint64                 `protobuf:"varint,9,opt,name=events_after,json=eventsAfter,proto3" json:"events_after,omitempty"`
+	EventsSince   int64                  `protobuf:"varint,10,opt,name=events_since,json=eventsSince,proto3" json:"events_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2139,6 +2158,20 @@ func (x *ApiToken) GetCreator() string {
 		return x.Creator
 	}
 	return ""
+}
+
+func (x *ApiToken) GetEventsAfter() uint64 {
+	if x != nil {
+		return x.EventsAfter
+	}
+	return 0
+}
+
+func (x *ApiToken) GetEventsSince() int64 {
+	if x != nil {
+		return x.EventsSince
+	}
+	return 0
 }
 
 type StartTask struct {
@@ -12257,13 +12290,15 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x14\n" +
 	"\x05claim\x18\x03 \x01(\fR\x05claim\x12\x14\n" +
-	"\x05nonce\x18\x04 \x01(\fR\x05nonce\"\x82\x01\n" +
+	"\x05nonce\x18\x04 \x01(\fR\x05nonce\"\xb2\x01\n" +
 	"\fPrecondition\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\fR\x04uuid\x12\x1a\n" +
 	"\bsnapshot\x18\x03 \x01(\fR\bsnapshot\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x06R\brevision\x12\x12\n" +
-	"\x04task\x18\x05 \x01(\x04R\x04task\"^\n" +
+	"\x04task\x18\x05 \x01(\x04R\x04task\x12\x16\n" +
+	"\x06export\x18\x06 \x01(\tR\x06export\x12\x16\n" +
+	"\x06target\x18\a \x01(\tR\x06target\"^\n" +
 	"\bClaimKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x14\n" +
@@ -12287,7 +12322,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x124\n" +
 	"\x05token\x18\x02 \x01(\v2\x1e.pstorage.meta.fsm.v1.ApiTokenR\x05token\"$\n" +
 	"\x0eRevokeApiToken\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xca\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x90\x02\n" +
 	"\bApiToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -12296,7 +12331,10 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreated\x18\x05 \x01(\x03R\acreated\x12\x18\n" +
 	"\aexpires\x18\x06 \x01(\x03R\aexpires\x12\x1a\n" +
 	"\bdeadline\x18\a \x01(\x03R\bdeadline\x12\x18\n" +
-	"\acreator\x18\b \x01(\tR\acreator\"v\n" +
+	"\acreator\x18\b \x01(\tR\acreator\x12!\n" +
+	"\fevents_after\x18\t \x01(\x04R\veventsAfter\x12!\n" +
+	"\fevents_since\x18\n" +
+	" \x01(\x03R\veventsSince\"v\n" +
 	"\tStartTask\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x19\n" +

@@ -1,0 +1,90 @@
+package fsm
+
+import (
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// # What belongs to a directory besides its entries
+//
+// The REST API confines a token by comparing paths, so a directory must not inherit anything from
+// an earlier one of the same path. Tombstones, tasks and confined tokens therefore follow their
+// directory through renames. When it is deleted, its tokens are revoked, and its tombstones and
+// tasks pass to its parent, whose tokens could see them already. None of these exist below
+// level 12.
+
+// vacate leaves nothing at the path of a directory that is about to be deleted.
+func (tx *txn) vacate(id uint64, n *fsmpb.Node) {
+	for _, tombstone := range tx.tombstonesIn(id) {
+		t := tx.node(tombstone)
+		t.Parent, t.Name = n.Parent, orphanName(n.Name, t.Name)
+		tx.putNode(tombstone, t)
+		tx.moveRetired(tombstone, t)
+	}
+	directory := tx.pathOf(id)
+	tx.moveTasks(func(old string) (string, bool) {
+		name, below := strings.CutPrefix(old, directory+"/")
+		return path.Join(path.Dir(directory), orphanName(n.Name, name)), below
+	})
+	for _, hash := range keysWith(tx.apiTokens, nil) {
+		if tx.apiToken(hash).GetDirectory() == directory {
+			tx.delete(tx.apiTokens, hash)
+		}
+	}
+}
+
+// orphanName is the name in the parent for something that has outlived its directory. It says where
+// that was, unless the name would be too long. Part of the format.
+func orphanName(directory, name string) string {
+	if long := directory + ":" + name; len(long) <= MaxName {
+		return long
+	}
+	return name
+}
+
+// tombstonesIn returns the tombstones of a directory in ascending order, with the changes that this
+// transaction has not stored yet.
+func (tx *txn) tombstonesIn(directory uint64) []uint64 {
+	prefix, values := aliasKey(tombstoneAlias, nodeKey(directory)), map[string]uint64{}
+	for _, key := range keysWith(tx.index, []byte(prefix)) {
+		values[string(key)] = number(tx.index.Get(key))
+	}
+	for key, change := range tx.delta.aliases {
+		if strings.HasPrefix(key, prefix) {
+			values[key] += change
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Values(values)), func(id uint64) bool { return id == 0 })
+}
+
+// followDirectory updates the paths of tasks and tokens after the rename of a directory.
+func (tx *txn) followDirectory(r *renaming) {
+	tx.moveTasks(r.moved)
+	for _, hash := range keysWith(tx.apiTokens, nil) {
+		t := tx.apiToken(hash)
+		if directory, moved := r.moved(t.GetDirectory()); moved {
+			tx.confine(t, directory, r.Now/int64(time.Millisecond))
+			tx.putMessage(tx.apiTokens, hash, t)
+		}
+	}
+}
+
+// confine gives a token a directory at a time, in Unix milliseconds. The event log keeps the names
+// that objects had, so the token must not see the earlier events.
+func (tx *txn) confine(t *fsmpb.ApiToken, directory string, now int64) {
+	t.Directory, t.EventsAfter, t.EventsSince = directory, number(tx.cluster.Get(lastEventKey)), now
+}
+
+func (tx *txn) moveTasks(move func(path string) (string, bool)) {
+	for _, t := range slices.Concat(tx.taskList(false), tx.taskList(true)) {
+		if now, moved := move(t.Path); moved {
+			t.Path = now
+			tx.putMessage(tx.tasks, taskKey(TaskFinished(t), t.Id), t)
+		}
+	}
+}
