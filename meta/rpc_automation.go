@@ -2,6 +2,7 @@ package meta
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"time"
 
@@ -16,8 +17,12 @@ import (
 	"pstorage/meta/metapb"
 )
 
-// maxAPITokenTime is the maximum lifetime of an API token that expires.
-const maxAPITokenTime = 100 * 365 * 24 * time.Hour
+const (
+	// maxAPITokenTime is the maximum lifetime of an API token that expires.
+	maxAPITokenTime = 100 * 365 * 24 * time.Hour
+	// clockInterval is how often the request clock is stored while such a token is in use.
+	clockInterval = time.Minute
+)
 
 // automationService adds the calls that need the request clock to the leader's calls about tasks.
 type automationService struct {
@@ -29,7 +34,9 @@ func (a automationService) CreateApiToken(ctx context.Context, in *metapb.Create
 	if in.Seconds < 0 || in.Seconds > int64(maxAPITokenTime/time.Second) {
 		return nil, status.Error(codes.InvalidArgument, "the lifetime of an API token must be between 1 second and 100 years")
 	}
-	token := &fsmpb.ApiToken{Id: in.Id, Name: in.Name, Role: in.Role, Directory: in.Directory, Created: time.Now().Unix(), Creator: requester(ctx)}
+	now := a.t.clock.date()
+	token := &fsmpb.ApiToken{Id: in.Id, Name: in.Name, Role: in.Role, Directory: in.Directory, Created: now.Unix(), Creator: requester(ctx),
+		EventsSince: now.UnixMilli()}
 	if in.Seconds > 0 {
 		token.Expires, token.Deadline = token.Created+in.Seconds, int64(a.t.clock.now()+time.Duration(in.Seconds)*time.Second)
 	}
@@ -41,8 +48,26 @@ func (a automationService) CreateApiToken(ctx context.Context, in *metapb.Create
 }
 
 func (t *term) apiTokenOut(k *fsmpb.ApiToken) *metapb.ApiToken {
-	return &metapb.ApiToken{Id: k.Id, Name: k.Name, Role: k.Role, Directory: k.Directory, CreatedUnix: k.Created, ExpiresUnix: k.Expires,
-		Expired: fsm.APITokenExpired(k, time.Now(), t.clock.now()), Creator: k.Creator}
+	now := t.clock.date()
+	out := &metapb.ApiToken{Id: k.Id, Name: k.Name, Role: k.Role, Directory: k.Directory, CreatedUnix: k.Created, ExpiresUnix: k.Expires,
+		Expired: fsm.APITokenExpired(k, now, t.clock.now()), Creator: k.Creator, EventsAfter: k.EventsAfter}
+	if k.EventsSince <= now.UnixMilli() { // a date that was ahead must not hide the present events
+		out.EventsSinceUnixMs = k.EventsSince
+	}
+	return out
+}
+
+// recordClock stores the request clock if a token would gain time from a change of leader. Only
+// changes advance the stored clock, so a token that only reads would otherwise get its whole
+// lifetime again from a leader whose date is behind.
+func (t *term) recordClock(ctx context.Context, k *fsmpb.ApiToken, stored time.Duration) {
+	now, deadline := t.clock.now(), time.Duration(k.Deadline)
+	if stored >= deadline || now < deadline && now-stored < clockInterval {
+		return
+	}
+	key := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, t.number), uint64(now))
+	request := &fsmpb.Request{Key: key, Time: int64(now)}
+	_, _ = t.Propose(ctx, &fsmpb.Command{Request: request, Command: &fsmpb.Command_Reply{Reply: &fsmpb.Reply{}}}) // the next use tries again
 }
 
 // replayAPIToken describes a token that an earlier attempt has created. If the token has been
@@ -84,19 +109,24 @@ func (a automationService) RevokeApiToken(ctx context.Context, in *metapb.Revoke
 
 // VerifyApiToken confirms the quorum first, so that a deposed leader does not accept a token that
 // its successor has revoked.
-func (a automationService) VerifyApiToken(ctx context.Context, in *metapb.VerifyApiTokenRequest) (out *metapb.ApiToken, err error) {
+func (a automationService) VerifyApiToken(ctx context.Context, in *metapb.VerifyApiTokenRequest) (*metapb.ApiToken, error) {
 	if err := a.t.Verify(ctx); err != nil {
 		return nil, leader.Status(err)
 	}
-	err = a.t.View(func(v *fsm.View) error {
-		k := v.APIToken(in.Hash)
-		if k == nil {
+	var k *fsmpb.ApiToken
+	var stored time.Duration
+	err := a.t.View(func(v *fsm.View) error {
+		if k, stored = v.APIToken(in.Hash), v.RequestLog().Newest; k == nil {
 			return fsm.ErrUnknownAPIToken
 		}
-		out = a.t.apiTokenOut(k)
 		return nil
 	})
-	return out, leader.Status(err)
+	if err != nil {
+		return nil, leader.Status(err)
+	}
+	out := a.t.apiTokenOut(k)
+	a.t.recordClock(ctx, k, stored)
+	return out, nil
 }
 
 func (a automationService) ClaimKey(ctx context.Context, in *metapb.ClaimKeyRequest) (*metapb.KeyRecord, error) {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -87,4 +88,53 @@ func TestTermsNeedTheLevel(t *testing.T) {
 		}
 	}
 	sure(m.Create(ctx, create))
+}
+
+// setClocks gives the leader a date that is off by so much, and lets time pass on its request
+// clock.
+func (c *servers) setClocks(dateError, passed time.Duration) {
+	clock := &c.running[c.leader()].leader.Load().members.t.clock
+	clock.dateError, clock.base = dateError, clock.base+passed
+}
+
+func TestAWrongDateNeitherRevivesATokenNorExpiresAKey(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	c, ctx := found(t, 1), within(t)
+	a := metapb.NewAutomationClient(c.client())
+	short, long, key := apiTokenRequest("short", 3600), apiTokenRequest("long", 3*3600), make([]byte, fsm.ClaimSize)
+	want := func(when string, shortExpired, longExpired bool) {
+		t.Helper()
+		for token, expired := range map[*metapb.CreateApiTokenRequest]bool{short: shortExpired, long: longExpired} {
+			if got := sure(a.VerifyApiToken(ctx, &metapb.VerifyApiTokenRequest{Hash: token.Hash})); got.Expired != expired {
+				t.Errorf("%s: token %s has expired: %v", when, token.Name, got.Expired)
+			}
+		}
+	}
+	newLeader := func(dateError, passed time.Duration) {
+		c.stop(0)
+		c.start(0)
+		c.setClocks(dateError, passed)
+	}
+	claim := &metapb.ClaimKeyRequest{Key: key, Digest: key, Nonce: key}
+	sure(a.CreateApiToken(ctx, short))
+	sure(a.CreateApiToken(ctx, long))
+	sure(a.ClaimKey(ctx, claim))
+	sure(a.CompleteKey(ctx, &metapb.CompleteKeyRequest{Key: key, Nonce: key}))
+
+	c.setClocks(year, 0)
+	want("a step forward", true, true)
+	if !sure(a.ClaimKey(ctx, claim)).Complete {
+		t.Error("a step of the date has expired the key")
+	}
+	c.setClocks(0, 0)
+	want("corrected", false, false)
+	c.setClocks(-year, 2*time.Hour)
+	want("two hours after a step back", true, false)
+	newLeader(-year, 0)
+	want("at a new leader whose date is behind", true, false)
+	c.setClocks(-year, time.Hour)
+	want("an hour later", true, true)
+	if c.setClocks(-year, fsm.ClaimRetention); sure(a.ClaimKey(ctx, claim)).Complete {
+		t.Error("the key is retained for as long as the date is behind")
+	}
 }

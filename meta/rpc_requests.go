@@ -71,6 +71,8 @@ func completedBy(ctx context.Context, c *fsmpb.Command) *call {
 type requestClock struct {
 	base  time.Duration
 	began time.Time
+	// dateError is added to the server's date, in tests.
+	dateError time.Duration
 }
 
 // resume starts the clock at the beginning of a term.
@@ -80,6 +82,9 @@ func (c *requestClock) resume(v *fsm.View) error {
 }
 
 func (c *requestClock) now() time.Duration { return c.base + time.Since(c.began) }
+
+// date returns the server's date, which can be wrong or be stepped.
+func (c *requestClock) date() time.Time { return time.Now().Add(c.dateError) }
 
 // activeCalls runs the attempts of one call one after the other. A repeat must not judge the state
 // while the first attempt is about to change it.
