@@ -12,12 +12,14 @@ import (
 	"pstorage/meta/requestid"
 )
 
-// Condition describes a volume, directory or snapshot as the caller has last seen it.
+// Condition describes an object as the caller has last seen it.
 type Condition struct {
 	Volume   string // the name of a volume or directory
 	UUID     string // that the volume of this name must have; empty: any
 	Snapshot string // the UUID of a snapshot, in place of Volume and UUID
-	Revision uint64 // as in its view; 0: any
+	Export   string // the name of an NBD export, in place of the above
+	Target   string // the IQN of a target, in place of the above
+	Revision uint64 // as in its view; 0: any, but an export or target must then not exist
 }
 
 // If returns a context in which a change takes effect only if a condition holds. Otherwise the
@@ -27,7 +29,8 @@ type Condition struct {
 // The state machine checks the condition together with the change. Only operations that take a
 // snapshot, which include the clone of a volume, check it when they start.
 func If(ctx context.Context, c Condition) context.Context {
-	p := &metapb.Precondition{Path: NamespacePath(c.Volume), Uuid: conditionID(c.UUID), Snapshot: conditionID(c.Snapshot), Revision: c.Revision}
+	p := &metapb.Precondition{Path: NamespacePath(c.Volume), Uuid: conditionID(c.UUID), Snapshot: conditionID(c.Snapshot), Revision: c.Revision,
+		Export: c.Export, Target: c.Target}
 	return requestid.WithPrecondition(ctx, p)
 }
 

@@ -30,7 +30,9 @@ func (c *Client) explainNamed(what string, err error) error {
 	case codes.AlreadyExists:
 		return Errorf(Exists, "%s", serverMessage(err))
 	case codes.FailedPrecondition, codes.PermissionDenied:
-		return Errorf(Refused, "%s", serverMessage(err))
+		if !isChanged(err) {
+			return Errorf(Refused, "%s", serverMessage(err))
+		}
 	}
 	return c.Explain(what, err)
 }

@@ -74,5 +74,5 @@ func preconditionIn(p *metapb.Precondition) *fsmpb.Precondition {
 	if p == nil {
 		return nil
 	}
-	return &fsmpb.Precondition{Path: p.Path, Uuid: p.Uuid, Snapshot: p.Snapshot, Revision: p.Revision, Task: p.Task}
+	return &fsmpb.Precondition{Path: p.Path, Uuid: p.Uuid, Snapshot: p.Snapshot, Revision: p.Revision, Task: p.Task, Export: p.Export, Target: p.Target}
 }

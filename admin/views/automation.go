@@ -19,12 +19,18 @@ type APIToken struct {
 	Expired   bool       `json:"expired"`
 	Created   time.Time  `json:"created"`
 	Creator   string     `json:"creator"` // the host, and the console user if there was one
+
+	// Events up to the number EventsAfter, or before EventsSince, can be about an earlier directory of
+	// the same name.
+	EventsAfter uint64    `json:"-"`
+	EventsSince time.Time `json:"-"`
 }
 
 // NewAPIToken converts an API token to its view.
 func NewAPIToken(t *metapb.ApiToken) APIToken {
 	return APIToken{ID: hex.EncodeToString(t.GetId()), Name: t.GetName(), Role: t.GetRole(), Directory: strings.TrimPrefix(t.GetDirectory(), "/"),
-		Expires: optionalTime(t.GetExpiresUnix()), Expired: t.GetExpired(), Created: Time(t.GetCreatedUnix()), Creator: t.GetCreator()}
+		Expires: optionalTime(t.GetExpiresUnix()), Expired: t.GetExpired(), Created: Time(t.GetCreatedUnix()), Creator: t.GetCreator(),
+		EventsAfter: t.GetEventsAfter(), EventsSince: time.UnixMilli(t.GetEventsSinceUnixMs())}
 }
 
 // Expiry returns when the token expires, in UTC, or that it has expired.

@@ -32,12 +32,13 @@ type NBDExport struct {
 	Address   string    `json:"address,omitempty"` // of its own, which moves with it
 	Created   int64     `json:"created_unix"`
 	CreatedAt time.Time `json:"created,omitzero"`
+	Revision  uint64    `json:"-"` // for admin.Condition
 }
 
 // NewNBDExport converts an export to its view.
 func NewNBDExport(e *metapb.Export) NBDExport {
 	return NBDExport{e.GetName(), strings.TrimPrefix(e.GetPath(), "/"), e.GetSnapshot(), e.GetReadOnly(),
-		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix(), Time(e.GetCreatedUnix())}
+		append([]string{}, e.GetHosts()...), append([]string{}, e.GetClients()...), e.GetAddress(), e.GetCreatedUnix(), Time(e.GetCreatedUnix()), e.GetRevision()}
 }
 
 // NewNBDExports converts exports to their views.

@@ -57,6 +57,7 @@ type Snapshot struct {
 	LUN         *uint32   `json:"lun,omitempty"`
 	Labels      Labels    `json:"labels,omitempty"`
 	Revision    uint64    `json:"-"` // for admin.Condition
+	Kept        bool      `json:"-"` // it has outlived its volume, whose name then ends with " (deleted)"
 
 	Clones []string `json:"clones,omitempty"` // volumes that still read from it
 }
@@ -67,6 +68,7 @@ func NewSnapshot(s *metapb.Snapshot) Snapshot {
 		UUID: UUIDText(s.GetId()), Volume: strings.TrimPrefix(s.GetPath(), "/"), Name: s.GetName(), Description: s.GetDescription(),
 		Parent: UUIDText(s.GetParent()), Created: s.GetCreatedUnix(), CreatedAt: Time(s.GetCreatedUnix()),
 		Size: s.GetSize(), Protected: s.GetProtected(), Current: s.GetCurrent(), Labels: s.GetLabels(), Revision: s.GetRevision(),
+		Kept: s.GetVolumeDeleted(),
 	}
 	for _, path := range s.GetClones() {
 		view.Clones = append(view.Clones, strings.TrimPrefix(path, "/"))

@@ -33,6 +33,15 @@ func SnapshotRevision(s *fsmpb.Snapshot) uint64 {
 	return d.text(fmt.Sprint(s.Protected)).labels(s.Labels).sum()
 }
 
+// ExportRevision returns the revision of an NBD export, which is 0 only for nil.
+func ExportRevision(e *fsmpb.Export) uint64 {
+	if e == nil {
+		return 0
+	}
+	d := make(revisionDigest, 0, 256).text(e.Path).text(e.Snapshot).text(e.Address).number(uint64(e.Created))
+	return d.text(fmt.Sprint(e.ReadOnly)).texts(e.Hosts).texts(e.Clients).sum()
+}
+
 // revisionDigest is an unambiguous encoding of values. That of protocol buffers may differ between
 // versions of the library.
 type revisionDigest []byte
@@ -40,6 +49,14 @@ type revisionDigest []byte
 func (d revisionDigest) number(n uint64) revisionDigest { return binary.AppendUvarint(d, n) }
 
 func (d revisionDigest) text(s string) revisionDigest { return append(d.number(uint64(len(s))), s...) }
+
+func (d revisionDigest) texts(list []string) revisionDigest {
+	d = d.number(uint64(len(list)))
+	for _, s := range list {
+		d = d.text(s)
+	}
+	return d
+}
 
 // fields adds the fields that are set in a message of scalars.
 func (d revisionDigest) fields(message proto.Message) revisionDigest {
@@ -73,7 +90,12 @@ func (tx *txn) checkPrecondition(p *fsmpb.Precondition) error {
 	if p.Task != 0 && tx.tasks.Get(taskKey(false, p.Task)) == nil {
 		return fmt.Errorf("task %d has finished: %w", p.Task, ErrPrecondition)
 	}
-	if len(p.Snapshot) == 0 {
+	switch {
+	case p.Export != "":
+		return checkRevision("export "+p.Export, ExportRevision(tx.export(p.Export)), p)
+	case p.Target != "":
+		return checkRevision("target "+p.Target, tx.target(p.Target).GetRevision(), p)
+	case len(p.Snapshot) == 0:
 		return tx.checkFileRevision(p)
 	}
 	s, err := tx.liveSnapshot(p.Snapshot)
@@ -81,6 +103,13 @@ func (tx *txn) checkPrecondition(p *fsmpb.Precondition) error {
 		err = ErrPrecondition
 	}
 	return err
+}
+
+func checkRevision(object string, revision uint64, p *fsmpb.Precondition) error {
+	if revision != p.Revision {
+		return fmt.Errorf("%s: %w", shorten(object), ErrPrecondition)
+	}
+	return nil
 }
 
 func (tx *txn) checkFileRevision(p *fsmpb.Precondition) error {

@@ -63,5 +63,5 @@ func (l *Leader) ListExports(context.Context, *metapb.ListExportsRequest) (*meta
 
 func exportOut(e *fsmpb.Export) *metapb.Export {
 	return &metapb.Export{Name: e.Name, Path: e.Path, Snapshot: e.Snapshot, ReadOnly: e.ReadOnly,
-		Hosts: e.Hosts, Clients: e.Clients, CreatedUnix: e.Created, Address: e.Address}
+		Hosts: e.Hosts, Clients: e.Clients, CreatedUnix: e.Created, Address: e.Address, Revision: fsm.ExportRevision(e)}
 }
