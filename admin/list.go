@@ -66,6 +66,7 @@ type ListOptions struct {
 	Filter
 	Recursive   bool // also the contents of subdirectories
 	VolumesOnly bool // in a cluster with many small files, only volumes and ploop disks; not with a Filter
+	Brief       bool // faster, because Revision, Waiting, Dates and Conditions can be incomplete
 	OneReply    bool // as of one moment, and not page by page; fails beyond 50,000 entries; not with a Filter
 }
 
@@ -78,7 +79,7 @@ func (c *Client) ListVolumes(ctx context.Context, directory string, o ListOption
 // VolumePage is ListVolumes with the position of the next page. Entries are sorted by name, and
 // each directory is followed by its contents.
 func (c *Client) VolumePage(ctx context.Context, directory string, o ListOptions) (page Page[views.Volume], err error) {
-	page.Items = []views.Volume{}
+	page.Items = make([]views.Volume, 0, max(0, min(o.Limit, listPage)))
 	page.Next, err = c.listFiles(ctx, NamespacePath(directory), o, func(f *metapb.FileInfo) error {
 		page.Items = append(page.Items, views.NewVolume(f))
 		return nil
@@ -104,7 +105,7 @@ func (c *Client) listFiles(ctx context.Context, path string, o ListOptions, use 
 	}
 	for have := 0; o.Limit == 0 || have < o.Limit; {
 		request := &metapb.ListRequest{Path: path, Recursive: o.Recursive, Volumes: o.VolumesOnly && !filtered,
-			Limit: o.remaining(have), After: after, Labels: selectors}
+			Limit: o.remaining(have), After: after, Labels: selectors, Brief: o.Brief}
 		if o.OneReply && !filtered {
 			request.Limit = 0
 		}

@@ -42,7 +42,10 @@ func (p Paging) position() (string, error) {
 var errCursor = problem(admin.Invalid, "invalid value of after: use the value of next in the previous page of the same list")
 
 func newPage[T any](items []T, next string) *reply[Page[T]] {
-	return &reply[Page[T]]{Page[T]{append([]T{}, items...), base64.RawURLEncoding.EncodeToString([]byte(next))}}
+	if items == nil {
+		items = []T{}
+	}
+	return &reply[Page[T]]{Page[T]{items, base64.RawURLEncoding.EncodeToString([]byte(next))}}
 }
 
 // pageOf returns a page of a complete list, in the order of a unique key.
@@ -76,25 +79,35 @@ func (c *caller) entries(ctx context.Context, in Subtree, p Paging, labels []str
 	if next, err = p.position(); err != nil || next != "" && !scope(directory).contains(next) {
 		return nil, "", errCursor
 	}
-	for batch, limit := 0, p.Limit; batch < maxBatches; batch, limit = batch+1, scanBatch {
-		page, err := c.admin.VolumePage(ctx, directory, admin.ListOptions{Recursive: in.Recursive, Filter: admin.Filter{Labels: labels, Limit: limit, After: next}})
+	for batch, limit := 0, p.Limit; batch < maxBatches; batch, limit = batch+1, nextBatch(batch, p.Limit-len(found)) {
+		filter := admin.Filter{Labels: labels, Limit: limit, After: next}
+		page, err := c.admin.VolumePage(ctx, directory, admin.ListOptions{Recursive: in.Recursive, Brief: true, Filter: filter})
 		if err != nil {
 			return nil, "", missing(err, "directory", directory)
 		}
-		for _, v := range page.Items {
-			if !keep(v) || v.Name == directory { // a volume lists as itself
-				continue
-			}
-			if len(found) == p.Limit {
-				return found, found[len(found)-1].Name, nil
-			}
-			found = append(found, v)
+		kept := slices.DeleteFunc(page.Items, func(v views.Volume) bool { return !keep(v) || v.Name == directory }) // a volume lists as itself
+		if found == nil {
+			found = kept // saves a copy
+		} else {
+			found = append(found, kept...)
+		}
+		if len(found) > p.Limit {
+			return found[:p.Limit], found[p.Limit-1].Name, nil
 		}
 		if next = page.Next; next == "" || len(found) == p.Limit {
 			break
 		}
 	}
 	return found, next, nil
+}
+
+// nextBatch returns how many entries to read after a batch. A few directories among volumes must
+// not double the cost of a page, so the second batch is small.
+func nextBatch(batch, lacking int) int {
+	if batch == 0 {
+		return min(2*lacking, scanBatch)
+	}
+	return scanBatch
 }
 
 // missing replaces the message of a NotFound error, which would suggest commands.

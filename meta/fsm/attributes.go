@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -95,8 +96,8 @@ func (tx *txn) policy(id uint64, n *fsmpb.Node) Policy {
 		return p
 	}
 	own := n.Own
-	if named := tx.node(n.ReplacedBy); n.ReplacedBy != 0 && named != nil {
-		own = named.Own
+	if n.ReplacedBy != 0 {
+		own = cmp.Or(tx.node(n.ReplacedBy), n).Own
 	}
 	p := tx.policyFrom(own, n.Parent)
 	if n.ChunkSize != 0 {

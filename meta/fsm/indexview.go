@@ -58,13 +58,14 @@ func (v *View) Each(set Set, yield func(id uint64, n *fsmpb.Node) bool) {
 // Node returns the record of a file or directory, or nil if there is none.
 func (v *View) Node(id uint64) *fsmpb.Node { return v.node(id) }
 
-// maxCachedDirectories bounds txn.directories.
+// maxCachedDirectories bounds txn.directories and txn.parents.
 const maxCachedDirectories = 4096
 
 // cacheDirectories is for readers of many files: the path, policy and quotas of each come from the
-// directories above it. The records of directories are shared from now on, and must not be changed.
+// directories above it. The records of directories and of the parents of clones are shared from now
+// on, and must not be changed.
 func (v *View) cacheDirectories() {
 	if v.directories == nil {
-		v.directories = map[uint64]*fsmpb.Node{}
+		v.directories, v.parents = map[uint64]*fsmpb.Node{}, map[string]*ParentSnapshot{}
 	}
 }

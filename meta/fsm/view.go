@@ -12,12 +12,29 @@ import (
 type View struct{ *txn }
 
 func (tx *txn) file(id uint64, n *fsmpb.Node) *File {
-	f := &File{ID: id, Path: tx.pathOf(id), Node: n, Policy: tx.policy(id, n), Counts: tx.fileCounts(id),
+	f := &File{ID: id, Node: n, Policy: tx.policy(id, n), Counts: tx.fileCounts(id), Parent: tx.parentSnapshot(n),
 		Snapshots: tx.countSnapshots(id, n), Quotas: tx.quotas(id, n), Serving: tx.servingAttributes(n), UUID: tx.uuidOf(id, n)}
-	if s := tx.parent(n); s != nil {
-		f.Parent = &ParentSnapshot{s, tx.pathOf(s.File)}
+	if tx.directories != nil && id != Root { // n is as stored, and need not be decoded again
+		f.Path = tx.prefixOf(n.Parent) + n.Name
+	} else {
+		f.Path = tx.pathOf(id)
 	}
 	return f
+}
+
+func (tx *txn) parentSnapshot(n *fsmpb.Node) *ParentSnapshot {
+	if p := tx.parents[string(n.ParentSnapshot)]; p != nil {
+		return p
+	}
+	s := tx.parent(n)
+	if s == nil {
+		return nil
+	}
+	p := &ParentSnapshot{s, tx.pathOf(s.File)}
+	if tx.parents != nil && len(tx.parents) < maxCachedDirectories {
+		tx.parents[string(n.ParentSnapshot)] = p
+	}
+	return p
 }
 
 // Applied is the index of the last entry.

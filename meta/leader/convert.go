@@ -34,11 +34,22 @@ func attributesOut(a *fsmpb.Attributes) *metapb.Attributes {
 // infoNow is info with the chunks' present state, and without a holder whose lease has ended: the
 // record of such a holder stays until the next one opens the file, but it does not use the file.
 func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileInfo {
+	out := l.briefNow(v, f, a)
+	if addSettings(out, f); len(out.Conditions) > 0 {
+		out.Conditions = l.conditions(v, f.Path).Together()
+	}
+	return out
+}
+
+// briefNow is infoNow without the parts that are expensive in a long list (ListRequest.brief).
+func (l *Leader) briefNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileInfo {
 	f.Counts = a.on(f.Counts)
-	out := info(f)
+	out := briefInfo(f)
 	out.LostChunks = a.lost
 	if !f.Node.Directory {
-		out.Conditions = l.conditions(v, f.Path)
+		if all := l.conditions(v, f.Path); len(all) > 0 {
+			out.Conditions = []*metapb.Condition{{Severity: all[0].Severity}}
+		}
 	}
 	if !yields(f.Node.Holder) && l.leases.over(f.ID) {
 		out.Holder, out.HolderHost = "", ""
@@ -51,17 +62,29 @@ func (l *Leader) infoNow(v *fsm.View, f *fsm.File, a degradation) *metapb.FileIn
 
 // info describes a file or directory to clients.
 func info(f *fsm.File) *metapb.FileInfo {
+	out := briefInfo(f)
+	addSettings(out, f)
+	return out
+}
+
+// addSettings adds a file's own attributes and its revision.
+func addSettings(out *metapb.FileInfo, f *fsm.File) {
+	if out.Own, out.Revision = attributesOut(f.Node.Own), f.Revision(); !f.Node.Directory {
+		out.Own.ChunkSize = f.Node.ChunkSize
+	}
+}
+
+func briefInfo(f *fsm.File) *metapb.FileInfo {
 	out := &metapb.FileInfo{
-		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Own: attributesOut(f.Node.Own), Effective: attributesOut(f.Effective()),
+		Path: f.Path, Directory: f.Node.Directory, Size: f.Node.Size, Effective: attributesOut(f.Effective()),
 		Layers: f.Node.Layers, Epoch: f.Node.Epoch, Clean: f.Node.Clean, CreatedUnix: f.Node.Created,
 		Chunks: f.Counts.Chunks, DegradedChunks: f.Counts.Degraded, UnwritableChunks: f.Counts.Unwritable,
 		Losses: f.Node.Losses, LostBlocks: f.Node.LostBlocks, Identity: f.Identity(),
 	}
 	out.Capacity, out.Small, out.Link, out.Disk = f.Node.Capacity, f.Node.Small != 0, f.Node.Link, f.Node.Disk
-	out.Target, out.Revision = f.Node.Target, f.Revision()
+	out.Target = f.Node.Target
 	if !f.Node.Directory {
 		out.Id, out.Snapshots = f.ID, uint64(f.Snapshots)
-		out.Own.ChunkSize = f.Node.ChunkSize
 		out.Uuid, out.Labels = f.UUID, f.Node.Labels
 	}
 	if o := f.Parent; o != nil {

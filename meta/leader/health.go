@@ -33,8 +33,8 @@ type volumeHealth struct {
 	until time.Time
 }
 
-// conditions returns the conditions that hold for a volume.
-func (l *Leader) conditions(v *fsm.View, path string) []*metapb.Condition {
+// conditions returns the conditions that hold for a volume, the most severe first.
+func (l *Leader) conditions(v *fsm.View, path string) health.List {
 	c := &l.volumeHealth
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,7 +42,7 @@ func (l *Leader) conditions(v *fsm.View, path string) []*metapb.Condition {
 		c.of = l.health.Look(v).Of(health.Volume)
 		c.until = time.Now().Add(max(surveyInterval, time.Since(start)*surveyShare))
 	}
-	return c.of[strings.TrimPrefix(path, "/")].Together()
+	return c.of[strings.TrimPrefix(path, "/")]
 }
 
 // Watch adds a source to the cluster's health.

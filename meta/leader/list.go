@@ -32,8 +32,13 @@ func (l *Leader) List(_ context.Context, in *metapb.ListRequest) (*metapb.ListRe
 			files, err = v.List(in.Path, in.Recursive, maxList)
 		}
 		degraded := l.degradation(v)
-		for _, f := range files {
-			out.Files = append(out.Files, l.dated(l.infoNow(v, f, degraded[f.ID])))
+		out.Files = make([]*metapb.FileInfo, len(files))
+		for i, f := range files {
+			if in.Brief {
+				out.Files[i] = l.briefNow(v, f, degraded[f.ID])
+			} else {
+				out.Files[i] = l.dated(l.infoNow(v, f, degraded[f.ID]))
+			}
 		}
 		return err
 	})
