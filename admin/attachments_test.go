@@ -65,7 +65,11 @@ func TestAttachmentsFollowTheirVolumeAndBarOtherHosts(t *testing.T) {
 
 	ok(a.Attach(ctx, "renamed", admin.AttachOptions{ReadOnly: true}))
 	wantBarred(t, a, "renamed")
-	check(a.RemoveVolume(ctx, ok(a.PlanRemoveVolume(ctx, "renamed"))))
+	plan := ok(a.PlanRemoveVolume(ctx, "renamed"))
+	check(a.RemoveVolume(ctx, plan))
+	if notices := strings.Join(cluster.Notices(), "\n"); !strings.Contains(plan.Question(), "attached to host ") || !strings.Contains(notices, "still attached") {
+		t.Errorf("no warning in %q, or in %q", plan.Question(), notices)
+	}
 	wantStates(t, a, "")
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,8 +143,9 @@ func (c *Client) ResizeVolume(ctx context.Context, name string, bytes uint64) (v
 // RemoveVolumePlan is the removal of a volume with all its data, or of an empty directory.
 type RemoveVolumePlan struct {
 	Volume   views.Volume
-	Identity uint64 // distinguishes the volume from a later one of the same name
-	Force    bool   // the caller sets it to remove even a volume that is in use
+	Identity uint64   // distinguishes the volume from a later one of the same name
+	Attached []string // the hosts to which it is attached
+	Force    bool     // the caller sets it to remove even a volume that is in use
 	// Defer lets the caller remove a volume that has clones. Its name is free at once, and the data
 	// that the clones need is deleted with the last of them.
 	Defer bool
@@ -165,11 +167,19 @@ func (p *RemoveVolumePlan) Question() string {
 
 // Summary names the volume and what it holds: "db (10GiB, 64MiB allocated, 2 snapshots)".
 func (p *RemoveVolumePlan) Summary() string {
-	v, snapshots := p.Volume, ""
+	v, more := p.Volume, ""
 	if v.Snapshots > 0 {
-		snapshots = ", " + english.Count(v.Snapshots, "snapshot")
+		more = ", " + english.Count(v.Snapshots, "snapshot")
 	}
-	return fmt.Sprintf("%s (%s, %s allocated%s)", v.Name, size.Format(v.Size), size.Format(v.Allocated), snapshots)
+	if len(p.Attached) > 0 {
+		more += ", attached to " + p.AttachedHosts()
+	}
+	return fmt.Sprintf("%s (%s, %s allocated%s)", v.Name, size.Format(v.Size), size.Format(v.Allocated), more)
+}
+
+// AttachedHosts names the hosts to which the volume is attached.
+func (p *RemoveVolumePlan) AttachedHosts() string {
+	return english.Names("host", p.Attached, len(p.Attached))
 }
 
 // PlanRemoveVolume returns what removing a volume or directory would destroy.
@@ -182,7 +192,13 @@ func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolu
 	if err != nil {
 		return nil, c.Explain(path[1:], err)
 	}
-	return &RemoveVolumePlan{Volume: views.NewVolume(file), Identity: file.GetIdentity()}, nil
+	p := &RemoveVolumePlan{Volume: views.NewVolume(file), Identity: file.GetIdentity()}
+	for _, a := range file.GetSharing().GetAttachments() {
+		if a.GetState() == metapb.Attachment_ATTACHED {
+			p.Attached = append(p.Attached, cmp.Or(a.GetHost().GetShown(), a.GetHost().GetName()))
+		}
+	}
+	return p, nil
 }
 
 // RemoveVolume removes the planned volume, and no other of the same name.
@@ -196,6 +212,8 @@ func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
 		return Errorf(NotFound, "%s was deleted by another user in the meantime", p.Volume.Name)
 	case errors.Is(err, errContended):
 		return Errorf(Unavailable, "%s: %w", p.Volume.Name, err)
+	case err == nil && len(p.Attached) > 0:
+		c.notify(Warning, "%s was still attached to %s", p.Volume.Name, p.AttachedHosts())
 	}
 	return c.Explain(p.Volume.Name, err)
 }
