@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
+	"slices"
 
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
@@ -23,7 +25,8 @@ const MaxIdempotencyKey = 255
 // create calls operations with the context that it receives. It runs again after an error or a
 // crash, and may run on several hosts at once. An operation that has taken effect then returns its
 // first result, provided that its arguments are the same (see NewUUID). The response is stored in
-// the metadata, so it must not contain a secret. replayed is true if another call has stored it.
+// the metadata, so it must not contain a secret. replayed is true if it is not the one that this
+// call has created. A response above fsm.MaxResponse is not stored, so each repeat runs create.
 func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
 	create func(context.Context) ([]byte, error)) (response []byte, replayed bool, err error) {
 	if create == nil {
@@ -32,7 +35,7 @@ func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
 	if len(key) == 0 || len(key) > MaxIdempotencyKey {
 		return nil, false, Errorf(Invalid, "an idempotency key must have 1 to %d bytes", MaxIdempotencyKey)
 	}
-	claim := &metapb.ClaimKeyRequest{Key: shortHash([]byte(tokenOf(ctx).ID + "/" + key)), Digest: shortHash(request), Nonce: randomBytes(fsm.ClaimSize)}
+	claim := &metapb.ClaimKeyRequest{Key: claimKeyOf(tokenOf(ctx).ID, key), Digest: shortHash(request), Nonce: randomBytes(fsm.ClaimSize)}
 	record, err := c.claimKey(ctx, claim)
 	if err != nil || record.Complete {
 		return record.GetResponse(), err == nil, err
@@ -45,9 +48,30 @@ func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
 		}
 		return nil, false, err
 	}
+	if len(response) > fsm.MaxResponse { // the results of its operations stay recorded instead
+		return response, false, nil
+	}
 	record, err = callAutomation(ctx, c, "idempotency keys", metapb.AutomationClient.CompleteKey,
 		&metapb.CompleteKeyRequest{Key: claim.Key, Nonce: record.Nonce, Response: response})
-	return record.GetResponse(), false, c.Explain("store the response", err)
+	return record.GetResponse(), err == nil && !bytes.Equal(record.Response, response), c.Explain("store the response", err)
+}
+
+// Once returns what find returns. Within Idempotent, every attempt gets the first successful result
+// for the same purpose, even after the request itself has changed what find would return.
+func (c *Client) Once(ctx context.Context, purpose string, find func() ([]byte, error)) ([]byte, error) {
+	if find == nil {
+		return nil, errMissing("function")
+	}
+	if !hasKey(ctx) {
+		return find()
+	}
+	result, _, err := c.Idempotent(ctx, NewUUID(ctx, "once "+purpose).String(), nil, func(context.Context) ([]byte, error) { return find() })
+	return result, err
+}
+
+// claimKeyOf begins the key of a record with its owner, by which the space for keys is shared.
+func claimKeyOf(token, key string) []byte {
+	return slices.Concat(shortHash([]byte(token))[:fsm.ClaimOwnerSize], shortHash([]byte(token + "/" + key))[fsm.ClaimOwnerSize:])
 }
 
 func (c *Client) claimKey(ctx context.Context, claim *metapb.ClaimKeyRequest) (*metapb.KeyRecord, error) {

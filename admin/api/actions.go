@@ -8,6 +8,32 @@ import (
 	"pstorage/admin/views"
 )
 
+// volumeToActOn is volumeToChange for a POST, which can have an idempotency key. If the action
+// invalidates the request's own ETag or name, all attempts act on what the first one has found. The
+// result then has only the fields that identify the volume.
+func (c *caller) volumeToActOn(ctx context.Context, in VolumeChange, renames bool) (context.Context, views.Volume, error) {
+	if in.any() && !renames {
+		return c.volumeToChange(ctx, in)
+	}
+	type identity struct {
+		Name, UUID   string
+		ID, Revision uint64
+	}
+	found, err := once(ctx, c, "volume", func() (identity, error) {
+		_, v, err := c.volumeToChange(ctx, in)
+		return identity{v.Name, v.UUID, v.ID, v.Revision}, err
+	})
+	v := views.Volume{Name: found.Name, UUID: found.UUID, ID: found.ID, Revision: found.Revision}
+	if err == nil && !c.scope.holds(v.Name) { // the token's directory has been renamed since
+		err = errChanged
+	}
+	if err != nil {
+		return nil, v, err
+	}
+	ctx, err = in.on(ctx, v)
+	return ctx, v, err
+}
+
 // ResizeRequest enlarges a volume.
 type ResizeRequest struct {
 	Size uint64 `json:"size" doc:"A multiple of 512, and at least the current size."`
@@ -17,7 +43,7 @@ func (c *caller) resizeVolume(ctx context.Context, in *struct {
 	VolumeChange
 	Body ResizeRequest
 }) (*tagged[Volume], error) {
-	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	ctx, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
 	if err == nil {
 		v, err = c.admin.ResizeVolume(ctx, v.Name, in.Body.Size)
 	}
@@ -33,15 +59,22 @@ func (c *caller) renameVolume(ctx context.Context, in *struct {
 	VolumeChange
 	Body RenameRequest
 }) (*tagged[Volume], error) {
-	change, v, err := c.volumeToChange(ctx, in.VolumeChange)
-	name, invalid := c.scope.newName(in.Body.Name)
-	if err = cmp.Or(invalid, err); err == nil && name != v.Name {
-		err = c.admin.RenameVolume(change, v.Name, name)
+	name, err := c.scope.newVolumeName(in.Body.Name)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		v, err = c.volume(ctx, v.UUID)
+	change, v, err := c.volumeToActOn(ctx, in.VolumeChange, true)
+	if err != nil {
+		return nil, err
 	}
-	return c.volumeReply(v), err
+	var failure error
+	if name != v.Name {
+		failure = c.admin.RenameVolume(change, v.Name, name)
+	}
+	if v, err = c.volume(ctx, v.UUID); err == nil && v.Name == name { // perhaps by another attempt
+		failure = nil
+	}
+	return c.volumeReply(v), cmp.Or(failure, err)
 }
 
 // RollbackRequest discards what was written to a volume since its most recent snapshot.
@@ -53,7 +86,7 @@ func (c *caller) rollBackVolume(ctx context.Context, in *struct {
 	VolumeChange
 	Body RollbackRequest
 }) (*tagged[Volume], error) {
-	change, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	change, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
 	if err != nil {
 		return nil, err
 	}
@@ -65,7 +98,7 @@ func (c *caller) rollBackVolume(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	if s.Volume != v.Name {
+	if s.Volume != v.Name || s.Kept {
 		return nil, problem(admin.Invalid, "%q is not a snapshot of %q", given, v.Name)
 	}
 	v, err = c.admin.Rollback(change, &admin.RollbackPlan{Snapshot: s, Volume: v})
@@ -73,7 +106,7 @@ func (c *caller) rollBackVolume(ctx context.Context, in *struct {
 }
 
 func (c *caller) flattenVolume(ctx context.Context, in *struct{ VolumeChange }) (*located[Task], error) {
-	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	ctx, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +126,7 @@ func (c *caller) cloneVolume(ctx context.Context, in *struct {
 	VolumeChange
 	Body CloneRequest
 }) (*created[Volume], error) {
-	ctx, v, err := c.volumeToChange(ctx, in.VolumeChange)
+	ctx, v, err := c.volumeToActOn(ctx, in.VolumeChange, false)
 	if err = cmp.Or(err, checkUnambiguous(v)); err != nil {
 		return nil, err
 	}
@@ -112,7 +145,7 @@ func (c *caller) cloneSnapshot(ctx context.Context, in *struct {
 }
 
 func (c *caller) clone(ctx context.Context, source string, r CloneRequest) (*created[Volume], error) {
-	name, err := c.scope.newName(r.Name)
+	name, err := c.scope.newVolumeName(r.Name)
 	values, invalid := r.values(c.scope)
 	if err = cmp.Or(err, invalid); err != nil {
 		return nil, err

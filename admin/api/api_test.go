@@ -19,6 +19,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"
 )
@@ -96,6 +97,7 @@ func TestBadRequestsGetProblems(t *testing.T) {
 	} {
 		root.send(request).fails(code)
 	}
+	root.send(`PATCH /volumes/a {"replicas_norm":4294967298}`).fails(admin.Invalid).has("4294967298 of replicas_norm is out of range").lacks("Go struct")
 	root.do("GET /volumes/a").has(`"tier":0`)
 	if allowed := root.send("PUT /volumes/a").Header().Get("Allow"); allowed != "GET, PATCH, DELETE" {
 		t.Errorf("Allow: %s", allowed)
@@ -217,15 +219,108 @@ func (r racingTargets) SetTarget(ctx context.Context, in *targetpb.SetTargetRequ
 	return r.TargetsClient.SetTarget(ctx, in, o...)
 }
 
+func (r racingTargets) AddLun(ctx context.Context, in *targetpb.AddLunRequest, o ...grpc.CallOption) (*targetpb.Target, error) {
+	r.before()
+	return r.TargetsClient.AddLun(ctx, in, o...)
+}
+
+func (r racingTargets) StartTarget(ctx context.Context, in *targetpb.StartTargetRequest, o ...grpc.CallOption) (*targetpb.Target, error) {
+	r.before()
+	return r.TargetsClient.StartTarget(ctx, in, o...)
+}
+
+func (r racingTargets) StopTarget(ctx context.Context, in *targetpb.StopTargetRequest, o ...grpc.CallOption) (*targetpb.StopTargetReply, error) {
+	r.before()
+	return r.TargetsClient.StopTarget(ctx, in, o...)
+}
+
 func TestAConcurrentChangeOfATargetIsNotOverwritten(t *testing.T) {
 	s := newSite(t, 0)
 	root := s.administrator()
-	etag := root.do(`POST /targets {"name":"t","portals":["127.0.0.1:3260"]}`).etag()
+	root.do(createA)
+	root.do(`POST /targets {"name":"t","portals":["127.0.0.1:3260"]}`)
+	var comment string
 	slow := New(Config{Admin: s.NewClient(func(conn *admin.Conn) {
-		conn.Targets = racingTargets{conn.Targets, func() { root.do(`PATCH /targets/t {"comment":"first"}`) }}
+		conn.Targets = racingTargets{conn.Targets, func() { root.do(`PATCH /targets/t {"comment":"` + comment + `"}`) }}
 	})})
-	root.via(slow).send(`PATCH /targets/t {"comment":"second"}`, "If-Match", etag).fails(admin.Changed)
-	root.do("GET /targets/t").has("first")
+	for i, request := range []string{`PATCH /targets/t {"comment":"late"}`, `POST /targets/t/luns {"lun":1,"volume":"a"}`,
+		"POST /targets/t/start", "POST /targets/t/stop"} {
+		comment = fmt.Sprint("first", i)
+		root.via(slow).send(request, "If-Match", root.do("GET /targets/t").etag()).fails(admin.Changed)
+		root.do("GET /targets/t").has(comment, `"luns":[]`, `"state":"stopped"`)
+	}
+	root.do(`POST /targets/t/luns {"lun":1,"volume":"a"}`, "If-Match", root.do("GET /targets/t").etag())
+}
+
+// racingExports calls a function before each change of an export.
+type racingExports struct {
+	metapb.MetaClient
+	before func()
+}
+
+func (r racingExports) SetExport(ctx context.Context, in *metapb.SetExportRequest, o ...grpc.CallOption) (*metapb.Export, error) {
+	r.before()
+	return r.MetaClient.SetExport(ctx, in, o...)
+}
+
+func (r racingExports) DeleteExport(ctx context.Context, in *metapb.DeleteExportRequest, o ...grpc.CallOption) (*metapb.DeleteExportReply, error) {
+	r.before()
+	return r.MetaClient.DeleteExport(ctx, in, o...)
+}
+
+func TestAConcurrentChangeOfAnExportIsNotOverwritten(t *testing.T) {
+	s := newSite(t, 0)
+	root, meanwhile := s.administrator(), `POST /exports {"source":"a","clients":["unix"]}`
+	root.do(createA)
+	slow := root.via(New(Config{Admin: s.NewClient(func(conn *admin.Conn) { conn.Meta = racingExports{conn.Meta, func() { root.do(meanwhile) }} })}))
+	slow.send(`POST /exports {"source":"a"}`).fails(admin.Exists)
+	root.do("GET /exports/a").has("unix")
+	for i, request := range []string{"PUT /exports/a {}", "DELETE /exports/a"} {
+		meanwhile = fmt.Sprintf(`PUT /exports/a {"clients":["cert:%d"]}`, i)
+		slow.send(request, "If-Match", root.do("GET /exports/a").etag()).fails(admin.Changed)
+		root.do("GET /exports/a").has(fmt.Sprint("cert:", i))
+	}
+}
+
+func TestANameCannotPassForAUUID(t *testing.T) {
+	s := newSite(t, 0)
+	root := s.administrator()
+	id := decode[Volume](root.do(createA)).UUID
+	for _, request := range []string{`POST /volumes {"name":"$N","size":512}`, `POST /volumes/a/rename {"name":"/$N"}`, `POST /volumes/a/clone {"name":"$N"}`} {
+		root.send(strings.ReplaceAll(request, "$N", id)).fails(admin.Invalid).has("cannot be a UUID")
+	}
+	root.do(`POST /directories {"name":"d"}`)
+	root.do(`POST /volumes {"name":"d/` + id + `","size":512}`)
+	ok(s.Admin.CreateVolume(t.Context(), id, admin.VolumeOptions{Size: 512}))
+	root.do("GET /volumes/%2F" + id).has(`"name":"` + id)
+}
+
+func TestAnAttachedVolumeIsDeletedOnlyByForce(t *testing.T) {
+	s := newSite(t, 0)
+	root := s.administrator()
+	root.do(createA)
+	ok(s.Admin.Attach(t.Context(), "a", admin.AttachOptions{}))
+	root.send("DELETE /volumes/a").fails(inUse).has("attached to host ")
+	root.do("DELETE /volumes/a?force=true")
+}
+
+func TestTheLimitOfTasksIsRetryable(t *testing.T) {
+	s := newSite(t, 1)
+	root := s.administrator()
+	root.do(createA)
+	root.do(`POST /snapshots {"volume":"a","name":"s"}`)
+	var names, ids []string
+	for i := range fsm.MaxTasksOfToken + 1 {
+		names = append(names, fmt.Sprint("c", i))
+	}
+	ok(s.Admin.Clone(t.Context(), "a@s", names, nil))
+	for _, name := range names[1:] {
+		ids = append(ids, decode[Task](root.do("POST /volumes/"+name+"/flatten")).ID)
+	}
+	root.send("POST /volumes/c0/flatten").fails(rateLimited).has(`"retryable":true`, "unfinished tasks")
+	if got := views.Map(all[Task](root, "/tasks?limit=7"), func(t Task) string { return t.ID }); !slices.Equal(got, ids) {
+		t.Errorf("tasks are listed in the order %q", got)
+	}
 }
 
 func TestPagesHaveEachItemOnce(t *testing.T) {

@@ -33,6 +33,14 @@ type Condition struct {
 	Advice    string   `json:"advice,omitempty"`
 }
 
+// kind converts a kind of objects. The command line's JSON keeps its released term for a directory.
+func kind(released string) string {
+	if released == health.Folder {
+		return "directory"
+	}
+	return released
+}
+
 // MetadataServer is a member of the quorum.
 type MetadataServer struct {
 	ID      uint64 `json:"id"`
@@ -57,7 +65,7 @@ func (c *caller) getStatus(ctx context.Context, _ *struct{}) (*reply[Status], er
 	return &reply[Status]{Status{
 		Cluster: s.Cluster, ClusterID: s.ClusterID, Health: s.Health, Chunks: s.Chunks,
 		Conditions: views.Map(s.Conditions, func(c views.Condition) Condition {
-			return Condition{c.Condition, c.Severity, c.Kind, c.Objects, c.Summary, c.Advice}
+			return Condition{c.Condition, c.Severity, kind(c.Kind), c.Objects, c.Summary, c.Advice}
 		}),
 		MetadataServers: views.Map(s.MDS, func(m views.MDS) MetadataServer {
 			return MetadataServer{m.ID, m.Address, m.Status, m.Leader, m.Version}
@@ -119,7 +127,7 @@ type Event struct {
 	System   string    `json:"system"`
 	Severity string    `json:"severity" doc:"info, warning or error."`
 	Event    string    `json:"event" doc:"A name that never changes."`
-	Kind     string    `json:"kind,omitempty" doc:"The kind of the objects."`
+	Kind     string    `json:"kind,omitempty" doc:"The kind of the objects, such as volume or directory."`
 	Objects  []string  `json:"objects" doc:"Only some of them if there are many."`
 	Ended    bool      `json:"ended" doc:"The event reports the end of a condition."`
 	Message  string    `json:"message,omitempty" doc:"Absent for a confined token."`
@@ -130,7 +138,7 @@ type Event struct {
 // message, because one event can cover the volumes of several directories.
 func (s scope) event(e views.Event) (_ Event, visible bool) {
 	out := Event{Number: e.Number, Time: e.Time, System: e.System, Severity: e.Severity, Event: e.Event,
-		Kind: e.Kind, Objects: s.filter(e.Objects), Ended: e.Ended}
+		Kind: kind(e.Kind), Objects: s.filter(e.Objects), Ended: e.Ended}
 	if s.confined() {
 		return out, len(out.Objects) > 0 && (e.Kind == health.Volume || e.Kind == health.Folder)
 	}
@@ -149,6 +157,9 @@ func (c *caller) listEvents(ctx context.Context, in *struct {
 	}
 	var events []Event
 	for _, e := range all {
+		if c.scope.confined() && (e.Number <= c.token.EventsAfter || e.Time.Before(c.token.EventsSince)) {
+			continue // it can be about an earlier directory of the same name
+		}
 		if event, visible := c.scope.event(e); visible {
 			events = append(events, event)
 		}

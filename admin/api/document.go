@@ -77,7 +77,7 @@ func by[In, Out any](serve func(*caller, context.Context, *In) (*Out, error)) ha
 			if err == nil {
 				return out, nil
 			}
-			p := problemOf(err, c.scope.confined())
+			p := problemOf(err, c.scope)
 			if p.Detail != err.Error() || p.Code == string(admin.Failed) {
 				a.log.Info("API request failed", "operation", op.OperationID, "token", c.token.Name, "error", err)
 			}
@@ -107,7 +107,7 @@ func (a adapter) Handle(op *huma.Operation, handle func(huma.Context)) {
 	serve := func(w http.ResponseWriter, r *http.Request) { handle(humago.NewContext(op, r, w)) }
 	a.mux.HandleFunc(op.Method+" "+Prefix+op.Path, func(w http.ResponseWriter, r *http.Request) {
 		if err := a.guard(needs, w, r, serve); err != nil {
-			problemOf(err, true).write(w)
+			problemOf(err, noScope).write(w)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func (a *API) register() {
 	a.mux.HandleFunc("GET "+Prefix+documentPath, func(w http.ResponseWriter, _ *http.Request) {
 		content, err := encode()
 		if err != nil {
-			problemOf(err, true).write(w)
+			problemOf(err, noScope).write(w)
 			return
 		}
 		w.Header().Set("Content-Type", jsonType)

@@ -69,13 +69,16 @@ func (c *caller) export(ctx context.Context, name string) (views.NBDExport, erro
 	return views.NBDExport{}, cmp.Or[error](err, notFound("export", name))
 }
 
-// exportToChange is export for a request that changes or deletes it.
-func (c *caller) exportToChange(ctx context.Context, name string, condition Conditional) (views.NBDExport, error) {
+// exportToChange returns an export, and the context in which to change or delete it.
+func (c *caller) exportToChange(ctx context.Context, name string, condition Conditional) (context.Context, views.NBDExport, error) {
 	e, err := c.export(ctx, name)
 	if err != nil {
-		return e, err
+		return nil, e, err
 	}
-	return e, cmp.Or(c.checkAddress(e.Address), condition.check(exportReply(e).ETag))
+	if !condition.any() {
+		ctx = admin.If(ctx, admin.Condition{Export: e.Name, Revision: e.Revision})
+	}
+	return ctx, e, cmp.Or(c.checkAddress(e.Address), condition.check(exportReply(e).ETag))
 }
 
 // checkAddress reserves exports with an address for administrators, since a host configures that
@@ -110,19 +113,20 @@ func (c *caller) createExport(ctx context.Context, in *body[CreateExportRequest]
 	if err != nil {
 		return nil, err
 	}
+	absent := admin.If(ctx, admin.Condition{Export: name}) // ExportNBD would replace the restrictions of another
+	switch out, err := c.setExport(absent, name, source, in.Body.ExportSettings); {
+	case err == nil:
+		return out.at("exports", name), nil
+	case admin.CodeOf(err) != admin.Changed:
+		return nil, err
+	}
 	switch e, err := c.export(ctx, name); {
 	case err == nil && e.Of() == source && in.Body.describe(e):
 		return exportReply(e).at("exports", name), nil
-	case err == nil: // ExportNBD would replace its restrictions
-		return nil, problem(admin.Exists, "export %q already exists", name)
-	case !isNotFound(err):
+	case err != nil && !isNotFound(err):
 		return nil, err
 	}
-	out, err := c.setExport(ctx, name, source, in.Body.ExportSettings)
-	if err != nil {
-		return nil, err
-	}
-	return out.at("exports", name), nil
+	return nil, problem(admin.Exists, "export %q already exists", name)
 }
 
 func (s ExportSettings) describe(e views.NBDExport) bool {
@@ -135,7 +139,7 @@ func (c *caller) replaceExport(ctx context.Context, in *struct {
 	Conditional
 	Body ReplaceExportRequest
 }) (*tagged[Export], error) {
-	e, err := c.exportToChange(ctx, in.Export, in.Conditional)
+	ctx, e, err := c.exportToChange(ctx, in.Export, in.Conditional)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +161,7 @@ func (c *caller) deleteExport(ctx context.Context, in *struct {
 	ExportPath
 	Conditional
 }) (*struct{}, error) {
-	e, err := c.exportToChange(ctx, in.Export, in.Conditional)
+	ctx, e, err := c.exportToChange(ctx, in.Export, in.Conditional)
 	if err == nil {
 		_, err = c.admin.UnexportNBD(ctx, e.Name)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/http"
 
 	"pstorage/admin"
@@ -22,6 +23,7 @@ type recording struct {
 	Status  int         `json:"status"`
 	Headers http.Header `json:"headers"`
 	Body    string      `json:"body"`
+	Attempt uint64      `json:"attempt"` // random, so that an attempt recognizes the equal response of another as a replay
 }
 
 func (r *recording) Header() http.Header    { return r.Headers }
@@ -38,7 +40,7 @@ var errNotKept = errors.New("the response is an error")
 // the same response.
 func (a *API) serveOnce(key string, content []byte, w http.ResponseWriter, r *http.Request, serve http.HandlerFunc) error {
 	request := fmt.Appendf(nil, "%s\n%s\n%s", r.URL.RequestURI(), r.Header.Get("If-Match"), canonical(content))
-	response := &recording{Status: http.StatusOK, Headers: http.Header{}}
+	response := &recording{Status: http.StatusOK, Headers: http.Header{}, Attempt: rand.Uint64()}
 	kept, replayed, err := a.admin.Idempotent(r.Context(), key, request, func(ctx context.Context) ([]byte, error) {
 		switch serve(response, r.WithContext(ctx)); {
 		case response.Status == http.StatusServiceUnavailable: // the code spares the client a second timeout
@@ -61,6 +63,23 @@ func (a *API) serveOnce(key string, content []byte, w http.ResponseWriter, r *ht
 	w.WriteHeader(response.Status)
 	_, _ = w.Write([]byte(response.Body)) // fails only if the client has disconnected
 	return nil
+}
+
+// once returns the result of a lookup. Under an idempotency key, every attempt gets the first
+// result. Otherwise an attempt would fail on the change that another one has made, until that has
+// stored its response.
+func once[T any](ctx context.Context, c *caller, purpose string, find func() (T, error)) (result T, _ error) {
+	kept, err := c.admin.Once(ctx, purpose, func() ([]byte, error) {
+		found, err := find()
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(found)
+	})
+	if err == nil {
+		err = json.Unmarshal(kept, &result)
+	}
+	return result, err
 }
 
 // canonical removes the differences of spacing and key order from JSON.

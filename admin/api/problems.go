@@ -1,12 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -75,7 +77,7 @@ func notFound(kind, name string) *Problem {
 
 // isNotFound accepts both problems and the errors of package admin.
 func isNotFound(err error) bool {
-	return err != nil && problemOf(err, false).Code == string(admin.NotFound)
+	return err != nil && problemOf(err, "").Code == string(admin.NotFound)
 }
 
 func (p *Problem) Error() string { return p.Detail }
@@ -116,13 +118,16 @@ func (p *Problem) write(w http.ResponseWriter) {
 	_ = json.NewEncoder(w).Encode(p) // fails only if the client has disconnected
 }
 
+// outOfRange matches the message of encoding/json for a number that does not fit its field.
+var outOfRange = regexp.MustCompile(`^json: cannot unmarshal number (\S+) into Go struct field \S*\.(\w+) of type .*`)
+
 // requestProblem replaces huma.NewError, which reports requests that do not match the document.
 func requestProblem(status int, message string, causes ...error) huma.StatusError {
 	const maxCauses = 10
 	var texts []string
 	for _, cause := range causes[:min(len(causes), maxCauses)] {
 		if detail, ok := errors.AsType[*huma.ErrorDetail](cause); ok {
-			texts = append(texts, detail.Location+": "+detail.Message)
+			texts = append(texts, detail.Location+": "+outOfRange.ReplaceAllString(detail.Message, "the value $1 of $2 is out of range"))
 		} else if cause != nil {
 			texts = append(texts, cause.Error())
 		}
@@ -142,7 +147,7 @@ var refusals = []struct {
 	reason error
 	code   admin.Code
 }{
-	{fsm.ErrQuota, quotaExceeded},
+	{fsm.ErrQuota, quotaExceeded}, {fsm.ErrTooManyTasks, rateLimited},
 	{fsm.ErrCloned, inUse}, {fsm.ErrNotEmpty, inUse}, {fsm.ErrInUse, inUse},
 	{fsm.ErrProtected, admin.Refused}, {fsm.ErrTooMany, admin.Refused}, {fsm.ErrTooDeep, admin.Refused},
 	{fsm.ErrHasSnapshots, admin.Refused}, {fsm.ErrFlattening, admin.Refused}, {fsm.ErrNotFlattening, admin.Refused},
@@ -157,9 +162,27 @@ var summaries = map[admin.Code]string{
 	admin.Failed:      "the operation failed; ask the administrator for the reason",
 }
 
-// problemOf converts the error of an operation. If discreet is set, the result repeats only those
+// noScope contains no name. It stands for a caller whose token is not known.
+const noScope scope = "/"
+
+// quotaMessage matches the end of a message from fsm.QuotaError, and the directory in it.
+var quotaMessage = regexp.MustCompile(`(?s)^.*(` + fsm.ErrQuota.Error() + `: cannot add [^/]* to directory )/(.*)(, which uses [^/]*)$`)
+
+// quotaDetail returns the figures of an exceeded quota, unless its directory is outside the scope.
+func (s scope) quotaDetail(message string) string {
+	m := quotaMessage.FindStringSubmatch(message)
+	switch {
+	case m != nil && s.contains(m[2]):
+		return m[1] + cmp.Or(m[2], "/") + m[3]
+	case s.confined():
+		return "quota exceeded in a directory above that of the token; ask the administrator to raise it"
+	}
+	return message
+}
+
+// problemOf converts the error of an operation. For a confined token, the result repeats only those
 // messages of the cluster that are about the request's own arguments.
-func problemOf(err error, discreet bool) *Problem {
+func problemOf(err error, s scope) *Problem {
 	if p, ok := errors.AsType[*Problem](err); ok {
 		return p
 	}
@@ -179,7 +202,9 @@ func problemOf(err error, discreet bool) *Problem {
 			break
 		}
 	}
-	if discreet && summary != "" {
+	if code == quotaExceeded {
+		detail = s.quotaDetail(detail)
+	} else if s.confined() && summary != "" {
 		detail = summary
 	}
 	return problem(code, "%s", detail)

@@ -13,7 +13,8 @@ import (
 // scope is the directory to which a token is confined, without a leading slash. It is empty for a
 // token that is not confined.
 //
-// Comparing names is sufficient, because the metadata servers resolve neither ".." nor links.
+// Comparing names is sufficient, because the metadata servers resolve neither ".." nor links, and
+// a directory inherits nothing from an earlier one of the same name (meta/fsm/directories.go).
 type scope string
 
 func (s scope) confined() bool { return s != "" }
@@ -41,9 +42,13 @@ func (s scope) name(given string) (string, error) {
 		}
 	}
 	if !s.contains(name) {
-		return "", problem(forbidden, "%q is outside the directory %q, to which the token is confined", name, s)
+		return "", s.outside(name)
 	}
 	return name, nil
+}
+
+func (s scope) outside(name string) error {
+	return problem(forbidden, "%q is outside the directory %q, to which the token is confined", name, s)
 }
 
 // newName is name for an object that is created or renamed.
@@ -61,6 +66,16 @@ func (s scope) newName(given string) (string, error) {
 	return name, s.checkBelow(name)
 }
 
+// newVolumeName is newName for a volume. Requests try a UUID before a name, so a name of that form
+// could address another volume.
+func (s scope) newVolumeName(given string) (string, error) {
+	name, err := s.newName(given)
+	if err == nil && isUUID(name) {
+		return "", problem(admin.Invalid, "invalid name %q: a name in the root directory cannot be a UUID; add a prefix, or use a directory", given)
+	}
+	return name, err
+}
+
 // checkBelow refuses changes of the scope's own directory, whose quota and attributes limit the
 // token.
 func (s scope) checkBelow(name string) error {
@@ -72,7 +87,10 @@ func (s scope) checkBelow(name string) error {
 
 // directory is name for an optional directory. The default is the whole scope.
 func (s scope) directory(given string) (string, error) {
-	if given == "" || given == "/" && !s.confined() {
+	switch {
+	case given == "/" && s.confined():
+		return "", s.outside(given)
+	case given == "" || given == "/":
 		return string(s), nil
 	}
 	return s.name(given)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pstorage/admin"
 	"pstorage/admin/views"
@@ -146,4 +147,77 @@ func TestAConfinedTokenSeesOnlyItsPartOfAnEvent(t *testing.T) {
 			t.Errorf("%+v is hidden from a token that is not confined", e)
 		}
 	}
+}
+
+// A mount is the only way to rename a directory.
+func (s *site) renameDirectory(from, to string) {
+	ok(ok(s.Admin.Conn()).Client.Rename(s.t.Context(), &metapb.RenameRequest{Folder: fsm.Root, Name: from, NewFolder: fsm.Root, NewName: to}))
+}
+
+// awaitEvent waits until a token sees an event with a text.
+func (u user) awaitEvent(text string) response {
+	u.t.Helper()
+	for range 600 {
+		if r := u.do("GET /events?limit=1000"); strings.Contains(r.Body.String(), text) {
+			return r
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	u.t.Fatalf("no event has %s", text)
+	return response{}
+}
+
+func TestATenantInheritsNothingWithTheNameOfADirectory(t *testing.T) {
+	for _, how := range []string{"delete", "rename"} {
+		t.Run(how, func(t *testing.T) {
+			s := newSite(t, 1)
+			root, former := s.administrator(), s.user("former", admin.RoleProvisioner, "d")
+			former.do(`POST /volumes {"name":"d/secret","size":512}`)
+			kept := decode[Snapshot](former.do(`POST /snapshots {"volume":"d/secret"}`)).UUID
+			task := decode[Task](former.do("POST /volumes/d%2Fsecret/flatten")).ID
+			former.do("DELETE /volumes/d%2Fsecret?keep_snapshots=true")
+			former.do("GET /snapshots").has(`"volume":"d/secret","volume_deleted":true`)
+			if how == "delete" {
+				root.do("DELETE /directories/d")
+			} else {
+				s.renameDirectory("d", "moved")
+			}
+
+			next := s.user("next", admin.RoleProvisioner, "d")
+			next.do(`POST /volumes {"name":"d/own","size":512}`)
+			next.do("GET /snapshots").lacks(kept)
+			next.do("GET /tasks").lacks("secret")
+			next.send("GET /tasks/" + task).fails(admin.NotFound)
+			next.send("POST /snapshots/" + kept + `/clone {"name":"d/stolen"}`).fails(admin.NotFound)
+			next.awaitEvent("d/own").lacks("secret")
+
+			if how == "delete" {
+				former.send("GET /volumes").fails(admin.Unauthenticated)
+				root.do("GET /snapshots/" + kept).has(`"volume":"d:secret"`)
+				root.awaitEvent("API token former was revoked")
+			} else {
+				former.send("GET /volumes/d%2Fown").fails(forbidden)
+				former.do("POST /snapshots/" + kept + `/clone {"name":"moved/restored"}`)
+				former.do("GET /tasks/" + task).has("moved/secret")
+			}
+		})
+	}
+}
+
+func TestOnlyAKeptSnapshotHasADeletedVolume(t *testing.T) {
+	root := newSite(t, 1).administrator()
+	root.do(`POST /volumes {"name":"v (deleted)","size":512}`)
+	root.do(`POST /snapshots {"volume":"v (deleted)"}`).has(`"volume":"v (deleted)"`).lacks("volume_deleted")
+}
+
+func TestQuotaErrorsHaveTheFiguresThatTheTokenMaySee(t *testing.T) {
+	_, root, tenant := tenants(t)
+	const want = `"detail":"quota exceeded: cannot add 5MiB to directory top/own, which uses 1MiB of its quota of 4MiB"`
+	id := decode[Snapshot](tenant.do(`POST /snapshots {"volume":"top/own/v"}`)).UUID
+	for _, u := range []user{root, tenant} {
+		u.send("POST /snapshots/" + id + `/clone {"name":"top/own/c","size":5242880}`).fails(quotaExceeded).has(want)
+	}
+	tenant.send("GET /volumes?directory=/").fails(forbidden)
+	root.awaitEvent(`"event":"quota-set","kind":"directory"`).lacks("folder")
+	root.do("GET /status").lacks("folder")
 }

@@ -10,24 +10,29 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/meta/fsm"
 )
 
 // Snapshot is a read-only state of a volume.
 type Snapshot struct {
-	UUID        string       `json:"uuid"`
-	Volume      string       `json:"volume"`
-	Name        string       `json:"name,omitempty"`
-	Description string       `json:"description,omitempty"`
-	Size        uint64       `json:"size" doc:"The size of the volume when the snapshot was taken."`
-	Protected   bool         `json:"protected" doc:"It cannot be deleted."`
-	Current     bool         `json:"current" doc:"The current data of the volume began as this snapshot."`
-	Labels      views.Labels `json:"labels,omitempty"`
-	Clones      []string     `json:"clones,omitempty" doc:"The volumes that read from it, except those outside the directory of a confined token."`
-	Created     time.Time    `json:"created,omitzero"`
+	UUID          string       `json:"uuid"`
+	Volume        string       `json:"volume"`
+	VolumeDeleted bool         `json:"volume_deleted,omitempty" doc:"The snapshot has outlived its volume, whose name another volume can have. Address it by its UUID."`
+	Name          string       `json:"name,omitempty"`
+	Description   string       `json:"description,omitempty"`
+	Size          uint64       `json:"size" doc:"The size of the volume when the snapshot was taken."`
+	Protected     bool         `json:"protected" doc:"It cannot be deleted."`
+	Current       bool         `json:"current" doc:"The current data of the volume began as this snapshot."`
+	Labels        views.Labels `json:"labels,omitempty"`
+	Clones        []string     `json:"clones,omitempty" doc:"The volumes that read from it, except those outside the directory of a confined token."`
+	Created       time.Time    `json:"created,omitzero"`
 }
 
 func (c *caller) newSnapshot(s views.Snapshot) Snapshot {
-	return Snapshot{s.UUID, s.Volume, s.Name, s.Description, s.Size, s.Protected, s.Current, s.Labels, c.scope.filter(s.Clones), s.CreatedAt}
+	if s.Kept {
+		s.Volume = strings.TrimSuffix(s.Volume, fsm.DeletedSuffix)
+	}
+	return Snapshot{s.UUID, s.Volume, s.Kept, s.Name, s.Description, s.Size, s.Protected, s.Current, s.Labels, c.scope.filter(s.Clones), s.CreatedAt}
 }
 
 func (c *caller) snapshotReply(s views.Snapshot) *tagged[Snapshot] {

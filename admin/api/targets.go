@@ -109,6 +109,16 @@ func (c *caller) checkTarget(ctx context.Context, in TargetChange) error {
 	return err
 }
 
+// targetToActOn returns the context in which a POST changes a target only while If-Match holds.
+func (c *caller) targetToActOn(ctx context.Context, in TargetChange) (context.Context, error) {
+	if in.any() {
+		return ctx, nil
+	}
+	iqn, invalid := admin.IQN(in.Target)
+	revision, err := once(ctx, c, "target", func() (uint64, error) { return c.targetRevision(ctx, in) })
+	return admin.If(ctx, admin.Condition{Target: iqn, Revision: revision}), cmp.Or(err, invalid)
+}
+
 func (c *caller) listTargets(ctx context.Context, in *struct{ Paging }) (*reply[Page[Target]], error) {
 	all, err := c.admin.Targets(ctx)
 	if err != nil {
@@ -163,7 +173,8 @@ func (c *caller) deleteTarget(ctx context.Context, in *struct {
 }
 
 func (c *caller) startTarget(ctx context.Context, in *struct{ TargetChange }) (*tagged[Target], error) {
-	if err := c.checkTarget(ctx, in.TargetChange); err != nil {
+	ctx, err := c.targetToActOn(ctx, in.TargetChange)
+	if err != nil {
 		return nil, err
 	}
 	return targetReply(c.admin.StartTarget(ctx, in.Target, targetWait))
@@ -173,7 +184,8 @@ func (c *caller) stopTarget(ctx context.Context, in *struct {
 	TargetChange
 	Force bool `query:"force" doc:"Stop the target even if initiators are logged in."`
 }) (*tagged[Target], error) {
-	if err := c.checkTarget(ctx, in.TargetChange); err != nil {
+	ctx, err := c.targetToActOn(ctx, in.TargetChange)
+	if err != nil {
 		return nil, err
 	}
 	return targetReply(c.admin.StopTarget(ctx, in.Target, in.Force, targetWait))
@@ -187,7 +199,8 @@ func (c *caller) addLUN(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkTarget(ctx, in.TargetChange); err != nil {
+	ctx, err = c.targetToActOn(ctx, in.TargetChange)
+	if err != nil {
 		return nil, err
 	}
 	return targetReply(c.admin.AddLUN(ctx, in.Target, in.Body.Number,

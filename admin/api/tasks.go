@@ -28,7 +28,7 @@ func (c *caller) newTask(t views.Task) Task {
 	out := Task{ID: t.ID, Kind: t.Kind, Volume: t.Volume, VolumeUUID: t.VolumeUUID, State: t.State, Done: t.Done, Total: t.Total,
 		Created: t.Created, Finished: t.Finished}
 	if t.Error != "" {
-		out.Error = problemOf(admin.Errorf(admin.Code(t.ErrorCode), "%s", t.Error), c.scope.confined())
+		out.Error = problemOf(admin.Errorf(admin.Code(t.ErrorCode), "%s", t.Error), c.scope)
 	}
 	return out
 }
@@ -44,7 +44,7 @@ func (c *caller) listTasks(ctx context.Context, in *struct{ Paging }) (*reply[Pa
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(t views.Task) bool { return !c.scope.holds(t.Volume) })
-	return pageOf(views.Map(all, c.newTask), in.Paging, func(t Task) string { return fmt.Sprintf("%020d %s", t.Created.UnixMilli(), t.ID) })
+	return pageOf(views.Map(all, c.newTask), in.Paging, func(t Task) string { return fmt.Sprintf("%20s", t.ID) }) // IDs rise even if the date is set back
 }
 
 func (c *caller) getTask(ctx context.Context, in *struct{ TaskPath }) (*reply[Task], error) {

@@ -42,7 +42,7 @@ func (c *caller) volumeReply(v views.Volume) *tagged[Volume] {
 
 // VolumePath names a volume in a URL.
 type VolumePath struct {
-	Volume string `path:"volume" doc:"A UUID, or a name with each slash encoded as %2F."`
+	Volume string `path:"volume" doc:"A UUID, or a name with each slash encoded as %2F. A leading slash marks a name that looks like a UUID."`
 }
 
 // VolumeChange names the volume that a request changes.
@@ -135,7 +135,7 @@ func (c *caller) getVolume(ctx context.Context, in *struct{ VolumePath }) (*tagg
 }
 
 func (c *caller) createVolume(ctx context.Context, in *body[CreateVolumeRequest]) (*created[Volume], error) {
-	name, err := c.scope.newName(in.Body.Name)
+	name, err := c.scope.newVolumeName(in.Body.Name)
 	values, invalid := in.Body.values(c.scope)
 	if err = cmp.Or(err, invalid); err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func checkUnambiguous(v views.Volume) error {
 
 func (c *caller) deleteVolume(ctx context.Context, in *struct {
 	VolumeChange
-	Force         bool `query:"force" doc:"Delete the volume even if it is in use."`
+	Force         bool `query:"force" doc:"Delete the volume even if it is in use, is attached to a host, or has protected snapshots."`
 	Defer         bool `query:"defer" doc:"Delete the volume even if it has clones. The data that they need is deleted with the last of them."`
 	KeepSnapshots bool `query:"keep_snapshots" doc:"Like defer, but its snapshots remain available by their UUIDs."`
 }) (*struct{}, error) {
@@ -185,5 +185,21 @@ func (c *caller) deleteVolume(ctx context.Context, in *struct {
 	if err != nil {
 		return nil, err
 	}
+	if !in.Force {
+		if err := c.checkDetached(ctx, v); err != nil {
+			return nil, err
+		}
+	}
 	return nil, c.admin.RemoveVolume(ctx, &admin.RemoveVolumePlan{Volume: v, Force: in.Force, Defer: in.Defer, KeepSnapshots: in.KeepSnapshots})
+}
+
+func (c *caller) checkDetached(ctx context.Context, v views.Volume) error {
+	plan, err := c.admin.PlanRemoveVolume(ctx, v.Name)
+	if err == nil && plan.Volume.UUID == v.UUID && len(plan.Attached) > 0 {
+		return problem(inUse, "volume %q is attached to %s; detach it first, or set force=true", v.Name, plan.AttachedHosts())
+	}
+	if isNotFound(err) { // the deletion reports what has become of the volume
+		return nil
+	}
+	return err
 }
