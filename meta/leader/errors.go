@@ -154,7 +154,8 @@ func Status(err error) error {
 			return s.Err()
 		}
 	}
-	if errors.Is(err, ErrDeposed) || errors.Is(err, fsm.ErrTerm) || errors.Is(err, snapshots.ErrEnded) {
+	// After ErrBroken, as after ErrDeposed, the other servers may have applied the change.
+	if errors.Is(err, ErrDeposed) || errors.Is(err, fsm.ErrBroken) || errors.Is(err, fsm.ErrTerm) || errors.Is(err, snapshots.ErrEnded) {
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	return status.Error(codes.Internal, err.Error())
