@@ -5,12 +5,18 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/itest/harness/eventually"
+	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 )
 
@@ -68,4 +74,39 @@ func TestTasksFollowTheirVolumes(t *testing.T) {
 	for _, id := range []string{"0", "99", "x"} {
 		wantError(t, errorOnly(c.Task(ctx, id)), admin.NotFound, "does not exist")
 	}
+}
+
+func TestATaskWaitsForFreeSpace(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	writeBlock(t, c, "demo", 0, 1)
+	takeSnapshot(t, c, "demo", "s")
+	ok(c.Clone(t.Context(), "demo@s", []string{"clone"}, smallVolume.Attributes.Changeable()))
+	task := ok(c.StartFlatten(t.Context(), "clone"))
+
+	var refusals atomic.Int32
+	full := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
+		if method == metapb.Meta_Allocate_FullMethodName && refusals.Add(1) <= 2 {
+			return status.Error(codes.ResourceExhausted, "the cluster is out of space")
+		}
+		return invoke(ctx, method, in, out, conn, o...)
+	}
+	host := admin.New(admin.Config{Root: t.TempDir(), Dial: func(options ...client.Option) (*admin.Conn, error) {
+		return cluster.Dial(append(options, client.WithDialOptions(grpc.WithChainUnaryInterceptor(full)))...)
+	}})
+	defer host.Close()
+	running, stop := context.WithCancel(t.Context())
+	var runner sync.WaitGroup
+	runner.Go(func() { host.RunTasks(running, func() bool { return true }) })
+	eventually.Succeeds(t, time.Minute, func() error {
+		if task = ok(c.Task(t.Context(), task.ID)); task.Finished == nil {
+			return fmt.Errorf("%+v", task)
+		}
+		return nil
+	})
+	stop()
+	runner.Wait()
+	if task.State != views.TaskSucceeded || refusals.Load() <= 2 {
+		t.Errorf("after %d allocations: %+v", refusals.Load(), task)
+	}
+	wantBlock(t, c, "clone", 0, 1)
 }
