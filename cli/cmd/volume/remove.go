@@ -25,7 +25,8 @@ func RemoveCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Delete volumes with all their data and snapshots, or delete empty directories. The command asks for
 confirmation once before it deletes any volume. Without a terminal, it requires --yes or --force.
 
-A volume that is in use or has protected snapshots can be deleted only with --force.
+A volume that is in use or has protected snapshots can be deleted only with --force. An
+attachment causes only a warning. Deleting a directory revokes the API tokens confined to it.
 
 A volume that has clones can be deleted only with --defer, and only while it is not in use. Its name
 and its share of quotas are released immediately. The data that the clones need stays until the last
