@@ -21,7 +21,7 @@ const (
 )
 
 // ListPending lists the data at or below a name that cannot be freed yet: deferred deletions, and
-// levels that are being merged. The name need not exist any more.
+// levels that are being merged. The name can be that of a deleted volume.
 func (c *Client) ListPending(ctx context.Context, name string) ([]views.Pending, error) {
 	reply, err := c.listPending(ctx, NamespacePath(name))
 	return views.NewPending(reply), c.Explain("list pending deletions", err)

@@ -17,7 +17,7 @@ import (
 type Snapshot struct {
 	UUID          string       `json:"uuid"`
 	Volume        string       `json:"volume"`
-	VolumeDeleted bool         `json:"volume_deleted,omitempty" doc:"The snapshot has outlived its volume, whose name another volume can have. Address it by its UUID."`
+	VolumeDeleted bool         `json:"volume_deleted,omitempty" doc:"It has outlived its volume, so only its UUID identifies it."`
 	Name          string       `json:"name,omitempty"`
 	Description   string       `json:"description,omitempty"`
 	Size          uint64       `json:"size" doc:"The size of the volume when the snapshot was taken."`

@@ -17,7 +17,7 @@ func TestDeferredDeletionInTheTerminal(t *testing.T) {
 	}
 	var transcript strings.Builder
 	for _, line := range []string{
-		"ls --pending --json",
+		"ls vms:base --pending --json",
 		"rm a -y",
 		"rm vms/base --defer -y",
 		"snapshot delete vms/base@v1 --defer -y",
@@ -29,7 +29,7 @@ func TestDeferredDeletionInTheTerminal(t *testing.T) {
 		"rm vms/base --keep-snapshots",
 		"rm vms/base --keep-snapshots -y",
 		"rm vms",
-		"ls vms --pending --json",
+		"ls vms:base --pending --json",
 		"snapshot list",
 		"snapshot rollback " + id + " -y",
 		"ls",
