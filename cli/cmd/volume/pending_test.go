@@ -44,3 +44,19 @@ func TestDeferredDeletionInTheTerminal(t *testing.T) {
 	text := regexp.MustCompile(`\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d`).ReplaceAllString(transcript.String(), "YYYY-MM-DD hh:mm:ss")
 	clitest.Golden(t, "pending.txt", regexp.MustCompile(`(_unix": )\d+`).ReplaceAllString(text, "${1}0"))
 }
+
+func TestRemovalByUUIDSparesAVolumeThatReusesTheName(t *testing.T) {
+	const old, current = "0b7cbb52-6f0c-4d4e-9c53-5d3f1c1f7a10", "0b7cbb52-6f0c-4d4e-9c53-5d3f1c1f7a11"
+	s := clitest.OnCluster(t, 0)
+	var transcript strings.Builder
+	for _, line := range []string{
+		"create v -s 1G --uuid " + current,
+		"rm v -y --if-uuid " + old,
+		"rm v --force --if-uuid=",
+		"rm v -y --if-uuid " + strings.ToUpper(current),
+		"rm v -y --if-uuid " + current,
+	} {
+		s.Run("", strings.Fields(line)...).Record(&transcript, "pstorage "+line)
+	}
+	clitest.Golden(t, "remove-uuid.txt", transcript.String())
+}

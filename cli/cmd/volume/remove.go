@@ -15,7 +15,11 @@ import (
 	"pstorage/meta/english"
 )
 
-type removeOptions struct{ yes, force, deferred, keepSnapshots bool }
+type removeOptions struct {
+	yes, force, deferred, keepSnapshots bool
+	ifUUID                              string
+	checkUUID                           bool // also for an empty value, which a script may pass by mistake
+}
 
 // RemoveCommand returns the command rm.
 func RemoveCommand(env *cmdutil.Env) *cobra.Command {
@@ -41,12 +45,14 @@ outcome for each name.`,
   pstorage -c pcs1 rm template --defer
   pstorage -c pcs1 rm demo --force    # clients that have it open get I/O errors`,
 		Args: cmdutil.AtLeast("NAME"), ValidArgsFunction: env.CompleteNames(true, true),
-		RunE: env.RunE(o.run),
+		PreRun: func(cmd *cobra.Command, _ []string) { o.checkUUID = cmd.Flags().Changed("if-uuid") },
+		RunE:   env.RunE(o.run),
 	}
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "skip confirmation and delete volumes even if they are in use")
 	cmd.Flags().BoolVar(&o.deferred, "defer", false, "delete volumes that have clones, and free their data later")
 	cmd.Flags().BoolVar(&o.keepSnapshots, "keep-snapshots", false, "keep the snapshots; implies --defer")
+	cmd.Flags().StringVar(&o.ifUUID, "if-uuid", "", "delete the volume only if it has this `UUID`")
 	return cmd
 }
 
@@ -93,6 +99,10 @@ func (o *removeOptions) plan(ctx context.Context, env *cmdutil.Env, names []stri
 		}
 		if r.plan, r.err = env.Admin().PlanRemoveVolume(ctx, name); admin.CodeOf(r.err) == admin.Unavailable {
 			return nil, r.err
+		}
+		// The plan is bound to the volume, so the name cannot be reused after this check.
+		if r.plan != nil && o.checkUUID && !strings.EqualFold(r.plan.Volume.UUID, o.ifUUID) {
+			r.plan, r.err = nil, admin.Errorf(admin.Changed, "%s does not have the UUID %q, and was not deleted", r.Name, o.ifUUID)
 		}
 		if r.plan != nil {
 			r.plan.Force, r.plan.Defer, r.plan.KeepSnapshots = o.force, o.deferred, o.keepSnapshots
