@@ -16,7 +16,7 @@ use PVE::Storage::Custom::PStorage::Device;
 use PVE::Storage::Custom::PStorage::Host;
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
 
-our @EXPORT = qw(activate deactivate release);
+our @EXPORT = qw(activate deactivate is_shared release);
 
 # Returns the state of this host's attachment, or "none" if it has never had one.
 my sub local_state ($attachments) {
@@ -28,11 +28,12 @@ my sub other_hosts ($attachments) {
     return map { $_->{host_id} } grep { !$_->{local} && $_->{state} ne 'detached' } @$attachments;
 }
 
-# The device of a fenced host cannot be flushed.
-my sub is_fenced ($attachments) { return local_state($attachments) =~ /\Adetach/ ? 1 : 0 }
+# Without an attachment, a device is stale and cannot be flushed. Either this host was fenced, or
+# the device belongs to a deleted volume of the same name.
+my sub is_attached ($attachments) { return local_state($attachments // []) eq 'attached' }
 
 # An administrator marks a disk that several guests share by setting multi-attach=on.
-my sub is_shared ($cluster, $disk) {
+sub is_shared ($cluster, $disk) {
     return $cluster->existing_volume($disk->{name})->{multi_attach};
 }
 
@@ -46,8 +47,17 @@ my sub has_no_owner ($cluster, $disk) {
 
 # Fences other hosts if this node owns the disk's guest.
 my sub evict ($cluster, $disk, @hosts) {
-    return if !@hosts || guest_location($disk->{vmid}) ne 'here' || is_shared($cluster, $disk);
+    return if !@hosts || is_shared($cluster, $disk) || guest_location($disk->{vmid}) ne 'here';
     $cluster->run(['detach', '--force', "--host=$_", $cluster->path($disk->{name})]) for @hosts;
+}
+
+# A node can be cut off or stall while it starts a guest, which is then recovered elsewhere. That
+# recovery fences only the hosts that are attached, so a node must check after it has attached.
+my sub check_not_replaced ($cluster, $disk, $was_owner) {
+    my $refusal = 'cannot activate ' . $cluster->export($disk);
+    die "$refusal: this node has no Proxmox VE quorum\n" if !has_quorum();
+    die "$refusal: guest $disk->{vmid} is no longer on this node\n"
+        if $was_owner && guest_location($disk->{vmid}) ne 'here';
 }
 
 my sub map_export ($cluster, $export, @arguments) {
@@ -55,16 +65,18 @@ my sub map_export ($cluster, $export, @arguments) {
         @arguments);
 }
 
-my sub activate_volume ($cluster, $disk) {
+my sub activate_volume ($cluster, $disk, $was_owner) {
     my $volume = $cluster->export($disk);
     my $attachments = $cluster->attachments($disk) // $cluster->missing($disk->{name});
     my $mapping = mapping($volume);
-    if ($mapping && local_state($attachments) ne 'attached') {
+    if ($mapping && !is_attached($attachments)) {
         # This fails while the guest that was fenced still has the old device open. It must not
         # reach the volume through the new attachment.
-        unmap_device($volume, discard => is_fenced($attachments));
+        unmap_device($volume, discard => 1);
         undef $mapping;
     }
+    check_not_replaced($cluster, $disk, $was_owner) if !$mapping;
+
     # If the device is open, the guest is running here and may be migrating to the other host.
     # Templates are read by any node.
     my @others = other_hosts($attachments);
@@ -74,6 +86,7 @@ my sub activate_volume ($cluster, $disk) {
     my @fence = @others && has_no_owner($cluster, $disk) ? '--fence-dead' : ();
     my $attach_and_map = sub {
         $cluster->run(['attach', @fence, $volume]) if @fence || !$mapping;
+        check_not_replaced($cluster, $disk, $was_owner) if !$mapping;
         map_export($cluster, $volume, '--while-attached') if !$mapping || !$mapping->{kept};
     };
     my $undo = sub {
@@ -100,12 +113,13 @@ my sub activate_snapshot ($cluster, $disk) {
 }
 
 sub activate ($cluster, $disk) {
+    my $was_owner = guest_location($disk->{vmid}) eq 'here';
     check_membership($cluster->name);
     start_front_end();
     my $lock = lock_device($cluster->export($disk));
     return $disk->{snapshot}
         ? activate_snapshot($cluster, $disk)
-        : activate_volume($cluster, $disk);
+        : activate_volume($cluster, $disk, $was_owner);
 }
 
 # Makes a disk inactive on this host. It fails if the device is in use. Returns the other hosts to
@@ -119,7 +133,7 @@ sub deactivate ($cluster, $disk) {
         return;
     }
     my $attachments = $cluster->attachments($disk);
-    unmap_device($export, discard => !$attachments || is_fenced($attachments));
+    unmap_device($export, discard => !is_attached($attachments));
     return if !$attachments;
     $cluster->run(['detach', $export]) if local_state($attachments) !~ /\A(?:none|detached)\z/;
     return other_hosts($attachments);

@@ -11,7 +11,9 @@ use PVE::INotify;
 
 use PVE::Storage::Custom::PStorage::Process qw(one_line run_program);
 
-our @EXPORT = qw(check_membership front_end_address guest_location start_front_end uses_storage);
+our @EXPORT = qw(
+    check_membership front_end_address guest_location has_quorum start_front_end uses_storage
+);
 
 use constant {
     FRONT_END_UNIT => 'pstorage-targetd.service',
@@ -66,10 +68,12 @@ sub uses_storage ($scfg) {
     return !$scfg->{disable} && (!$scfg->{nodes} || $scfg->{nodes}{ PVE::INotify::nodename() });
 }
 
+sub has_quorum () { return PVE::Cluster::check_cfs_quorum(1) }
+
 # Returns where Proxmox VE has placed a guest: "here", "elsewhere" or, if it does not exist,
 # "nowhere". A node without quorum cannot know, and must assume that the guest runs elsewhere.
 sub guest_location ($vmid) {
-    return 'elsewhere' if !PVE::Cluster::check_cfs_quorum(1);
+    return 'elsewhere' if !has_quorum();
     PVE::Cluster::cfs_update();
     my $guest = (PVE::Cluster::get_vmlist()->{ids} // {})->{$vmid} // return 'nowhere';
     return $guest->{node} eq PVE::INotify::nodename() ? 'here' : 'elsewhere';
