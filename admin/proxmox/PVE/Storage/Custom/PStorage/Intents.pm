@@ -13,6 +13,8 @@ use Exporter qw(import);
 use Fcntl qw(LOCK_EX LOCK_NB);
 use File::Path qw(make_path);
 
+use PVE::Storage::Custom::PStorage::Names qw(random_id);
+
 our @EXPORT = qw(INTENT_LABEL abandoned_intents begin_intent end_intent);
 
 use constant {
@@ -22,16 +24,9 @@ use constant {
 
 my sub directory ($cluster) { return INTENT_DIRECTORY . '/' . $cluster->path('') =~ s{/}{%}gr }
 
-my sub random_id () {
-    my $bytes;
-    open(my $source, '<:raw', '/dev/urandom') or die "cannot open /dev/urandom: $!\n";
-    sysread($source, $bytes, 16) == 16 or die "cannot read /dev/urandom: $!\n";
-    return (unpack('H*', $bytes) =~ /(.+)/)[0];
-}
-
 # Returns a new intent. It is abandoned if it goes out of scope before end_intent.
 sub begin_intent ($cluster, $name) {
-    my $id = random_id();
+    my $id = random_id(32);
     my $path = directory($cluster) . "/$id";
     make_path(directory($cluster), { mode => 0755, error => \my $ignored });
     # The file gets its name only when it is locked and complete.

@@ -9,8 +9,8 @@ use Exporter qw(import);
 
 our @EXPORT = qw(
     BASE_LABEL BASE_SNAPSHOT
-    checked free_name is_disk_name is_partial own_name parse_disk parse_snapshot partial_name
-    volname_of
+    checked free_name is_disk_name is_partial is_same_import own_name parse_disk parse_snapshot
+    partial_name random_id volname_of
 );
 
 use constant {
@@ -23,6 +23,7 @@ use constant {
 
 my $SUFFIX = qr/[\w.+=-]+/a;
 my $DISK = qr/(?:vm|base)-[0-9]+-$SUFFIX/;
+my $PARTIAL = qr/-[0-9a-f]{8}-partial\z/;
 
 # Returns an untainted copy of a value that must match a pattern.
 sub checked ($what, $value, $pattern) {
@@ -32,10 +33,24 @@ sub checked ($what, $value, $pattern) {
 
 sub is_disk_name ($name) { return $name =~ /\A$DISK\z/ }
 
-# Returns the name that a disk has while it is being imported.
-sub partial_name ($name) { return $name =~ s/\Abase-/vm-/r . '-partial' }
+# Returns a random string of hexadecimal digits.
+sub random_id ($digits) {
+    my $bytes;
+    open(my $source, '<:raw', '/dev/urandom') or die "cannot open /dev/urandom: $!\n";
+    sysread($source, $bytes, $digits) == $digits or die "cannot read /dev/urandom: $!\n";
+    return (unpack("H$digits", $bytes) =~ /(.+)/)[0];
+}
 
-sub is_partial ($name) { return scalar($name =~ /-partial\z/) }
+# Returns a name for a disk while it is being imported. The random part keeps an import from
+# mistaking another import's volume, or a disk that a user has named, for its own.
+sub partial_name ($name) { return $name =~ s/\Abase-/vm-/r . '-' . random_id(8) . '-partial' }
+
+sub is_partial ($name) { return scalar($name =~ $PARTIAL) }
+
+# Returns whether two names are those of imports of the same disk.
+sub is_same_import ($name, $other) {
+    return is_partial($name) && $name =~ s/$PARTIAL//r eq $other =~ s/$PARTIAL//r;
+}
 
 # Returns a disk: a hash with name, vmid and is_base. A linked clone also has base and base_vmid.
 # If a snapshot is given, the disk stands for that snapshot.

@@ -13,7 +13,7 @@ use List::Util qw(min);
 use PVE::Storage::Custom::PStorage::Access qw(activate deactivate);
 use PVE::Storage::Custom::PStorage::Device qw(device_path mapping);
 use PVE::Storage::Custom::PStorage::Disks qw(create_disk delete_disk move_volume);
-use PVE::Storage::Custom::PStorage::Names qw(BASE_SNAPSHOT free_name parse_disk partial_name);
+use PVE::Storage::Custom::PStorage::Names;
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
 use PVE::Storage::Custom::PStorage::Snapshots qw(create_snapshot);
 
@@ -105,7 +105,8 @@ sub import_disk ($cluster, $disk, $stream, $may_rename) {
     my $size = unpack(HEADER_FORMAT, $header);
 
     my $partial = parse_disk(partial_name($disk->{name}));
-    delete_disk($cluster, $partial) if $cluster->volume($partial->{name});
+    delete_disk($cluster, parse_disk($_->{name}))
+        for grep { is_same_import($_->{name}, $partial->{name}) } $cluster->volumes;
     my $fill_and_rename = sub {
         activate($cluster, $partial);
         receive_device(device_path($cluster->export($partial)), $size, $stream);
