@@ -179,10 +179,16 @@ sub resize_disk ($cluster, $disk, $bytes) {
 
 # The data remains for as long as a linked clone reads from one of the disk's snapshots.
 sub delete_disk ($cluster, $disk) {
+    my $original = $cluster->volume($disk->{name});
     release($cluster, $disk);
+    return if !$original;
     my $volume = $cluster->export($disk);
     # An interrupted conversion to a template leaves this snapshot on an ordinary disk too.
     $cluster->run(['snapshot', 'unprotect', $volume . '@' . BASE_SNAPSHOT], unless => ['not_found']);
+    # If this call has stalled, another node may have deleted the disk and reused its name.
+    my $current = $cluster->volume($disk->{name}) // return;
+    die "volume '$disk->{name}' was replaced by another task, and has not been deleted\n"
+        if $current->{uuid} ne $original->{uuid};
     $cluster->run(['rm', '--defer', '--yes', $volume], unless => ['not_found']);
 }
 
