@@ -7,7 +7,7 @@ use v5.36;
 
 use Exporter qw(import);
 
-use PVE::Storage::Custom::PStorage::Access qw(deactivate release);
+use PVE::Storage::Custom::PStorage::Access qw(deactivate is_shared release);
 use PVE::Storage::Custom::PStorage::Names qw(BASE_SNAPSHOT);
 use PVE::Storage::Custom::PStorage::Process qw(undo_on_error);
 
@@ -32,8 +32,17 @@ my sub delete_leftover ($cluster, $disk) {
     delete_snapshot($cluster, $disk) if $snapshot && $snapshot->{labels}{ +OWN_LABEL };
 }
 
+# On a shared disk, a snapshot of the same name may belong to another guest.
+my sub check_replaceable ($cluster, $disk) {
+    return if $disk->{snapshot} eq BASE_SNAPSHOT || !is_shared($cluster, $disk);
+    die "the shared disk '$disk->{name}' already has a snapshot '$disk->{snapshot}'\n";
+}
+
 sub create_snapshot ($cluster, $disk) {
-    delete_leftover($cluster, $disk);
+    if ($cluster->snapshot($disk)) {
+        check_replaceable($cluster, $disk);
+        delete_leftover($cluster, $disk);
+    }
     my @create = ('snapshot', 'create', '--label=' . OWN_LABEL . '=yes', $cluster->export($disk));
     push @create, '--protected' if $disk->{snapshot} eq BASE_SNAPSHOT;
     undo_on_error(sub { $cluster->run(\@create) }, sub { delete_leftover($cluster, $disk) });
