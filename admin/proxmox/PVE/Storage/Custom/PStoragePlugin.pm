@@ -85,11 +85,32 @@ sub options (@) {
 
 # Storage
 
+# Proxmox VE would take each disk in a common directory for an unused disk of the other storage.
+my sub check_directory_is_unused ($storeid, $cluster) {
+    my $storages = PVE::Storage::config()->{ids};
+    for my $id (grep { $_ ne $storeid } sort keys %$storages) {
+        next if ($storages->{$id}{'pstorage-cluster'} // '') ne $cluster->name;
+        my $directory = $storages->{$id}{'pstorage-directory'} // $id;
+        die "the directory '$directory' is in use by the storage '$id'; choose another one"
+            . " with --pstorage-directory\n"
+            if $directory eq $cluster->directory;
+    }
+}
+
+# Existing disks are legitimate if the storage was removed and is being added again.
+my sub warn_about_disks ($cluster) {
+    return if !grep { is_disk_name($_->{name}) } $cluster->volumes;
+    warn "the directory '" . $cluster->directory . "' already contains disks; if another"
+        . " Proxmox VE cluster uses it, remove this storage before you use it\n";
+}
+
 sub on_add_hook ($class, $storeid, $scfg, @) {
     my $cluster = cluster($storeid, $scfg);
+    check_directory_is_unused($storeid, $cluster);
     return if !uses_storage($scfg);
     check_membership($cluster->name);
     $cluster->create_directory;
+    warn_about_disks($cluster);
     start_front_end(enable => 1);
     return;
 }

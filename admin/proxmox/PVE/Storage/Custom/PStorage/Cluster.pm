@@ -31,6 +31,8 @@ sub new ($class, $storeid, $scfg) {
 
 sub name ($self) { return $self->{name} }
 
+sub directory ($self) { return $self->{directory} }
+
 # Returns a copy whose commands must all finish within a number of seconds from now.
 sub within ($self, $seconds) {
     $seconds = checked('timeout', $seconds, qr/[0-9.]+/);

@@ -16,13 +16,13 @@ my $plugin = 'PVE::Storage::Custom::PStoragePlugin';
 die "the plugin does not adopt the host's API version\n" if $plugin->api != APIVER;
 die "the plugin's storages are not shared\n" if "@PVE::Storage::Plugin::SHARED_STORAGE" ne 'pstorage';
 
-sub config () { return PVE::Cluster::read_json('storage.json') }
+sub config () { return { ids => PVE::Cluster::read_json('storage.json') } }
 
 # Calls a method whose leading arguments follow a pattern: c stands for the storage's
 # configuration, s for its ID, v for the volume's name and f for the first further argument.
 sub call ($method, $pattern, $cfg, $volid, @rest) {
     my ($storeid, $volname) = split(':', $volid, 2);
-    my %value = (c => $cfg->{$storeid}, s => $storeid, v => $volname);
+    my %value = (c => $cfg->{ids}{$storeid}, s => $storeid, v => $volname);
     $value{f} = shift(@rest) if $pattern =~ /f/;
     return $plugin->$method(@value{ split('', $pattern) }, @rest);
 }
@@ -51,7 +51,7 @@ sub add_storage ($cfg, $storeid) {
 
 sub storage_info ($cfg) {
     my %info;
-    for my $storeid (keys %$cfg) {
+    for my $storeid (keys $cfg->{ids}->%*) {
         my @status = eval { call('activate_storage', 'sc', $cfg, $storeid) && call('status', 'sc', $cfg, $storeid) };
         warn $@ if $@;
         $info{$storeid}->@{qw(total avail used active)} = map { 0 + ($_ // 0) } @status[0 .. 3];
