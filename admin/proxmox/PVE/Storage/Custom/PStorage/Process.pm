@@ -9,6 +9,7 @@ use Exporter qw(import);
 use IO::Select;
 use IPC::Open3 qw(open3);
 use JSON ();
+use POSIX qw(WNOHANG);
 use Symbol qw(gensym);
 use Time::HiRes qw(CLOCK_MONOTONIC clock_gettime sleep);
 
@@ -17,6 +18,9 @@ our @EXPORT = qw(last_error now one_line pstorage run_program undo_on_error wait
 use constant {
     SEARCH_PATH => '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin',
     POLL_INTERVAL => 0.1,
+    EXIT_POLL_INTERVAL => 0.002,
+    # A killed process cannot exit while it waits for a device that does not answer.
+    KILL_TIMEOUT => 5,
 };
 
 sub now () { return clock_gettime(CLOCK_MONOTONIC) }
@@ -24,11 +28,11 @@ sub now () { return clock_gettime(CLOCK_MONOTONIC) }
 sub one_line ($text) { return join(' ', split(' ', $text)) }
 
 # Polls a condition for a number of seconds, and returns whether it became true.
-sub wait_until ($timeout, $condition) {
+sub wait_until ($timeout, $condition, $interval = POLL_INTERVAL) {
     my $deadline = now() + $timeout;
     until ($condition->()) {
         return 0 if now() >= $deadline;
-        sleep(POLL_INTERVAL);
+        sleep($interval);
     }
     return 1;
 }
@@ -58,6 +62,11 @@ my sub read_all ($deadline, @pipes) {
     return map { /\A(.*)\z/s } @text{@pipes};
 }
 
+# Returns whether a process has exited in time. Its status is then in $?.
+my sub reap ($pid, $timeout) {
+    return wait_until($timeout, sub { waitpid($pid, WNOHANG) }, EXIT_POLL_INTERVAL);
+}
+
 # Returns whether the program succeeded, and its untainted output and diagnostics.
 sub run_program ($timeout, @command) {
     local $ENV{PATH} = SEARCH_PATH;
@@ -66,13 +75,13 @@ sub run_program ($timeout, @command) {
     my $pid = eval { open3($input, $output, $errors, @command) }
         or die "cannot run $command[0]: " . one_line($@ =~ s/.*failed: | at \S+ line .*//gr) . "\n";
     close($input);
-    my $stop = sub { kill('KILL', $pid); waitpid($pid, 0) };
-    my $texts = undo_on_error(sub { [read_all(now() + $timeout, $output, $errors)] }, $stop);
-    if (!@$texts) {
+    my $deadline = now() + $timeout;
+    my $stop = sub { kill('KILL', $pid); reap($pid, KILL_TIMEOUT) };
+    my $texts = undo_on_error(sub { [read_all($deadline, $output, $errors)] }, $stop);
+    if (!@$texts || !reap($pid, $deadline - now())) {
         $stop->();
         return (0, '', sprintf('%s did not answer within %.1f s', $command[0], $timeout));
     }
-    waitpid($pid, 0);
     return ($? == 0, @$texts);
 }
 
