@@ -126,7 +126,15 @@ func (h *host) startDaemon() {
 
 // try calls a function of PVE::Storage in a new process.
 func (h *host) try(function string, args ...any) (results []json.RawMessage, diagnostics string, err error) {
+	h.send(function, args)
+	return h.receive(function, args)
+}
+
+func (h *host) send(function string, args []any) {
 	must(h.requests.Encode(map[string]any{"function": function, "arguments": append([]any{}, args...), "fault": h.fault, "steps": h.path("steps")}))
+}
+
+func (h *host) receive(function string, args []any) (results []json.RawMessage, diagnostics string, err error) {
 	var reply struct {
 		Status              int
 		Output, Diagnostics string

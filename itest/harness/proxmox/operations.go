@@ -12,11 +12,14 @@ import (
 
 // Scenarios work both with the stand-ins and with the modules of Proxmox VE.
 var Scenarios = []Scenario{
-	{Name: "disks", steps: func(s *site) { s.each(allocation, refusals, resizing, renaming, streams, space) }},
+	{Name: "disks", steps: func(s *site) { s.each(allocation, refusals, resizing, renaming, streams, space, silentCommand) }},
 	{Name: "snapshots", steps: func(s *site) { s.each(snapshots, containerBackup, templates, snapshotClone) }},
 	{Name: "hosts", steps: func(s *site) { s.each(liveMigration, leftovers, sharedDisk, deadHost, frozenHost, clusterDown) }},
 	{Name: "recovery", steps: recovery},
 	{Name: "orphans", steps: orphans},
+	{Name: "conflicts", steps: func(s *site) {
+		s.each(stalledStart, lostQuorum, stalledDeletion, staleDevice, rivalImports, sharedSnapshots, commonDirectory)
+	}},
 }
 
 // Faults are the scenarios that disturb every step of every call. They take several minutes.
@@ -182,6 +185,15 @@ func space(s *site) {
 	equal("space with a quota", []int64{status.Total, status.Avail, status.Used}, []int{1 << 20, 1<<20 - diskSize, diskSize})
 	s.a.refuses("quota", "vdisk_alloc", storage, 100, "raw", nil, diskSize>>10)
 	s.a.free(volid)
+}
+
+// silentCommand checks that the timeout also ends a command that has closed its output.
+func silentCommand(s *site) {
+	s.doing = "silent command"
+	script := `print((run_program(0.1, qw(sh -c), 'exec sleep infinity >&- 2>&-'))[2])`
+	output, _, err := s.a.run(nil, append(s.a.perl(), "-MPVE::Storage::Custom::PStorage::Process", "-e", script)...)
+	must(err)
+	equal("error", string(output), "sh did not answer within 0.1 s")
 }
 
 func snapshots(s *site) {
