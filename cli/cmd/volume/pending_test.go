@@ -17,7 +17,7 @@ func TestDeferredDeletionInTheTerminal(t *testing.T) {
 	}
 	var transcript strings.Builder
 	for _, line := range []string{
-		"ls vms:base --pending --json",
+		"ls --pending --json",
 		"rm a -y",
 		"rm vms/base --defer -y",
 		"snapshot delete vms/base@v1 --defer -y",
