@@ -61,10 +61,10 @@ func lostQuorum(s *site) {
 func stalledDeletion(s *site) {
 	s.doing = "stalled deletion"
 	volid := s.a.alloc(100)
-	refuses := s.a.stall("snapshot", "vdisk_free", volid)
+	refuses := s.a.stall("rm", "vdisk_free", volid)
 	s.b.free(volid)
 	equal("reused name", s.b.alloc(100), volid)
-	refuses("was replaced by another task")
+	refuses("does not have the UUID")
 	equal("disks", s.b.list(100), []string{volid})
 	s.b.free(volid)
 }

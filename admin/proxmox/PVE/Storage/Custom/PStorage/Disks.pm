@@ -43,6 +43,13 @@ my sub has_changed ($cluster, $volume) {
 
 my sub intent_of ($volume) { return $volume->{labels}{ +INTENT_LABEL } // '' }
 
+# If the call has stalled, another node may have deleted the volume and reused its name.
+my sub remove_volume ($cluster, $volume, @options) {
+    my $path = $cluster->path($volume->{name});
+    $cluster->run(['rm', '--yes', "--if-uuid=$volume->{uuid}", @options, $path],
+        unless => ['not_found']);
+}
+
 # Deletes the disk of an abandoned intent, unless the disk has been renamed or used since then.
 my sub settle ($cluster, $intent, $volume) {
     if (!$volume || intent_of($volume) ne $intent->{id}) {
@@ -50,7 +57,7 @@ my sub settle ($cluster, $intent, $volume) {
     } elsif (is_partial($volume->{name})) {
         delete_disk($cluster, parse_disk($volume->{name}));
     } elsif (!has_changed($cluster, $volume)) {
-        $cluster->run(['rm', '--yes', $cluster->path($volume->{name})], unless => ['not_found']);
+        remove_volume($cluster, $volume);
     }
     end_intent($intent);
 }
@@ -185,11 +192,7 @@ sub delete_disk ($cluster, $disk) {
     my $volume = $cluster->export($disk);
     # An interrupted conversion to a template leaves this snapshot on an ordinary disk too.
     $cluster->run(['snapshot', 'unprotect', $volume . '@' . BASE_SNAPSHOT], unless => ['not_found']);
-    # If this call has stalled, another node may have deleted the disk and reused its name.
-    my $current = $cluster->volume($disk->{name}) // return;
-    die "volume '$disk->{name}' was replaced by another task, and has not been deleted\n"
-        if $current->{uuid} ne $original->{uuid};
-    $cluster->run(['rm', '--defer', '--yes', $volume], unless => ['not_found']);
+    remove_volume($cluster, $original, '--defer');
 }
 
 1;
