@@ -58,6 +58,8 @@ type runner struct {
 
 	proxmoxSources string // directories with the modules of Proxmox VE, separated by commas
 
+	kubernetesPrograms string // directory with Kubernetes, containerd and the CSI sidecars
+
 	debian string // releases of Debian whose kernels the guests have, separated by commas
 }
 
@@ -132,6 +134,8 @@ var trials = []trial{
 	{"csi-nodes", (*runner).csiNodes},
 	{"csi-full", (*runner).csiFull},
 	{"guest-csi", (*runner).guestCSI},
+	{"kubernetes", (*runner).kubernetes},
+	{"kubernetes-guest", (*runner).kubernetesGuest},
 	{"packages-deb", packagesDeb},
 	{"packages-rpm", packagesRPM},
 	{"packages-release", packagesRelease},
@@ -174,6 +178,7 @@ func run() int {
 	flag.StringVar(&j.debian, "debian", "bullseye,bookworm,trixie",
 		"`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
 	flag.StringVar(&j.proxmoxSources, "proxmox", "", "`DIRS` for the trial proxmox, separated by commas, each with lib/PVE and bin/pvesm of a Proxmox VE version")
+	flag.StringVar(&j.kubernetesPrograms, "kubernetes", "", "`DIR` with the programs for the Kubernetes trials (see docs/internals/testing.md)")
 	flag.StringVar(&j.pictures, "pictures", "", "`DIR` for pictures of the web console (default: none are taken)")
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	j.mount.add()
