@@ -53,9 +53,10 @@ func RunGuest(ctx context.Context, o Options) (err error) {
 	return err
 }
 
-// placement puts the DaemonSets on the guest, and the controller on node a.
+// placement puts the DaemonSets on the guest, and the controller on node a. Volumes have one
+// replica, because the guest is too slow to encrypt three.
 const placement = `node.nodeSelector.kubernetes\.io/hostname=` + guestNode +
-	`,controller.nodeSelector.kubernetes\.io/hostname=a,controller.replicas=1,controller.hostNetwork=true`
+	`,controller.nodeSelector.kubernetes\.io/hostname=a,controller.replicas=1,controller.hostNetwork=true,storageClasses.pstorage.parameters.replicas=1`
 
 func (s *site) startWithGuest(ctx context.Context) (string, error) {
 	if err := s.start(ctx); err != nil {

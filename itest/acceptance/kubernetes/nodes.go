@@ -102,8 +102,10 @@ func (s *site) startGuest(ctx context.Context, name, model string) error {
 	return s.awaitNode(ctx, name)
 }
 
-var guestEnv = []string{"GUEST_PACKAGES=fio", "GUEST_MEMORY=2048", "GUEST_CPU=qemu64"}
+var guestEnv = []string{"GUEST_PACKAGES=fio", "GUEST_MEMORY=2048", "GUEST_CPU=qemu64", "GUEST_BOOT=tsc=reliable"}
+
+const readyStatus = `{.status.conditions[?(@.type=="Ready")].status}`
 
 func (s *site) awaitNode(ctx context.Context, name string) error {
-	return s.awaitField(ctx, "node/"+name, `{.status.conditions[?(@.type=="Ready")].status}`, "True")
+	return s.awaitField(ctx, "node/"+name, readyStatus, "True")
 }
