@@ -114,7 +114,8 @@ var groups = []struct {
 		mds.MakeCommand, cs.MakeCommand, service.ListServicesCommand, mds.ConfigureCommand, cs.ConfigureCommand,
 		mds.RemoveCommand, cs.RemoveCommand, service.HostIDCommand, service.UpgradeCheckCommand, service.RestartServicesCommand,
 	}},
-	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand, daemon.CSICommand, daemon.CSIDataPathCommand}},
+	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand,
+		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand}},
 	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,

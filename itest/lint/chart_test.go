@@ -16,7 +16,7 @@ const chartDir = moduleDir + "/admin/csi/chart"
 var (
 	usedValue = regexp.MustCompile(`\.Values((?:\.\w+)+)`)
 	// pstorageArguments matches a container's list of arguments that begins with a pstorage command.
-	pstorageArguments = regexp.MustCompile(`(?s)args:\s+- (csi[\w-]*)\n(.*?)include "pstorage.flags"`)
+	pstorageArguments = regexp.MustCompile(`(?s)args:\s+- (csi[\w-]*)\n(.*?)securityContext:`)
 	commonArguments   = regexp.MustCompile(`(?s)define "pstorage.flags".*?\n\n`)
 	passedFlag        = regexp.MustCompile(`(--[\w-]+)=`)
 )
@@ -61,14 +61,14 @@ func TestChartTemplatesParseAndUseOnlyDeclaredValues(t *testing.T) {
 func TestChartPassesOnlyFlagsThatExist(t *testing.T) {
 	templates, reference := chartTemplates(t), readPage(t, moduleDir+"/docs/reference/commands.md")
 	common := commonArguments.FindString(templates["_helpers.tpl"])
-	for _, name := range []string{"controller.yaml", "node.yaml", "datapath.yaml"} {
+	for _, name := range []string{"controller.yaml", "node.yaml", "datapath.yaml", "evictor.yaml"} {
 		found := pstorageArguments.FindStringSubmatch(templates[name])
 		if found == nil || common == "" {
 			t.Fatalf("%s: cannot find the arguments of pstorage", name)
 		}
 		_, help, _ := strings.Cut(reference, "# pstorage "+found[1]+"\n")
 		help, _, _ = strings.Cut(help, "\n#")
-		for _, flag := range passedFlag.FindAllStringSubmatch(found[2]+common, -1) {
+		for _, flag := range passedFlag.FindAllStringSubmatch(strings.Replace(found[2], `include "pstorage.flags"`, common, 1), -1) {
 			if global := flag[1] == "--cluster" || flag[1] == "--mds"; !global && !strings.Contains(help, flag[1]+" ") {
 				t.Errorf("%s: pstorage %s has no flag %s", name, found[1], flag[1])
 			}

@@ -59,6 +59,15 @@ dataPath:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
+# The evictor force-deletes pods that use pstorage volumes on unreachable nodes, so that they start
+# elsewhere. Its two pods use the nodeSelector and the tolerations of the controller.
+evictor:
+  enabled: false
+  # How long to wait after Kubernetes has marked a node as unreachable.
+  delaySeconds: 10
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+
 # Each key is the name of a StorageClass. Set a key to null to omit that class.
 storageClasses:
   pstorage:

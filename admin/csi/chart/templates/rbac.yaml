@@ -1,4 +1,4 @@
-# Only the controller's sidecars use the Kubernetes API. They cannot read Secrets, pods or nodes.
+# These are the rights of the controller's sidecars. They cannot read Secrets, pods or nodes.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
