@@ -40,8 +40,10 @@ func RunGuest(ctx context.Context, o Options) (err error) {
 		{"driver upgraded", s.duringFio(func(ctx context.Context) error { return s.upgrade(ctx, placement) })},
 		{"data path replaced", s.duringFio(func(ctx context.Context) error { return s.do(ctx, "delete "+dataPathPods) })},
 		{"data path killed", s.duringFio(s.killDataPath)},
+		{"snapshot", s.duringFio(func(ctx context.Context) error { return s.snapshot(ctx, ext4Claim) })},
 		{"claim expanded", s.duringFio(func(ctx context.Context) error { return s.expandClaim(ctx, ext4Claim) })},
 		{"remount", s.remount},
+		{"restore", s.restoreLarger},
 		{"delete", s.deleteAll},
 	})
 	if err != nil && s.guest != nil {
@@ -132,4 +134,14 @@ func (s *site) remount(ctx context.Context) (string, error) {
 	expanded := ext4Claim
 	expanded.size = "1Gi"
 	return "the kernel logged no ext4 error, and a new pod reads the same data", s.checkCopy(ctx, expanded, guestNode, ext4Claim)
+}
+
+// restoreLarger restores the snapshot, which was taken before the claim was expanded.
+func (s *site) restoreLarger(ctx context.Context) (string, error) {
+	restored := claim{name: "restored", class: ext4Claim.class, size: "800Mi", more: fromSnapshot(ext4Claim.name)}
+	if err := s.checkCopy(ctx, restored, guestNode, ext4Claim); err != nil {
+		return "", err
+	}
+	_, err := s.shell(ctx, restored.name, largerThan500MiB)
+	return "ext4 has the old data and the size of the larger claim", err
 }

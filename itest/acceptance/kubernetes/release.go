@@ -101,11 +101,11 @@ func (s *site) upgrade(ctx context.Context, settings ...string) error {
 
 var denied = regexp.MustCompile(`.*is forbidden: User "system:serviceaccount.*`)
 
-// checkRights fails if the API server has denied a request of a sidecar that is still running.
+// checkRights fails if the API server has denied a request of a pod that is still running.
 func (s *site) checkRights(context.Context) (string, error) {
-	logs, err := filepath.Glob(s.path("*", "log", "pods", namespace+"_pstorage-controller-*", "*", "*.log"))
+	logs, err := filepath.Glob(s.path("*", "log", "pods", namespace+"_pstorage-*", "*", "*.log"))
 	if err != nil || len(logs) == 0 {
-		return "", fmt.Errorf("the controller has no logs (%v)", err)
+		return "", fmt.Errorf("the pods have no logs (%v)", err)
 	}
 	for _, log := range logs {
 		text, err := os.ReadFile(log)
@@ -116,5 +116,5 @@ func (s *site) checkRights(context.Context) (string, error) {
 			return "", fmt.Errorf("%s: %s", log, line)
 		}
 	}
-	return "no request of a sidecar was denied", nil
+	return "the API server denied no request", nil
 }

@@ -36,9 +36,10 @@ func Run(ctx context.Context, o Options) (err error) {
 		{"shared block volume", s.shareBlock},
 		{"rights", s.checkRights},
 		{"dead node", s.deadNode},
+		{"evictor", s.evictor},
 		{"full cluster", s.fullCluster},
 		{"delete", s.deleteAll},
-		{"rights of the new controller", s.checkRights},
+		{"rights of the new pods", s.checkRights},
 	})
 }
 
@@ -62,7 +63,8 @@ func (s *site) checkChart(ctx context.Context) (string, error) {
 	render := func(settings string) (string, error) {
 		return s.client(ctx, "helm", "", "template", chartDir, "-n", namespace, "--set", "cluster.name=c,image.repository=r,image.tag=t"+settings)
 	}
-	for _, settings := range []string{"", ",snapshots.enabled=false,dataPath.modulesDirectory=,storageClasses.pstorage=null,dataPath.forwardPort=2590"} {
+	const unusual = ",snapshots.enabled=false,dataPath.modulesDirectory=,storageClasses.pstorage=null,dataPath.forwardPort=2590,evictor.enabled=true"
+	for _, settings := range []string{"", unusual} {
 		objects, err := render(settings)
 		if err != nil {
 			return "", err

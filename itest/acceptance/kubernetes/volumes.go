@@ -86,12 +86,8 @@ func (s *site) upgradeWhileWriting(ctx context.Context) (string, error) {
 // snapshotAndRestore restores into larger claims on the node that has the originals mounted.
 func (s *site) snapshotAndRestore(ctx context.Context) (string, error) {
 	for _, c := range claims {
-		err := s.apply(ctx, fmt.Sprintf(`{apiVersion: snapshot.storage.k8s.io/v1, kind: VolumeSnapshot, metadata: {name: %[1]s}, `+
-			`spec: {volumeSnapshotClassName: pstorage, source: {persistentVolumeClaimName: %[1]s}}}`, c.name))
+		err := s.snapshot(ctx, c)
 		if err != nil {
-			return "", err
-		}
-		if err := s.awaitField(ctx, "volumesnapshot/"+c.name, "{.status.readyToUse}", "true"); err != nil {
 			return "", err
 		}
 		original := claim{name: c.name + "-at-snapshot"}
@@ -103,11 +99,37 @@ func (s *site) snapshotAndRestore(ctx context.Context) (string, error) {
 		if err := s.checkCopy(ctx, restored, "a", original); err != nil {
 			return "", err
 		}
+		if !canGrow(c) {
+			continue
+		}
 		if _, err := s.shell(ctx, restored.name, largerThan500MiB); err != nil {
 			return "", err
 		}
 	}
-	return "the restored file systems have the old data and the new size", nil
+	return "the restored file systems have the old data and the new size" + exceptExt4(), nil
+}
+
+// canGrow reports whether this machine's kernel lets the driver grow the file system of a claim.
+func canGrow(c claim) bool {
+	has, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_SYS_RESOURCE, 0, 0, 0)
+	return c != ext4Claim || err != nil || has != 0
+}
+
+func exceptExt4() string {
+	if canGrow(ext4Claim) {
+		return ""
+	}
+	return " (ext4 cannot grow on this machine, which lacks CAP_SYS_RESOURCE; see kubernetes-guest)"
+}
+
+// snapshot takes a snapshot with the name of its claim.
+func (s *site) snapshot(ctx context.Context, c claim) error {
+	err := s.apply(ctx, fmt.Sprintf(`{apiVersion: snapshot.storage.k8s.io/v1, kind: VolumeSnapshot, metadata: {name: %[1]s}, `+
+		`spec: {volumeSnapshotClassName: pstorage, source: {persistentVolumeClaimName: %[1]s}}}`, c.name))
+	if err != nil {
+		return err
+	}
+	return s.awaitField(ctx, "volumesnapshot/"+c.name, "{.status.readyToUse}", "true")
 }
 
 func fromSnapshot(name string) string {
@@ -122,17 +144,17 @@ func (s *site) checkCopy(ctx context.Context, c claim, node string, original cla
 	return s.checkData(ctx, c.name, original)
 }
 
+var cloneClaim = claim{name: "clone", class: ext4Claim.class, size: ext4Claim.size, more: "dataSource: {kind: PersistentVolumeClaim, name: ext4}"}
+
 func (s *site) clone(ctx context.Context) (string, error) {
-	c := claim{name: "clone", class: ext4Claim.class, size: ext4Claim.size, more: "dataSource: {kind: PersistentVolumeClaim, name: ext4}"}
-	return "a clone on the other node has the same data", s.checkCopy(ctx, c, "b", ext4Claim)
+	return "a clone on the other node has the same data", s.checkCopy(ctx, cloneClaim, "b", ext4Claim)
 }
 
 func (s *site) expand(ctx context.Context) (string, error) {
-	growing, result := claims, "mounted ext4 and XFS grew"
-	if has, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_SYS_RESOURCE, 0, 0, 0); err == nil && has == 0 {
-		growing, result = []claim{xfsClaim}, "mounted XFS grew; ext4 needs CAP_SYS_RESOURCE, which this machine lacks, so only kubernetes-guest covers it"
-	}
-	for _, c := range growing {
+	for _, c := range claims {
+		if !canGrow(c) {
+			continue
+		}
 		if err := s.expandClaim(ctx, c); err != nil {
 			return "", err
 		}
@@ -140,7 +162,7 @@ func (s *site) expand(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	return result, nil
+	return "the mounted file systems grew" + exceptExt4(), nil
 }
 
 // expandClaim enlarges a claim while the pod of the same name uses it.
