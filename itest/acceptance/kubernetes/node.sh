@@ -118,10 +118,10 @@ configure
 
 containerd --config "$dir/containerd.toml" >/var/log/containerd.log 2>&1 &
 until ctr version >/dev/null 2>&1; do kill -0 $!; sleep 0.2; done
+echo ready # The import can take minutes, so the caller waits for the node to register.
 [ -z "$images" ] || ctr -n k8s.io images import --base-name trial.invalid/images "$images" >&2
 kubelet --config "$dir/kubelet.yaml" --kubeconfig "$dir/kubeconfig" --node-ip "$address" -v 2 >/var/log/kubelet.log 2>&1 &
 mkfifo "$dir/stop"
 exec 8<>"$dir/stop"
-echo ready
 read -ru 8
 release_loop_devices || true
