@@ -82,6 +82,17 @@ func (c *Config) checkSpace(ctx context.Context, action string) error {
 	return err
 }
 
+// checkPlacement refuses the first use of a volume whose replicas cannot be placed. Its first write
+// would wait indefinitely, and a process that waits for a device cannot be killed.
+func checkPlacement(v views.Volume) error {
+	for _, c := range v.Conditions {
+		if isUnformatted(v.Labels) && c.Condition == "placement" && c.Severity == "blocked" {
+			return refusef("%s %s", c.Summary, c.Advice)
+		}
+	}
+	return nil
+}
+
 // explainQuota gives a refusal by a quota the code for exhausted resources.
 func explainQuota(err error) error {
 	if admin.CodeOf(err) == admin.Refused && strings.Contains(err.Error(), fsm.ErrQuota.Error()) {

@@ -22,10 +22,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin"
+	"pstorage/admin/attr"
 	"pstorage/admin/csi/datapath"
 	"pstorage/admin/views"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/eventually"
 	"pstorage/meta/metapb"
 	"pstorage/target"
 	"pstorage/target/nbd/attach"
@@ -482,6 +484,28 @@ func TestDataWrittenAfterAnInterruptedFormatIsKept(t *testing.T) {
 	if len(kept) != 1 || !bytes.Equal(s.read(s.create("recovered", 0, fromSnapshot(kept[0].UUID)), mib, len(content(2))), content(2)) {
 		t.Errorf("the snapshots %v do not have the data that was formatted", kept)
 	}
+}
+
+func TestAVolumeThatCannotBePlacedIsNotUsed(t *testing.T) {
+	needDevices(t)
+	s := newSite(t, 1)
+	request := createRequest("v", 8*mib, nil, nil)
+	request.Parameters = map[string]string{"replicas": "9"}
+	id := ok(s.CreateVolume(s.ctx, request)).GetVolume().GetVolumeId()
+	awaitState := func(want string) {
+		eventually.Succeeds(t, patience, func() error {
+			if state := ok(s.Admin.VolumeByUUID(s.ctx, id)).State(); state != want {
+				return errors.New(state)
+			}
+			return nil
+		})
+	}
+	awaitState("blocked")
+	c := s.worker("a", s.NewClient(nil)).claim(id, mounted("ext4", singleWriter))
+	wantStatus(t, c.stage(), codes.FailedPrecondition, "csi/v is blocked from allocating new chunks")
+	ok(s.Admin.SetAttributes(s.ctx, "csi/v", admin.AttributeOptions{Values: attr.Values{"replicas": "1"}}))
+	awaitState("healthy")
+	check(c.start().put(c.path, 1))
 }
 
 func TestAReinstalledNodeIsToldAboutItsPredecessor(t *testing.T) {

@@ -42,6 +42,9 @@ func (n *node) stage(ctx context.Context, id, staging string, capability *spec.V
 	if device, err = n.mapVolume(ctx, v, staging); err != nil {
 		return device, err
 	}
+	if err := checkPlacement(v); err != nil && !device.ReadOnly {
+		return device, err
+	}
 	if capability.GetBlock() != nil {
 		if device.ReadOnly {
 			return device, nil
