@@ -333,6 +333,13 @@ func (c *crash) Map(ctx context.Context, r datapath.Request) (d datapath.Device,
 	return d, err
 }
 
+func (c *crash) Unmap(ctx context.Context, id string) error {
+	if c.remaining.Load() <= 0 {
+		return errCrashed
+	}
+	return c.DataPath.Unmap(ctx, id)
+}
+
 func (c *crash) run(program string, args ...string) (out string, _ error) {
 	err := c.step(func() (err error) {
 		if out, err = datapath.Run(program, args...); !strings.HasPrefix(program, "mkfs") {
@@ -503,6 +510,9 @@ func TestAVolumeThatCannotBePlacedIsNotUsed(t *testing.T) {
 	awaitState("blocked")
 	c := s.worker("a", s.NewClient(nil)).claim(id, mounted("ext4", singleWriter))
 	wantStatus(t, c.stage(), codes.FailedPrecondition, "csi/v is blocked from allocating new chunks")
+	if _, err := c.config.DataPath.Device(c.ctx, id); !isNotFound(err) {
+		t.Errorf("the failed staging has left its device: %v", err)
+	}
 	ok(s.Admin.SetAttributes(s.ctx, "csi/v", admin.AttributeOptions{Values: attr.Values{"replicas": "1"}}))
 	awaitState("healthy")
 	check(c.start().put(c.path, 1))

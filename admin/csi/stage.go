@@ -22,6 +22,7 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	if err := cmp.Or(required("staging target path", staging), checkCapability(capability)); err != nil {
 		return nil, err
 	}
+	_, before := n.DataPath.Device(ctx, r.GetVolumeId())
 	device, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
 	if err == nil && capability.GetMount() != nil && !isReadOnlyAt(staging) {
 		err = n.growMounted(device.Path, staging)
@@ -29,6 +30,12 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	if errors.Is(err, errCannotGrow) { // the data must stay accessible
 		n.Logger.Warn("the file system is smaller than its volume", "volume", device.Name, "error", err)
 		err = nil
+	}
+	// A kubelet does not unstage a volume whose staging has failed.
+	if err != nil && isNotFound(before) && device.Path != "" {
+		if undo := n.unstage(ctx, device.UUID, staging); undo != nil {
+			n.Logger.Warn("cannot unmap a volume after its staging has failed", "volume", device.Name, "error", undo)
+		}
 	}
 	return &spec.NodeStageVolumeResponse{}, err
 }
