@@ -16,7 +16,10 @@ kill_data_path() {
     kill -9 "$(basename "$(dirname "$file")")"
 }
 
-nothing_failed_or_mapped() { ! dmesg | grep -E 'EXT4-fs (error|warning)|Buffer I/O error|Aborting journal' && ! grep -v '^0$' /sys/block/nbd*/size; }
+# The kernel can look for partitions on a device that has just been unmapped, and that read fails.
+kernel_log() { dmesg | sed '/Disconnected due to user request/,/capacity change from 0/{/logical block 0, async page read/d}'; }
+
+nothing_failed_or_mapped() { ! kernel_log | grep -E 'EXT4-fs (error|warning)|Buffer I/O error|Aborting journal' && ! grep -v '^0$' /sys/block/nbd*/size; }
 
 explain() { tail -n 40 node.log /tmp/node/log/*.log /tmp/node/log/pods/*/*/*.log; dmesg | tail -n 30; }
 
