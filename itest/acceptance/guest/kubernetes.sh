@@ -16,8 +16,8 @@ kill_data_path() {
     kill -9 "$(basename "$(dirname "$file")")"
 }
 
-# The kernel can look for partitions on a device that has just been unmapped, and that read fails.
-kernel_log() { dmesg | sed '/Disconnected due to user request/,/capacity change from 0/{/logical block 0, async page read/d}'; }
+# udev probes a device after its last flush, and those reads fail if the device is unmapped first.
+kernel_log() { dmesg | sed '/NBD_DISCONNECT/,/capacity change from 0/{/async page read/d}'; }
 
 nothing_failed_or_mapped() { ! kernel_log | grep -E 'EXT4-fs (error|warning)|Buffer I/O error|Aborting journal' && ! grep -v '^0$' /sys/block/nbd*/size; }
 
