@@ -1,0 +1,149 @@
+package objects
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// stallTimeout ends a request that transfers nothing. A request has no other time limit, so
+	// that it works on a slow link.
+	stallTimeout = 30 * time.Second
+	// maxUnsent limits the data that waits in a socket. Without it, an upload on a slow link would
+	// appear stalled while the kernel drains its buffer.
+	maxUnsent = 128 << 10
+	// An upload of at least expectSize waits for the server's consent. A server that refuses an
+	// upload in mid-transfer resets the connection, and its reason is lost.
+	expectSize = 1 << 20
+)
+
+var errStalled = fmt.Errorf("no data was transferred for %v", stallTimeout)
+
+// transport adds stall detection and pacing to HTTP requests.
+type transport struct{ base *http.Transport }
+
+func newTransport(ca []byte) (*transport, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if len(ca) > 0 {
+		if config.RootCAs, _ = x509.SystemCertPool(); config.RootCAs == nil {
+			config.RootCAs = x509.NewCertPool()
+		}
+		if !config.RootCAs.AppendCertsFromPEM(ca) {
+			return nil, errors.New("the CA bundle contains no PEM certificate")
+		}
+	}
+	return &transport{&http.Transport{
+		Proxy:                 http.ProxyFromEnvironment,
+		DialContext:           (&net.Dialer{Timeout: stallTimeout, Control: limitUnsent}).DialContext,
+		TLSClientConfig:       config,
+		TLSHandshakeTimeout:   stallTimeout,
+		ExpectContinueTimeout: time.Second,
+		MaxIdleConnsPerHost:   32,
+		IdleConnTimeout:       15 * time.Second,
+		DisableCompression:    true,
+	}}, nil
+}
+
+func limitUnsent(_, _ string, conn syscall.RawConn) error {
+	return conn.Control(func(fd uintptr) {
+		// The connection also works without the option.
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent)
+	})
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *transport) RoundTrip(request *http.Request) (*http.Response, error) {
+	ctx, cancel := context.WithCancelCause(request.Context())
+	w := &watchdog{ctx, cancel, time.AfterFunc(stallTimeout, func() { cancel(errStalled) })}
+	request = request.Clone(ctx)
+	if request.Body != nil {
+		request.Body = &watchedBody{request.Body, w}
+	}
+	if request.ContentLength >= expectSize {
+		request.Header.Set("Expect", "100-continue")
+	}
+	response, err := t.base.RoundTrip(request)
+	if err != nil {
+		w.stop()
+		return nil, err
+	}
+	w.timer.Reset(stallTimeout)
+	body := responseBody{&watchedBody{response.Body, w}, response.Body, w}
+	if response.StatusCode == http.StatusOK && request.URL.Query().Has("list-type") {
+		if body.Reader, err = requireListing(body.Reader); err != nil {
+			body.Close()
+			return nil, err
+		}
+	}
+	response.Body = body
+	return response, nil
+}
+
+// requireListing checks the root element of a listing. The client library accepts any document,
+// such as a proxy's login page, as an empty listing.
+func requireListing(body io.Reader) (io.Reader, error) {
+	buffered := bufio.NewReader(body)
+	head, err := buffered.Peek(256)
+	switch {
+	case bytes.Contains(head, []byte("ListBucketResult")):
+		return buffered, nil
+	case err != nil && err != io.EOF:
+		return nil, err
+	}
+	return nil, errNotListing
+}
+
+// watchdog cancels a request when its timer expires.
+type watchdog struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+}
+
+func (w *watchdog) stop() {
+	w.timer.Stop()
+	w.cancel(nil)
+}
+
+// watchedBody paces the body of a request or response, and restarts the watchdog on progress.
+type watchedBody struct {
+	io.ReadCloser
+	*watchdog
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	pacer := pacerOf(b.ctx)
+	n, err := b.ReadCloser.Read(pacer.next(p))
+	if n > 0 {
+		b.timer.Stop() // waiting for the bandwidth limit is not a stall
+		if pacer.wait(b.ctx, n) != nil {
+			return n, context.Cause(b.ctx)
+		}
+		b.timer.Reset(stallTimeout)
+	}
+	return n, err
+}
+
+// responseBody stops the watchdog when it is closed.
+type responseBody struct {
+	io.Reader
+	body     io.Closer
+	watchdog *watchdog
+}
+
+func (b responseBody) Close() error {
+	defer b.watchdog.stop()
+	return b.body.Close()
+}
