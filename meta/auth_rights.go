@@ -140,6 +140,9 @@ var rights = map[string]trust.Roles{
 	metapb.Automation_UpdateTask_FullMethodName:     mayChange,
 	metapb.Automation_CancelTask_FullMethodName:     mayChange,
 
+	metapb.Jobs_ListJobs_FullMethodName: mayLook,
+	metapb.Jobs_Poll_FullMethodName:     mayUse, // only admin hosts get jobs
+
 	metapb.Meta_CreateServer_FullMethodName:     mayAddServers,
 	metapb.ChunkServers_Attach_FullMethodName:   trust.Chunks,
 	metapb.ChunkServers_Starting_FullMethodName: trust.Chunks,

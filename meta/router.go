@@ -27,6 +27,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.Events_ServiceDesc, func(l *leading) metapb.EventsServer { return l.Leader })
 	route(s, metapb.Files_ServiceDesc, func(l *leading) metapb.FilesServer { return l.Leader })
 	route(s, metapb.History_ServiceDesc, func(l *leading) metapb.HistoryServer { return l.Leader })
+	route(s, metapb.Jobs_ServiceDesc, func(l *leading) metapb.JobsServer { return jobsService{leader: l.Leader} })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
 	route(s, targetpb.Targets_ServiceDesc, func(l *leading) targetpb.TargetsServer { return targetsService{l.targets, l.Leader} })
 	route(s, hapb.HA_ServiceDesc, func(l *leading) hapb.HAServer { return haService{l.ha, s} })

@@ -34,7 +34,7 @@ var withoutRequestID = slices.Concat(
 	// ones.
 	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed`),
 	// These change only what the leader has in memory.
-	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall`),
+	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall Jobs/Poll`),
 	// These only read, or return the stored record when they are repeated.
 	strings.Fields(`Automation/VerifyApiToken Automation/ClaimKey Automation/CompleteKey Automation/UpdateTask Automation/CancelTask`),
 	// This has a nonce of its own, and its reply contains the cluster's key.

@@ -129,6 +129,7 @@ var Kinds = []Kind{
 	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-scheduled", System: Volumes},
 	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "jobs-no-worker", System: Volumes, Severity: Warning, Settles: time.Minute, Ended: "background jobs are no longer waiting for a host"},
 	{Code: "front-end-gone", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Ended: "{is|are} no longer waiting " +
 		"for a front end"},
 

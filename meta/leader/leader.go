@@ -27,6 +27,7 @@
 //	package merge         has the layers of deleted snapshots merged
 //	package consolidate   has long chains of parents shortened
 //	package schedule      takes the snapshots that are due
+//	package jobs          assigns background work to front ends
 //	package targets       serves the registry of iSCSI targets, on top of this package
 //	package disks         knows the health of disks
 //	package history       keeps the last day's figures
@@ -67,6 +68,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/history"
+	"pstorage/meta/jobs"
 	"pstorage/meta/merge"
 	"pstorage/meta/metapb"
 	"pstorage/meta/recovery"
@@ -125,6 +127,7 @@ type Leader struct {
 	merge            *merge.Engine
 	consolidate      *consolidate.Engine
 	schedule         *schedule.Engine
+	jobs             *jobs.Dispatcher
 	leases           *leases
 	opens            *openFiles
 	waiting          waiting
@@ -179,6 +182,8 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.merge = merge.New(l, l.sessions, log)
 	l.consolidate = consolidate.New(l, log)
 	l.schedule = schedule.New(l, log)
+	l.jobs = jobs.New(l.View)
+	l.Watch(l.jobs.Conditions)
 	go l.onceVerified(l.merge.Run)
 	go l.onceVerified(l.consolidate.Run)
 	go l.schedule.Run(l.alive)
@@ -218,6 +223,9 @@ func (l *Leader) Propose(ctx context.Context, c *fsmpb.Command) (any, error) {
 
 // Key returns the cluster's key.
 func (l *Leader) Key() ([]byte, error) { return l.consensus.Key() }
+
+// Jobs returns the dispatcher of background jobs.
+func (l *Leader) Jobs() *jobs.Dispatcher { return l.jobs }
 
 // Done is closed when this leader ends.
 func (l *Leader) Done() <-chan struct{} { return l.alive.Done() }

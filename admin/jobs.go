@@ -1,0 +1,37 @@
+package admin
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/admin/views"
+	"pstorage/meta/jobs/worker"
+	"pstorage/meta/metapb"
+)
+
+// Jobs returns the background jobs that are running or due, with their progress.
+func (c *Client) Jobs(ctx context.Context) (views.Jobs, error) {
+	var reply *metapb.ListJobsReply
+	err := c.do(ctx, "jobs", func(ctx context.Context, conn *Conn) (err error) {
+		if reply, err = metapb.NewJobsClient(conn.Client).ListJobs(ctx, &metapb.ListJobsRequest{}); status.Code(err) == codes.Unimplemented {
+			return nil // an older leader has no jobs
+		}
+		return err
+	})
+	return views.NewJobs(reply), err
+}
+
+// RunJobs runs the jobs that the leader assigns to a host, until the context ends. handlers has an
+// entry for each kind of job.
+func (c *Client) RunJobs(ctx context.Context, host string, handlers map[string]worker.Handler) {
+	poll := func(ctx context.Context, request *metapb.PollRequest) (reply *metapb.PollReply, err error) {
+		err = c.Call(ctx, func(ctx context.Context, conn *Conn) (err error) {
+			reply, err = metapb.NewJobsClient(conn.Client).Poll(ctx, request)
+			return err
+		})
+		return reply, err
+	}
+	worker.Run(ctx, worker.Config{Host: host, Handlers: handlers, Poll: poll, Logger: c.config.Logger})
+}

@@ -1,0 +1,29 @@
+package daemon
+
+import (
+	"context"
+	"sync"
+
+	"pstorage/admin"
+	"pstorage/meta/jobs/worker"
+)
+
+// jobHandlers returns the kinds of background jobs that a front end runs.
+func jobHandlers(c *admin.Client) map[string]worker.Handler {
+	return map[string]worker.Handler{}
+}
+
+// runJobs makes a service a worker for the cluster's background jobs.
+func runJobs(config admin.Config, host string, r *Service) {
+	c := admin.New(config)
+	ctx, stop := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { c.RunJobs(ctx, host, jobHandlers(c)) })
+	closeRest := r.Close
+	r.Close = func() error {
+		stop()
+		running.Wait()
+		_ = c.Close() // it has only connections
+		return closeRest()
+	}
+}

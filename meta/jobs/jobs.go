@@ -1,0 +1,246 @@
+// Package jobs assigns background work, such as scheduled backups, to workers in the front ends.
+//
+// # DESIGN
+//
+// The dispatcher stores nothing. Each Kind derives the jobs that are due from the metadata, and a
+// job records its own success there, which ends its being due. Workers (package worker) poll the
+// leader and report all of their jobs each time, so a new leader adopts the running jobs within
+// one heartbeat. It delays the jobs that were already due until the workers have had time for that.
+//
+// A job normally runs on one worker at a time. A worker that is cut off from the leader continues,
+// however, while its job is given to another. Jobs must therefore be safe to run concurrently and
+// repeatedly.
+//
+// Locks: Dispatcher.planning serializes the calls of Kind.Due, which run without Dispatcher.mu and
+// may call Status. Nothing blocks under Dispatcher.mu. There are no goroutines.
+package jobs
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+const (
+	// planInterval is the minimum time between two calls of a Kind's Due. The interval grows so that
+	// they take at most one part in planShare of the time.
+	planInterval = 2 * time.Second
+	planShare    = 20
+	// adoptionDelay is how long a new leader waits for workers to report their jobs.
+	adoptionDelay = 10 * time.Second
+	// WorkerTimeout is the silence after which a worker's jobs are given to others.
+	WorkerTimeout = 30 * time.Second
+	// The delay before a failed job is retried doubles from firstRetry to maxRetry.
+	firstRetry = 10 * time.Second
+	maxRetry   = 15 * time.Minute
+	// otherHostTimeout is how long a retry waits for a host on which the job has not failed.
+	otherHostTimeout = time.Minute
+	// maxListed bounds the waiting jobs in a list.
+	maxListed = 1000
+)
+
+// Job is work that is due.
+type Job struct {
+	// Key identifies the job within its kind, across attempts and leaders. It has at most 200 bytes.
+	Key string
+	// Title describes the job to administrators.
+	Title string
+	// Spec is passed to the worker's handler. It must not contain secrets.
+	Spec []byte
+	// Queue, if not empty, makes the jobs of a kind that share it run one at a time.
+	Queue string
+}
+
+// Kind is a source of jobs.
+type Kind struct {
+	Name string
+	// Due returns the jobs that should run, the most urgent first.
+	Due func(v *fsm.View, now time.Time) []Job
+	// Canceled, if not nil, reports whether a running job must stop. A job is not stopped merely
+	// because it is no longer due, since it may have work left after recording its success.
+	Canceled func(v *fsm.View, key string) bool
+}
+
+// Status is what the present leader knows about a job.
+type Status struct {
+	Running     bool
+	Host        string // that runs the job, or on which it last failed
+	Done, Total int64
+	Failures    int    // consecutive ones
+	Error       string // of the last failure
+}
+
+// Dispatcher assigns jobs during one leader's term.
+type Dispatcher struct {
+	view     func(func(*fsm.View) error) error
+	began    time.Time
+	planning sync.Mutex
+
+	mu      sync.Mutex
+	kinds   []*plan
+	jobs    map[jobID]*attempts
+	workers map[string]*workerState
+	swept   time.Time
+}
+
+type jobID struct{ kind, key string }
+
+// plan is the last answer of a Kind.
+type plan struct {
+	Kind
+	due       []Job
+	queues    map[string]string // by key; has all due jobs
+	asked     time.Time         // when the call of Due began
+	expires   time.Time
+	notBefore time.Time // an earlier leader may have assigned the jobs
+}
+
+// attempts is the state of a job that has been assigned or adopted.
+type attempts struct {
+	Status
+	title    string
+	worker   *workerState // nil unless it is running
+	canceled bool
+	started  time.Time
+	ended    time.Time
+	retryAt  time.Time
+	failedOn []string // hosts
+}
+
+// New returns a dispatcher that reads the metadata through view.
+func New(view func(func(*fsm.View) error) error) *Dispatcher {
+	return &Dispatcher{view: view, began: time.Now(), jobs: map[jobID]*attempts{}, workers: map[string]*workerState{}}
+}
+
+// Add registers a kind of job.
+func (d *Dispatcher) Add(k Kind) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.kinds = append(d.kinds, &plan{Kind: k})
+}
+
+// Status returns the zero value for a job that has not been attempted.
+func (d *Dispatcher) Status(kind, key string) Status {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if a := d.jobs[jobID{kind, key}]; a != nil {
+		return a.Status
+	}
+	return Status{}
+}
+
+// RetryNow ends the delay of all failed jobs of a kind, because an administrator has changed
+// something that may let them succeed.
+func (d *Dispatcher) RetryNow(kind string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for id, a := range d.jobs {
+		if id.kind == kind && time.Now().Before(a.retryAt) {
+			a.retryAt = time.Now()
+		}
+	}
+}
+
+// refresh renews the plans that have expired, and drops silent workers. If another goroutine is
+// doing so, the caller continues with the old plans.
+func (d *Dispatcher) refresh(v *fsm.View) {
+	if !d.planning.TryLock() {
+		return
+	}
+	defer d.planning.Unlock()
+	d.mu.Lock()
+	d.dropSilentWorkers()
+	kinds := slices.Clone(d.kinds)
+	d.mu.Unlock()
+	for _, p := range kinds {
+		if now := time.Now(); !now.Before(p.expires) {
+			due := p.Due(v, now)
+			d.replan(p, due, d.canceled(v, p), now)
+		}
+	}
+}
+
+// canceled returns the running jobs of a kind that must stop.
+func (d *Dispatcher) canceled(v *fsm.View, p *plan) (keys []string) {
+	if p.Canceled == nil {
+		return nil
+	}
+	d.mu.Lock()
+	for id, a := range d.jobs {
+		if id.kind == p.Name && a.Running {
+			keys = append(keys, id.key)
+		}
+	}
+	d.mu.Unlock()
+	return slices.DeleteFunc(keys, func(key string) bool { return !p.Canceled(v, key) })
+}
+
+func (d *Dispatcher) replan(p *plan, due []Job, canceled []string, asked time.Time) {
+	queues := make(map[string]string, len(due))
+	for _, j := range due {
+		queues[j.Key] = j.Queue
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if p.asked.IsZero() && len(due) > 0 {
+		p.notBefore = d.began.Add(adoptionDelay)
+	}
+	p.due, p.queues, p.asked = due, queues, asked
+	p.expires = asked.Add(max(planInterval, time.Since(asked)*planShare))
+	for _, key := range canceled {
+		if a := d.jobs[jobID{p.Name, key}]; a != nil && a.Running {
+			a.canceled = true
+		}
+	}
+	maps.DeleteFunc(d.jobs, func(id jobID, a *attempts) bool {
+		_, isDue := queues[id.key]
+		return id.kind == p.Name && !a.Running && !isDue
+	})
+}
+
+// List returns the running jobs, followed by those that wait.
+func (d *Dispatcher) List() (*metapb.ListJobsReply, error) {
+	if err := d.view(func(v *fsm.View) error { d.refresh(v); return nil }); err != nil {
+		return nil, err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	out := &metapb.ListJobsReply{}
+	for id, a := range d.jobs {
+		if a.Running {
+			out.Jobs = append(out.Jobs, a.describe(id, a.title))
+		}
+	}
+	slices.SortFunc(out.Jobs, func(a, b *metapb.Job) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Key, b.Key)) })
+	for _, p := range d.kinds {
+		for _, j := range p.due {
+			id := jobID{p.Name, j.Key}
+			a := cmp.Or(d.jobs[id], &attempts{})
+			if a.Running || a.Failures == 0 && p.predates(a) {
+				continue
+			}
+			if out.Waiting++; out.Waiting <= maxListed {
+				out.Jobs = append(out.Jobs, a.describe(id, j.Title))
+			}
+		}
+	}
+	return out, nil
+}
+
+// predates reports whether the plan may list a job only because its last attempt had not ended.
+func (p *plan) predates(a *attempts) bool { return !p.asked.After(a.ended) }
+
+func (a *attempts) describe(id jobID, title string) *metapb.Job {
+	j := &metapb.Job{Kind: id.kind, Key: id.key, Title: title, Running: a.Running, Host: a.Host, Failures: uint32(a.Failures), Error: a.Error}
+	if a.Running {
+		j.Done, j.Total, j.StartedUnix = a.Done, a.Total, a.started.Unix()
+	} else if a.Failures > 0 {
+		j.RetryUnix = a.retryAt.Unix()
+	}
+	return j
+}

@@ -1,0 +1,187 @@
+// Package worker runs the jobs that the leader assigns (package jobs).
+//
+// The goroutine of Run polls the leader and owns the list of jobs. Each job has a goroutine, which
+// shares only atomic values and a channel with it. Jobs continue while no leader is reachable.
+package worker
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
+)
+
+const (
+	heartbeatInterval = time.Second
+	pollTimeout       = 5 * time.Second
+	leaveTimeout      = 500 * time.Millisecond
+	// stopTimeout is how long Run waits for its jobs to stop. One may hang in an unresponsive mount.
+	stopTimeout = 5 * time.Second
+	// unsupportedPause is the interval between polls while the leader is too old to have jobs.
+	unsupportedPause = 20 * time.Second
+	maxError         = 1000
+)
+
+// Handler runs the jobs of one kind.
+type Handler struct {
+	// Slots is how many of them a host runs at once.
+	Slots int
+	// Run makes one attempt, and returns soon after the context ends. Its error is shown to
+	// administrators, so it must not contain secrets.
+	Run func(ctx context.Context, spec []byte, progress func(done, total int64)) error
+}
+
+// Config describes a worker.
+type Config struct {
+	Host     string
+	Handlers map[string]Handler // by kind
+	Poll     func(context.Context, *metapb.PollRequest) (*metapb.PollReply, error)
+	Logger   *slog.Logger
+}
+
+type worker struct {
+	Config
+	id       string
+	sequence uint64
+	jobs     []*job
+	wake     chan struct{}
+}
+
+type job struct {
+	order       *metapb.JobOrder
+	started     time.Time
+	stop        context.CancelFunc
+	done, total atomic.Int64
+
+	ended   chan struct{} // closed after the fields below are set
+	failure string
+	stopped bool // it has no result
+}
+
+// Run works until the context ends. It then stops its jobs and returns them to the leader.
+func Run(ctx context.Context, config Config) {
+	w := &worker{Config: config, id: rand.Text(), wake: make(chan struct{}, 1)}
+	for ctx.Err() == nil {
+		pause := time.NewTimer(w.poll(ctx))
+		select {
+		case <-pause.C:
+		case <-w.wake:
+		case <-ctx.Done():
+		}
+		pause.Stop()
+	}
+	w.leave(context.WithoutCancel(ctx))
+}
+
+// poll sends one heartbeat, follows the reply, and returns the pause until the next one.
+func (w *worker) poll(ctx context.Context) time.Duration {
+	request, ended := w.request()
+	limited, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	reply, err := w.Poll(limited, request)
+	if code := status.Code(err); len(w.jobs) == 0 && (code == codes.Unimplemented || code == codes.PermissionDenied) {
+		return unsupportedPause
+	} else if err != nil {
+		return heartbeatInterval
+	}
+	w.jobs = slices.DeleteFunc(w.jobs, func(j *job) bool { return slices.Contains(ended, j) })
+	for _, order := range reply.Stop {
+		if j := w.find(order); j != nil {
+			j.stop()
+		}
+	}
+	for _, order := range reply.Start {
+		if handler, known := w.Handlers[order.Kind]; known && w.find(order) == nil {
+			w.start(ctx, handler, order)
+		}
+	}
+	if len(w.jobs) > 0 {
+		return heartbeatInterval
+	}
+	return max(heartbeatInterval, time.Duration(reply.PauseMs)*time.Millisecond)
+}
+
+// request returns the next heartbeat, and the jobs that can be forgotten once it is answered.
+func (w *worker) request() (_ *metapb.PollRequest, ended []*job) {
+	w.sequence++
+	request := &metapb.PollRequest{Worker: w.id, Sequence: w.sequence, Host: w.Host, Slots: map[string]uint32{}}
+	for kind, handler := range w.Handlers {
+		request.Slots[kind] = uint32(handler.Slots)
+	}
+	for _, j := range w.jobs {
+		report := &metapb.JobReport{Kind: j.order.Kind, Key: j.order.Key, Title: j.order.Title,
+			Done: j.done.Load(), Total: j.total.Load(), ElapsedMs: time.Since(j.started).Milliseconds()}
+		select {
+		case <-j.ended:
+			if ended = append(ended, j); j.stopped {
+				continue
+			}
+			report.Finished, report.Error = true, j.failure
+		default:
+		}
+		request.Jobs = append(request.Jobs, report)
+	}
+	return request, ended
+}
+
+func (w *worker) find(order *metapb.JobOrder) *job {
+	for _, j := range w.jobs {
+		if j.order.Kind == order.Kind && j.order.Key == order.Key {
+			return j
+		}
+	}
+	return nil
+}
+
+func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOrder) {
+	ctx, stop := context.WithCancel(ctx)
+	j := &job{order: order, started: time.Now(), stop: stop, ended: make(chan struct{})}
+	w.jobs = append(w.jobs, j)
+	go func() {
+		defer retry.Wake(w.wake)
+		defer close(j.ended)
+		defer stop()
+		err := handler.Run(ctx, order.Spec, func(done, total int64) { j.done.Store(done); j.total.Store(total) })
+		switch {
+		case err == nil:
+			w.Logger.Debug("job completed", "job", order.Title, "duration", time.Since(j.started))
+		case ctx.Err() != nil:
+			j.stopped = true
+			w.Logger.Info("job stopped", "job", order.Title)
+		default:
+			text := cmp.Or(err.Error(), "unknown error")
+			j.failure = strings.ToValidUTF8(text[:min(len(text), maxError)], "?")
+			w.Logger.Warn("job failed", "job", order.Title, "error", err)
+		}
+	}()
+}
+
+// leave lets the leader reassign the jobs at once. If that fails, it does so after a timeout.
+func (w *worker) leave(ctx context.Context) {
+	if len(w.jobs) == 0 {
+		return
+	}
+	stopping, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	for _, j := range w.jobs {
+		select {
+		case <-j.ended:
+		case <-stopping.Done():
+		}
+	}
+	request, _ := w.request()
+	request.Leaving = true
+	ctx, cancel = context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	_, _ = w.Poll(ctx, request)
+}

@@ -1,0 +1,29 @@
+package meta
+
+import (
+	"context"
+
+	"pstorage/meta/leader"
+	"pstorage/meta/metapb"
+	"pstorage/meta/trust/transport"
+)
+
+// jobsService connects workers to the leader's dispatcher.
+type jobsService struct {
+	metapb.UnimplementedJobsServer
+	leader *leader.Leader
+}
+
+// Poll assigns jobs only to hosts with the admin role, because jobs take and delete snapshots and
+// read credentials.
+func (j jobsService) Poll(ctx context.Context, in *metapb.PollRequest) (*metapb.PollReply, error) {
+	peer, proven := transport.PeerOf(ctx)
+	in.Worker = peer.Node.String() + in.Worker
+	reply, err := j.leader.Jobs().Poll(in, !proven || peer.Roles.Any(mayChange))
+	return reply, leader.Status(err)
+}
+
+func (j jobsService) ListJobs(context.Context, *metapb.ListJobsRequest) (*metapb.ListJobsReply, error) {
+	reply, err := j.leader.Jobs().List()
+	return reply, leader.Status(err)
+}
