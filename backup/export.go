@@ -80,14 +80,14 @@ func (e *exporter) writeRecord(ctx context.Context, w *stream.Writer, p pendingR
 // scan finds the ranges that need records, and starts to read them.
 func (e *exporter) scan(ctx context.Context, from, to int64) error {
 	if e.Changed == nil {
-		return each(ctx, e.Device.Extents, from, to, func(x block.Extent) error {
+		return EachExtent(ctx, e.Device.Extents, from, to, func(x block.Extent) error {
 			if x.Zero {
 				return nil
 			}
 			return e.read(ctx, x.Offset, x.Offset+x.Length)
 		})
 	}
-	return each(ctx, e.Changed, from, to, func(x block.Extent) error {
+	return EachExtent(ctx, e.Changed, from, to, func(x block.Extent) error {
 		switch {
 		case !x.Allocated:
 			return nil
@@ -98,8 +98,8 @@ func (e *exporter) scan(ctx context.Context, from, to int64) error {
 	})
 }
 
-// each calls take for all extents of a range.
-func each(ctx context.Context, ask Changed, from, to int64, take func(block.Extent) error) error {
+// EachExtent calls take for all extents of a range, in order.
+func EachExtent(ctx context.Context, ask Changed, from, to int64, take func(block.Extent) error) error {
 	for from < to {
 		list, err := ask(ctx, from, min(to-from, extentsOf), extentsAt)
 		if err != nil {
@@ -148,7 +148,7 @@ func (e *exporter) send(ctx context.Context, p pendingRecord) error {
 // size, or -1 if none has.
 func FirstChange(ctx context.Context, changed Changed, size int64) (int64, error) {
 	at := int64(-1)
-	err := each(ctx, changed, 0, size, func(x block.Extent) error {
+	err := EachExtent(ctx, changed, 0, size, func(x block.Extent) error {
 		if x.Allocated {
 			at = x.Offset
 			return errFound
@@ -167,7 +167,7 @@ var errFound = errors.New("found")
 // Data counts the bytes of a device of the given size that have data, or have changed, and are not
 // zeros.
 func Data(ctx context.Context, ask Changed, size int64) (n int64, err error) {
-	err = each(ctx, ask, 0, size, func(x block.Extent) error {
+	err = EachExtent(ctx, ask, 0, size, func(x block.Extent) error {
 		if x.Allocated && !x.Zero {
 			n += x.Length
 		}

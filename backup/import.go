@@ -146,3 +146,10 @@ func Flush(d block.Device) error {
 	p.submit(d, block.Flush, 0, 0)
 	return p.wait()
 }
+
+// ReadAt fills data from an offset of a device.
+func ReadAt(d block.Device, data []byte, offset int64) error {
+	p := &transfer{buffer: data, done: make(chan struct{}, 1)}
+	p.submit(d, block.Read, offset, int64(len(data)))
+	return p.wait()
+}

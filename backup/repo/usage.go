@@ -1,0 +1,86 @@
+package repo
+
+import (
+	"context"
+	"errors"
+	"math/bits"
+	"sync"
+)
+
+// blobSet is a set of the blobs of one pack, by index.
+type blobSet [maxPackBlobs / 64]uint64
+
+func (s *blobSet) add(index uint8) { s[index/64] |= 1 << (index % 64) }
+
+func (s blobSet) has(index uint8) bool { return s[index/64]&(1<<(index%64)) != 0 }
+
+func (s blobSet) count() (n int) {
+	for _, word := range s {
+		n += bits.OnesCount64(word)
+	}
+	return n
+}
+
+func (s blobSet) union(other blobSet) blobSet {
+	for i := range s {
+		s[i] |= other[i]
+	}
+	return s
+}
+
+func (s blobSet) without(other blobSet) blobSet {
+	for i := range s {
+		s[i] &^= other[i]
+	}
+	return s
+}
+
+// packUsage describes the referenced blobs of a pack.
+type packUsage struct {
+	blobs blobSet
+	bytes int64
+	end   int64 // of the last one, in the original version
+}
+
+// size returns the size of a version with just these blobs.
+func (u packUsage) size() int64 { return u.bytes + trailerSize(u.blobs.count()) }
+
+// usage records which blobs a set of trees references. Its size depends on the number of packs,
+// not of blobs. It is safe for concurrent use.
+type usage struct {
+	mu    sync.Mutex
+	packs map[packID]packUsage
+}
+
+func newUsage() *usage { return &usage{packs: map[packID]packUsage{}} }
+
+// add reports whether the blob was not yet recorded.
+func (u *usage) add(blob ref) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	p := u.packs[blob.pack]
+	if p.blobs.has(blob.index) {
+		return false
+	}
+	p.blobs.add(blob.index)
+	p.bytes, p.end = p.bytes+int64(blob.length), max(p.end, int64(blob.offset)+int64(blob.length))
+	u.packs[blob.pack] = p
+	return true
+}
+
+// addTrees records everything that the trees reference, and reads each shared node once. For a
+// damaged node it calls onDamage, possibly concurrently, and continues unless that fails.
+func (u *usage) addTrees(ctx context.Context, r *reader, trees []ref, onDamage func(tree int, at ref, err error) error) error {
+	return inParallel(ctx, parallelRequests, len(trees), func(ctx context.Context, i int) error {
+		return r.walk(ctx, trees[i], func(at ref, level int, _ int64) (bool, error) {
+			if !u.add(at) || level == 0 {
+				return false, nil
+			}
+			_, err := r.node(ctx, at) // the walk finds it in the cache
+			if errors.Is(err, ErrDamaged) {
+				return false, onDamage(i, at, err)
+			}
+			return true, err
+		})
+	})
+}
