@@ -231,7 +231,7 @@ func (c *creation) encode(number int64, old ref) (encodedBlock, error) {
 		b.ref = stored
 	} else {
 		b.buffer = getBuffer()
-		b.sealed = c.keys.sealBlob(b.buffer[:0], b.ref.digest, data)
+		b.sealed = c.codec.sealBlob(b.buffer[:0], b.ref.digest, data)
 	}
 	return b, nil
 }

@@ -19,6 +19,8 @@ const (
 	sealOverhead = 12 + 16
 	// maxBlobSize is the size of a sealed block that does not compress.
 	maxBlobSize = 1 + BlockSize + sealOverhead
+	// maxCodecs is how many blocks are compressed or decompressed at a time.
+	maxCodecs = 8
 )
 
 // The first byte of a blob's plaintext.
@@ -80,16 +82,21 @@ func (k keys) openObject(name string, sealed []byte) ([]byte, error) {
 	return data, nil
 }
 
-var (
-	compressor = sync.OnceValue(func() *zstd.Encoder {
-		return must(zstd.NewWriter(nil, zstd.WithWindowSize(BlockSize), zstd.WithEncoderCRC(false),
-			zstd.WithEncoderConcurrency(min(runtime.GOMAXPROCS(0), 8))))
-	})
-	decompressor = sync.OnceValue(func() *zstd.Decoder {
-		return must(zstd.NewReader(nil, zstd.WithDecoderMaxMemory(BlockSize),
-			zstd.WithDecoderConcurrency(min(runtime.GOMAXPROCS(0), 8))))
-	})
-)
+// codec converts between blocks and blobs. It allocates its compression state on first use.
+type codec struct {
+	keys
+	compressor   func() *zstd.Encoder
+	decompressor func() *zstd.Decoder
+}
+
+func newCodec(k keys) codec {
+	parallel := min(runtime.GOMAXPROCS(0), maxCodecs)
+	return codec{k, sync.OnceValue(func() *zstd.Encoder {
+		return must(zstd.NewWriter(nil, zstd.WithWindowSize(BlockSize), zstd.WithEncoderCRC(false), zstd.WithEncoderConcurrency(parallel)))
+	}), sync.OnceValue(func() *zstd.Decoder {
+		return must(zstd.NewReader(nil, zstd.WithDecoderMaxMemory(BlockSize), zstd.WithDecoderConcurrency(parallel)))
+	})}
+}
 
 // blobBuffer holds one blob, sealed or not. The spare bytes let zstd work without reallocating.
 type blobBuffer [BlockSize + 1024]byte
@@ -102,28 +109,28 @@ func (b *blobBuffer) release() { blobBuffers.Put(b) }
 
 // sealBlob compresses and encrypts data, and appends the result to dst. Each digest has its own
 // key, so random nonces put no limit on the size of a repository.
-func (k keys) sealBlob(dst []byte, id digest, data []byte) []byte {
+func (c codec) sealBlob(dst []byte, id digest, data []byte) []byte {
 	scratch := getBuffer()
 	defer scratch.release()
-	plain := compressor().EncodeAll(data, append(scratch[:0], encodingZstd))
+	plain := c.compressor().EncodeAll(data, append(scratch[:0], encodingZstd))
 	if len(plain) > len(data) {
 		plain = append(append(scratch[:0], encodingRaw), data...)
 	}
-	return newAEAD(mac(k.blobs, id[:])).Seal(dst, nil, plain, nil)
+	return newAEAD(mac(c.blobs, id[:])).Seal(dst, nil, plain, nil)
 }
 
 // openBlob decodes a blob into a buffer, and reports whether it has the expected contents.
-func (k keys) openBlob(into *blobBuffer, id digest, sealed []byte) (data []byte, ok bool) {
+func (c codec) openBlob(into *blobBuffer, id digest, sealed []byte) (data []byte, ok bool) {
 	scratch := getBuffer()
 	defer scratch.release()
-	plain, err := newAEAD(mac(k.blobs, id[:])).Open(scratch[:0], nil, sealed, nil)
+	plain, err := newAEAD(mac(c.blobs, id[:])).Open(scratch[:0], nil, sealed, nil)
 	switch {
 	case err != nil || len(plain) == 0:
 		return nil, false
 	case plain[0] == encodingRaw:
 		data = append(into[:0], plain[1:]...)
 	case plain[0] == encodingZstd:
-		data, err = decompressor().DecodeAll(plain[1:], into[:0])
+		data, err = c.decompressor().DecodeAll(plain[1:], into[:0])
 	}
-	return data, err == nil && k.digest(data) == id
+	return data, err == nil && c.digest(data) == id
 }

@@ -21,6 +21,7 @@ const (
 // reader reads blobs for one operation. It is safe for concurrent use.
 type reader struct {
 	*Repository
+	codec    codec
 	versions *lru.Cache[packID, packVersion] // of packs that were rewritten
 	nodes    *lru.Cache[ref, node]
 }
@@ -32,7 +33,7 @@ type packVersion struct {
 }
 
 func (r *Repository) newReader() *reader {
-	return &reader{r, must(lru.New[packID, packVersion](cachedVersions)), must(lru.New[ref, node](cachedNodes))}
+	return &reader{r, newCodec(r.keys), must(lru.New[packID, packVersion](cachedVersions)), must(lru.New[ref, node](cachedNodes))}
 }
 
 // follows reports whether a blob is stored directly after another.
@@ -117,7 +118,7 @@ func (r *reader) readBlob(ctx context.Context, blob ref, into *blobBuffer) ([]by
 	if err := r.fetch(ctx, blob, buffer[:blob.length]); err != nil {
 		return nil, err
 	}
-	data, ok := r.keys.openBlob(into, blob.digest, buffer[:blob.length])
+	data, ok := r.codec.openBlob(into, blob.digest, buffer[:blob.length])
 	if !ok {
 		return nil, errAltered(blob.pack)
 	}
@@ -134,7 +135,7 @@ type loadedPack struct {
 func (p *loadedPack) sealed(blob ref) []byte { return p.data[blob.offset:][:blob.length] }
 
 // loadPack reads a pack version and verifies each blob.
-func (r *Repository) loadPack(ctx context.Context, id packID, key string) (p loadedPack, err error) {
+func (r *reader) loadPack(ctx context.Context, id packID, key string) (p loadedPack, err error) {
 	if p.data, err = r.store.Get(ctx, key); errors.Is(err, objects.ErrSize) {
 		return p, errAltered(id)
 	} else if err != nil {
@@ -146,7 +147,7 @@ func (r *Repository) loadPack(ctx context.Context, id packID, key string) (p loa
 	buffer := getBuffer()
 	defer buffer.release()
 	for _, blob := range p.blobs {
-		if _, ok := r.keys.openBlob(buffer, blob.digest, p.sealed(blob)); ok {
+		if _, ok := r.codec.openBlob(buffer, blob.digest, p.sealed(blob)); ok {
 			p.intact.add(blob.index)
 		}
 	}

@@ -77,7 +77,7 @@ func (r *reader) readRun(ctx context.Context, run []storedBlock) error {
 	for i := range run {
 		block := &run[i]
 		block.buffer = getBuffer()
-		data, ok := r.keys.openBlob(block.buffer, block.ref.digest, sealed[:block.ref.length])
+		data, ok := r.codec.openBlob(block.buffer, block.ref.digest, sealed[:block.ref.length])
 		if !ok || len(data) != BlockSize {
 			return errAltered(first.pack)
 		}

@@ -92,7 +92,7 @@ func (c *creation) begin(ctx context.Context, todo []blockRange) error {
 	if len(donors) > 0 {
 		c.previous = donors[0].tree
 	}
-	if err := c.learnUploads(ctx, unfinished); err != nil || !search {
+	if err := c.learnUploads(ctx, unfinished); err != nil || !search && len(donors) == 1 {
 		return err
 	}
 	return c.learnTrees(ctx, donors, spareNodes+blocks/blocksPerNode)
@@ -153,8 +153,8 @@ func (r *Repository) newest(ctx context.Context, series ID) ([]root, error) {
 // chooseDonors returns the backups whose blocks may be reused, the most promising first.
 func (c *creation) chooseDonors(ctx context.Context, latest []root, search bool) (donors []*Backup, err error) {
 	candidates := latest
-	if c.source.Base != nil {
-		donors, candidates = []*Backup{c.source.Base}, nil
+	if base := c.source.Base; base != nil {
+		donors, candidates = []*Backup{base}, slices.DeleteFunc(latest, func(r root) bool { return r.id == base.ID })
 	}
 	if search {
 		others, err := c.otherVolumes(ctx)

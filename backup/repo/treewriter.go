@@ -75,7 +75,7 @@ func (w *treeWriter) store(n openNode) (ref, error) {
 	if id == n.original.digest {
 		return n.original, nil
 	}
-	return w.packs.add(id, w.reader.keys.sealBlob(nil, id, data))
+	return w.packs.add(id, w.reader.codec.sealBlob(nil, id, data))
 }
 
 // finish stores the open nodes and returns the root.
