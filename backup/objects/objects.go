@@ -32,7 +32,8 @@ type Info struct {
 
 // Store holds objects that are written once. A key consists of segments that are separated by
 // slashes, and a segment of lowercase letters, digits and hyphens. No key is also a directory of
-// other keys.
+// other keys. No segment consists of a sibling directory's name, a hyphen and more, because some
+// servers list such keys out of order.
 //
 // A request observes every Put and Delete that returned before it began. Methods retry temporary
 // failures for a limited time, and are safe for concurrent use.

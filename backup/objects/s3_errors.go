@@ -19,7 +19,7 @@ import (
 const maxDetail = 200
 
 var (
-	errUnordered  = errors.New("the server does not list keys in order. Use a general purpose bucket")
+	errUnordered  = errors.New("the server does not list keys in order. Use a bucket that supports sorted listings")
 	errNotListing = errors.New("the response is not an S3 listing. Check the endpoint and any proxy")
 )
 
