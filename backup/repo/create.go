@@ -39,8 +39,8 @@ func (s Source) validate() error {
 	switch size := s.Device.Size(); {
 	case s.Volume == "":
 		return errors.New("the backup has no volume name")
-	case size <= 0 || size > MaxVolumeSize:
-		return fmt.Errorf("cannot back up %d bytes: a volume must have between 1 byte and 1 PiB", size)
+	case size > MaxVolumeSize:
+		return fmt.Errorf("cannot back up %d bytes: the limit is 1 PiB", size)
 	case len(s.Metadata) > MaxMetadata:
 		return fmt.Errorf("the volume's configuration has %d bytes, but a backup holds at most %d", len(s.Metadata), MaxMetadata)
 	case len(s.Metadata) > 0 && !json.Valid(s.Metadata):

@@ -24,7 +24,7 @@ func TestIncrementsAcrossTheWholeTree(t *testing.T) {
 	changed.size += tebibyte + 512
 	second := f.save("vm", changed.with(changed.size/page-1, 78), first)
 	empty := f.save("vm", newImage(changed.size), second)
-	f.restores(first, second, empty)
+	f.restores(first, second, empty, f.save("file", newImage(0), saved{}), f.save("renamed", second.image, second))
 	if second.Stats.Read != 4*BlockSize || second.Stats.Data != 6*BlockSize || empty.Stats.Data != 0 || empty.Stats.Uploaded != 0 {
 		t.Errorf("second: %+v, empty: %+v", second.Stats, empty.Stats)
 	}

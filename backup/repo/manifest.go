@@ -99,7 +99,7 @@ func (r *Repository) getJSON(ctx context.Context, key string, v any) error {
 func (r *Repository) load(ctx context.Context, n name) (*Backup, error) {
 	var m manifest
 	err := r.getJSON(ctx, backupsDir+n.String(), &m)
-	if err == nil && (m.Size <= 0 || m.Size > MaxVolumeSize) {
+	if err == nil && (m.Size < 0 || m.Size > MaxVolumeSize) {
 		err = damaged("backup %v has an invalid size", n.id)
 	}
 	switch {

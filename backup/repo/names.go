@@ -76,7 +76,7 @@ func (r *Repository) listSeries(ctx context.Context, dir string, series ID) iter
 	}
 }
 
-// listRoots returns the contents of a root directory. With errNoEnd, it still returns what it found.
+// listRoots returns the contents of a root directory. It does so with errNoEnd too.
 func (r *Repository) listRoots(ctx context.Context, dir string) (all []root, _ error) {
 	complete := false
 	for info, err := range r.store.List(ctx, dir) {

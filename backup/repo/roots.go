@@ -43,8 +43,7 @@ func (p *pruner) findRoots(ctx context.Context) (found roots, err error) {
 	if err := p.expirePins(ctx, now); err != nil {
 		return found, err
 	}
-	// A backup moves from running to backups to trash, but its first pin stays. So this order
-	// finds it in at least one of them.
+	// Only manifests disappear now, and each is in the trash by then. So the trash comes last.
 	if found.backups, err = p.loadBackups(ctx); err != nil {
 		return found, err
 	}
