@@ -1,0 +1,111 @@
+// Package retention decides which backups a policy keeps.
+//
+// # DESIGN
+//
+// Invariants:
+//
+//   - The newest backup of a series is kept, both by sequence and by date.
+//   - The policy counts periods that have a backup, not elapsed time. Backups therefore do not expire
+//     while no new ones are made, whatever the clock says.
+//   - A backup that is dated in the future is kept and uses no part of the policy.
+//   - A group is kept or expires as a whole.
+//
+// Plain functions; no goroutines, no locks.
+package retention
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// MaxSkew is how far a backup may be dated ahead of the clock and still count as current.
+const MaxSkew = 5 * time.Minute
+
+// Policy says how many backups of each series to keep. A backup is kept if any rule selects it.
+// Periods are in UTC, and weeks begin on Monday.
+type Policy struct {
+	Last                           int // the most recent backups
+	Hourly, Daily, Weekly, Monthly int // the last backup of each of that many periods
+}
+
+// IsZero reports whether the policy has no rule. Such a policy keeps everything.
+func (p Policy) IsZero() bool { return max(p.Last, p.Hourly, p.Daily, p.Weekly, p.Monthly) <= 0 }
+
+// Backup is what the decision depends on.
+type Backup struct {
+	Series   string // the policy applies to each series separately
+	Group    string // shared by backups that were taken at one moment; empty: none
+	Sequence uint64 // order of creation within the series, independent of clocks
+	Created  time.Time
+	Exempt   bool // the policy does not apply to it, but it keeps its group
+}
+
+// Expired returns the indexes of the backups that the policy does not keep, in ascending order.
+func Expired(p Policy, backups []Backup, now time.Time) (expired []int) {
+	if p.IsZero() {
+		return nil
+	}
+	keep := make([]bool, len(backups))
+	series := map[string][]int{}
+	for i, b := range backups {
+		if keep[i] = b.Exempt || b.Created.After(now.Add(MaxSkew)); !keep[i] {
+			series[b.Series] = append(series[b.Series], i)
+		}
+	}
+	for _, members := range series {
+		p.mark(backups, members, keep)
+	}
+	keptGroups := map[string]bool{}
+	for i, b := range backups {
+		if keep[i] && b.Group != "" {
+			keptGroups[b.Group] = true
+		}
+	}
+	for i, b := range backups {
+		if !keep[i] && !keptGroups[b.Group] {
+			expired = append(expired, i)
+		}
+	}
+	return expired
+}
+
+// mark sets keep for the members of one series that a rule selects.
+func (p Policy) mark(backups []Backup, members []int, keep []bool) {
+	bySequence := func(i, j int) int { return cmp.Compare(backups[j].Sequence, backups[i].Sequence) }
+	byDate := func(i, j int) int { return backups[j].Created.Compare(backups[i].Created) }
+
+	slices.SortStableFunc(members, func(i, j int) int { return cmp.Or(bySequence(i, j), byDate(i, j)) })
+	for _, i := range members[:min(max(p.Last, 1), len(members))] {
+		keep[i] = true
+	}
+	slices.SortStableFunc(members, byDate)
+	keep[members[0]] = true
+	for _, r := range p.rules() {
+		var previous time.Time
+		for n, i := range members {
+			if start := r.start(backups[i].Created.UTC()); r.count > 0 && (n == 0 || !start.Equal(previous)) {
+				keep[i], previous = true, start
+				r.count--
+			}
+		}
+	}
+}
+
+// rule keeps the last backup of each of count periods.
+type rule struct {
+	count int
+	start func(time.Time) time.Time // of the period that contains a time
+}
+
+func (p Policy) rules() []rule {
+	every := func(d time.Duration) func(time.Time) time.Time {
+		return func(t time.Time) time.Time { return t.Truncate(d) } // the zero time is a Monday
+	}
+	return []rule{
+		{p.Hourly, every(time.Hour)},
+		{p.Daily, every(24 * time.Hour)},
+		{p.Weekly, every(7 * 24 * time.Hour)},
+		{p.Monthly, func(t time.Time) time.Time { return time.Date(t.Year(), t.Month(), 1, 0, 0, 0, 0, time.UTC) }},
+	}
+}
