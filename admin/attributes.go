@@ -67,17 +67,8 @@ func (c *Client) warnOfWaits(ctx context.Context, file *metapb.FileInfo) {
 	if err != nil || len(reply.GetServers()) == 0 {
 		return // the operation itself has succeeded
 	}
-	minimum, domain := file.GetEffective().GetReplicasMin(), file.GetEffective().GetFailureDomain()
-	if reply.GetConfig()["mds.alloc.strict_failure_domain"] == "0" {
-		domain = topology.Disk
-	}
-	var up []topology.Place
-	for _, s := range reply.GetServers() {
-		if s.GetState() == metapb.Server_ACTIVE && !s.GetReleasing() {
-			up = append(up, topology.Place{Server: s.GetId(), Host: s.GetHost(), Location: s.GetLocation()})
-		}
-	}
-	switch places := topology.Spread(domain, up); {
+	minimum := file.GetEffective().GetReplicasMin()
+	switch places, domain := availablePlaces(reply, file.GetEffective().GetFailureDomain()); {
 	case places < int(minimum):
 		c.notify(Warning, "writes will block: they require %s, each on a different %s, but chunk servers are "+
 			"up on only %d; add chunk servers, or change the replicas or failure-domain attribute", english.Count(minimum, "replica"), domain, places)
@@ -85,4 +76,19 @@ func (c *Client) warnOfWaits(ctx context.Context, file *metapb.FileInfo) {
 		c.notify(Warning, "writes to %s will block until %d replicas exist; lower the minimum replica count to resume writes immediately",
 			english.Count(file.GetUnwritableChunks(), "chunk"), minimum)
 	}
+}
+
+// availablePlaces returns in how many failure domains replicas can be placed now, and the level of
+// those domains.
+func availablePlaces(cluster *metapb.StatusReply, domain string) (int, string) {
+	if cluster.GetConfig()["mds.alloc.strict_failure_domain"] == "0" {
+		domain = topology.Disk
+	}
+	var up []topology.Place
+	for _, s := range cluster.GetServers() {
+		if s.GetState() == metapb.Server_ACTIVE && !s.GetReleasing() {
+			up = append(up, topology.Place{Server: s.GetId(), Host: s.GetHost(), Location: s.GetLocation()})
+		}
+	}
+	return topology.Spread(domain, up), domain
 }

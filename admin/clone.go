@@ -188,7 +188,7 @@ func (h *holder) startFlatten(ctx context.Context, path string) error {
 	if errors.Is(err, errContended) {
 		return Errorf(Unavailable, "cannot flatten %s: %w", path[1:], err)
 	}
-	return h.c.Explain("flatten "+path[1:], err)
+	return h.c.explainFlatten(ctx, path, err)
 }
 
 func flattenProgress(f *metapb.FileInfo) FlattenProgress {

@@ -20,6 +20,7 @@ import (
 	"pstorage/backup"
 	"pstorage/backup/stream"
 	"pstorage/blockstore"
+	"pstorage/blockstore/block"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
@@ -95,18 +96,22 @@ type importRun struct {
 	path, name string
 	attributes *metapb.Attributes
 
-	header  stream.Header
-	blocks  *blockstore.Client
-	volume  *blockstore.Volume
-	upto    uint64
-	created bool // this run has made the volume
-	image   bool // it is an image, not an export: its snapshot does not stay
+	header   stream.Header
+	blocks   *blockstore.Client
+	volume   *blockstore.Volume
+	upto     uint64
+	created  bool // this run has made the volume
+	image    bool // it is an image, not an export: its snapshot does not stay
+	restores bool // it is a backup, not an export
 }
 
 // subject is the subject of errors.
 func (i *importRun) subject() string {
-	if i.image {
+	switch {
+	case i.image:
 		return "convert to " + i.path[1:]
+	case i.restores:
+		return "restore " + i.path[1:]
 	}
 	return "import " + i.path[1:]
 }
@@ -169,7 +174,8 @@ func (i *importRun) resume(ctx context.Context, f *metapb.FileInfo) (err error) 
 func (i *importRun) open(ctx context.Context, incoming []byte) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, importOpenTimeout)
 	defer cancel()
-	i.volume, err = i.blocks.Open(ctx, i.path, blockstore.OpenOptions{Incoming: incoming})
+	exact := i.restores && i.header.Size%block.SectorSize != 0 // otherwise the file would grow to whole sectors
+	i.volume, err = i.blocks.Open(ctx, i.path, blockstore.OpenOptions{Incoming: incoming, SetsLength: exact})
 	return i.Explain(i.subject(), err)
 }
 

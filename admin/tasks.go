@@ -28,7 +28,7 @@ func (c *Client) StartFlatten(ctx context.Context, volume string) (views.Task, e
 	}
 	task, err := callAutomation(ctx, c, "tasks", metapb.AutomationClient.StartTask,
 		&metapb.StartTaskRequest{Kind: fsm.TaskFlatten, Path: path, TokenId: id, Token: token.Name})
-	return views.NewTask(task), c.Explain("flatten "+path[1:], err)
+	return views.NewTask(task), c.explainFlatten(ctx, path, err)
 }
 
 // Tasks returns the unfinished tasks and the last fsm.MaxFinishedTasks others, the newest first.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/admin/views"
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
@@ -173,21 +174,24 @@ func (t *transfer) takenNow(command string) string {
 // were killed, together with the processes that could have deleted them: for example by a power
 // failure.
 func (t *transfer) dropAbandoned(ctx context.Context, path string) {
-	host, err := t.ThisHost()
-	if err != nil {
-		return
-	}
 	reply, err := callMeta(ctx, t.Client, metapb.MetaClient.ListSnapshots, &metapb.ListSnapshotsRequest{Path: path})
 	if err != nil {
 		return // the command itself reports such an error
 	}
 	for _, s := range reply.GetSnapshots() {
-		by := takenBy.FindStringSubmatch(s.GetDescription())
-		if by == nil || by[2] != cmp.Or(host.ID, host.Name) || s.GetName() != "" || s.GetProtected() {
-			continue
-		}
-		if process, err := strconv.Atoi(by[1]); err == nil && errors.Is(syscall.Kill(process, 0), syscall.ESRCH) {
+		if s.GetName() == "" && !s.GetProtected() && s.GetLabels()[views.BackupLabel] == "" && t.isAbandoned(s) {
 			_ = t.dropSnapshot(s.GetId()) // the next run tries again
 		}
 	}
+}
+
+// isAbandoned reports whether the process that took a snapshot ran on this host and has ended.
+func (t *transfer) isAbandoned(s *metapb.Snapshot) bool {
+	host, err := t.ThisHost()
+	by := takenBy.FindStringSubmatch(s.GetDescription())
+	if err != nil || by == nil || by[2] != cmp.Or(host.ID, host.Name) {
+		return false
+	}
+	process, err := strconv.Atoi(by[1])
+	return err == nil && errors.Is(syscall.Kill(process, 0), syscall.ESRCH)
 }

@@ -206,7 +206,14 @@ func (c *Client) RemoveVolume(ctx context.Context, p *RemoveVolumePlan) error {
 	if p == nil {
 		return errNoPlan
 	}
+	var bases []*metapb.Snapshot // of backups; they are of no use without their volume
+	if p.KeepSnapshots && p.Volume.Snapshots > 0 {
+		bases = c.backupSnapshots(ctx, "/"+p.Volume.Name)
+	}
 	err := c.remove(ctx, &metapb.RemoveRequest{Path: "/" + p.Volume.Name, Identity: p.Identity, Force: p.Force, Defer: p.Defer, KeepSnapshots: p.KeepSnapshots})
+	if err == nil {
+		c.dropBackupSnapshots(bases...)
+	}
 	switch {
 	case status.Code(err) == codes.NotFound:
 		return Errorf(NotFound, "%s was deleted by another user in the meantime", p.Volume.Name)

@@ -83,6 +83,17 @@ func NewView(from *metapb.Attributes) (view View) {
 	return view
 }
 
+// ValuesOf returns the attributes that are set. It is the inverse of Values.Proto.
+func ValuesOf(from *metapb.Attributes) Values {
+	values, view := Values{}, NewView(from)
+	for _, a := range Table {
+		if text := a.text(view); text != "" {
+			values[a.Name] = text
+		}
+	}
+	return values
+}
+
 // Pairs returns the attributes that are set, as NAME=VALUE.
 func (v View) Pairs() (pairs []string) {
 	for _, a := range Table {

@@ -1,0 +1,131 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pstorage/admin/views"
+	"pstorage/backup/repo"
+	"pstorage/backup/retention"
+	"pstorage/meta/english"
+)
+
+// DeleteBackupsPlan is the deletion of backups.
+type DeleteBackupsPlan struct {
+	backups []*repo.Backup
+}
+
+// Backups returns the backups that would be deleted.
+func (p *DeleteBackupsPlan) Backups() []views.Backup { return views.Map(p.backups, backupView) }
+
+// Question returns what to ask before the deletion.
+func (p *DeleteBackupsPlan) Question() string {
+	var text strings.Builder
+	for _, b := range p.Backups() {
+		switch fmt.Fprintf(&text, "  %s", b.At()); {
+		case b.Error != "":
+			text.WriteString(", damaged\n")
+		case b.GroupSize > 1:
+			fmt.Fprintf(&text, " of %s UTC, one of a group of %d\n", b.Created.Format(time.DateTime), b.GroupSize)
+		default:
+			fmt.Fprintf(&text, " of %s UTC\n", b.Created.Format(time.DateTime))
+		}
+	}
+	return text.String() + "Delete " + english.Count(len(p.backups), "backup") + "?"
+}
+
+// PlanDeleteBackups finds backups, each once. A name is VOLUME@ID, VOLUME@latest or @ID.
+func (r *Repository) PlanDeleteBackups(ctx context.Context, names ...string) (*DeleteBackupsPlan, error) {
+	p := &DeleteBackupsPlan{}
+	for _, name := range names {
+		if !strings.Contains(name, "@") {
+			return nil, Errorf(Invalid, "specify the backup to delete as %s@ID (run %q to list the backups)", name, "pstorage backup list")
+		}
+		b, err := r.find(ctx, name, "")
+		if err != nil {
+			return nil, err
+		}
+		if !slices.ContainsFunc(p.backups, func(other *repo.Backup) bool { return other.ID == b.ID }) {
+			p.backups = append(p.backups, b)
+		}
+	}
+	return p, nil
+}
+
+// RetentionOptions say which backups a policy applies to. An empty field selects all.
+type RetentionOptions struct {
+	Policy   retention.Policy
+	Schedule string   // name of the schedule that has made them
+	Cluster  string   // name or ID of the cluster that they are from
+	Volumes  []string // a name that ends with a slash stands for the volumes below that directory
+}
+
+// PlanRetention finds the backups that a policy does not keep. Volumes of the same name in different
+// clusters count separately. Backups whose description cannot be read are kept.
+func (r *Repository) PlanRetention(ctx context.Context, o RetentionOptions) (*DeleteBackupsPlan, error) {
+	if p := o.Policy; min(p.Last, p.Hourly, p.Daily, p.Weekly, p.Monthly) < 0 {
+		return nil, Errorf(Invalid, "the number of backups to keep must not be negative")
+	}
+	p := &DeleteBackupsPlan{}
+	if o.Policy.IsZero() {
+		return p, nil
+	}
+	all, err := r.repo.All(ctx)
+	if err != nil {
+		return nil, backupError(err)
+	}
+	slices.SortFunc(all, compareBackups)
+	candidates := views.Map(all, func(b *repo.Backup) retention.Backup {
+		v := backupView(b)
+		return retention.Backup{Series: v.ClusterID + "/" + v.Volume, Group: v.Group, Sequence: v.Sequence, Created: v.Created, Exempt: !o.selects(v)}
+	})
+	for _, i := range retention.Expired(o.Policy, candidates, time.Now()) {
+		p.backups = append(p.backups, all[i])
+	}
+	return p, nil
+}
+
+func (o RetentionOptions) selects(b views.Backup) bool {
+	return b.ClusterID != "" && isFromCluster(b, o.Cluster) && (o.Schedule == "" || o.Schedule == b.Schedule) &&
+		(len(o.Volumes) == 0 || isSelected(b.Volume, o.Volumes))
+}
+
+// DeleteBackups deletes the planned backups. It stops at the first error. Prune frees their space.
+func (r *Repository) DeleteBackups(ctx context.Context, p *DeleteBackupsPlan) error {
+	if p == nil {
+		return errNoPlan
+	}
+	for i, b := range p.backups {
+		err := r.repo.Delete(ctx, b)
+		if err == nil || errors.Is(err, repo.ErrNoBackup) {
+			continue
+		}
+		if err = fmt.Errorf("cannot delete backup %s: %w", backupName(b), err); i > 0 {
+			err = fmt.Errorf("%w (deleted %d of %d backups before this error)", err, i, len(p.backups))
+		}
+		return backupError(err)
+	}
+	return nil
+}
+
+// Prune frees the space of the backups that were deleted before the grace period. It is safe while
+// backups and restores run.
+func (r *Repository) Prune(ctx context.Context, o repo.PruneOptions) (views.BackupPrune, error) {
+	if o.Grace < 0 {
+		return views.BackupPrune{}, Errorf(Invalid, "the grace period must not be negative")
+	}
+	p, err := r.repo.Prune(ctx, o)
+	return views.BackupPrune{DryRun: o.DryRun, Deleted: []views.Backup{}, DeletedPacks: p.DeletedPacks, RewrittenPacks: p.RewrittenPacks,
+		Freed: p.Freed, Waiting: p.Waiting, Locked: p.Locked}, backupError(err)
+}
+
+// Check verifies the repository. Damage is reported in the result, not as an error.
+func (r *Repository) Check(ctx context.Context, o repo.CheckOptions) (views.BackupCheck, error) {
+	c, err := r.repo.Check(ctx, o)
+	return views.BackupCheck{Backups: c.Backups, Packs: c.Packs, PacksRead: c.PacksRead, BytesRead: c.BytesRead,
+		Problems: append([]string{}, c.Problems...), Damaged: views.Map(c.Damaged, backupView), Recorded: c.Recorded}, backupError(err)
+}

@@ -1,0 +1,124 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/time/rate"
+
+	"pstorage/backup/objects"
+	"pstorage/backup/repo"
+)
+
+// RepositoryOptions say where a backup repository is and how to open it.
+type RepositoryOptions struct {
+	Name      string // under which it is registered in the cluster; may be empty
+	Location  objects.Location
+	Password  []byte
+	Bandwidth int64         // in bytes per second, for the store and for reads from the cluster; 0: unlimited
+	Store     objects.Store // replaces the store at Location; may be nil
+}
+
+// Repository is an open backup repository. Its methods need no cluster, and are safe for concurrent
+// use.
+type Repository struct {
+	repo     *repo.Repository
+	name     string
+	location string
+	reads    *rate.Limiter // paces reads from the cluster; nil: unlimited
+}
+
+// InitRepository creates a repository, and opens it.
+func InitRepository(ctx context.Context, o RepositoryOptions) (*Repository, error) {
+	if err := RefuseBlank(string(o.Password)); err != nil {
+		return nil, err
+	}
+	o.Location.Create = true
+	return o.open(ctx, repo.Init)
+}
+
+// OpenRepository opens an existing repository.
+func OpenRepository(ctx context.Context, o RepositoryOptions) (*Repository, error) {
+	return o.open(ctx, repo.Open)
+}
+
+func (o RepositoryOptions) open(ctx context.Context, open func(context.Context, objects.Store, []byte) (*repo.Repository, error)) (_ *Repository, err error) {
+	store := o.Store
+	if store == nil {
+		if store, err = objects.Open(o.Location); err != nil {
+			return nil, withCode(backupError(err), Invalid)
+		}
+	}
+	r := &Repository{name: o.Name, location: store.String()}
+	if o.Bandwidth > 0 {
+		store, r.reads = objects.Limit(store, o.Bandwidth), rate.NewLimiter(rate.Limit(o.Bandwidth), repo.BlockSize)
+	}
+	if r.repo, err = open(ctx, store, o.Password); err != nil {
+		return nil, backupError(err)
+	}
+	return r, nil
+}
+
+// ID returns the identity of the repository, which does not depend on its location.
+func (r *Repository) ID() repo.ID { return r.repo.ID() }
+
+// String returns the location of the repository, without credentials.
+func (r *Repository) String() string { return r.location }
+
+// backupCodes are the codes of the errors of repositories and stores. The first match counts.
+var backupCodes = []struct {
+	err  error
+	code Code
+}{
+	{repo.ErrPassword, Refused}, {repo.ErrNoRepository, NotFound}, {repo.ErrInitialized, Exists}, {repo.ErrVersion, Refused},
+	{repo.ErrNoBackup, NotFound}, {repo.ErrDamaged, Damaged}, {repo.ErrBusy, Refused},
+	{objects.ErrNoBucket, NotFound}, {objects.ErrDenied, Refused}, {objects.ErrUnavailable, Unavailable},
+}
+
+// backupError gives an error of a repository or a store its code.
+func backupError(err error) error {
+	for _, known := range backupCodes {
+		if errors.Is(err, known.err) {
+			return withCode(err, known.code)
+		}
+	}
+	return err
+}
+
+// withCode gives an error a code, unless it has one.
+func withCode(err error, code Code) error {
+	if CodeOf(err) != Failed {
+		return err
+	}
+	return &Error{code, err}
+}
+
+// summarizeFailures returns one error for the failures among total operations. It has the code of
+// the first.
+func summarizeFailures(failures []error, total int, what string) error {
+	if len(failures) == 0 {
+		return nil
+	}
+	if total == 1 && len(failures) == 1 {
+		return failures[0]
+	}
+	return &Error{CodeOf(failures[0]), fmt.Errorf("%d of %d %s failed:\n%w", len(failures), total, what, errors.Join(failures...))}
+}
+
+// BackupProgress says how far a backup or a restore has come.
+type BackupProgress struct {
+	Volume         string
+	Index, Count   int   // the volume is number Index+1 of Count
+	Position, Size int64 // in the volume, in bytes
+}
+
+// reporter returns a function that reports a position in p's volume to report, which may be nil.
+func (p BackupProgress) reporter(report func(BackupProgress)) func(position int64) {
+	return func(position int64) {
+		if now := p; report != nil {
+			now.Position = position
+			report(now)
+		}
+	}
+}

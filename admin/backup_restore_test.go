@@ -1,0 +1,183 @@
+package admin_test
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"syscall"
+	"testing"
+
+	"pstorage/admin"
+	"pstorage/admin/admintest"
+	"pstorage/admin/attr"
+	"pstorage/admin/views"
+	"pstorage/backup/objects"
+	"pstorage/blockstore"
+	"pstorage/blockstore/blocktest"
+	"pstorage/meta/metapb"
+)
+
+func TestAnInterruptedRestoreResumes(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	earlier := backUp(t, c, r, "demo")
+	writeBlock(t, c, "demo", 0, 1)
+	writeBlock(t, c, "demo", 1<<20, 2)
+	backUp(t, c, r, "demo")
+
+	interrupted, cancel := context.WithCancel(ctx)
+	_, err := c.RestoreBackup(interrupted, r, "demo", admin.RestoreOptions{To: "copy", Progress: func(admin.BackupProgress) { cancel() }})
+	wantError(t, err, admin.Failed, "run the same command again")
+	if v := ok(c.Volume(ctx, "copy")); v.Status != "importing" || v.Import.Upto == 0 {
+		t.Errorf("%+v", v)
+	}
+	_, err = c.RestoreBackup(ctx, r, earlier.At(), admin.RestoreOptions{To: "copy"})
+	wantError(t, err, admin.Exists, "is incomplete")
+
+	ok(c.RestoreBackup(ctx, r, "demo@latest", admin.RestoreOptions{To: "copy", Progress: func(p admin.BackupProgress) {
+		if p.Position <= 1<<20 {
+			t.Errorf("the data before %d was written again", p.Position)
+		}
+	}}))
+	if !bytes.Equal(contentsOf(t, c, "copy"), contentsOf(t, c, "demo")) || len(ok(c.ListSnapshots(ctx, "copy"))) > 0 {
+		t.Error("the restored volume differs, or has a snapshot")
+	}
+	for _, to := range []string{"copy", "demo"} {
+		_, err = c.RestoreBackup(ctx, r, "demo", admin.RestoreOptions{To: to})
+		wantError(t, err, admin.Exists, "already exists")
+	}
+	_, err = c.RestoreBackup(ctx, r, "demo", admin.RestoreOptions{To: "wide", Attributes: attr.Values{"replicas": "3"}})
+	wantError(t, err, admin.Refused, "requires 2 replicas")
+
+	check(c.RemoveVolume(ctx, ok(c.PlanRemoveVolume(ctx, "demo"))))
+	ok(c.RestoreBackup(ctx, r, "demo", admin.RestoreOptions{}))
+	wantBlock(t, c, "demo", 1<<20, 2)
+}
+
+func TestARestoredFileIsSparseAndCompleteOrAbsent(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, store := newRepository(t)
+	ctx, file := t.Context(), filepath.Join(t.TempDir(), "demo.img")
+	writeBlock(t, c, "demo", 4096, 1)
+	backUp(t, c, r, "demo")
+
+	store.hook(func() error { return objects.ErrUnavailable })
+	_, err := r.RestoreToFile(ctx, "demo", file, admin.RestoreFileOptions{})
+	wantError(t, err, admin.Unavailable, "cannot restore demo@")
+	if left := ok(filepath.Glob(file + "*")); len(left) > 0 {
+		t.Errorf("left: %v", left)
+	}
+	store.hook(nil)
+	check(os.WriteFile(file+".partial", bytes.Repeat([]byte{1}, 3<<20), 0o600)) // of a killed restore
+	ok(r.RestoreToFile(ctx, "demo", file, admin.RestoreFileOptions{}))
+	if used := ok(os.Stat(file)).Sys().(*syscall.Stat_t).Blocks * 512; used >= 1<<20 || !bytes.Equal(ok(os.ReadFile(file)), contentsOf(t, c, "demo")) {
+		t.Errorf("the file differs, or is not sparse: it uses %d bytes", used)
+	}
+	_, err = r.RestoreToFile(ctx, "demo", file, admin.RestoreFileOptions{})
+	wantError(t, err, admin.Exists, "already exists")
+}
+
+func TestAFileOfAMountKeepsItsLength(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	ok(ok(c.Conn()).Meta.Create(ctx, &metapb.CreateRequest{Path: "/notes", Size: 4096 + 100, Attributes: ok(smallVolume.Attributes.Proto())}))
+	client := ok(c.BlockClient())
+	blocktest.Must(t, ok(client.Open(ctx, "/notes", blockstore.OpenOptions{SetsLength: true})), blocktest.Write(0, blocktest.Bytes(1, 8192)))
+	check(client.Close())
+	backUp(t, c, r, "notes")
+	ok(c.RestoreBackup(ctx, r, "notes", admin.RestoreOptions{To: "copy"}))
+	if size, file := ok(c.Volume(ctx, "copy")).Size, contentsOfBackup(t, r, "notes"); size != 4196 || len(file) != 4196 {
+		t.Errorf("the volume has %d bytes, and the file %d", size, len(file))
+	}
+	if !bytes.Equal(contentsOf(t, c, "copy"), append(blocktest.Bytes(1, 8192)[:4196], make([]byte, 412)...)) {
+		t.Error("the restored file differs")
+	}
+}
+
+const (
+	lunVolume = "iscsi/t/1"
+	initiator = "iqn.2026-01.example:host"
+)
+
+// backUpSite backs up a cluster that has a directory, an export and a target.
+func backUpSite(t *testing.T) (*admin.Client, *admin.Repository) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	ok(c.SetAttributes(ctx, "/", admin.AttributeOptions{Values: smallVolume.Attributes}))
+	ok(c.CreateDirectory(ctx, "prod", attr.Values{"max-iops": "5000"}))
+	ok(c.SetQuota(ctx, "prod", 1<<30))
+	ok(c.CreateVolume(ctx, "prod/db", admin.VolumeOptions{Size: 2 << 20, Attributes: attr.Values{"tier": "1"}, Labels: views.Labels{"env": "prod"}}))
+	writeBlock(t, c, "prod/db", 0, 1)
+	ok(c.ScheduleSnapshots(ctx, "prod/db", &views.Schedule{Weekly: 2}))
+	ok(c.ExportNBD(ctx, "prod/db", admin.NBDExportOptions{Name: "db", ReadOnly: true, Clients: []string{"cert:app"}}))
+	ok(c.PutCHAPAccount(ctx, "user", []byte("a long secret"), true))
+	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261,2"}, Initiators: []string{initiator}, Account: "user"}))
+	ok(c.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Size: 2 << 20, BlockSize: 4096, ReadOnly: true}))
+	backUp(t, c, r, "/")
+	return c, r
+}
+
+func TestALostClusterIsRestored(t *testing.T) {
+	lost, r := backUpSite(t)
+	cluster, ctx := admintest.Start(t, 1), t.Context()
+	c, plan := cluster.Admin, ok(r.PlanRestoreAll(ctx, "", false))
+	interrupted, cancel := context.WithCancel(ctx)
+	_, err := c.RestoreAll(interrupted, plan, admin.RestoreAllOptions{Progress: func(admin.BackupProgress) { cancel() }})
+	wantError(t, err, admin.Failed, "to resume")
+	ok(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+
+	wantBlock(t, c, "prod/db", 0, 1)
+	for _, name := range []string{"demo", "prod/db", lunVolume} {
+		was, is := ok(lost.Volume(ctx, name)), ok(c.Volume(ctx, name))
+		if !reflect.DeepEqual([]any{was.UUID, was.View, was.Schedule, was.Quotas, was.Labels["env"]}, []any{is.UUID, is.View, is.Schedule, is.Quotas, is.Labels["env"]}) {
+			t.Errorf("%s was %+v, and is %+v", name, was, is)
+		}
+	}
+	if e := ok(c.NBDExports(ctx)); len(e) != 1 || e[0].Name != "db" || !e[0].ReadOnly || !slices.Equal(e[0].Clients, []string{"cert:app"}) {
+		t.Errorf("exports: %+v", e)
+	}
+	was, is := ok(lost.Target(ctx, "t")), ok(c.Target(ctx, "t"))
+	was.LUNs[0].Kept = true
+	if !reflect.DeepEqual([]any{was.Portals, was.Initiators, was.Account, was.LUNs, "stopped"}, []any{is.Portals, is.Initiators, is.Account, is.LUNs, is.State}) {
+		t.Errorf("the target was %+v, and is %+v", was, is)
+	}
+	wantNotice(t, cluster.Notices(), "pstorage iscsi account-set -u user")
+
+	ok(c.UnexportNBD(ctx, "db"))
+	again := ok(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	if slices.ContainsFunc(again, func(r views.Restored) bool { return !r.Existed }) || len(ok(c.NBDExports(ctx))) > 0 {
+		t.Errorf("a repeated restore has changed the cluster: %+v", again)
+	}
+}
+
+func TestARestoredVolumeIsNeverMoreOpenThanTheOriginal(t *testing.T) {
+	_, r := backUpSite(t)
+	c, ctx := admintest.Start(t, 1).Admin, t.Context()
+	ok(c.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
+	ok(c.CreateVolume(ctx, "other", smallVolume))
+	ok(c.ExportNBD(ctx, "other", admin.NBDExportOptions{Name: "db"}))
+	plan := ok(r.PlanRestoreAll(ctx, "", false))
+	_, err := c.RestoreAll(ctx, plan, admin.RestoreAllOptions{})
+	wantError(t, err, admin.Exists, "2 of 3 restores failed")
+	for _, volume := range []string{"prod/db", lunVolume} {
+		if !slices.ContainsFunc(ok(c.NBDExports(ctx)), func(e views.NBDExport) bool { return e.Volume == volume && len(e.Clients) == 1 }) {
+			t.Errorf("every NBD client can open %s", volume)
+		}
+	}
+	if luns := ok(c.Target(ctx, "t")).LUNs; len(luns) > 0 {
+		t.Errorf("the open target has %+v", luns)
+	}
+
+	check(c.DeleteTarget(ctx, ok(c.PlanDeleteTarget(ctx, "t"))))
+	ok(c.UnexportNBD(ctx, "db"))
+	ok(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	if exports, target := ok(c.NBDExports(ctx)), ok(c.Target(ctx, "t")); len(exports) != 1 || len(target.LUNs) != 1 {
+		t.Errorf("%+v, %+v", exports, target)
+	}
+}

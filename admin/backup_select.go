@@ -1,0 +1,121 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"pstorage/admin/views"
+	"pstorage/backup/repo"
+	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
+)
+
+// backupSelection collects the volumes and snapshots of a backup, each once.
+type backupSelection struct {
+	c      *Client
+	labels fsm.Selector
+	filter Filter
+	seen   map[[2]string]bool // by path and snapshot ID
+	items  []*backupItem
+}
+
+// selectBackups resolves names and labels. A name that cannot be resolved yields an item with an
+// error.
+func (c *Client) selectBackups(ctx context.Context, names, labels []string) ([]*backupItem, error) {
+	if len(names) == 0 && len(labels) == 0 {
+		return nil, Errorf(Invalid, "specify a volume, a directory or a label")
+	}
+	if len(names) == 0 {
+		names = []string{"/"}
+	}
+	s := backupSelection{c: c, filter: Filter{Labels: labels}, seen: map[[2]string]bool{}}
+	selectors, err := c.selectors(ctx, s.filter)
+	if err != nil {
+		return nil, err
+	}
+	s.labels = views.Map(selectors, func(l *metapb.LabelSelector) fsm.Requirement { return fsm.Requirement{Key: l.Key, Value: l.Value} })
+	for _, name := range names {
+		switch err := s.addName(ctx, name); {
+		case CodeOf(err) == Unavailable || ctx.Err() != nil && err != nil:
+			return nil, err
+		case err != nil:
+			s.items = append(s.items, &backupItem{name: NamespacePath(name)[1:], err: err})
+		}
+	}
+	if len(s.items) == 0 {
+		return nil, Errorf(NotFound, "no volume is selected (run %q to list the volumes)", "pstorage ls -R")
+	}
+	return s.items, nil
+}
+
+func (s *backupSelection) addName(ctx context.Context, name string) (err error) {
+	var snapshot *metapb.Snapshot
+	path := "/"
+	if name == "" || NamespacePath(name) != "/" { // an empty argument must not select the whole cluster
+		if snapshot, path, err = s.c.snapshotOrVolume(ctx, name); err != nil {
+			return err
+		}
+	}
+	if snapshot.GetVolumeDeleted() {
+		return Errorf(Refused, "the volume of this snapshot was deleted; back up a clone of the snapshot")
+	}
+	if snapshot != nil {
+		path = snapshot.GetPath()
+	}
+	f, err := s.c.lookup(ctx, path)
+	switch {
+	case err != nil:
+		if err = s.c.Explain(name, err); CodeOf(err) == NotFound {
+			return Errorf(NotFound, "no such volume or directory (run %q to list them)", "pstorage ls -R")
+		}
+		return err
+	case f.GetLink() != "":
+		return Errorf(Invalid, "it is a symbolic link; back up its target")
+	case f.GetDirectory():
+		return s.c.eachFile(ctx, path, ListOptions{Filter: s.filter, Recursive: true}, func(f *metapb.FileInfo) error {
+			s.add(f, nil)
+			return nil
+		})
+	}
+	s.add(f, snapshot)
+	return nil
+}
+
+func (s *backupSelection) add(f *metapb.FileInfo, snapshot *metapb.Snapshot) {
+	key := [2]string{f.GetPath(), string(snapshot.GetId())}
+	if f.GetDirectory() || f.GetLink() != "" || !s.labels.Matches(f.GetLabels()) || s.seen[key] {
+		return
+	}
+	if f.GetSize() == 0 { // only files in a mount can be empty
+		s.c.notify(Info, "%s is empty, and is not backed up", f.GetPath()[1:])
+		return
+	}
+	it := &backupItem{name: f.GetPath()[1:], file: f, snapshot: snapshot}
+	if snapshot == nil && f.GetIncoming() != nil {
+		it.err = Errorf(Refused, "an import or a restore into the volume is incomplete")
+	}
+	s.seen[key], s.items = true, append(s.items, it)
+}
+
+// groupExisting assigns groups to the snapshots that the user has named. Snapshots that were taken
+// together have the same name and time.
+func groupExisting(items []*backupItem) {
+	for _, it := range items {
+		if it.snapshot == nil || it.groupSize > 0 {
+			continue
+		}
+		formGroup(slices.DeleteFunc(slices.Clone(items), func(other *backupItem) bool {
+			s := other.snapshot
+			return s == nil || s.GetName() != it.snapshot.GetName() || s.GetCreatedUnix() != it.snapshot.GetCreatedUnix()
+		}))
+	}
+}
+
+func formGroup(members []*backupItem) {
+	id := repo.ID(uuid.New())
+	for _, it := range members {
+		it.group, it.groupSize = id, len(members)
+	}
+}
