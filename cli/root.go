@@ -7,6 +7,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/views"
+	"pstorage/cli/cmd/backup"
 	"pstorage/cli/cmd/cluster"
 	"pstorage/cli/cmd/cs"
 	"pstorage/cli/cmd/drive"
@@ -99,7 +100,7 @@ var groups = []struct {
 		volume.MkdirCommand, volume.GetAttrCommand, volume.SetAttrCommand, volume.LabelCommand, volume.QuotaCommand,
 	}},
 	{"Snapshots, clones and backups", []constructor{
-		snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand,
+		snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand, backup.Command,
 		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand,
 	}},
 	{"Client access", []constructor{

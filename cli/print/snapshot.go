@@ -30,9 +30,17 @@ func utcText(seconds int64) string { return time.Unix(seconds, 0).UTC().Format(t
 // SnapshotTable writes snapshots as a table.
 func SnapshotTable(w io.Writer, snapshots []views.Snapshot) error {
 	return List(w, []string{"VOLUME", "NAME", "CREATED (UTC)", "PARENT", "C", "P", ">SIZE", "UUID"}, snapshots, func(s views.Snapshot) []string {
-		return []string{s.Volume, orDash(s.Name), utcText(s.Created), parentOf(s, snapshots),
+		return []string{s.Volume, snapshotName(s), utcText(s.Created), parentOf(s, snapshots),
 			yesNo(s.Current, "*", ""), yesNo(s.Protected, "P", ""), size.Format(s.Size), s.UUID}
 	})
+}
+
+// snapshotName returns the name of a snapshot for a table. Backups take snapshots without a name.
+func snapshotName(s views.Snapshot) string {
+	if s.Name == "" && s.Labels[views.BackupLabel] != "" {
+		return "(backup)"
+	}
+	return orDash(s.Name)
 }
 
 // shortUUID is how many characters of a UUID a table shows.

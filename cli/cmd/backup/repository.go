@@ -1,0 +1,137 @@
+package backup
+
+import (
+	"context"
+	"math"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin"
+	"pstorage/admin/size"
+	"pstorage/backup/objects"
+	"pstorage/cli/cmdutil"
+	"pstorage/meta/smallfile"
+)
+
+const (
+	// minBandwidth is the lowest --bwlimit. A lower value probably lacks its unit.
+	minBandwidth = 64 << 10
+	// maxCAFile is the size of the largest file of certificates.
+	maxCAFile = 1 << 20
+)
+
+var errNoRepository = cmdutil.Usagef("no repository specified; use --repo s3://BUCKET/PREFIX, or --repo DIRECTORY with a slash, such as ./backups")
+
+// repositoryFlags say which repository a command uses.
+type repositoryFlags struct {
+	repo, passwordFile   string
+	endpoint, region, ca string
+	bandwidth            string
+}
+
+func (f *repositoryFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&f.repo, "repo", "", "`REPOSITORY`: s3://BUCKET[/PREFIX] or the path of a directory")
+	flags.StringVar(&f.passwordFile, "password-file", "", "read the repository's password from `FILE`")
+	flags.StringVar(&f.endpoint, "s3-endpoint", "", "`URL` of the S3 server (default: AWS_ENDPOINT_URL, otherwise Amazon S3)")
+	flags.StringVar(&f.region, "s3-region", "", "`REGION` of the bucket (default: AWS_REGION)")
+	flags.StringVar(&f.ca, "s3-ca", "", "`FILE` with the CA certificates of the S3 server")
+}
+
+// addBandwidth adds --bwlimit to a command that transfers data.
+func (f *repositoryFlags) addBandwidth(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.bandwidth, "bwlimit", "", "transfer at most `SIZE` bytes per second, such as 50M")
+}
+
+// options converts the flags, and reads the files that they name.
+func (f *repositoryFlags) options(_ context.Context, _ *cmdutil.Env) (o admin.RepositoryOptions, err error) {
+	if o.Bandwidth, err = parseBandwidth(f.bandwidth); err != nil {
+		return o, err
+	}
+	if !strings.Contains(f.repo, "/") {
+		return o, errNoRepository
+	}
+	if f.passwordFile == "" {
+		return o, cmdutil.Usagef("no password specified; use --password-file FILE")
+	}
+	passwords, err := cmdutil.ReadPasswordFile(f.passwordFile)
+	if err != nil {
+		return o, err
+	}
+	o.Password = []byte(passwords[0])
+	o.Location, err = f.location()
+	return o, err
+}
+
+func (f *repositoryFlags) location() (l objects.Location, err error) {
+	l = objects.Location{URL: f.repo, Endpoint: f.endpoint, Region: f.region}
+	if f.ca != "" {
+		if l.CA, err = smallfile.Read(f.ca, maxCAFile); err != nil {
+			return l, err
+		}
+	}
+	return l.WithEnvironment()
+}
+
+// parseBandwidth returns bytes per second, or 0 for no limit.
+func parseBandwidth(text string) (int64, error) {
+	if text == "" || text == "0" || text == "none" {
+		return 0, nil
+	}
+	n, err := size.Parse(text)
+	if err != nil || n < minBandwidth || n > math.MaxInt64 {
+		return 0, cmdutil.Usagef("invalid --bwlimit %q: use a size of at least %s, such as 50M", text, size.Format(minBandwidth))
+	}
+	return int64(n), nil
+}
+
+func (f *repositoryFlags) open(ctx context.Context, env *cmdutil.Env) (*admin.Repository, error) {
+	o, err := f.options(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	return admin.OpenRepository(ctx, o)
+}
+
+// with calls use with the open repository, and with a context that a signal ends.
+func (f *repositoryFlags) with(cmd *cobra.Command, env *cmdutil.Env, use func(context.Context, *admin.Repository) error) error {
+	return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
+		r, err := f.open(ctx, env)
+		if err != nil {
+			return err
+		}
+		return use(ctx, r)
+	})
+}
+
+// clusterFlag adds --from-cluster.
+func clusterFlag(cmd *cobra.Command, cluster *string) {
+	cmd.Flags().StringVar(cluster, "from-cluster", "", "use only the backups of the `CLUSTER` with this name or ID")
+}
+
+func initCommand(env *cmdutil.Env) *cobra.Command {
+	var f repositoryFlags
+	cmd := &cobra.Command{
+		Use: "init", Short: "Create a backup repository",
+		Long: `Create a repository in a directory or in an existing S3 bucket. The password encrypts all backups.
+It cannot be recovered, so keep a copy outside the cluster. This command needs no cluster.`,
+		Example: `  pstorage backup init --repo /mnt/nfs/backups --password-file key
+  pstorage backup init --repo s3://backups/pcs1 --s3-endpoint https://s3.example --password-file key`,
+		Args: cmdutil.Exactly(),
+		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, _ []string) error {
+			o, err := f.options(ctx, env)
+			if err != nil {
+				return err
+			}
+			r, err := admin.InitRepository(ctx, o)
+			if err != nil {
+				return err
+			}
+			return env.Print(map[string]string{"id": r.ID().String(), "location": r.String()},
+				"created repository %s\nKeep a copy of the password outside the cluster. No backup can be restored without it.", r)
+		}),
+	}
+	f.add(cmd)
+	return cmd
+}

@@ -1,0 +1,132 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"pstorage/admin"
+	"pstorage/admin/attr"
+	"pstorage/admin/image"
+	"pstorage/admin/views"
+	"pstorage/cli/cmdutil"
+	"pstorage/cli/print"
+)
+
+type restoreOptions struct {
+	repositoryFlags
+	to, file, format, cluster        string
+	all, latest, volumesOnly, dryRun bool
+	attributes                       attr.Values
+}
+
+func restoreCommand(env *cmdutil.Env) *cobra.Command {
+	var o restoreOptions
+	cmd := &cobra.Command{
+		Use: "restore {VOLUME[@BACKUP] [--to NAME | --file FILE] | --all}", Short: "Restore a backup to a new volume or an image file",
+		Long: `Restore a backup, by default the latest, to a new volume in any cluster. The volume gets the
+attributes, labels and snapshot schedule of the original. Attribute flags override the recorded
+values. An existing volume or file is never overwritten.
+
+Until the restore completes, the volume has the status importing and cannot be opened. If the
+restore is interrupted, run the same command again to resume, or delete the volume.
+
+With --file, the command writes a sparse image file and needs no cluster. The file is named
+FILE.partial until it is complete. Formats other than raw require qemu-img.
+
+With --all, the command restores every volume of a lost cluster with its directories, quotas, iSCSI
+target and NBD exports. It uses the newest backup of each volume whose consistency group is
+complete. Targets are restored stopped, and their CHAP passwords must be set again. Exports with
+their own address become active at once, so use --volumes-only while the original cluster runs.`,
+		Example: `  pstorage -c pcs1 backup restore db@3fa1 --to db-old --repo s3://backups/pcs1 --password-file key
+  pstorage backup restore db --file db.qcow2 --repo s3://backups/pcs1 --password-file key
+  pstorage -c pcs2 backup restore --all --repo s3://backups/pcs1 --password-file key`,
+		Args: o.check,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.with(cmd, env, func(ctx context.Context, r *admin.Repository) error {
+				if o.all {
+					return o.restoreAll(ctx, env, r)
+				}
+				return o.restoreOne(ctx, env, r, args[0])
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&o.to, "to", "", "`NAME` of the new volume (default: the original name)")
+	flags.StringVar(&o.file, "file", "", "restore to the image `FILE` instead of a volume")
+	flags.StringVar(&o.format, "format", "", "file `FORMAT`: "+strings.Join(image.Names(), ", ")+" (default: by extension, otherwise raw)")
+	_ = cmd.RegisterFlagCompletionFunc("format", cobra.FixedCompletions(image.Names(), cobra.ShellCompDirectiveNoFileComp))
+	flags.BoolVar(&o.all, "all", false, "restore all volumes of a cluster")
+	flags.BoolVar(&o.latest, "latest", false, "with --all, use the newest backups even if their group is incomplete")
+	flags.BoolVar(&o.volumesOnly, "volumes-only", false, "with --all, restore no targets or exports, and none of their access restrictions")
+	flags.BoolVar(&o.dryRun, "dry-run", false, "with --all, only list the backups that would be restored")
+	clusterFlag(cmd, &o.cluster)
+	o.add(cmd)
+	o.addBandwidth(cmd)
+	cmdutil.AttributeFlags(cmd, &o.attributes)
+	return cmd
+}
+
+func (o *restoreOptions) check(cmd *cobra.Command, args []string) error {
+	toVolume, toFile := cmd.Flags().Changed("to"), cmd.Flags().Changed("file")
+	switch {
+	case o.all && (len(args) > 0 || toVolume || toFile):
+		return cmdutil.Usagef("--all restores every volume under its original name; omit the backup, --to and --file")
+	case !o.all && (o.latest || o.volumesOnly || o.dryRun):
+		return cmdutil.Usagef("--latest, --volumes-only and --dry-run require --all")
+	case toVolume && o.to == "", toFile && o.file == "":
+		return cmdutil.Usagef("the name of the destination is empty")
+	case toFile && (toVolume || len(o.attributes) > 0):
+		return cmdutil.Usagef("--file cannot be combined with --to or with volume attributes")
+	case !toFile && o.format != "":
+		return cmdutil.Usagef("--format requires --file")
+	case o.all:
+		return nil
+	}
+	return cmdutil.Exactly("VOLUME")(cmd, args)
+}
+
+func (o *restoreOptions) restoreOne(ctx context.Context, env *cmdutil.Env, r *admin.Repository, name string) (err error) {
+	var result views.Restored
+	progress := newProgress(env).volume
+	if o.file != "" {
+		result, err = r.RestoreToFile(ctx, name, o.file, admin.RestoreFileOptions{Cluster: o.cluster, Format: o.format, Progress: progress})
+	} else {
+		result, err = env.Admin().RestoreBackup(ctx, r, name, admin.RestoreOptions{To: o.to, Cluster: o.cluster, Attributes: o.attributes, Progress: progress})
+	}
+	if err == nil {
+		sayRestored(env, result)
+	}
+	return env.ShowJSON(result, err)
+}
+
+func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *admin.Repository) error {
+	plan, err := r.PlanRestoreAll(ctx, o.cluster, o.latest)
+	if err != nil {
+		return err
+	}
+	if env.Warn(plan.Warnings); o.dryRun {
+		return cmdutil.Show(env, plan.Backups(), nil, print.BackupTable)
+	}
+	results, err := env.Admin().RestoreAll(ctx, plan, admin.RestoreAllOptions{Attributes: o.attributes, VolumesOnly: o.volumesOnly,
+		Progress: newProgress(env).volume, Done: func(result views.Restored) { sayRestored(env, result) }})
+	if len(results) == 0 {
+		return err
+	}
+	return errors.Join(err, env.ShowJSON(results, nil))
+}
+
+func sayRestored(env *cmdutil.Env, r views.Restored) {
+	switch created := r.Backup.Created.Format(time.DateTime); {
+	case r.Error != "": // the command's error lists it
+	case r.Existed:
+		env.Say("%s was already restored from %s", r.Volume, r.Backup.At())
+	case r.File != "":
+		env.Say("restored %s of %s UTC to file %s", r.Backup.At(), created, r.File)
+	default:
+		env.Say("restored %s of %s UTC to volume %s", r.Backup.At(), created, r.Volume)
+	}
+}
