@@ -24,6 +24,5 @@ func (j jobsService) Poll(ctx context.Context, in *metapb.PollRequest) (*metapb.
 }
 
 func (j jobsService) ListJobs(context.Context, *metapb.ListJobsRequest) (*metapb.ListJobsReply, error) {
-	reply, err := j.leader.Jobs().List()
-	return reply, leader.Status(err)
+	return j.leader.Jobs().List(), nil
 }

@@ -10,14 +10,10 @@ import (
 )
 
 // Conditions reports jobs that are due while no host can run them. It is a health.Source.
-func (d *Dispatcher) Conditions(v *fsm.View, add func(health.Condition)) {
-	d.refresh(v)
+func (d *Dispatcher) Conditions(_ *fsm.View, add func(health.Condition)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if time.Since(d.began) < WorkerTimeout { // idle workers may not have polled yet
-		return
-	}
-	stuck := slices.IndexFunc(d.kinds, func(p *plan) bool { return len(p.due) > 0 && !d.hasWorker(p.Name) })
+	stuck := slices.IndexFunc(d.kinds, func(p *plan) bool { return len(p.due) > 0 && d.lacksWorker(p.Name) })
 	if stuck < 0 {
 		return
 	}
@@ -29,13 +25,20 @@ func (d *Dispatcher) Conditions(v *fsm.View, add func(health.Condition)) {
 	add(c)
 }
 
-func (d *Dispatcher) hasWorker(kind string) bool {
+// LacksWorker reports whether it is certain that no host can run jobs of a kind.
+func (d *Dispatcher) LacksWorker(kind string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.lacksWorker(kind)
+}
+
+func (d *Dispatcher) lacksWorker(kind string) bool {
 	for _, w := range d.workers {
 		if w.runs(kind) {
-			return true
+			return false
 		}
 	}
-	return false
+	return time.Since(d.began) >= WorkerTimeout // until then, idle workers may not have polled
 }
 
 // refusedHosts returns the hosts whose workers are not permitted to run jobs, sorted.

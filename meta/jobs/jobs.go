@@ -11,12 +11,13 @@
 // however, while its job is given to another. Jobs must therefore be safe to run concurrently and
 // repeatedly.
 //
-// Locks: Dispatcher.planning serializes the calls of Kind.Due, which run without Dispatcher.mu and
-// may call Status. Nothing blocks under Dispatcher.mu. There are no goroutines.
+// The goroutine of Run calls the functions of each Kind, so that no request waits for them. They
+// run without Dispatcher.mu and may call Status. Nothing blocks under Dispatcher.mu.
 package jobs
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -24,6 +25,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -31,6 +33,7 @@ const (
 	// they take at most one part in planShare of the time.
 	planInterval = 2 * time.Second
 	planShare    = 20
+	tick         = 500 * time.Millisecond
 	// adoptionDelay is how long a new leader waits for workers to report their jobs.
 	adoptionDelay = 10 * time.Second
 	// WorkerTimeout is the silence after which a worker's jobs are given to others.
@@ -77,15 +80,13 @@ type Status struct {
 
 // Dispatcher assigns jobs during one leader's term.
 type Dispatcher struct {
-	view     func(func(*fsm.View) error) error
-	began    time.Time
-	planning sync.Mutex
+	view  func(func(*fsm.View) error) error
+	began time.Time
 
 	mu      sync.Mutex
 	kinds   []*plan
 	jobs    map[jobID]*attempts
 	workers map[string]*workerState
-	swept   time.Time
 }
 
 type jobID struct{ kind, key string }
@@ -146,13 +147,15 @@ func (d *Dispatcher) RetryNow(kind string) {
 	}
 }
 
-// refresh renews the plans that have expired, and drops silent workers. If another goroutine is
-// doing so, the caller continues with the old plans.
+// Run keeps the plans up to date until the context ends.
+func (d *Dispatcher) Run(ctx context.Context) {
+	retry.Every(ctx.Done(), tick, nil, func() {
+		_ = d.view(func(v *fsm.View) error { d.refresh(v); return nil }) // if that fails, this leader is ending
+	})
+}
+
+// refresh renews the plans that have expired, and drops silent workers.
 func (d *Dispatcher) refresh(v *fsm.View) {
-	if !d.planning.TryLock() {
-		return
-	}
-	defer d.planning.Unlock()
 	d.mu.Lock()
 	d.dropSilentWorkers()
 	kinds := slices.Clone(d.kinds)
@@ -204,10 +207,7 @@ func (d *Dispatcher) replan(p *plan, due []Job, canceled []string, asked time.Ti
 }
 
 // List returns the running jobs, followed by those that wait.
-func (d *Dispatcher) List() (*metapb.ListJobsReply, error) {
-	if err := d.view(func(v *fsm.View) error { d.refresh(v); return nil }); err != nil {
-		return nil, err
-	}
+func (d *Dispatcher) List() *metapb.ListJobsReply {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	out := &metapb.ListJobsReply{}
@@ -229,7 +229,7 @@ func (d *Dispatcher) List() (*metapb.ListJobsReply, error) {
 			}
 		}
 	}
-	return out, nil
+	return out
 }
 
 // predates reports whether the plan may list a job only because its last attempt had not ended.

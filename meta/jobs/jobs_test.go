@@ -66,6 +66,7 @@ func (s *site) elect() {
 		Due:      func(*fsm.View, time.Time) []Job { s.mu.Lock(); defer s.mu.Unlock(); return slices.Clone(s.due) },
 		Canceled: func(*fsm.View, string) bool { s.mu.Lock(); defer s.mu.Unlock(); return s.canceled }})
 	s.leader.Store(d)
+	go d.Run(s.t.Context())
 }
 
 func (s *site) add(n int, queue string) {
@@ -136,13 +137,13 @@ func TestAHostRunsEachJobOnceWithinItsSlots(t *testing.T) {
 		s.host("a", true)
 		s.host("a", true) // a second front end on the host
 		s.after(30*time.Second, "aa", 2, 5)
-		list, _ := s.leader.Load().List()
+		list := s.leader.Load().List()
 		if j := list.Jobs[0]; len(list.Jobs) != 5 || list.Waiting != 3 || !j.Running || j.Host != "a" || j.Done != 1 || j.Total != 4 || j.Title != "job 0" {
 			s.t.Error(list)
 		}
 		s.after(time.Hour, "aaaaa", 0, 0)
-		if s.peak != 2 || len(s.leader.Load().jobs) != 0 {
-			s.t.Errorf("%d jobs ran at once, and %d are remembered", s.peak, len(s.leader.Load().jobs))
+		if got := s.leader.Load().List(); s.peak != 2 || len(got.Jobs) != 0 {
+			s.t.Errorf("%d jobs ran at once, and these remain: %v", s.peak, got)
 		}
 	})
 }
@@ -173,7 +174,7 @@ func TestANewLeaderAdoptsRunningJobs(t *testing.T) {
 		s.after(adoptionDelay/2, "a", 1, 1)
 		a.cut.Store(false)
 		s.after(time.Minute, "a", 1, 1)
-		if list, _ := s.leader.Load().List(); list.Jobs[0].StartedUnix != s.starts[0].at.Unix() {
+		if list := s.leader.Load().List(); list.Jobs[0].StartedUnix != s.starts[0].at.Unix() {
 			s.t.Errorf("%v; it started at %d", list, s.starts[0].at.Unix())
 		}
 		s.after(time.Hour, "a", 0, 0)

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )
 
@@ -43,9 +42,6 @@ func (w *workerState) runs(kind string) bool { return w.permitted && w.slots[kin
 // must keep the IDs of different machines' workers distinct.
 func (d *Dispatcher) Poll(in *metapb.PollRequest, permitted bool) (*metapb.PollReply, error) {
 	if err := checkPoll(in); err != nil {
-		return nil, err
-	}
-	if err := d.view(func(v *fsm.View) error { d.refresh(v); return nil }); err != nil {
 		return nil, err
 	}
 	d.mu.Lock()
@@ -195,10 +191,6 @@ func (a *attempts) finish(failure string) {
 
 // dropSilentWorkers counts their jobs as failed, because a job may be what has killed its worker.
 func (d *Dispatcher) dropSilentWorkers() {
-	if time.Since(d.swept) < time.Second {
-		return
-	}
-	d.swept = time.Now()
 	silent := func(_ string, w *workerState) bool { return time.Since(w.lastSeen) >= WorkerTimeout }
 	for _, a := range d.jobs {
 		if a.Running && silent("", a.worker) {

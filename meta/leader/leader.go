@@ -44,8 +44,8 @@
 // # Goroutines and locks
 //
 // The goroutines are those of gRPC's handlers, of sessions, recovery, scrub, snapshots, merge,
-// consolidate and schedule, one that watches the cluster's health, and one each for events and
-// history.
+// consolidate and schedule, one that watches the cluster's health, and one each for events,
+// history and jobs.
 //
 // The locks are leases.mu and one for each file that chunks are allocated for. No goroutine holds
 // two of them. The state machine may be read under leases.mu.
@@ -187,6 +187,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.onceVerified(l.merge.Run)
 	go l.onceVerified(l.consolidate.Run)
 	go l.schedule.Run(l.alive)
+	go l.jobs.Run(l.alive)
 	go l.watchHealth(l.alive)
 	go l.events.Run(l.alive)
 	go l.history.Run(l.alive)
