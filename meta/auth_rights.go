@@ -140,6 +140,17 @@ var rights = map[string]trust.Roles{
 	metapb.Automation_UpdateTask_FullMethodName:     mayChange,
 	metapb.Automation_CancelTask_FullMethodName:     mayChange,
 
+	metapb.Backups_ListBackupRepositories_FullMethodName: mayLook,
+	metapb.Backups_ListBackupSchedules_FullMethodName:    mayLook,
+	metapb.Backups_GetBackupAccess_FullMethodName:        mayChange,
+	metapb.Backups_SetBackupRepository_FullMethodName:    mayChange,
+	metapb.Backups_DeleteBackupRepository_FullMethodName: mayChange,
+	metapb.Backups_SetBackupSchedule_FullMethodName:      mayChange,
+	metapb.Backups_DeleteBackupSchedule_FullMethodName:   mayChange,
+	metapb.Backups_RunBackupSchedule_FullMethodName:      mayChange,
+	metapb.Backups_RecordBackups_FullMethodName:          mayChange,
+	metapb.Backups_RecordPrune_FullMethodName:            mayChange,
+
 	metapb.Jobs_ListJobs_FullMethodName: mayLook,
 	metapb.Jobs_Poll_FullMethodName:     mayUse, // only admin hosts get jobs
 

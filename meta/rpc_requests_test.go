@@ -29,7 +29,8 @@ var withoutRequestID = slices.Concat(
 	// These change nothing in the state, or only report.
 	strings.Fields(`Meta/Lookup Meta/Space Meta/Status Meta/Members Meta/ReadContent Meta/GetChunks Meta/OpenSnapshot Meta/Orders
 		Files/FindInode Licenses/GetLicense History/GetHistory Targets/LoadReservations Targets/Sync HA/Status HA/Attend
-		Daemons/Report Daemons/Attend Disks/ReportDisks Console/MakeLink ChunkServers/Attach ChunkServers/Starting Meta/PresentMds`),
+		Daemons/Report Daemons/Attend Disks/ReportDisks Console/MakeLink ChunkServers/Attach ChunkServers/Starting Meta/PresentMds
+		Backups/GetBackupAccess`),
 	// These name a lease's epoch or a chunk's version, and a repeat must be judged by the present
 	// ones.
 	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed`),
@@ -109,6 +110,7 @@ func TestARepeatedChangeGetsTheFirstReply(t *testing.T) {
 	for name, calls := range map[string]func(context.Context, *client.Client){
 		"volumes": changeVolumes, "snapshots": changeSnapshots, "files": changeFiles,
 		"targets": changeTargets, "cluster": changeCluster, "failover": changeFailover, "automation": changeAutomation,
+		"backups": changeBackups,
 	} {
 		t.Run(name, func(t *testing.T) { calls(within(t), sendingTwice(t, s)) })
 	}

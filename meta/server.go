@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"pstorage/meta/backups"
 	"pstorage/meta/client"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
@@ -136,6 +137,7 @@ type leading struct {
 	members *membership
 	targets *targets.Service
 	ha      *ha.Service
+	backups *backups.Service
 	end     context.CancelFunc
 }
 
@@ -388,10 +390,12 @@ func (s *Server) begin(ctx context.Context) error {
 	l.Watch(served.Failures)
 	deciding := ha.New(l, served.Changed, s.log)
 	l.Watch(deciding.Conditions)
+	scheduled := backups.New(l)
+	l.Watch(scheduled.Conditions)
 	delivery := events.NewDelivery(l, s.config.Receivers)
 	l.Watch(delivery.Conditions)
 	go delivery.Run(alive)
-	s.leader.Store(&leading{l, t.members, served, deciding, end})
+	s.leader.Store(&leading{l, t.members, served, deciding, scheduled, end})
 	l.Report(events.Event{Code: "leader-changed", Objects: []string{strconv.FormatUint(s.identity.Node, 10)},
 		What: "{is|are} now the leader, at " + s.ClientAddr()})
 	s.log.Info("leads", "term", t.number, "clients", s.ClientAddr())

@@ -61,6 +61,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		leads = 1
 		l.Collect(ch)
 		l.ha.Collect(ch)
+		l.backups.Collect(ch)
 	}
 	ch <- prometheus.MustNewConstMetric(m.leading, prometheus.GaugeValue, leads)
 	ch <- prometheus.MustNewConstMetric(m.index, prometheus.GaugeValue, float64(m.server.node.raft.AppliedIndex()))

@@ -24,7 +24,17 @@ type Volume struct {
 	CloneOf       string       `json:"clone_of,omitempty" doc:"The source of a clone, unless it is outside the directory of a confined token."`
 	Flattening    bool         `json:"flattening,omitempty"`
 	Created       time.Time    `json:"created,omitzero"`
+	LastBackup    *LastBackup  `json:"last_backup,omitempty"`
 	Attributes
+}
+
+// LastBackup is the newest backup of a volume, and the failure of the last attempt.
+type LastBackup struct {
+	ID         string    `json:"id,omitempty"`
+	Repository string    `json:"repository,omitempty" doc:"Its name or location. Absent for a confined token."`
+	Time       time.Time `json:"time,omitzero"`
+	Failed     time.Time `json:"failed,omitzero" doc:"When the last attempt failed. Absent if it succeeded."`
+	Error      string    `json:"error,omitempty" doc:"Why it failed. Absent for a confined token, because it can name other volumes."`
 }
 
 func (c *caller) newVolume(v views.Volume) Volume {
@@ -32,6 +42,12 @@ func (c *caller) newVolume(v views.Volume) Volume {
 		SnapshotCount: v.SnapshotCount, Flattening: v.Flattening, Created: v.CreatedAt, Attributes: newAttributes(v.View)}
 	if c.scope.holds(v.CloneOf) {
 		out.CloneOf = v.CloneOf
+	}
+	if b := v.LastBackup; b != nil {
+		out.LastBackup = &LastBackup{ID: b.ID, Time: b.Time, Failed: b.Failed}
+		if !c.scope.confined() {
+			out.LastBackup.Repository, out.LastBackup.Error = b.Repository, b.Error
+		}
 	}
 	return out
 }

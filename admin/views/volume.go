@@ -27,39 +27,40 @@ func (q Quota) String() string {
 
 // Volume is the view of a file or a directory of the cluster.
 type Volume struct {
-	Name          string    `json:"name"`
-	Directory     bool      `json:"directory,omitempty"`
-	ID            uint64    `json:"id,omitempty"`
-	UUID          string    `json:"uuid,omitempty"` // unlike ID, it stays the same after a rollback
-	Revision      uint64    `json:"-"`              // for admin.Condition
-	Labels        Labels    `json:"labels,omitempty"`
-	Size          uint64    `json:"size"`
-	Allocated     uint64    `json:"allocated"`        // bytes in the chunks that were written to, before replication
-	Status        string    `json:"status,omitempty"` // as State returns it; absent for directories and links
-	attr.View               // effective attributes
-	Chunks        uint64    `json:"chunks"`
-	Degraded      uint64    `json:"degraded_chunks"`
-	Blocked       uint64    `json:"blocked_chunks"`
-	Offline       uint64    `json:"offline_chunks"`
-	Losses        uint64    `json:"losses,omitempty"` // how often a chunk has lost writes that were not flushed
-	Lost          uint64    `json:"lost_blocks,omitempty"`
-	Waiting       uint64    `json:"waiting,omitempty"` // requests that wait for space in the cluster
-	Epoch         uint64    `json:"epoch"`
-	Holder        string    `json:"holder,omitempty"`
-	HolderHost    string    `json:"holder_host,omitempty"`
-	Snapshots     uint64    `json:"snapshots,omitempty"` // includes snapshots that are being deleted
-	SnapshotCount uint64    `json:"snapshot_count"`
-	Clean         bool      `json:"clean"`
-	Parent        string    `json:"over,omitempty"`     // the snapshot from which it reads what was not written since
-	CloneOf       string    `json:"clone_of,omitempty"` // the same if that snapshot belongs to another volume
-	Flattening    bool      `json:"flattening,omitempty"`
-	Link          string    `json:"link,omitempty"` // of a symbolic link, which is no volume: its target
-	Schedule      *Schedule `json:"snapshot_schedule,omitempty"`
-	Import        *Import   `json:"import,omitempty"`
-	Quotas        []Quota   `json:"quotas,omitempty"` // quotas that apply to it, the nearest first
-	Created       int64     `json:"created_unix,omitempty"`
-	CreatedAt     time.Time `json:"created,omitzero"`
-	Dates                   // of the last verification
+	Name          string      `json:"name"`
+	Directory     bool        `json:"directory,omitempty"`
+	ID            uint64      `json:"id,omitempty"`
+	UUID          string      `json:"uuid,omitempty"` // unlike ID, it stays the same after a rollback
+	Revision      uint64      `json:"-"`              // for admin.Condition
+	Labels        Labels      `json:"labels,omitempty"`
+	Size          uint64      `json:"size"`
+	Allocated     uint64      `json:"allocated"`        // bytes in the chunks that were written to, before replication
+	Status        string      `json:"status,omitempty"` // as State returns it; absent for directories and links
+	attr.View                 // effective attributes
+	Chunks        uint64      `json:"chunks"`
+	Degraded      uint64      `json:"degraded_chunks"`
+	Blocked       uint64      `json:"blocked_chunks"`
+	Offline       uint64      `json:"offline_chunks"`
+	Losses        uint64      `json:"losses,omitempty"` // how often a chunk has lost writes that were not flushed
+	Lost          uint64      `json:"lost_blocks,omitempty"`
+	Waiting       uint64      `json:"waiting,omitempty"` // requests that wait for space in the cluster
+	Epoch         uint64      `json:"epoch"`
+	Holder        string      `json:"holder,omitempty"`
+	HolderHost    string      `json:"holder_host,omitempty"`
+	Snapshots     uint64      `json:"snapshots,omitempty"` // includes snapshots that are being deleted
+	SnapshotCount uint64      `json:"snapshot_count"`
+	Clean         bool        `json:"clean"`
+	Parent        string      `json:"over,omitempty"`     // the snapshot from which it reads what was not written since
+	CloneOf       string      `json:"clone_of,omitempty"` // the same if that snapshot belongs to another volume
+	Flattening    bool        `json:"flattening,omitempty"`
+	Link          string      `json:"link,omitempty"` // of a symbolic link, which is no volume: its target
+	Schedule      *Schedule   `json:"snapshot_schedule,omitempty"`
+	LastBackup    *LastBackup `json:"last_backup,omitempty"`
+	Import        *Import     `json:"import,omitempty"`
+	Quotas        []Quota     `json:"quotas,omitempty"` // quotas that apply to it, the nearest first
+	Created       int64       `json:"created_unix,omitempty"`
+	CreatedAt     time.Time   `json:"created,omitzero"`
+	Dates                     // of the last verification
 	// Conditions are the volume's problems, the gravest first.
 	Conditions []Condition `json:"conditions,omitempty"`
 }
@@ -93,6 +94,7 @@ func NewVolume(f *metapb.FileInfo) Volume {
 	if i := f.GetIncoming(); i != nil {
 		view.Import = &Import{UUIDText(i.GetSnapshot()), UUIDText(i.GetBase()), i.GetUpto()}
 	}
+	view.LastBackup = newLastBackup(f.GetLastBackup())
 	if s := f.GetSchedule(); s != nil {
 		view.Schedule = &Schedule{s.GetHourly(), s.GetDaily(), s.GetWeekly()}
 	}

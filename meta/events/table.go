@@ -50,6 +50,9 @@ const (
 	recovering = 6 * time.Second
 )
 
+// retrying lets a failed background job be retried on another host before it is an event.
+const retrying = time.Minute
+
 // Bounds of an hour: for what administrators and their scripts do, and for what anybody can cause.
 const (
 	many = 100
@@ -129,6 +132,13 @@ var Kinds = []Kind{
 	{Code: "snapshot-switched", System: Volumes, Object: health.Volume, Hourly: many},
 	{Code: "snapshot-scheduled", System: Volumes},
 	{Code: "snapshot-failed", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "backup-configured", System: Volumes, Hourly: many},
+	{Code: "backup-created", System: Volumes, Object: health.Volume, Hourly: many},
+	{Code: "backup-error", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
+	{Code: "backup-failed", System: Volumes, Severity: Warning, Object: health.Volume, Settles: retrying, Ended: "the scheduled backup is no longer failing"},
+	{Code: "backup-late", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "{is|are} no longer overdue for a backup"},
+	{Code: "backup-prune-failed", System: Volumes, Severity: Warning, Object: health.BackupRepository, Settles: retrying, Ended: "pruning is no longer failing"},
+	{Code: "backup-selection", System: Volumes, Severity: Warning, Object: health.BackupSchedule, Settles: retrying, Ended: "the selection is valid again"},
 	{Code: "jobs-no-worker", System: Volumes, Severity: Warning, Settles: time.Minute, Ended: "background jobs are no longer waiting for a host"},
 	{Code: "front-end-gone", System: Volumes, Severity: Warning, Object: health.Volume, Settles: recovering, Ended: "{is|are} no longer waiting " +
 		"for a front end"},

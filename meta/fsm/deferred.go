@@ -61,7 +61,7 @@ func (tx *txn) removeDeferred(id uint64, n *fsmpb.Node, c *fsmpb.RemoveNode) (*F
 	tx.delete(tx.names, nameKeyOf(n.Parent, n.Name))
 	tx.delete(tx.reservations, nodeKey(id))
 	tx.recount(n.Parent, charged(n), 0)
-	n.Removed, n.Creation, n.Labels = false, nil, nil
+	n.Removed, n.Creation, n.Labels, n.Backups = false, nil, nil, nil
 	tx.retire(id, n, tombstone)
 	tx.moveRetired(tombstone, t)
 	if !c.KeepSnapshots {

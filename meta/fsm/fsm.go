@@ -25,6 +25,9 @@
 //	                               the newest forgotten one (requests.go)
 //	                  claims       bytes in the bucket of that name: u64
 //	                  last-task    a counter
+//	                  last-backup  revisions of backup repositories, and IDs of schedules: a counter
+//	                  backup-repository/NAME  fsmpb.BackupRepository (backups.go)
+//	                  backup-schedule/NAME    fsmpb.BackupSchedule
 //	"api-tokens"    SHA-256 of the secret -> fsmpb.ApiToken
 //	"claims"        key (16 bytes) -> fsmpb.KeyRecord: idempotency keys (claims.go)
 //	"claim-order"   time u64, key -> nothing: the same keys, oldest first

@@ -466,5 +466,5 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 	case *fsmpb.Command_DeleteConsoleAccount:
 		return nil, tx.deleteConsoleAccount(c.DeleteConsoleAccount)
 	}
-	return tx.applyAutomation(c)
+	return tx.applyBackups(c)
 }

@@ -89,6 +89,7 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 		Created: old.Created, ParentSnapshot: s.Id, Target: old.Target, Identity: cmp.Or(old.Identity, c.File),
 		Schedule: old.Schedule, Posix: old.Posix, Initiators: tx.nobodyKnows(), Attachments: old.Attachments}
 	n.Creation, n.Labels, old.Creation, old.Labels = old.Creation, old.Labels, nil, nil
+	n.Backups, old.Backups = old.Backups, nil
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
 	tx.moveLun(old.Target, c.File, id)

@@ -64,6 +64,9 @@ const (
 	Disk           = "disk"
 	Target         = "target"
 	Resource       = "resource"
+
+	BackupRepository = "backup repository"
+	BackupSchedule   = "backup schedule"
 )
 
 // Condition is one problem, of one object or of the whole cluster.

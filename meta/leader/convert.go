@@ -100,6 +100,9 @@ func briefInfo(f *fsm.File) *metapb.FileInfo {
 	if s := f.Node.Schedule; s != nil {
 		out.Schedule = &metapb.Schedule{Hourly: s.Hourly, Daily: s.Daily, Weekly: s.Weekly}
 	}
+	if b := f.Node.Backups; b != nil {
+		out.LastBackup = &metapb.LastBackup{Id: b.Id, Repository: b.Repository, Volume: b.Volume, TimeUnix: b.Time, Error: b.Error, FailedUnix: b.Failed}
+	}
 	for _, q := range f.Quotas {
 		out.Quotas = append(out.Quotas, &metapb.Quota{Path: q.Path, Limit: q.Limit, Used: q.Used})
 	}

@@ -89,6 +89,8 @@ var statusCodes = []struct {
 	{fsm.ErrUnknownAccount, codes.NotFound},
 	{fsm.ErrUnknownNode, codes.NotFound},
 	{fsm.ErrUnknownAPIToken, codes.NotFound},
+	{fsm.ErrUnknownRepository, codes.NotFound},
+	{fsm.ErrUnknownSchedule, codes.NotFound},
 	{fsm.ErrUnknownTask, codes.NotFound},
 	{fsm.ErrClaimEnded, codes.FailedPrecondition},
 	{fsm.ErrTooManyTasks, codes.FailedPrecondition},

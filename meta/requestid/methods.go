@@ -62,6 +62,14 @@ var commands = map[string]string{
 	metapb.Automation_RevokeApiToken_FullMethodName: "revoke_api_token",
 	metapb.Automation_StartTask_FullMethodName:      "start_task",
 
+	metapb.Backups_SetBackupRepository_FullMethodName:    "set_backup_repository",
+	metapb.Backups_DeleteBackupRepository_FullMethodName: "delete_backup_repository",
+	metapb.Backups_SetBackupSchedule_FullMethodName:      "set_backup_schedule",
+	metapb.Backups_DeleteBackupSchedule_FullMethodName:   "delete_backup_schedule",
+	metapb.Backups_RunBackupSchedule_FullMethodName:      "run_backup_schedule",
+	metapb.Backups_RecordBackups_FullMethodName:          "record_backups",
+	metapb.Backups_RecordPrune_FullMethodName:            "record_prune",
+
 	targetpb.Targets_CreateTarget_FullMethodName:     "create_target",
 	targetpb.Targets_SetTarget_FullMethodName:        "set_target",
 	targetpb.Targets_RegisterTarget_FullMethodName:   "set_target",

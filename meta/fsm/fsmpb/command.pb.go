@@ -225,6 +225,13 @@ type Command struct {
 	//	*Command_CompleteKey
 	//	*Command_StartTask
 	//	*Command_UpdateTask
+	//	*Command_SetBackupRepository
+	//	*Command_DeleteBackupRepository
+	//	*Command_SetBackupSchedule
+	//	*Command_DeleteBackupSchedule
+	//	*Command_RunBackupSchedule
+	//	*Command_RecordBackups
+	//	*Command_RecordPrune
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1062,6 +1069,69 @@ func (x *Command) GetUpdateTask() *UpdateTask {
 	return nil
 }
 
+func (x *Command) GetSetBackupRepository() *SetBackupRepository {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetBackupRepository); ok {
+			return x.SetBackupRepository
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteBackupRepository() *DeleteBackupRepository {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteBackupRepository); ok {
+			return x.DeleteBackupRepository
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetBackupSchedule() *SetBackupSchedule {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetBackupSchedule); ok {
+			return x.SetBackupSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteBackupSchedule() *DeleteBackupSchedule {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteBackupSchedule); ok {
+			return x.DeleteBackupSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRunBackupSchedule() *RunBackupSchedule {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RunBackupSchedule); ok {
+			return x.RunBackupSchedule
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordBackups() *RecordBackups {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecordBackups); ok {
+			return x.RecordBackups
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordPrune() *RecordPrune {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecordPrune); ok {
+			return x.RecordPrune
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -1410,6 +1480,34 @@ type Command_UpdateTask struct {
 	UpdateTask *UpdateTask `protobuf:"bytes,405,opt,name=update_task,json=updateTask,proto3,oneof"`
 }
 
+type Command_SetBackupRepository struct {
+	SetBackupRepository *SetBackupRepository `protobuf:"bytes,420,opt,name=set_backup_repository,json=setBackupRepository,proto3,oneof"`
+}
+
+type Command_DeleteBackupRepository struct {
+	DeleteBackupRepository *DeleteBackupRepository `protobuf:"bytes,421,opt,name=delete_backup_repository,json=deleteBackupRepository,proto3,oneof"`
+}
+
+type Command_SetBackupSchedule struct {
+	SetBackupSchedule *SetBackupSchedule `protobuf:"bytes,422,opt,name=set_backup_schedule,json=setBackupSchedule,proto3,oneof"`
+}
+
+type Command_DeleteBackupSchedule struct {
+	DeleteBackupSchedule *DeleteBackupSchedule `protobuf:"bytes,423,opt,name=delete_backup_schedule,json=deleteBackupSchedule,proto3,oneof"`
+}
+
+type Command_RunBackupSchedule struct {
+	RunBackupSchedule *RunBackupSchedule `protobuf:"bytes,424,opt,name=run_backup_schedule,json=runBackupSchedule,proto3,oneof"`
+}
+
+type Command_RecordBackups struct {
+	RecordBackups *RecordBackups `protobuf:"bytes,425,opt,name=record_backups,json=recordBackups,proto3,oneof"`
+}
+
+type Command_RecordPrune struct {
+	RecordPrune *RecordPrune `protobuf:"bytes,426,opt,name=record_prune,json=recordPrune,proto3,oneof"`
+}
+
 func (*Command_Init) isCommand_Command() {}
 
 func (*Command_Create) isCommand_Command() {}
@@ -1581,6 +1679,20 @@ func (*Command_CompleteKey) isCommand_Command() {}
 func (*Command_StartTask) isCommand_Command() {}
 
 func (*Command_UpdateTask) isCommand_Command() {}
+
+func (*Command_SetBackupRepository) isCommand_Command() {}
+
+func (*Command_DeleteBackupRepository) isCommand_Command() {}
+
+func (*Command_SetBackupSchedule) isCommand_Command() {}
+
+func (*Command_DeleteBackupSchedule) isCommand_Command() {}
+
+func (*Command_RunBackupSchedule) isCommand_Command() {}
+
+func (*Command_RecordBackups) isCommand_Command() {}
+
+func (*Command_RecordPrune) isCommand_Command() {}
 
 // Request identifies one call of a client. time is the leader's request clock, in nanoseconds.
 // If the call is a step of a request with an idempotency key, claim and nonce name the record that keeps its result.
@@ -9272,6 +9384,7 @@ type Node struct {
 	Labels          map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`   // if Reservations.known is complete: one more than the number of recoveries when the file was made
 	Attachments     *Attachments           `protobuf:"bytes,320,opt,name=attachments,proto3" json:"attachments,omitempty"` // absent: it never had one
+	Backups         *VolumeBackups         `protobuf:"bytes,420,opt,name=backups,proto3" json:"backups,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -9582,6 +9695,13 @@ func (x *Node) GetInitiators() uint64 {
 func (x *Node) GetAttachments() *Attachments {
 	if x != nil {
 		return x.Attachments
+	}
+	return nil
+}
+
+func (x *Node) GetBackups() *VolumeBackups {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -12171,7 +12291,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\"\xb30\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\"\xb55\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -12284,7 +12404,14 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"start_task\x18\x94\x03 \x01(\v2\x1f.pstorage.meta.fsm.v1.StartTaskH\x00R\tstartTask\x12D\n" +
 	"\vupdate_task\x18\x95\x03 \x01(\v2 .pstorage.meta.fsm.v1.UpdateTaskH\x00R\n" +
-	"updateTaskB\t\n" +
+	"updateTask\x12`\n" +
+	"\x15set_backup_repository\x18\xa4\x03 \x01(\v2).pstorage.meta.fsm.v1.SetBackupRepositoryH\x00R\x13setBackupRepository\x12i\n" +
+	"\x18delete_backup_repository\x18\xa5\x03 \x01(\v2,.pstorage.meta.fsm.v1.DeleteBackupRepositoryH\x00R\x16deleteBackupRepository\x12Z\n" +
+	"\x13set_backup_schedule\x18\xa6\x03 \x01(\v2'.pstorage.meta.fsm.v1.SetBackupScheduleH\x00R\x11setBackupSchedule\x12c\n" +
+	"\x16delete_backup_schedule\x18\xa7\x03 \x01(\v2*.pstorage.meta.fsm.v1.DeleteBackupScheduleH\x00R\x14deleteBackupSchedule\x12Z\n" +
+	"\x13run_backup_schedule\x18\xa8\x03 \x01(\v2'.pstorage.meta.fsm.v1.RunBackupScheduleH\x00R\x11runBackupSchedule\x12M\n" +
+	"\x0erecord_backups\x18\xa9\x03 \x01(\v2#.pstorage.meta.fsm.v1.RecordBackupsH\x00R\rrecordBackups\x12G\n" +
+	"\frecord_prune\x18\xaa\x03 \x01(\v2!.pstorage.meta.fsm.v1.RecordPruneH\x00R\vrecordPruneB\t\n" +
 	"\acommand\"[\n" +
 	"\aRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x12\n" +
@@ -12927,7 +13054,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\x98\v\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\xd8\v\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -12976,7 +13103,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
 	"initiators\x18\x1e \x01(\x04R\n" +
 	"initiators\x12D\n" +
-	"\vattachments\x18\xc0\x02 \x01(\v2!.pstorage.meta.fsm.v1.AttachmentsR\vattachments\x1a9\n" +
+	"\vattachments\x18\xc0\x02 \x01(\v2!.pstorage.meta.fsm.v1.AttachmentsR\vattachments\x12>\n" +
+	"\abackups\x18\xa4\x03 \x01(\v2#.pstorage.meta.fsm.v1.VolumeBackupsR\abackups\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x02\n" +
@@ -13237,160 +13365,168 @@ func file_meta_fsm_fsmpb_command_proto_rawDescGZIP() []byte {
 var file_meta_fsm_fsmpb_command_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_meta_fsm_fsmpb_command_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
-	(Task_State)(0),              // 0: pstorage.meta.fsm.v1.Task.State
-	(Attachment_State)(0),        // 1: pstorage.meta.fsm.v1.Attachment.State
-	(*Command)(nil),              // 2: pstorage.meta.fsm.v1.Command
-	(*Request)(nil),              // 3: pstorage.meta.fsm.v1.Request
-	(*Precondition)(nil),         // 4: pstorage.meta.fsm.v1.Precondition
-	(*ClaimKey)(nil),             // 5: pstorage.meta.fsm.v1.ClaimKey
-	(*CompleteKey)(nil),          // 6: pstorage.meta.fsm.v1.CompleteKey
-	(*KeyRecord)(nil),            // 7: pstorage.meta.fsm.v1.KeyRecord
-	(*CreateApiToken)(nil),       // 8: pstorage.meta.fsm.v1.CreateApiToken
-	(*RevokeApiToken)(nil),       // 9: pstorage.meta.fsm.v1.RevokeApiToken
-	(*ApiToken)(nil),             // 10: pstorage.meta.fsm.v1.ApiToken
-	(*StartTask)(nil),            // 11: pstorage.meta.fsm.v1.StartTask
-	(*UpdateTask)(nil),           // 12: pstorage.meta.fsm.v1.UpdateTask
-	(*Task)(nil),                 // 13: pstorage.meta.fsm.v1.Task
-	(*Reply)(nil),                // 14: pstorage.meta.fsm.v1.Reply
-	(*RequestResult)(nil),        // 15: pstorage.meta.fsm.v1.RequestResult
-	(*FileResult)(nil),           // 16: pstorage.meta.fsm.v1.FileResult
-	(*Init)(nil),                 // 17: pstorage.meta.fsm.v1.Init
-	(*Attributes)(nil),           // 18: pstorage.meta.fsm.v1.Attributes
-	(*Creation)(nil),             // 19: pstorage.meta.fsm.v1.Creation
-	(*SetLabels)(nil),            // 20: pstorage.meta.fsm.v1.SetLabels
-	(*CreateNode)(nil),           // 21: pstorage.meta.fsm.v1.CreateNode
-	(*RemoveNode)(nil),           // 22: pstorage.meta.fsm.v1.RemoveNode
-	(*SetAttributes)(nil),        // 23: pstorage.meta.fsm.v1.SetAttributes
-	(*Resize)(nil),               // 24: pstorage.meta.fsm.v1.Resize
-	(*Holder)(nil),               // 25: pstorage.meta.fsm.v1.Holder
-	(*Attachment)(nil),           // 26: pstorage.meta.fsm.v1.Attachment
-	(*Attachments)(nil),          // 27: pstorage.meta.fsm.v1.Attachments
-	(*SetAttachment)(nil),        // 28: pstorage.meta.fsm.v1.SetAttachment
-	(*Grant)(nil),                // 29: pstorage.meta.fsm.v1.Grant
-	(*Reconciled)(nil),           // 30: pstorage.meta.fsm.v1.Reconciled
-	(*CloseFile)(nil),            // 31: pstorage.meta.fsm.v1.CloseFile
-	(*Allocate)(nil),             // 32: pstorage.meta.fsm.v1.Allocate
-	(*NewChunk)(nil),             // 33: pstorage.meta.fsm.v1.NewChunk
-	(*Alter)(nil),                // 34: pstorage.meta.fsm.v1.Alter
-	(*FileChanges)(nil),          // 35: pstorage.meta.fsm.v1.FileChanges
-	(*FoundFile)(nil),            // 36: pstorage.meta.fsm.v1.FoundFile
-	(*Heard)(nil),                // 37: pstorage.meta.fsm.v1.Heard
-	(*Change)(nil),               // 38: pstorage.meta.fsm.v1.Change
-	(*CreateServer)(nil),         // 39: pstorage.meta.fsm.v1.CreateServer
-	(*UpdateServer)(nil),         // 40: pstorage.meta.fsm.v1.UpdateServer
-	(*ServersChanged)(nil),       // 41: pstorage.meta.fsm.v1.ServersChanged
-	(*ServerChanged)(nil),        // 42: pstorage.meta.fsm.v1.ServerChanged
-	(*SetConfig)(nil),            // 43: pstorage.meta.fsm.v1.SetConfig
-	(*Swept)(nil),                // 44: pstorage.meta.fsm.v1.Swept
-	(*SweptBlock)(nil),           // 45: pstorage.meta.fsm.v1.SweptBlock
-	(*Forget)(nil),               // 46: pstorage.meta.fsm.v1.Forget
-	(*ForgetChunk)(nil),          // 47: pstorage.meta.fsm.v1.ForgetChunk
-	(*JoinMember)(nil),           // 48: pstorage.meta.fsm.v1.JoinMember
-	(*RemoveMember)(nil),         // 49: pstorage.meta.fsm.v1.RemoveMember
-	(*Recovered)(nil),            // 50: pstorage.meta.fsm.v1.Recovered
-	(*RaiseLevel)(nil),           // 51: pstorage.meta.fsm.v1.RaiseLevel
-	(*TakeSnapshots)(nil),        // 52: pstorage.meta.fsm.v1.TakeSnapshots
-	(*TakeSnapshot)(nil),         // 53: pstorage.meta.fsm.v1.TakeSnapshot
-	(*SnapshotFlushed)(nil),      // 54: pstorage.meta.fsm.v1.SnapshotFlushed
-	(*GiveUpSnapshots)(nil),      // 55: pstorage.meta.fsm.v1.GiveUpSnapshots
-	(*DeleteSnapshot)(nil),       // 56: pstorage.meta.fsm.v1.DeleteSnapshot
-	(*Merged)(nil),               // 57: pstorage.meta.fsm.v1.Merged
-	(*ProtectSnapshot)(nil),      // 58: pstorage.meta.fsm.v1.ProtectSnapshot
-	(*CloneNode)(nil),            // 59: pstorage.meta.fsm.v1.CloneNode
-	(*SwitchSnapshot)(nil),       // 60: pstorage.meta.fsm.v1.SwitchSnapshot
-	(*Flatten)(nil),              // 61: pstorage.meta.fsm.v1.Flatten
-	(*Flattened)(nil),            // 62: pstorage.meta.fsm.v1.Flattened
-	(*Emptied)(nil),              // 63: pstorage.meta.fsm.v1.Emptied
-	(*BeginCopy)(nil),            // 64: pstorage.meta.fsm.v1.BeginCopy
-	(*EndCopy)(nil),              // 65: pstorage.meta.fsm.v1.EndCopy
-	(*SetIncoming)(nil),          // 66: pstorage.meta.fsm.v1.SetIncoming
-	(*SetSchedule)(nil),          // 67: pstorage.meta.fsm.v1.SetSchedule
-	(*Schedule)(nil),             // 68: pstorage.meta.fsm.v1.Schedule
-	(*SetQuota)(nil),             // 69: pstorage.meta.fsm.v1.SetQuota
-	(*ReleaseServer)(nil),        // 70: pstorage.meta.fsm.v1.ReleaseServer
-	(*DropServer)(nil),           // 71: pstorage.meta.fsm.v1.DropServer
-	(*CreateTarget)(nil),         // 72: pstorage.meta.fsm.v1.CreateTarget
-	(*SetTarget)(nil),            // 73: pstorage.meta.fsm.v1.SetTarget
-	(*DeleteTarget)(nil),         // 74: pstorage.meta.fsm.v1.DeleteTarget
-	(*AddLun)(nil),               // 75: pstorage.meta.fsm.v1.AddLun
-	(*RemoveLun)(nil),            // 76: pstorage.meta.fsm.v1.RemoveLun
-	(*GrowLun)(nil),              // 77: pstorage.meta.fsm.v1.GrowLun
-	(*VolumeEpoch)(nil),          // 78: pstorage.meta.fsm.v1.VolumeEpoch
-	(*SetAccount)(nil),           // 79: pstorage.meta.fsm.v1.SetAccount
-	(*DeleteAccount)(nil),        // 80: pstorage.meta.fsm.v1.DeleteAccount
-	(*SaveReservations)(nil),     // 81: pstorage.meta.fsm.v1.SaveReservations
-	(*OutsiderList)(nil),         // 82: pstorage.meta.fsm.v1.OutsiderList
-	(*KnownInitiators)(nil),      // 83: pstorage.meta.fsm.v1.KnownInitiators
-	(*SetKey)(nil),               // 84: pstorage.meta.fsm.v1.SetKey
-	(*SetHost)(nil),              // 85: pstorage.meta.fsm.v1.SetHost
-	(*SetExport)(nil),            // 86: pstorage.meta.fsm.v1.SetExport
-	(*DeleteExport)(nil),         // 87: pstorage.meta.fsm.v1.DeleteExport
-	(*SetAuthority)(nil),         // 88: pstorage.meta.fsm.v1.SetAuthority
-	(*SetProtection)(nil),        // 89: pstorage.meta.fsm.v1.SetProtection
-	(*AdmitNode)(nil),            // 90: pstorage.meta.fsm.v1.AdmitNode
-	(*RevokeNode)(nil),           // 91: pstorage.meta.fsm.v1.RevokeNode
-	(*RevokeToken)(nil),          // 92: pstorage.meta.fsm.v1.RevokeToken
-	(*BindServer)(nil),           // 93: pstorage.meta.fsm.v1.BindServer
-	(*AddToken)(nil),             // 94: pstorage.meta.fsm.v1.AddToken
-	(*RotateAuthority)(nil),      // 95: pstorage.meta.fsm.v1.RotateAuthority
-	(*BindMember)(nil),           // 96: pstorage.meta.fsm.v1.BindMember
-	(*MakeInode)(nil),            // 97: pstorage.meta.fsm.v1.MakeInode
-	(*ChangeInode)(nil),          // 98: pstorage.meta.fsm.v1.ChangeInode
-	(*RemoveName)(nil),           // 99: pstorage.meta.fsm.v1.RemoveName
-	(*Rename)(nil),               // 100: pstorage.meta.fsm.v1.Rename
-	(*WriteContent)(nil),         // 101: pstorage.meta.fsm.v1.WriteContent
-	(*SetLength)(nil),            // 102: pstorage.meta.fsm.v1.SetLength
-	(*SetServingNode)(nil),       // 103: pstorage.meta.fsm.v1.SetServingNode
-	(*RemoveServingNode)(nil),    // 104: pstorage.meta.fsm.v1.RemoveServingNode
-	(*SetResource)(nil),          // 105: pstorage.meta.fsm.v1.SetResource
-	(*DeleteResource)(nil),       // 106: pstorage.meta.fsm.v1.DeleteResource
-	(*PlaceResource)(nil),        // 107: pstorage.meta.fsm.v1.PlaceResource
-	(*SetLicense)(nil),           // 108: pstorage.meta.fsm.v1.SetLicense
-	(*SetConsoleAccount)(nil),    // 109: pstorage.meta.fsm.v1.SetConsoleAccount
-	(*DeleteConsoleAccount)(nil), // 110: pstorage.meta.fsm.v1.DeleteConsoleAccount
-	(*ConsoleAccount)(nil),       // 111: pstorage.meta.fsm.v1.ConsoleAccount
-	(*RecordSample)(nil),         // 112: pstorage.meta.fsm.v1.RecordSample
-	(*RecordEvents)(nil),         // 113: pstorage.meta.fsm.v1.RecordEvents
-	(*Delivered)(nil),            // 114: pstorage.meta.fsm.v1.Delivered
-	(*SetMember)(nil),            // 115: pstorage.meta.fsm.v1.SetMember
-	(*Node)(nil),                 // 116: pstorage.meta.fsm.v1.Node
-	(*Posix)(nil),                // 117: pstorage.meta.fsm.v1.Posix
-	(*Quota)(nil),                // 118: pstorage.meta.fsm.v1.Quota
-	(*Server)(nil),               // 119: pstorage.meta.fsm.v1.Server
-	(*Generation)(nil),           // 120: pstorage.meta.fsm.v1.Generation
-	(*Member)(nil),               // 121: pstorage.meta.fsm.v1.Member
-	(*Target)(nil),               // 122: pstorage.meta.fsm.v1.Target
-	(*Portal)(nil),               // 123: pstorage.meta.fsm.v1.Portal
-	(*PortGroup)(nil),            // 124: pstorage.meta.fsm.v1.PortGroup
-	(*Lun)(nil),                  // 125: pstorage.meta.fsm.v1.Lun
-	(*Account)(nil),              // 126: pstorage.meta.fsm.v1.Account
-	(*Reservations)(nil),         // 127: pstorage.meta.fsm.v1.Reservations
-	(*Incoming)(nil),             // 128: pstorage.meta.fsm.v1.Incoming
-	(*Host)(nil),                 // 129: pstorage.meta.fsm.v1.Host
-	(*Export)(nil),               // 130: pstorage.meta.fsm.v1.Export
-	(*Snapshot)(nil),             // 131: pstorage.meta.fsm.v1.Snapshot
-	(*Authority)(nil),            // 132: pstorage.meta.fsm.v1.Authority
-	(*Protection)(nil),           // 133: pstorage.meta.fsm.v1.Protection
-	(*CertifiedNode)(nil),        // 134: pstorage.meta.fsm.v1.CertifiedNode
-	(*JoinToken)(nil),            // 135: pstorage.meta.fsm.v1.JoinToken
-	(*ServingNode)(nil),          // 136: pstorage.meta.fsm.v1.ServingNode
-	(*NodeSettings)(nil),         // 137: pstorage.meta.fsm.v1.NodeSettings
-	(*Attendance)(nil),           // 138: pstorage.meta.fsm.v1.Attendance
-	(*Resource)(nil),             // 139: pstorage.meta.fsm.v1.Resource
-	(*ResourceSettings)(nil),     // 140: pstorage.meta.fsm.v1.ResourceSettings
-	(*Part)(nil),                 // 141: pstorage.meta.fsm.v1.Part
-	(*ResourceEvent)(nil),        // 142: pstorage.meta.fsm.v1.ResourceEvent
-	(*Event)(nil),                // 143: pstorage.meta.fsm.v1.Event
-	(*StandingCondition)(nil),    // 144: pstorage.meta.fsm.v1.StandingCondition
-	(*KeyRecord_Step)(nil),       // 145: pstorage.meta.fsm.v1.KeyRecord.Step
-	(*FileResult_Quota)(nil),     // 146: pstorage.meta.fsm.v1.FileResult.Quota
-	nil,                          // 147: pstorage.meta.fsm.v1.SetLabels.SetEntry
-	nil,                          // 148: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	nil,                          // 149: pstorage.meta.fsm.v1.SetConfig.SetEntry
-	nil,                          // 150: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	nil,                          // 151: pstorage.meta.fsm.v1.Node.LabelsEntry
-	nil,                          // 152: pstorage.meta.fsm.v1.Posix.AttributesEntry
-	nil,                          // 153: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	(Task_State)(0),                // 0: pstorage.meta.fsm.v1.Task.State
+	(Attachment_State)(0),          // 1: pstorage.meta.fsm.v1.Attachment.State
+	(*Command)(nil),                // 2: pstorage.meta.fsm.v1.Command
+	(*Request)(nil),                // 3: pstorage.meta.fsm.v1.Request
+	(*Precondition)(nil),           // 4: pstorage.meta.fsm.v1.Precondition
+	(*ClaimKey)(nil),               // 5: pstorage.meta.fsm.v1.ClaimKey
+	(*CompleteKey)(nil),            // 6: pstorage.meta.fsm.v1.CompleteKey
+	(*KeyRecord)(nil),              // 7: pstorage.meta.fsm.v1.KeyRecord
+	(*CreateApiToken)(nil),         // 8: pstorage.meta.fsm.v1.CreateApiToken
+	(*RevokeApiToken)(nil),         // 9: pstorage.meta.fsm.v1.RevokeApiToken
+	(*ApiToken)(nil),               // 10: pstorage.meta.fsm.v1.ApiToken
+	(*StartTask)(nil),              // 11: pstorage.meta.fsm.v1.StartTask
+	(*UpdateTask)(nil),             // 12: pstorage.meta.fsm.v1.UpdateTask
+	(*Task)(nil),                   // 13: pstorage.meta.fsm.v1.Task
+	(*Reply)(nil),                  // 14: pstorage.meta.fsm.v1.Reply
+	(*RequestResult)(nil),          // 15: pstorage.meta.fsm.v1.RequestResult
+	(*FileResult)(nil),             // 16: pstorage.meta.fsm.v1.FileResult
+	(*Init)(nil),                   // 17: pstorage.meta.fsm.v1.Init
+	(*Attributes)(nil),             // 18: pstorage.meta.fsm.v1.Attributes
+	(*Creation)(nil),               // 19: pstorage.meta.fsm.v1.Creation
+	(*SetLabels)(nil),              // 20: pstorage.meta.fsm.v1.SetLabels
+	(*CreateNode)(nil),             // 21: pstorage.meta.fsm.v1.CreateNode
+	(*RemoveNode)(nil),             // 22: pstorage.meta.fsm.v1.RemoveNode
+	(*SetAttributes)(nil),          // 23: pstorage.meta.fsm.v1.SetAttributes
+	(*Resize)(nil),                 // 24: pstorage.meta.fsm.v1.Resize
+	(*Holder)(nil),                 // 25: pstorage.meta.fsm.v1.Holder
+	(*Attachment)(nil),             // 26: pstorage.meta.fsm.v1.Attachment
+	(*Attachments)(nil),            // 27: pstorage.meta.fsm.v1.Attachments
+	(*SetAttachment)(nil),          // 28: pstorage.meta.fsm.v1.SetAttachment
+	(*Grant)(nil),                  // 29: pstorage.meta.fsm.v1.Grant
+	(*Reconciled)(nil),             // 30: pstorage.meta.fsm.v1.Reconciled
+	(*CloseFile)(nil),              // 31: pstorage.meta.fsm.v1.CloseFile
+	(*Allocate)(nil),               // 32: pstorage.meta.fsm.v1.Allocate
+	(*NewChunk)(nil),               // 33: pstorage.meta.fsm.v1.NewChunk
+	(*Alter)(nil),                  // 34: pstorage.meta.fsm.v1.Alter
+	(*FileChanges)(nil),            // 35: pstorage.meta.fsm.v1.FileChanges
+	(*FoundFile)(nil),              // 36: pstorage.meta.fsm.v1.FoundFile
+	(*Heard)(nil),                  // 37: pstorage.meta.fsm.v1.Heard
+	(*Change)(nil),                 // 38: pstorage.meta.fsm.v1.Change
+	(*CreateServer)(nil),           // 39: pstorage.meta.fsm.v1.CreateServer
+	(*UpdateServer)(nil),           // 40: pstorage.meta.fsm.v1.UpdateServer
+	(*ServersChanged)(nil),         // 41: pstorage.meta.fsm.v1.ServersChanged
+	(*ServerChanged)(nil),          // 42: pstorage.meta.fsm.v1.ServerChanged
+	(*SetConfig)(nil),              // 43: pstorage.meta.fsm.v1.SetConfig
+	(*Swept)(nil),                  // 44: pstorage.meta.fsm.v1.Swept
+	(*SweptBlock)(nil),             // 45: pstorage.meta.fsm.v1.SweptBlock
+	(*Forget)(nil),                 // 46: pstorage.meta.fsm.v1.Forget
+	(*ForgetChunk)(nil),            // 47: pstorage.meta.fsm.v1.ForgetChunk
+	(*JoinMember)(nil),             // 48: pstorage.meta.fsm.v1.JoinMember
+	(*RemoveMember)(nil),           // 49: pstorage.meta.fsm.v1.RemoveMember
+	(*Recovered)(nil),              // 50: pstorage.meta.fsm.v1.Recovered
+	(*RaiseLevel)(nil),             // 51: pstorage.meta.fsm.v1.RaiseLevel
+	(*TakeSnapshots)(nil),          // 52: pstorage.meta.fsm.v1.TakeSnapshots
+	(*TakeSnapshot)(nil),           // 53: pstorage.meta.fsm.v1.TakeSnapshot
+	(*SnapshotFlushed)(nil),        // 54: pstorage.meta.fsm.v1.SnapshotFlushed
+	(*GiveUpSnapshots)(nil),        // 55: pstorage.meta.fsm.v1.GiveUpSnapshots
+	(*DeleteSnapshot)(nil),         // 56: pstorage.meta.fsm.v1.DeleteSnapshot
+	(*Merged)(nil),                 // 57: pstorage.meta.fsm.v1.Merged
+	(*ProtectSnapshot)(nil),        // 58: pstorage.meta.fsm.v1.ProtectSnapshot
+	(*CloneNode)(nil),              // 59: pstorage.meta.fsm.v1.CloneNode
+	(*SwitchSnapshot)(nil),         // 60: pstorage.meta.fsm.v1.SwitchSnapshot
+	(*Flatten)(nil),                // 61: pstorage.meta.fsm.v1.Flatten
+	(*Flattened)(nil),              // 62: pstorage.meta.fsm.v1.Flattened
+	(*Emptied)(nil),                // 63: pstorage.meta.fsm.v1.Emptied
+	(*BeginCopy)(nil),              // 64: pstorage.meta.fsm.v1.BeginCopy
+	(*EndCopy)(nil),                // 65: pstorage.meta.fsm.v1.EndCopy
+	(*SetIncoming)(nil),            // 66: pstorage.meta.fsm.v1.SetIncoming
+	(*SetSchedule)(nil),            // 67: pstorage.meta.fsm.v1.SetSchedule
+	(*Schedule)(nil),               // 68: pstorage.meta.fsm.v1.Schedule
+	(*SetQuota)(nil),               // 69: pstorage.meta.fsm.v1.SetQuota
+	(*ReleaseServer)(nil),          // 70: pstorage.meta.fsm.v1.ReleaseServer
+	(*DropServer)(nil),             // 71: pstorage.meta.fsm.v1.DropServer
+	(*CreateTarget)(nil),           // 72: pstorage.meta.fsm.v1.CreateTarget
+	(*SetTarget)(nil),              // 73: pstorage.meta.fsm.v1.SetTarget
+	(*DeleteTarget)(nil),           // 74: pstorage.meta.fsm.v1.DeleteTarget
+	(*AddLun)(nil),                 // 75: pstorage.meta.fsm.v1.AddLun
+	(*RemoveLun)(nil),              // 76: pstorage.meta.fsm.v1.RemoveLun
+	(*GrowLun)(nil),                // 77: pstorage.meta.fsm.v1.GrowLun
+	(*VolumeEpoch)(nil),            // 78: pstorage.meta.fsm.v1.VolumeEpoch
+	(*SetAccount)(nil),             // 79: pstorage.meta.fsm.v1.SetAccount
+	(*DeleteAccount)(nil),          // 80: pstorage.meta.fsm.v1.DeleteAccount
+	(*SaveReservations)(nil),       // 81: pstorage.meta.fsm.v1.SaveReservations
+	(*OutsiderList)(nil),           // 82: pstorage.meta.fsm.v1.OutsiderList
+	(*KnownInitiators)(nil),        // 83: pstorage.meta.fsm.v1.KnownInitiators
+	(*SetKey)(nil),                 // 84: pstorage.meta.fsm.v1.SetKey
+	(*SetHost)(nil),                // 85: pstorage.meta.fsm.v1.SetHost
+	(*SetExport)(nil),              // 86: pstorage.meta.fsm.v1.SetExport
+	(*DeleteExport)(nil),           // 87: pstorage.meta.fsm.v1.DeleteExport
+	(*SetAuthority)(nil),           // 88: pstorage.meta.fsm.v1.SetAuthority
+	(*SetProtection)(nil),          // 89: pstorage.meta.fsm.v1.SetProtection
+	(*AdmitNode)(nil),              // 90: pstorage.meta.fsm.v1.AdmitNode
+	(*RevokeNode)(nil),             // 91: pstorage.meta.fsm.v1.RevokeNode
+	(*RevokeToken)(nil),            // 92: pstorage.meta.fsm.v1.RevokeToken
+	(*BindServer)(nil),             // 93: pstorage.meta.fsm.v1.BindServer
+	(*AddToken)(nil),               // 94: pstorage.meta.fsm.v1.AddToken
+	(*RotateAuthority)(nil),        // 95: pstorage.meta.fsm.v1.RotateAuthority
+	(*BindMember)(nil),             // 96: pstorage.meta.fsm.v1.BindMember
+	(*MakeInode)(nil),              // 97: pstorage.meta.fsm.v1.MakeInode
+	(*ChangeInode)(nil),            // 98: pstorage.meta.fsm.v1.ChangeInode
+	(*RemoveName)(nil),             // 99: pstorage.meta.fsm.v1.RemoveName
+	(*Rename)(nil),                 // 100: pstorage.meta.fsm.v1.Rename
+	(*WriteContent)(nil),           // 101: pstorage.meta.fsm.v1.WriteContent
+	(*SetLength)(nil),              // 102: pstorage.meta.fsm.v1.SetLength
+	(*SetServingNode)(nil),         // 103: pstorage.meta.fsm.v1.SetServingNode
+	(*RemoveServingNode)(nil),      // 104: pstorage.meta.fsm.v1.RemoveServingNode
+	(*SetResource)(nil),            // 105: pstorage.meta.fsm.v1.SetResource
+	(*DeleteResource)(nil),         // 106: pstorage.meta.fsm.v1.DeleteResource
+	(*PlaceResource)(nil),          // 107: pstorage.meta.fsm.v1.PlaceResource
+	(*SetLicense)(nil),             // 108: pstorage.meta.fsm.v1.SetLicense
+	(*SetConsoleAccount)(nil),      // 109: pstorage.meta.fsm.v1.SetConsoleAccount
+	(*DeleteConsoleAccount)(nil),   // 110: pstorage.meta.fsm.v1.DeleteConsoleAccount
+	(*ConsoleAccount)(nil),         // 111: pstorage.meta.fsm.v1.ConsoleAccount
+	(*RecordSample)(nil),           // 112: pstorage.meta.fsm.v1.RecordSample
+	(*RecordEvents)(nil),           // 113: pstorage.meta.fsm.v1.RecordEvents
+	(*Delivered)(nil),              // 114: pstorage.meta.fsm.v1.Delivered
+	(*SetMember)(nil),              // 115: pstorage.meta.fsm.v1.SetMember
+	(*Node)(nil),                   // 116: pstorage.meta.fsm.v1.Node
+	(*Posix)(nil),                  // 117: pstorage.meta.fsm.v1.Posix
+	(*Quota)(nil),                  // 118: pstorage.meta.fsm.v1.Quota
+	(*Server)(nil),                 // 119: pstorage.meta.fsm.v1.Server
+	(*Generation)(nil),             // 120: pstorage.meta.fsm.v1.Generation
+	(*Member)(nil),                 // 121: pstorage.meta.fsm.v1.Member
+	(*Target)(nil),                 // 122: pstorage.meta.fsm.v1.Target
+	(*Portal)(nil),                 // 123: pstorage.meta.fsm.v1.Portal
+	(*PortGroup)(nil),              // 124: pstorage.meta.fsm.v1.PortGroup
+	(*Lun)(nil),                    // 125: pstorage.meta.fsm.v1.Lun
+	(*Account)(nil),                // 126: pstorage.meta.fsm.v1.Account
+	(*Reservations)(nil),           // 127: pstorage.meta.fsm.v1.Reservations
+	(*Incoming)(nil),               // 128: pstorage.meta.fsm.v1.Incoming
+	(*Host)(nil),                   // 129: pstorage.meta.fsm.v1.Host
+	(*Export)(nil),                 // 130: pstorage.meta.fsm.v1.Export
+	(*Snapshot)(nil),               // 131: pstorage.meta.fsm.v1.Snapshot
+	(*Authority)(nil),              // 132: pstorage.meta.fsm.v1.Authority
+	(*Protection)(nil),             // 133: pstorage.meta.fsm.v1.Protection
+	(*CertifiedNode)(nil),          // 134: pstorage.meta.fsm.v1.CertifiedNode
+	(*JoinToken)(nil),              // 135: pstorage.meta.fsm.v1.JoinToken
+	(*ServingNode)(nil),            // 136: pstorage.meta.fsm.v1.ServingNode
+	(*NodeSettings)(nil),           // 137: pstorage.meta.fsm.v1.NodeSettings
+	(*Attendance)(nil),             // 138: pstorage.meta.fsm.v1.Attendance
+	(*Resource)(nil),               // 139: pstorage.meta.fsm.v1.Resource
+	(*ResourceSettings)(nil),       // 140: pstorage.meta.fsm.v1.ResourceSettings
+	(*Part)(nil),                   // 141: pstorage.meta.fsm.v1.Part
+	(*ResourceEvent)(nil),          // 142: pstorage.meta.fsm.v1.ResourceEvent
+	(*Event)(nil),                  // 143: pstorage.meta.fsm.v1.Event
+	(*StandingCondition)(nil),      // 144: pstorage.meta.fsm.v1.StandingCondition
+	(*KeyRecord_Step)(nil),         // 145: pstorage.meta.fsm.v1.KeyRecord.Step
+	(*FileResult_Quota)(nil),       // 146: pstorage.meta.fsm.v1.FileResult.Quota
+	nil,                            // 147: pstorage.meta.fsm.v1.SetLabels.SetEntry
+	nil,                            // 148: pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	nil,                            // 149: pstorage.meta.fsm.v1.SetConfig.SetEntry
+	nil,                            // 150: pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	nil,                            // 151: pstorage.meta.fsm.v1.Node.LabelsEntry
+	nil,                            // 152: pstorage.meta.fsm.v1.Posix.AttributesEntry
+	nil,                            // 153: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	(*SetBackupRepository)(nil),    // 154: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 155: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 156: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 157: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 158: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 159: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 160: pstorage.meta.fsm.v1.RecordPrune
+	(*VolumeBackups)(nil),          // 161: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -13481,103 +13617,111 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	6,   // 85: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
 	11,  // 86: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
 	12,  // 87: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
-	145, // 88: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 89: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	0,   // 90: pstorage.meta.fsm.v1.UpdateTask.state:type_name -> pstorage.meta.fsm.v1.Task.State
-	0,   // 91: pstorage.meta.fsm.v1.Task.state:type_name -> pstorage.meta.fsm.v1.Task.State
-	16,  // 92: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	119, // 93: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	131, // 94: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	130, // 95: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	127, // 96: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	14,  // 97: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	13,  // 98: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	116, // 99: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	18,  // 100: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	131, // 101: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	146, // 102: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	147, // 103: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	18,  // 104: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	128, // 105: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	19,  // 106: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	148, // 107: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	18,  // 108: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	1,   // 109: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	26,  // 110: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	26,  // 111: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	25,  // 112: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	33,  // 113: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	35,  // 114: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	38,  // 115: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	36,  // 116: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	37,  // 117: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	120, // 118: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	42,  // 119: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	149, // 120: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	45,  // 121: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	47,  // 122: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	53,  // 123: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	131, // 124: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	18,  // 125: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	19,  // 126: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	150, // 127: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	128, // 128: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	68,  // 129: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	122, // 130: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	122, // 131: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	78,  // 132: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	18,  // 133: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	78,  // 134: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	78,  // 135: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	82,  // 136: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	83,  // 137: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	129, // 138: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	130, // 139: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	132, // 140: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 141: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	135, // 142: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	132, // 143: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	117, // 144: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	99,  // 145: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	137, // 146: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	138, // 147: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	140, // 148: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	142, // 149: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	111, // 150: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	143, // 151: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	144, // 152: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	144, // 153: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	114, // 154: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	18,  // 155: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	25,  // 156: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	128, // 157: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	68,  // 158: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	118, // 159: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	117, // 160: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	19,  // 161: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	151, // 162: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	27,  // 163: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	152, // 164: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	120, // 165: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	123, // 166: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	125, // 167: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	124, // 168: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	153, // 169: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	59,  // 170: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	132, // 171: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	132, // 172: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	132, // 173: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	137, // 174: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	138, // 175: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	140, // 176: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	142, // 177: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	141, // 178: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	15,  // 179: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	180, // [180:180] is the sub-list for method output_type
-	180, // [180:180] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	154, // 88: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
+	155, // 89: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
+	156, // 90: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
+	157, // 91: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
+	158, // 92: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
+	159, // 93: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
+	160, // 94: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
+	145, // 95: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 96: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	0,   // 97: pstorage.meta.fsm.v1.UpdateTask.state:type_name -> pstorage.meta.fsm.v1.Task.State
+	0,   // 98: pstorage.meta.fsm.v1.Task.state:type_name -> pstorage.meta.fsm.v1.Task.State
+	16,  // 99: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	119, // 100: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	131, // 101: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	130, // 102: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	127, // 103: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	14,  // 104: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	13,  // 105: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	116, // 106: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	18,  // 107: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	131, // 108: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	146, // 109: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	147, // 110: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	18,  // 111: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	128, // 112: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	19,  // 113: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	148, // 114: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	18,  // 115: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	1,   // 116: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	26,  // 117: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	26,  // 118: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	25,  // 119: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	33,  // 120: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	35,  // 121: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	38,  // 122: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	36,  // 123: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	37,  // 124: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	120, // 125: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	42,  // 126: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	149, // 127: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	45,  // 128: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	47,  // 129: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	53,  // 130: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	131, // 131: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	18,  // 132: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	19,  // 133: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	150, // 134: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	128, // 135: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	68,  // 136: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	122, // 137: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	122, // 138: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	78,  // 139: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	18,  // 140: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	78,  // 141: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	78,  // 142: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	82,  // 143: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	83,  // 144: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	129, // 145: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	130, // 146: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	132, // 147: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 148: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	135, // 149: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	132, // 150: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	117, // 151: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	99,  // 152: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	137, // 153: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	138, // 154: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	140, // 155: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	142, // 156: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	111, // 157: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	143, // 158: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	144, // 159: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	144, // 160: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	114, // 161: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	18,  // 162: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	25,  // 163: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	128, // 164: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	68,  // 165: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	118, // 166: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	117, // 167: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	19,  // 168: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	151, // 169: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	27,  // 170: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	161, // 171: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	152, // 172: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	120, // 173: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	123, // 174: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	125, // 175: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	124, // 176: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	153, // 177: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	59,  // 178: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	132, // 179: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	132, // 180: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	132, // 181: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	137, // 182: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	138, // 183: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	140, // 184: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	142, // 185: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	141, // 186: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	15,  // 187: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	188, // [188:188] is the sub-list for method output_type
+	188, // [188:188] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -13585,6 +13729,7 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 	if File_meta_fsm_fsmpb_command_proto != nil {
 		return
 	}
+	file_meta_fsm_fsmpb_backups_proto_init()
 	file_meta_fsm_fsmpb_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_Init)(nil),
 		(*Command_Create)(nil),
@@ -13672,6 +13817,13 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_CompleteKey)(nil),
 		(*Command_StartTask)(nil),
 		(*Command_UpdateTask)(nil),
+		(*Command_SetBackupRepository)(nil),
+		(*Command_DeleteBackupRepository)(nil),
+		(*Command_SetBackupSchedule)(nil),
+		(*Command_DeleteBackupSchedule)(nil),
+		(*Command_RunBackupSchedule)(nil),
+		(*Command_RecordBackups)(nil),
+		(*Command_RecordPrune)(nil),
 	}
 	file_meta_fsm_fsmpb_command_proto_msgTypes[13].OneofWrappers = []any{
 		(*RequestResult_File)(nil),

@@ -1,0 +1,266 @@
+package fsm
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// # Backups
+//
+// The state has the registered repositories, the schedules, and in each volume's node the result of
+// its last backups. The repository is the authority on which backups exist: these results serve
+// only to plan jobs and to report.
+
+// backupLevel: the state has backup repositories, backup schedules and Node.backups.
+const backupLevel = 12
+
+// Limits of backups. Part of the format.
+const (
+	MaxBackupRepositories = 64
+	MaxBackupSchedules    = 256
+	MaxSchedulePaths      = 256
+	MaxRetainedBackups    = 1000 // for each period
+	MaxBackupResults      = 256  // in one command
+	maxScheduleLabels     = 16
+	maxBackupLocation     = 1024
+	maxBackupCA           = 512 << 10
+	maxBackupSecrets      = 32 << 10
+	maxBackupError        = 500
+	maxBackupID           = 64
+	minutesPerDay         = 24 * 60
+)
+
+// Keys in the bucket "cluster". Part of the format.
+const (
+	repositoryPrefix     = "backup-repository/"
+	backupSchedulePrefix = "backup-schedule/"
+	lastBackupKey        = "last-backup" // a counter for revisions and IDs
+)
+
+// Errors of backup commands.
+var (
+	ErrUnknownRepository = errors.New("no such backup repository")
+	ErrUnknownSchedule   = errors.New("no such backup schedule")
+)
+
+var backupName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
+
+// applyBackups executes the commands for backups.
+func (tx *txn) applyBackups(c *fsmpb.Command) (any, error) {
+	switch c := c.Command.(type) {
+	case *fsmpb.Command_SetBackupRepository:
+		return nil, tx.setBackupRepository(c.SetBackupRepository)
+	case *fsmpb.Command_DeleteBackupRepository:
+		return nil, tx.deleteBackupRepository(c.DeleteBackupRepository.Name)
+	case *fsmpb.Command_SetBackupSchedule:
+		return nil, tx.setBackupSchedule(c.SetBackupSchedule.Schedule)
+	case *fsmpb.Command_DeleteBackupSchedule:
+		return nil, tx.deleteBackupSchedule(c.DeleteBackupSchedule.Name)
+	case *fsmpb.Command_RunBackupSchedule:
+		return nil, tx.runBackupSchedule(c.RunBackupSchedule)
+	case *fsmpb.Command_RecordBackups:
+		return nil, tx.recordBackups(c.RecordBackups)
+	case *fsmpb.Command_RecordPrune:
+		return nil, tx.recordPrune(c.RecordPrune)
+	}
+	return tx.applyAutomation(c)
+}
+
+// BackupRepository returns a registered repository.
+func (tx *txn) BackupRepository(name string) (*fsmpb.BackupRepository, error) {
+	r := &fsmpb.BackupRepository{}
+	if !tx.getMessage(tx.cluster, []byte(repositoryPrefix+name), r) {
+		return nil, fmt.Errorf("%q: %w", shorten(name), ErrUnknownRepository)
+	}
+	return r, nil
+}
+
+// BackupRepositories returns the registered repositories, by name.
+func (tx *txn) BackupRepositories() (all []*fsmpb.BackupRepository) {
+	for _, key := range keysWith(tx.cluster, []byte(repositoryPrefix)) {
+		if r := (&fsmpb.BackupRepository{}); tx.getMessage(tx.cluster, key, r) {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+func (tx *txn) putBackupRepository(r *fsmpb.BackupRepository) {
+	tx.putMessage(tx.cluster, []byte(repositoryPrefix+r.Name), r)
+}
+
+func checkBackupName(what, name string) error {
+	if !backupName.MatchString(name) {
+		return fmt.Errorf("%s name %q: must be 1 to 64 letters, digits or characters of \"._-\", and begin with a letter or digit: %w",
+			what, shorten(name), ErrInvalid)
+	}
+	return nil
+}
+
+// CheckBackupRepository checks the name and the limits of a repository.
+func CheckBackupRepository(r *fsmpb.BackupRepository) error {
+	if err := checkBackupName("repository", r.GetName()); err != nil {
+		return err
+	}
+	for _, text := range []string{r.Location, r.Endpoint, r.Region} {
+		if r.Location == "" || len(text) > maxBackupLocation || strings.ContainsFunc(text, unicode.IsControl) {
+			return fmt.Errorf("repository %s: the location, endpoint and region must be at most %d bytes of printable text: %w",
+				r.Name, maxBackupLocation, ErrInvalid)
+		}
+	}
+	if r.Id == "" || len(r.Id) > maxBackupID || len(r.Sealed) == 0 || len(r.Sealed) > maxBackupSecrets || len(r.Ca) > maxBackupCA {
+		return fmt.Errorf("repository %s: it needs an ID, and at most %d KiB of secrets and %d KiB of CA certificates: %w",
+			r.Name, maxBackupSecrets>>10, maxBackupCA>>10, ErrInvalid)
+	}
+	return nil
+}
+
+// setBackupRepository registers a repository or replaces its settings. A name stays with one
+// repository, because the volumes' records say that their backups are there.
+func (tx *txn) setBackupRepository(c *fsmpb.SetBackupRepository) error {
+	if err := CheckBackupRepository(c.Repository); err != nil {
+		return err
+	}
+	r, all := proto.CloneOf(c.Repository), tx.BackupRepositories()
+	have, missing := tx.BackupRepository(r.Name)
+	twin := slices.IndexFunc(all, func(other *fsmpb.BackupRepository) bool { return other.Id == r.Id })
+	switch {
+	case c.Revision == 0 && have != nil:
+		return fmt.Errorf("repository %s %w", r.Name, ErrExists)
+	case c.Revision == 0 && twin >= 0:
+		return fmt.Errorf("the repository at %s %w under the name %s", r.Location, ErrExists, all[twin].Name)
+	case c.Revision == 0 && len(all) >= MaxBackupRepositories:
+		return fmt.Errorf("the maximum of %d backup repositories has been reached: %w", MaxBackupRepositories, ErrInvalid)
+	case c.Revision == 0:
+	case have == nil:
+		return missing
+	case have.Revision != c.Revision:
+		return fmt.Errorf("repository %s: %w", r.Name, ErrRevision)
+	case have.Id != r.Id:
+		return fmt.Errorf("%s holds a different repository than %s; add it under a new name: %w", r.Location, r.Name, ErrInvalid)
+	}
+	r.Revision, r.Pruning = tx.count([]byte(lastBackupKey)), have.GetPruning()
+	tx.putBackupRepository(r)
+	return nil
+}
+
+func (tx *txn) deleteBackupRepository(name string) error {
+	if _, err := tx.BackupRepository(name); err != nil {
+		return err
+	}
+	for _, s := range tx.BackupSchedules() {
+		if s.Repository == name {
+			return fmt.Errorf("repository %s is %w by backup schedule %s; remove the schedule first", name, ErrInUse, s.Name)
+		}
+	}
+	tx.delete(tx.cluster, []byte(repositoryPrefix+name))
+	return nil
+}
+
+// BackupSchedule returns a schedule.
+func (tx *txn) BackupSchedule(name string) (*fsmpb.BackupSchedule, error) {
+	s := &fsmpb.BackupSchedule{}
+	if !tx.getMessage(tx.cluster, []byte(backupSchedulePrefix+name), s) {
+		return nil, fmt.Errorf("%q: %w", shorten(name), ErrUnknownSchedule)
+	}
+	return s, nil
+}
+
+// BackupSchedules returns all schedules, by name.
+func (tx *txn) BackupSchedules() (all []*fsmpb.BackupSchedule) {
+	for _, key := range keysWith(tx.cluster, []byte(backupSchedulePrefix)) {
+		if s := (&fsmpb.BackupSchedule{}); tx.getMessage(tx.cluster, key, s) {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// BackupSelector returns the selector for a schedule's labels.
+func BackupSelector(s *fsmpb.BackupSchedule) (selector Selector) {
+	for _, label := range s.Labels {
+		key, value, hasValue := strings.Cut(label, "=")
+		if selector = append(selector, Requirement{Key: key}); hasValue {
+			selector[len(selector)-1].Value = &value
+		}
+	}
+	return selector
+}
+
+// CheckBackupSchedule checks what does not depend on the state.
+func CheckBackupSchedule(s *fsmpb.BackupSchedule) error {
+	if err := checkBackupName("schedule", s.GetName()); err != nil {
+		return err
+	}
+	switch most := max(s.Hourly, s.Daily, s.Weekly, s.Monthly); {
+	case most == 0 || most > MaxRetainedBackups:
+		return fmt.Errorf("a schedule must keep 1 to %d hourly, daily, weekly or monthly backups: %w", MaxRetainedBackups, ErrInvalid)
+	case len(s.Paths) == 0 || len(s.Paths) > MaxSchedulePaths || len(s.Labels) > maxScheduleLabels:
+		return fmt.Errorf("a schedule must name 1 to %d volumes or directories, and at most %d labels: %w", MaxSchedulePaths, maxScheduleLabels, ErrInvalid)
+	case s.StartMinute >= minutesPerDay || int64(s.Bandwidth) < 0:
+		return fmt.Errorf("the schedule's start time or bandwidth limit is out of range: %w", ErrInvalid)
+	}
+	for _, label := range s.Labels {
+		key, value, _ := strings.Cut(label, "=")
+		if err := CheckLabels(map[string]string{key: value}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// setBackupSchedule creates or replaces a schedule. A path must exist when it is added. It may
+// disappear later, which the leader reports.
+func (tx *txn) setBackupSchedule(s *fsmpb.BackupSchedule) error {
+	if err := CheckBackupSchedule(s); err != nil {
+		return err
+	}
+	if _, err := tx.BackupRepository(s.Repository); err != nil {
+		return err
+	}
+	have, _ := tx.BackupSchedule(s.Name)
+	if have == nil && len(keysWith(tx.cluster, []byte(backupSchedulePrefix))) >= MaxBackupSchedules {
+		return fmt.Errorf("the maximum of %d backup schedules has been reached: %w", MaxBackupSchedules, ErrInvalid)
+	}
+	s = proto.CloneOf(s)
+	for i, path := range s.Paths {
+		id, _, err := tx.find(path)
+		if err == nil {
+			s.Paths[i] = tx.pathOf(id)
+		} else if !slices.Contains(have.GetPaths(), path) {
+			return err
+		}
+	}
+	slices.Sort(s.Paths)
+	s.Paths, s.Id, s.Requested = slices.Compact(s.Paths), have.GetId(), have.GetRequested()
+	if have.GetRepository() != s.Repository {
+		s.Id = tx.count([]byte(lastBackupKey))
+	}
+	tx.putMessage(tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
+	return nil
+}
+
+func (tx *txn) deleteBackupSchedule(name string) error {
+	_, err := tx.BackupSchedule(name)
+	if err == nil {
+		tx.delete(tx.cluster, []byte(backupSchedulePrefix+name))
+	}
+	return err
+}
+
+func (tx *txn) runBackupSchedule(c *fsmpb.RunBackupSchedule) error {
+	s, err := tx.BackupSchedule(c.Name)
+	if err == nil {
+		s.Requested = max(s.Requested, c.Position)
+		tx.putMessage(tx.cluster, []byte(backupSchedulePrefix+s.Name), s)
+	}
+	return err
+}

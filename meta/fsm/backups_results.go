@@ -1,0 +1,146 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"pstorage/meta/fsm/fsmpb"
+)
+
+// EachVolume calls yield for the volume at a path, or for all volumes below a directory, including
+// the small files of mounts.
+func (v *View) EachVolume(root string, yield func(path string, uuid []byte, n *fsmpb.Node)) {
+	visit := func(id uint64, n *fsmpb.Node) bool {
+		if !n.Directory && n.Link == "" {
+			yield(v.prefixOf(n.Parent)+n.Name, v.uuidOf(id, n), n)
+		}
+		return true
+	}
+	v.cacheDirectories()
+	if id, n, err := v.find(root); err == nil && n.Directory {
+		v.walkBelow(id, true, nil, visit)
+	} else if err == nil {
+		visit(id, n)
+	}
+}
+
+// ScheduledBackupOf returns the state of a volume in a schedule, or nil if no job has reported.
+func ScheduledBackupOf(n *fsmpb.Node, schedule uint64) *fsmpb.ScheduledBackup {
+	for _, b := range n.Backups.GetScheduled() {
+		if b.Schedule == schedule {
+			return b
+		}
+	}
+	return nil
+}
+
+// BackupText shortens a worker's text to one line of limited length. Part of the format.
+func BackupText(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, strings.ToValidUTF8(text[:min(len(text), maxBackupError)], ""))
+}
+
+// recordBackups stores the results of backups. It skips volumes that were deleted meanwhile.
+func (tx *txn) recordBackups(c *fsmpb.RecordBackups) error {
+	if len(c.Results) > MaxBackupResults || slices.ContainsFunc(c.Results, func(r *fsmpb.RecordBackups_Result) bool {
+		return (r.Id == "") == (r.Error == "") || len(r.Id) > maxBackupID || len(r.Volume) > MaxPath
+	}) {
+		return fmt.Errorf("at most %d backups can be recorded at once, each with an ID or an error: %w", MaxBackupResults, ErrInvalid)
+	}
+	schedules := map[uint64]bool{}
+	for _, s := range tx.BackupSchedules() {
+		schedules[s.Id] = true
+	}
+	for _, r := range c.Results {
+		f := tx.byUUID(r.Uuid)
+		if f == nil {
+			continue
+		}
+		b := cmp.Or(f.Node.Backups, &fsmpb.VolumeBackups{})
+		f.Node.Backups = b
+		b.Scheduled = slices.DeleteFunc(b.Scheduled, func(s *fsmpb.ScheduledBackup) bool { return !schedules[s.Schedule] })
+		if !schedules[c.Schedule] || recordScheduled(f.Node, c, r) {
+			recordLast(b, c, r)
+		}
+		tx.putNode(f.ID, f.Node)
+	}
+	if schedules[c.Schedule] && slices.ContainsFunc(c.Results, func(r *fsmpb.RecordBackups_Result) bool { return r.Error == "" }) {
+		tx.requestRetention(c.Repository, c.Present)
+	}
+	return nil
+}
+
+func (tx *txn) requestRetention(repository string, position uint64) {
+	if r, err := tx.BackupRepository(repository); err == nil {
+		step := pruningOf(r).Retention
+		step.Requested = max(step.Requested, position)
+		tx.putBackupRepository(r)
+	}
+}
+
+// pruningOf returns the state of pruning, which it adds to the repository if necessary.
+func pruningOf(r *fsmpb.BackupRepository) *fsmpb.Pruning {
+	r.Pruning = cmp.Or(r.Pruning, &fsmpb.Pruning{Retention: &fsmpb.Pruning_Step{}, Prune: &fsmpb.Pruning_Step{}})
+	return r.Pruning
+}
+
+// recordScheduled updates a volume's state in a schedule. A job can run twice, so it returns false
+// and changes nothing if a job that was planned no earlier has already succeeded.
+func recordScheduled(n *fsmpb.Node, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) bool {
+	s := ScheduledBackupOf(n, c.Schedule)
+	if s == nil {
+		s = &fsmpb.ScheduledBackup{Schedule: c.Schedule}
+		n.Backups.Scheduled = append(n.Backups.Scheduled, s)
+	}
+	if c.Position <= s.Position {
+		return false
+	}
+	s.Attempted, s.Error = max(s.Attempted, c.Position), BackupText(r.Error)
+	if r.Error == "" {
+		s.Position, s.Time, s.Volume = c.Position, c.Planned, r.Volume
+	}
+	return true
+}
+
+// recordLast updates a volume's newest backup. A backup of an older snapshot does not replace it,
+// unless its date is in the future because a clock was wrong.
+func recordLast(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) {
+	if r.Error != "" {
+		b.Error, b.Failed = BackupText(r.Error), c.Now
+		return
+	}
+	b.Error, b.Failed = "", 0
+	if r.Time >= b.Time || b.Time > c.Now {
+		b.Id, b.Repository, b.Volume, b.Time = r.Id, BackupText(c.Repository), r.Volume, r.Time
+	}
+}
+
+func (tx *txn) recordPrune(c *fsmpb.RecordPrune) error {
+	r, err := tx.BackupRepository(c.Repository)
+	if err != nil {
+		return err
+	}
+	p := pruningOf(r)
+	p.Error = BackupText(c.Error)
+	if c.Retained {
+		p.Retention.Time, p.Retention.Completed = c.Now, max(p.Retention.Completed, c.Position)
+	}
+	if c.Deleted {
+		p.Prune.Requested = max(p.Prune.Requested, c.Present)
+	}
+	if c.Pruned {
+		p.Prune.Time = c.Now
+	}
+	if c.Pruned && !c.Unfinished {
+		p.Prune.Completed = max(p.Prune.Completed, c.Position)
+	}
+	tx.putBackupRepository(r)
+	return nil
+}
