@@ -123,6 +123,9 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 			failures = append(failures, result.Err)
 			run.discard(it)
 		}
+		if run.o.Schedule == "" { // a schedule's job records all results together
+			run.recordBackup(ctx, run.r, result)
+		}
 		if results = append(results, result); run.o.Done != nil {
 			run.o.Done(result)
 		}

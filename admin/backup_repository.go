@@ -14,6 +14,7 @@ import (
 // RepositoryOptions say where a backup repository is and how to open it.
 type RepositoryOptions struct {
 	Name      string // under which it is registered in the cluster; may be empty
+	ID        string // that the repository must have; empty: any
 	Location  objects.Location
 	Password  []byte
 	Bandwidth int64         // in bytes per second, for the store and for reads from the cluster; 0: unlimited
@@ -56,6 +57,9 @@ func (o RepositoryOptions) open(ctx context.Context, open func(context.Context, 
 	}
 	if r.repo, err = open(ctx, store, o.Password); err != nil {
 		return nil, backupError(err)
+	}
+	if o.ID != "" && o.ID != r.ID().String() {
+		return nil, Errorf(Refused, "%s holds a different repository than the one that is registered as %s; check the location and its mount", r, o.Name)
 	}
 	return r, nil
 }

@@ -10,7 +10,7 @@ import (
 
 // jobHandlers returns the kinds of background jobs that a front end runs.
 func jobHandlers(c *admin.Client) map[string]worker.Handler {
-	return map[string]worker.Handler{}
+	return c.BackupHandlers(admin.OpenRepository)
 }
 
 // runJobs makes a service a worker for the cluster's background jobs.

@@ -92,6 +92,7 @@ func VolumeAttributes(w io.Writer, v views.Volume) error {
 	if v.Schedule != nil {
 		fmt.Fprintf(&lines, "Snapshot schedule: %s\n", v.Schedule)
 	}
+	lines.WriteString(lastBackupLines(v.LastBackup))
 	if v.Import != nil {
 		fmt.Fprintf(&lines, "Import: snapshot %s is incomplete; %d bytes imported\n", v.Import.Snapshot, v.Import.Upto)
 	}

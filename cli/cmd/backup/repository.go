@@ -32,11 +32,18 @@ type repositoryFlags struct {
 
 func (f *repositoryFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.repo, "repo", "", "`REPOSITORY`: s3://BUCKET[/PREFIX] or the path of a directory")
+	flags.StringVar(&f.repo, "repo", "", "`REPOSITORY`: s3://BUCKET[/PREFIX], the path of a directory, or a registered name "+
+		"(default: the only registered one)")
 	flags.StringVar(&f.passwordFile, "password-file", "", "read the repository's password from `FILE`")
 	flags.StringVar(&f.endpoint, "s3-endpoint", "", "`URL` of the S3 server (default: AWS_ENDPOINT_URL, otherwise Amazon S3)")
 	flags.StringVar(&f.region, "s3-region", "", "`REGION` of the bucket (default: AWS_REGION)")
 	flags.StringVar(&f.ca, "s3-ca", "", "`FILE` with the CA certificates of the S3 server")
+}
+
+// addLocation is add for a command that does not accept a registered name.
+func (f *repositoryFlags) addLocation(cmd *cobra.Command) {
+	f.add(cmd)
+	cmd.Flags().Lookup("repo").Usage = "`LOCATION` of the repository: s3://BUCKET[/PREFIX] or the path of a directory"
 }
 
 // addBandwidth adds --bwlimit to a command that transfers data.
@@ -45,10 +52,22 @@ func (f *repositoryFlags) addBandwidth(cmd *cobra.Command) {
 }
 
 // options converts the flags, and reads the files that they name.
-func (f *repositoryFlags) options(_ context.Context, _ *cmdutil.Env) (o admin.RepositoryOptions, err error) {
-	if o.Bandwidth, err = parseBandwidth(f.bandwidth); err != nil {
+func (f *repositoryFlags) options(ctx context.Context, env *cmdutil.Env) (o admin.RepositoryOptions, err error) {
+	bandwidth, err := parseBandwidth(f.bandwidth)
+	if err != nil {
 		return o, err
 	}
+	if strings.Contains(f.repo, "/") {
+		o, err = f.unregistered()
+	} else {
+		o, err = f.registered(ctx, env)
+	}
+	o.Bandwidth = bandwidth
+	return o, err
+}
+
+// unregistered returns the options of the repository whose location the flags give.
+func (f *repositoryFlags) unregistered() (o admin.RepositoryOptions, _ error) {
 	if !strings.Contains(f.repo, "/") {
 		return o, errNoRepository
 	}
@@ -120,7 +139,7 @@ It cannot be recovered, so keep a copy outside the cluster. This command needs n
   pstorage backup init --repo s3://backups/pcs1 --s3-endpoint https://s3.example --password-file key`,
 		Args: cmdutil.Exactly(),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, _ []string) error {
-			o, err := f.options(ctx, env)
+			o, err := f.unregistered()
 			if err != nil {
 				return err
 			}
@@ -132,6 +151,6 @@ It cannot be recovered, so keep a copy outside the cluster. This command needs n
 				"created repository %s\nKeep a copy of the password outside the cluster. No backup can be restored without it.", r)
 		}),
 	}
-	f.add(cmd)
+	f.addLocation(cmd)
 	return cmd
 }
