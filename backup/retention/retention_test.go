@@ -1,0 +1,104 @@
+package retention_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"pstorage/backup/retention"
+)
+
+var now = time.Date(2026, time.March, 3, 12, 30, 0, 0, time.UTC) // a Tuesday
+
+func kept(p retention.Policy, backups []retention.Backup) (left []retention.Backup) {
+	expired := retention.Expired(p, backups, now)
+	for i, b := range backups {
+		if !slices.Contains(expired, i) {
+			left = append(left, b)
+		}
+	}
+	return left
+}
+
+func TestEachRuleKeepsTheLastBackupOfItsPeriods(t *testing.T) {
+	var backups []retention.Backup // every half hour for 40 days
+	for at := now.AddDate(0, 0, -40); !at.After(now); at = at.Add(30 * time.Minute) {
+		backups = append(backups, retention.Backup{Sequence: uint64(len(backups)), Created: at.In(time.FixedZone("east", 5*3600))})
+	}
+	for p, want := range map[retention.Policy]string{
+		{Last: 2}:              "[03-03 12:00 03-03 12:30]",
+		{Hourly: 2}:            "[03-03 11:30 03-03 12:30]",
+		{Daily: 3}:             "[03-01 23:30 03-02 23:30 03-03 12:30]",
+		{Weekly: 3}:            "[02-22 23:30 03-01 23:30 03-03 12:30]",
+		{Monthly: 9}:           "[01-31 23:30 02-28 23:30 03-03 12:30]",
+		{Hourly: 2, Weekly: 2}: "[03-01 23:30 03-03 11:30 03-03 12:30]",
+	} {
+		var times []string
+		for _, b := range kept(p, backups) {
+			times = append(times, b.Created.UTC().Format("01-02 15:04"))
+		}
+		if got := fmt.Sprint(times); got != want {
+			t.Errorf("%+v keeps %s, want %s", p, got, want)
+		}
+	}
+	if expired := retention.Expired(retention.Policy{}, backups, now); len(expired) > 0 {
+		t.Errorf("the empty policy expires %d backups", len(expired))
+	}
+}
+
+// history returns backups of three series in groups, made with a clock that sometimes jumps back.
+func history(rnd *rand.Rand) (backups []retention.Backup) {
+	at := now.AddDate(-1, 0, 0)
+	for run := range rnd.IntN(60) {
+		at = at.Add(time.Duration(rnd.Int64N(int64(time.Hour) << rnd.IntN(8))))
+		created := at
+		if rnd.IntN(10) == 0 {
+			created = at.AddDate(0, -rnd.IntN(24), 0)
+		}
+		for _, series := range []string{"a", "b", "c"} {
+			if rnd.IntN(3) > 0 {
+				backups = append(backups, retention.Backup{Series: series, Group: fmt.Sprint(run), Sequence: uint64(run), Created: created, Exempt: rnd.IntN(20) == 0})
+			}
+		}
+	}
+	return backups
+}
+
+func TestInvariantsHoldForRandomHistories(t *testing.T) {
+	for seed := range uint64(1000) {
+		rnd := rand.New(rand.NewPCG(seed, 0))
+		p := retention.Policy{Last: rnd.IntN(3), Hourly: rnd.IntN(4), Daily: rnd.IntN(4), Weekly: rnd.IntN(3), Monthly: rnd.IntN(3)}
+		backups := history(rnd)
+		left := kept(p, backups)
+		for _, i := range retention.Expired(p, backups, now) {
+			b := backups[i]
+			has := func(f func(retention.Backup) bool) bool { return slices.ContainsFunc(left, f) }
+			switch {
+			case b.Exempt:
+				t.Fatalf("seed %d: an exempt backup expires", seed)
+			case has(func(k retention.Backup) bool { return k.Group == b.Group }):
+				t.Fatalf("seed %d: group %s is split", seed, b.Group)
+			case !has(func(k retention.Backup) bool { return k.Series == b.Series && k.Sequence > b.Sequence }),
+				!has(func(k retention.Backup) bool { return k.Series == b.Series && !k.Created.Before(b.Created) }):
+				t.Fatalf("seed %d: the newest backup of %s expires", seed, b.Series)
+			}
+		}
+		if again := kept(p, left); !slices.Equal(again, left) {
+			t.Fatalf("seed %d: a second run expires more", seed)
+		}
+		larger := p
+		larger.Daily++
+		if more := kept(larger, backups); !p.IsZero() && slices.ContainsFunc(left, func(b retention.Backup) bool { return !slices.Contains(more, b) }) {
+			t.Fatalf("seed %d: a larger policy keeps less", seed)
+		}
+		var future []retention.Backup
+		for i := range 5 {
+			future = append(future, retention.Backup{Series: "a", Sequence: uint64(100 + i), Created: now.AddDate(0, i+1, 0)})
+		}
+		if got := kept(p, slices.Concat(backups, future)); !slices.Equal(got, slices.Concat(left, future)) {
+			t.Fatalf("seed %d: backups from the future change what is kept", seed)
+		}
+	}
+}
