@@ -137,11 +137,18 @@ func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup, ch
 	}
 }
 
-// findTargets finds the most recent record of each target.
+// findTargets finds the most recent record of each target, and warns of LUNs that will be missing.
 func (p *RestoreAllPlan) findTargets() {
 	for _, b := range p.newestByDate() {
 		if m, _ := metadataOf(b); m.Target != nil { // the plan has only backups with valid metadata
 			p.targets[m.Target.IQN] = m.Target
+		}
+	}
+	for _, iqn := range slices.Sorted(maps.Keys(p.targets)) {
+		for _, l := range p.targets[iqn].LUNs {
+			if p.newest[strings.TrimPrefix(l.Path, "/")] == nil {
+				p.warn("LUN %d of target %s has no backup", l.Number, iqn)
+			}
 		}
 	}
 }
@@ -166,7 +173,7 @@ func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAll
 	}
 	rec := &recovery{Client: c, p: p, o: o, targets: map[string]error{}, quotas: map[string]uint64{}}
 	var failures []error
-	for index, b := range p.inRestoreOrder() {
+	for index, b := range p.inRestoreOrder(!o.VolumesOnly) {
 		if err := context.Cause(ctx); err != nil {
 			return results, fmt.Errorf("%w; run the same command again to resume", err)
 		}
@@ -189,14 +196,15 @@ func (c *Client) RestoreAll(ctx context.Context, p *RestoreAllPlan, o RestoreAll
 	return results, err
 }
 
-// inRestoreOrder puts the LUNs that serve ploop disks last, after the files of those disks.
-func (p *RestoreAllPlan) inRestoreOrder() []*repo.Backup {
+// inRestoreOrder puts the LUNs that serve ploop disks last, after the files of those disks, or
+// omits them.
+func (p *RestoreAllPlan) inRestoreOrder(withDisks bool) []*repo.Backup {
 	var volumes, disks []*repo.Backup
 	for _, b := range p.chosen {
-		if m, _ := metadataOf(b); m.Disk != "" {
-			disks = append(disks, b)
-		} else {
+		if m, _ := metadataOf(b); m.Disk == "" {
 			volumes = append(volumes, b)
+		} else if withDisks {
+			disks = append(disks, b)
 		}
 	}
 	return append(volumes, disks...)

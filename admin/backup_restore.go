@@ -6,9 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -181,7 +181,7 @@ func (run *restoreRun) create(ctx context.Context) (*metapb.FileInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	request := &metapb.CreateRequest{Path: run.path, Size: uint64(run.header.Size), Attributes: attributes, Incoming: run.incoming(0), Labels: run.labels()}
+	request := &metapb.CreateRequest{Path: run.path, Size: uint64(run.header.Size), Attributes: attributes, Incoming: run.incoming(0), Labels: run.labels(original)}
 	if original {
 		request.Uuid, _ = fsm.ParseSnapshotID(run.m.UUID)
 	}
@@ -195,10 +195,18 @@ func (run *restoreRun) create(ctx context.Context) (*metapb.FileInfo, error) {
 	return f, run.explainCreate(run.path, err)
 }
 
-// labels returns the recorded labels and, if there is room for it, views.RestoredLabel.
-func (run *restoreRun) labels() views.Labels {
+// csiLabels is the prefix of the labels that tie a volume to a Kubernetes claim.
+const csiLabels = "csi.pstorage.io/"
+
+// labels returns the recorded labels and, if there is room for it, views.RestoredLabel. A copy under
+// another name does not belong to the claim of the original.
+func (run *restoreRun) labels(original bool) views.Labels {
 	labels := views.Labels{}
-	maps.Copy(labels, run.m.Labels)
+	for key, value := range run.m.Labels {
+		if original || !strings.HasPrefix(key, csiLabels) {
+			labels[key] = value
+		}
+	}
 	if labels[views.RestoredLabel] = run.b.ID.String(); fsm.CheckLabels(labels) != nil {
 		delete(labels, views.RestoredLabel)
 	}

@@ -13,9 +13,6 @@ import (
 	"pstorage/target"
 )
 
-// serveServices sizes the memory limit: one share for the NBD server, and one for cached blocks.
-const serveServices = 2
-
 type serveOptions struct {
 	repositoryFlags
 	cluster string
@@ -53,7 +50,7 @@ func (o *serveOptions) run(cmd *cobra.Command, env *cmdutil.Env, name string) er
 	if err != nil {
 		return err
 	}
-	return daemon.Process{Env: env, Services: serveServices}.Run(cmd, func(ctx context.Context, h daemon.Runtime) (*daemon.Service, error) {
+	return daemon.Process{Env: env, Services: 1}.Run(cmd, func(ctx context.Context, h daemon.Runtime) (*daemon.Service, error) {
 		r, err := o.open(ctx, env)
 		if err != nil {
 			return nil, err
