@@ -31,8 +31,8 @@ const ExitCodesHelp = `Exit codes:
   3  The volume, snapshot, iSCSI target or account does not exist.
   4  The cluster is unreachable or temporarily unable to perform the operation. Try again later.
   5  The operation was not confirmed, or the object is in use or already exists.
-  6  cs-check found corruption, hwflush-check found a cache error, or an export is corrupt or
-     incomplete.
+  6  cs-check found corruption, hwflush-check found a cache error, or an export or a backup is
+     corrupt or incomplete.
   7  cs-check --repair finished. Start the chunk server to complete the repair.
 
 The ploop command and "stat --check" have their own exit codes.`
