@@ -67,6 +67,8 @@ type Kind struct {
 	// Canceled, if not nil, reports whether a running job must stop. A job is not stopped merely
 	// because it is no longer due, since it may have work left after recording its success.
 	Canceled func(v *fsm.View, key string) bool
+	// MaxRetry, if not 0, is a shorter limit for the delay before a failed job is retried.
+	MaxRetry time.Duration
 }
 
 // Status is what the present leader knows about a job.
@@ -110,7 +112,8 @@ type attempts struct {
 	started  time.Time
 	ended    time.Time
 	retryAt  time.Time
-	failedOn []string // hosts
+	maxRetry time.Duration // of its kind
+	failedOn []string      // hosts
 }
 
 // New returns a dispatcher that reads the metadata through view.

@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -167,6 +168,11 @@ func (d *Dispatcher) start(id jobID, title string, w *workerState) *attempts {
 	}
 	a.title, a.worker, a.started = shorten(title), w, time.Now()
 	a.Running, a.Host, a.Done, a.Total = true, w.host, 0, 0
+	for _, p := range d.kinds {
+		if p.Name == id.kind {
+			a.maxRetry = p.MaxRetry
+		}
+	}
 	return a
 }
 
@@ -182,7 +188,7 @@ func (a *attempts) finish(failure string) {
 		*a = attempts{ended: a.ended}
 		return
 	}
-	a.retryAt = a.ended.Add(min(maxRetry, firstRetry<<min(a.Failures, 10)))
+	a.retryAt = a.ended.Add(min(cmp.Or(a.maxRetry, maxRetry), firstRetry<<min(a.Failures, 10)))
 	a.Failures, a.Error = a.Failures+1, shorten(failure)
 	if !slices.Contains(a.failedOn, a.Host) {
 		a.failedOn = append(a.failedOn, a.Host)
