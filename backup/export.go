@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -14,6 +15,8 @@ type Source struct {
 	Changed Changed      // nil: there is no base, and ranges without data get no record
 	// Progress, if not nil, is called with the offset up to which records were written.
 	Progress func(next int64)
+	// RecordSize is the most data in a record, a power of two up to stream.MaxData. 0: that maximum.
+	RecordSize int64
 }
 
 // Export writes the records of a stream, from the writer's position to the end.
@@ -118,8 +121,9 @@ func EachExtent(ctx context.Context, ask Changed, from, to int64, take func(bloc
 // read starts the reads of a range. It cuts the range at multiples of the longest record, so that a
 // volume is always cut in the same way.
 func (e *exporter) read(ctx context.Context, from, to int64) error {
+	longest := cmp.Or(e.RecordSize, stream.MaxData)
 	for from < to {
-		n := min(to-from, stream.MaxData-from%stream.MaxData)
+		n := min(to-from, longest-from%longest)
 		select {
 		case p := <-e.free:
 			p.submit(e.Device, block.Read, from, n)

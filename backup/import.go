@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"pstorage/backup/stream"
 	"pstorage/blockstore/block"
@@ -32,6 +33,8 @@ type Sink struct {
 	Note func(upto int64) error
 	// Progress, if not nil, is called with the offset up to which records were read.
 	Progress func(next int64)
+	// Interval, if not 0, is the longest time between two notes while records arrive.
+	Interval time.Duration
 }
 
 // Import writes the records of a stream to a volume. If it returns nil, it has read the stream's
@@ -45,7 +48,7 @@ func Import(ctx context.Context, s Sink, r *stream.Reader) error {
 	case h.Size != s.Device.Size():
 		return fmt.Errorf("the volume has %d bytes, but the export has %d: %w", s.Device.Size(), h.Size, ErrSize)
 	}
-	i := &importer{Sink: s, transfers: newTransfers(), next: s.Upto}
+	i := &importer{Sink: s, transfers: newTransfers(), next: s.Upto, noted: time.Now()}
 	err := i.run(ctx, r)
 	if checkpointErr := i.checkpoint(); err == nil {
 		err = checkpointErr
@@ -59,6 +62,7 @@ type importer struct {
 	transfers []*transfer // a ring
 	oldest    int         // index of the oldest transfer
 	taken     int64       // bytes written since the last note
+	noted     time.Time
 	next      int64
 	failed    error // of a write: there are no more notes after it
 }
@@ -111,7 +115,7 @@ func (i *importer) apply(p *transfer, rec stream.Record) error {
 	if i.Progress != nil {
 		i.Progress(i.next)
 	}
-	if i.taken += rec.Length; i.taken < checkpointInterval {
+	if i.taken += rec.Length; i.taken < checkpointInterval && (i.Interval == 0 || time.Since(i.noted) < i.Interval) {
 		return nil
 	}
 	return i.checkpoint()
@@ -136,7 +140,7 @@ func (i *importer) checkpoint() error {
 	if i.failed = p.wait(); i.failed != nil {
 		return i.failed
 	}
-	i.taken = 0
+	i.taken, i.noted = 0, time.Now()
 	return i.Note(i.next)
 }
 
