@@ -10,6 +10,7 @@ import (
 
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
@@ -153,6 +154,12 @@ var rights = map[string]trust.Roles{
 
 	metapb.Jobs_ListJobs_FullMethodName: mayLook,
 	metapb.Jobs_Poll_FullMethodName:     mayUse, // only admin hosts get jobs
+
+	mirrorpb.Mirrors_ListPeers_FullMethodName:    mayLook,
+	mirrorpb.Mirrors_ListMirrors_FullMethodName:  mayLook,
+	mirrorpb.Mirrors_ListPeerKeys_FullMethodName: mayChange,
+	mirrorpb.Mirrors_ChangePeer_FullMethodName:   mayChange,
+	mirrorpb.Mirrors_ChangeMirror_FullMethodName: mayChange,
 
 	metapb.Meta_CreateServer_FullMethodName:     mayAddServers,
 	metapb.ChunkServers_Attach_FullMethodName:   trust.Chunks,

@@ -10,6 +10,7 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/targets"
 )
@@ -30,6 +31,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.History_ServiceDesc, func(l *leading) metapb.HistoryServer { return l.Leader })
 	route(s, metapb.Jobs_ServiceDesc, func(l *leading) metapb.JobsServer { return jobsService{leader: l.Leader} })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
+	route(s, mirrorpb.Mirrors_ServiceDesc, func(l *leading) mirrorpb.MirrorsServer { return l.Leader })
 	route(s, targetpb.Targets_ServiceDesc, func(l *leading) targetpb.TargetsServer { return targetsService{l.targets, l.Leader} })
 	route(s, hapb.HA_ServiceDesc, func(l *leading) hapb.HAServer { return haService{l.ha, s} })
 }

@@ -38,6 +38,8 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Files/OpenInode Files/RenewOpens Files/Recall Jobs/Poll`),
 	// These only read, or return the stored record when they are repeated.
 	strings.Fields(`Automation/VerifyApiToken Automation/ClaimKey Automation/CompleteKey Automation/UpdateTask Automation/CancelTask`),
+	// Each step names the revision or the ID that it applies to.
+	strings.Fields(`Mirrors/ChangePeer Mirrors/ChangeMirror`),
 	// This has a nonce of its own, and its reply contains the cluster's key.
 	strings.Fields(`Meta/JoinMds`))
 

@@ -25,7 +25,7 @@ func (v *View) Check() error {
 		}
 	}
 	for _, check := range []func() error{v.checkTargets, v.checkSnapshots, v.checkTree, v.checkIncoming, v.checkExports, v.checkHosts, v.checkQuotas,
-		v.checkCertified, v.checkContents, v.checkLengths, v.checkServing, v.checkEvents, v.checkClaims, v.checkIndex} {
+		v.checkCertified, v.checkContents, v.checkLengths, v.checkServing, v.checkEvents, v.checkClaims, v.checkMirrors, v.checkIndex} {
 		if err := check(); err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (v *View) Dump() map[string]map[string]string {
 		{certifiedBucket, v.certified}, {tokensBucket, v.tokens}, {contentsBucket, v.contents},
 		{servingBucket, v.serving}, {resourcesBucket, v.resources},
 		{eventsBucket, v.events}, {conditionsBucket, v.conditions}, {deliveredBucket, v.delivered}, {samplesBucket, v.samples},
-		{requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
+		{mirrorsBucket, v.mirrors}, {requestsBucket, v.requests}, {requestOrderBucket, v.requestOrder},
 		{apiTokensBucket, v.apiTokens}, {claimsBucket, v.claims}, {claimOrderBucket, v.claimOrder}, {claimOwnersBucket, v.claimOwners}, {tasksBucket, v.tasks},
 	} {
 		m := map[string]string{}

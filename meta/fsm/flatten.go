@@ -27,6 +27,8 @@ func (tx *txn) checkFlatten(file uint64, cancel bool) (*fsmpb.Node, error) {
 	n, err := tx.namedNode(file)
 	switch {
 	case err != nil || len(n.ParentSnapshot) == 0 || cancel:
+	case len(n.Mirror) > 0:
+		err = tx.checkUnmirrored(file, n, "flattened")
 	case len(n.Layers) > 1:
 		err = fmt.Errorf("%s has %s: %w", tx.pathOf(file), english.Count(len(n.Layers)-1, "snapshot"), ErrHasSnapshots)
 	case n.Incoming != nil: // an import ends with a snapshot

@@ -71,6 +71,8 @@ func (tx *txn) setIncoming(c *fsmpb.SetIncoming) (*File, error) {
 func (tx *txn) beginIncoming(c *fsmpb.SetIncoming, n *fsmpb.Node) error {
 	path := tx.pathOf(c.File)
 	switch {
+	case len(n.Mirror) > 0:
+		return tx.checkUnmirrored(c.File, n, "imported into")
 	case n.Flattening:
 		return fmt.Errorf("%s: %w", path, ErrFlattening)
 	case len(c.Incoming.Base) == 0 || c.Incoming.Upto != 0:

@@ -21,6 +21,8 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 		return nil, fmt.Errorf("client %x: %w", c.Holder.GetId(), ErrInvalid)
 	case n.Link != "":
 		return nil, fmt.Errorf("%s is a symbolic link: %w", tx.pathOf(c.File), ErrInvalid)
+	case n.ReplacedBy != 0 && len(c.Incoming) > 0 && len(tx.node(n.ReplacedBy).GetMirror()) > 0:
+		return nil, fmt.Errorf("file %d was rolled back by its mirror: %w", c.File, ErrRevision)
 	case n.ReplacedBy != 0 && !n.Copying:
 		return nil, fmt.Errorf("file %d was replaced: %w", c.File, ErrConflict)
 	case n.Epoch != c.Epoch:
@@ -28,7 +30,7 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 	case n.Attachments.GetRevision() != c.Attachments: // the host may have been detached since the leader admitted it
 		return nil, fmt.Errorf("file %d: attachments: %w", c.File, ErrConflict)
 	}
-	if err := tx.mayImport(c.File, n, c.Incoming); err != nil {
+	if err := tx.mayOpen(c.File, n, c.Incoming); err != nil {
 		return nil, err
 	}
 	next := max(n.Epoch+1, number(tx.cluster.Get(epochKey)))

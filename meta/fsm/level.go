@@ -82,6 +82,7 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 	116: machineLevel, 117: rotationLevel, 230: accessLevel,
 	130: fileLevel, 131: fileLevel, 132: fileLevel, 133: fileLevel, 134: fileLevel, 135: fileLevel,
 	150: servingLevel, 151: servingLevel, 152: servingLevel, 153: servingLevel, 154: servingLevel,
+	440: mirrorLevel, 441: mirrorLevel,
 	170: eventLevel, 180: sampleLevel, 190: consoleLevel, 191: consoleLevel, 200: licenseLevel,
 	420: backupLevel, 421: backupLevel, 422: backupLevel, 423: backupLevel, 424: backupLevel, 425: backupLevel, 426: backupLevel,
 	320: attachmentLevel}

@@ -222,6 +222,9 @@ func (tx *txn) growLun(c *fsmpb.GrowLun) (*fsmpb.Target, error) {
 	if n.Incoming != nil {
 		return nil, fmt.Errorf("target %s: LUN %d: %w", t.Name, c.Number, ErrImporting)
 	}
+	if err := tx.checkMirrorResize(l.File, n, c.Size); err != nil {
+		return nil, err
+	}
 	if err := tx.charge(n.Parent, n.Size, c.Size); err != nil {
 		return nil, fmt.Errorf("target %s: LUN %d: %w", t.Name, c.Number, err)
 	}

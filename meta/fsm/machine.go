@@ -62,6 +62,7 @@ var (
 	claimOwnersBucket  = []byte("claim-owners")
 	claimOrderBucket   = []byte("claim-order")
 	tasksBucket        = []byte("tasks")
+	mirrorsBucket      = []byte("mirrors")
 
 	allBuckets = slices.Concat([][]byte{clusterBucket, configBucket, serversBucket, membersBucket, nodesBucket, namesBucket,
 		chunksBucket, countsBucket, replicasBucket, garbageBucket, watchBucket, targetsBucket, accountsBucket, reservationsBucket,
@@ -69,7 +70,7 @@ var (
 	// laterBuckets do not exist in snapshots of the first release.
 	laterBuckets = [][]byte{indexBucket, hostsBucket, certifiedBucket, tokensBucket, contentsBucket, servingBucket, resourcesBucket,
 		eventsBucket, conditionsBucket, deliveredBucket, samplesBucket, requestsBucket, requestOrderBucket,
-		apiTokensBucket, claimsBucket, claimOrderBucket, claimOwnersBucket, tasksBucket}
+		apiTokensBucket, claimsBucket, claimOrderBucket, claimOwnersBucket, tasksBucket, mirrorsBucket}
 
 	versionKey    = []byte("version")
 	appliedKey    = []byte("applied")
@@ -327,7 +328,7 @@ func (tx *txn) execute(c *fsmpb.Command) (any, error) {
 	case *fsmpb.Command_GiveUpSnapshots:
 		return nil, tx.giveUpSnapshots(c.GiveUpSnapshots)
 	case *fsmpb.Command_DeleteSnapshot:
-		return tx.deleteSnapshot(c.DeleteSnapshot)
+		return tx.deleteUnmirrored(c.DeleteSnapshot)
 	case *fsmpb.Command_ProtectSnapshot:
 		return tx.protectSnapshot(c.ProtectSnapshot)
 	case *fsmpb.Command_Merged:
@@ -335,7 +336,7 @@ func (tx *txn) execute(c *fsmpb.Command) (any, error) {
 	case *fsmpb.Command_Clone:
 		return tx.clone(c.Clone)
 	case *fsmpb.Command_SwitchSnapshot:
-		return tx.switchTo(c.SwitchSnapshot)
+		return tx.switchUnmirrored(c.SwitchSnapshot)
 	case *fsmpb.Command_BeginCopy:
 		return tx.beginCopy(c.BeginCopy)
 	case *fsmpb.Command_EndCopy:
@@ -440,7 +441,8 @@ func (tx *txn) applyFiles(c *fsmpb.Command) (any, error) {
 	return tx.applyServing(c)
 }
 
-// applyServing executes the commands for attachments, high availability, events and history.
+// applyServing executes the commands for attachments, high availability, mirrors, events and
+// history.
 func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 	switch c := c.Command.(type) {
 	case *fsmpb.Command_SetAttachment:
@@ -459,6 +461,10 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 		return nil, tx.recordEvents(c.RecordEvents)
 	case *fsmpb.Command_RecordSample:
 		return nil, tx.recordSample(c.RecordSample)
+	case *fsmpb.Command_ChangePeer:
+		return nil, tx.changePeer(c.ChangePeer)
+	case *fsmpb.Command_ChangeMirror:
+		return tx.changeMirror(c.ChangeMirror)
 	case *fsmpb.Command_SetLicense:
 		return nil, tx.setLicense(c.SetLicense)
 	case *fsmpb.Command_SetConsoleAccount:

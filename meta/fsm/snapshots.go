@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -162,7 +163,7 @@ func (tx *txn) checkTake(f *fsmpb.TakeSnapshot) (*fsmpb.Node, error) {
 	if have := tx.countSnapshots(f.File, n); have >= MaxSnapshots || last == math.MaxUint32 {
 		return nil, fmt.Errorf("%s has %d snapshots, and the maximum is %d: %w", tx.pathOf(f.File), have, MaxSnapshots, ErrTooMany)
 	}
-	if err := tx.mayImport(f.File, n, f.Snapshot.Origin); err != nil {
+	if err := cmp.Or(tx.mayImport(f.File, n, f.Snapshot.Origin), tx.checkMirrorTake(f, n)); err != nil {
 		return nil, err
 	}
 	if err := tx.checkAnnotations(f, n); err != nil {
@@ -305,8 +306,11 @@ func (tx *txn) merged(c *fsmpb.Merged) (*File, error) {
 	return tx.file(c.File, n), nil
 }
 
-// unprotected fails if a protected snapshot keeps a volume from being deleted.
+// unprotected fails if a protected snapshot or a mirror keeps a volume from being deleted.
 func (tx *txn) unprotected(volume uint64) error {
+	if err := tx.checkUnmirrored(volume, tx.node(volume), "deleted"); err != nil {
+		return err
+	}
 	for _, s := range tx.volumeSnapshots(volume) {
 		if s.Protected {
 			return fmt.Errorf("snapshot %s: %w", SnapshotLabel(s), ErrProtected)

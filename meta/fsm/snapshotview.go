@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -91,7 +92,7 @@ func (v *View) CheckSwitch(c *fsmpb.SwitchSnapshot) error {
 		return err
 	}
 	_, _, err := v.checkSwitch(c)
-	return err
+	return cmp.Or(v.checkMirrorSwitch(c), err)
 }
 
 // Clones returns the paths of a snapshot's children that belong to other volumes.

@@ -85,6 +85,9 @@ func (tx *txn) resize(c *fsmpb.Resize) (*File, error) {
 	case n.Incoming != nil:
 		return nil, fmt.Errorf("%s: %w", c.Path, ErrImporting)
 	}
+	if err := tx.checkMirrorResize(id, n, c.Size); err != nil {
+		return nil, err
+	}
 	if err := tx.charge(n.Parent, n.Size, c.Size); err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)
 	}
@@ -121,6 +124,9 @@ func (tx *txn) remove(c *fsmpb.RemoveNode) (*File, error) {
 		return nil, fmt.Errorf("%s is %w as a LUN of target %s; remove the LUN instead", c.Path, ErrInUse, n.Target)
 	case !n.Directory && n.Epoch != c.Epoch && !c.Force:
 		return nil, fmt.Errorf("%s was opened concurrently: %w", c.Path, ErrConflict)
+	}
+	if err := tx.checkUnmirrored(id, n, "deleted"); err != nil {
+		return nil, err
 	}
 	if err := tx.unprotected(id); err != nil && !c.Force && !c.KeepSnapshots {
 		return nil, fmt.Errorf("%s: %w", c.Path, err)

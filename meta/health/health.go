@@ -62,6 +62,7 @@ const (
 	Folder         = "folder"
 	File           = "file"
 	Disk           = "disk"
+	Mirror         = "mirror"
 	Target         = "target"
 	Resource       = "resource"
 

@@ -71,6 +71,7 @@ import (
 	"pstorage/meta/jobs"
 	"pstorage/meta/merge"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 	"pstorage/meta/recovery"
 	"pstorage/meta/rules"
 	"pstorage/meta/schedule"
@@ -117,6 +118,7 @@ type Leader struct {
 	metapb.UnimplementedEventsServer
 	metapb.UnimplementedHistoryServer
 	metapb.UnimplementedLicensesServer
+	mirrorpb.UnimplementedMirrorsServer
 
 	consensus        Consensus
 	log              *slog.Logger
@@ -184,6 +186,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.schedule = schedule.New(l, log)
 	l.jobs = jobs.New(l.View)
 	l.Watch(l.jobs.Conditions)
+	l.watchMirrors()
 	go l.onceVerified(l.merge.Run)
 	go l.onceVerified(l.consolidate.Run)
 	go l.schedule.Run(l.alive)

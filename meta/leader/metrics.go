@@ -30,6 +30,9 @@ func (l *Leader) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range append([]*prometheus.Desc{filesDesc, bytesDesc, chunkDesc, stateDesc, spaceDesc, healthDesc, conditionDesc, sinceDesc}, statusDescs...) {
 		ch <- d
 	}
+	for _, d := range mirrorDescs {
+		ch <- d
+	}
 	l.recovery.Describe(ch)
 	l.scrub.Describe(ch)
 	l.snapshots.Describe(ch)
@@ -66,6 +69,7 @@ func (l *Leader) Collect(ch chan<- prometheus.Metric) {
 			gauge(spaceDesc, c, kind)
 		}
 		l.collectHealth(v, ch)
+		collectMirrors(v, ch)
 		return nil
 	})
 	if err != nil {

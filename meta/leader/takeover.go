@@ -63,7 +63,9 @@ func (s *successor) judge(f *fsm.File) error {
 }
 
 func (s *successor) Open(ctx context.Context, in *metapb.OpenRequest, _ ...grpc.CallOption) (*metapb.OpenReply, error) {
-	in.Incoming = s.seen.Node.Incoming.GetSnapshot()
+	if in.Incoming = s.seen.Node.Incoming.GetSnapshot(); in.Incoming == nil {
+		in.Incoming = s.seen.Node.Mirror
+	}
 	return s.l.open(ctx, in, s.judge)
 }
 

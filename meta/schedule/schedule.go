@@ -137,7 +137,7 @@ func (e *Engine) jobs() (list []*job, err error) {
 	err = e.leader.View(func(v *fsm.View) error {
 		var failed error
 		v.Each(fsm.Scheduled, func(id uint64, n *fsmpb.Node) bool {
-			if n.ReplacedBy != 0 || n.Incoming != nil {
+			if n.ReplacedBy != 0 || n.Incoming != nil || v.ClosedByMirror(n) {
 				return true
 			}
 			all := v.Snapshots(id)
