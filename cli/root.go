@@ -15,6 +15,7 @@ import (
 	"pstorage/cli/cmd/iscsi"
 	"pstorage/cli/cmd/license"
 	"pstorage/cli/cmd/mds"
+	"pstorage/cli/cmd/mirror"
 	"pstorage/cli/cmd/mount"
 	"pstorage/cli/cmd/nbd"
 	"pstorage/cli/cmd/ploop"
@@ -101,7 +102,7 @@ var groups = []struct {
 	}},
 	{"Snapshots, clones and backups", []constructor{
 		snapshot.Command, snapshot.CloneCommand, snapshot.FlattenCommand, backup.Command,
-		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand,
+		transfer.ExportCommand, transfer.ImportCommand, transfer.CheckExportCommand, transfer.ConvertCommand, mirror.Command,
 	}},
 	{"Client access", []constructor{
 		nbd.Command, iscsi.Command, mount.Command, ploop.Command, ha.Command,
