@@ -51,8 +51,9 @@ type runner struct {
 
 	moves, rounds int // of the trial failover
 
-	mount mountFlags
-	csi   csiFlags
+	mount  mountFlags
+	csi    csiFlags
+	backup backupFlags
 
 	pictures string // folder for those of the web console
 
@@ -88,6 +89,9 @@ var trials = []trial{
 	{"snapshot-reads", (*runner).snapshotReads},
 	{"snapshot-clones", (*runner).snapshotClones},
 	{"snapshot-backup", (*runner).snapshotBackup},
+	{"backup-postgres", (*runner).backupPostgres},
+	{"backup-speed", (*runner).backupSpeed},
+	{"backup-faults", (*runner).backupFaults},
 	{"clone-guests", (*runner).cloneGuests},
 	{"lists", (*runner).lists},
 	{"api-creations", (*runner).apiCreate},
@@ -162,7 +166,7 @@ func run() int {
 	flag.IntVar(&j.mds, "mds", 3, "metadata servers of the cluster that faults are done to")
 	flag.DurationVar(&j.faultTime, "faults", 2*time.Minute, "how long faults are done, one every 10 s")
 	flag.DurationVar(&j.faultHold, "hold", 6500*time.Millisecond, "how long each fault lasts (a chunk server may be silent for some 5 s)")
-	flag.StringVar(&j.kinds, "kinds", "", "kinds of fault, also of the trial alarms, events of failover or scenarios of proxmox, whose name this `REGEX` matches")
+	flag.StringVar(&j.kinds, "kinds", "", "kinds of fault, also of the trial alarms, events of failover or parts of proxmox and backup-*, that this `REGEX` matches")
 	flag.BoolVar(&j.plain, "plain", false, "do faults to a cluster in which nobody has to prove who they are, and nothing is encrypted")
 	flag.IntVar(&j.moves, "moves", 100, "planned moves in the trial failover")
 	flag.IntVar(&j.rounds, "rounds", 3, "how often each event of the trial failover happens")
@@ -183,6 +187,7 @@ func run() int {
 	flag.Uint64Var(&j.seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	j.mount.add()
 	j.csi.add()
+	j.backup.add()
 	flag.Parse()
 	if err := j.complete(map[*int64]string{&j.bytes: *fio, &j.copied: *copied, &j.written: *written, &j.recovered: *recovered, &j.spaced: *spaced}); err != nil {
 		fmt.Fprintln(os.Stderr, "judge:", err)

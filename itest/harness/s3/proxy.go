@@ -25,7 +25,8 @@ type Rule func(Request) Fault
 
 // Proxy is an http.Handler that records requests and passes them to a server, with faults.
 type Proxy struct {
-	next http.Handler
+	next    http.Handler
+	serving sync.RWMutex // each request holds a read lock
 
 	mu       sync.Mutex
 	rule     Rule
@@ -72,8 +73,16 @@ func (p *Proxy) Requests() []Request {
 	return slices.Clone(p.requests)
 }
 
+// Drain waits for the requests that are being served.
+func (p *Proxy) Drain() {
+	p.serving.Lock()
+	defer p.serving.Unlock()
+}
+
 // ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p.serving.RLock()
+	defer p.serving.RUnlock()
 	if fault := p.record(r); fault != nil {
 		fault(w, r, p.next)
 		return

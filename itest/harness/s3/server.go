@@ -170,7 +170,8 @@ func (s *Server) awaitReady(ctx context.Context) error {
 		_ = s.Client.MakeBucket(ctx, Bucket, minio.MakeBucketOptions{})
 		err := s.Overwrite(ctx, Bucket, "ready", make([]byte, 4096))
 		if err == nil {
-			return s.Client.SetBucketPolicy(ctx, Bucket, denyDelete)
+			// A new server accepts one write, and delays the next until it has run for about 15 s.
+			return errors.Join(s.Overwrite(ctx, Bucket, "ready", make([]byte, 4096)), s.Client.SetBucketPolicy(ctx, Bucket, denyDelete))
 		}
 		if ctx.Err() != nil {
 			return err

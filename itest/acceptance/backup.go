@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"pstorage/admin/size"
+	"pstorage/itest/harness/backups"
+	"pstorage/itest/harness/cluster"
+)
+
+// Limits of what backups may cost.
+const (
+	minIncrementalRatio = 20 // of restic's time to ours
+	maxBackupMemory     = 512_000_000
+	sparseVolumeSize    = 10 << 40
+	earlyBackup         = 10 // the backup whose requests later ones must not exceed
+)
+
+// backupFlags are the sizes of the backup trials.
+type backupFlags struct {
+	speedSize, faultsSize int64
+	count, scale          int
+}
+
+func (f *backupFlags) add() {
+	sizeFlag(&f.speedSize, "backup-size", 4<<30, "`SIZE` of the volume in backup-speed")
+	sizeFlag(&f.faultsSize, "backup-faults-size", 20<<20, "`SIZE` of the volumes in backup-faults")
+	flag.IntVar(&f.count, "backups", 1000, "`NUMBER` of the backup whose requests backup-speed compares with the 10th")
+	flag.IntVar(&f.scale, "pgbench-scale", 20, "scale `FACTOR` of the database in backup-postgres")
+}
+
+func sizeFlag(to *int64, name string, value int64, usage string) {
+	*to = value
+	flag.Func(name, fmt.Sprintf("%s (default %s)", usage, size.Format(uint64(value))), func(text string) error {
+		bytes, err := size.Parse(text)
+		*to = int64(bytes)
+		return err
+	})
+}
+
+// withBackupSite runs a trial with a cluster and an S3 server.
+func (j *runner) withBackupSite(ctx context.Context, servers int, run func(*backups.Site) (string, error)) (string, error) {
+	site, err := backups.NewSite(ctx, j.binary, j.dir, cluster.Options{Servers: servers})
+	if err != nil {
+		return "", err
+	}
+	result, err := run(site)
+	return result, errors.Join(err, site.Stop())
+}
+
+func (j *runner) backupPostgres(ctx context.Context) (string, error) {
+	return j.withBackupSite(ctx, 3, func(site *backups.Site) (string, error) {
+		r, err := site.LosePostgres(ctx, j.backup.scale)
+		return fmt.Sprintf("a new cluster has %d transactions (%d before the backup, %d after it); "+
+			"the balances agree, and pg_amcheck, pg_checksums and e2fsck pass", r.Restored, r.Before, r.After), err
+	})
+}
+
+func (j *runner) backupFaults(ctx context.Context) (string, error) {
+	match, err := regexp.Compile(j.kinds)
+	if err != nil {
+		return "", err
+	}
+	return j.withBackupSite(ctx, 1, func(site *backups.Site) (string, error) {
+		count, err := site.Faults(ctx, match, j.backup.faultsSize, j.seed, printDetail)
+		return fmt.Sprintf("all backups were restorable after each scenario (%d)", count), err
+	})
+}
+
+func printDetail(line string) { fmt.Println("      " + line) }
+
+// backupSpeed has one chunk server, so that replication does not hide the cost of either program.
+func (j *runner) backupSpeed(ctx context.Context) (string, error) {
+	match, err := regexp.Compile(j.kinds)
+	if err != nil {
+		return "", err
+	}
+	return j.withBackupSite(ctx, 1, func(site *backups.Site) (_ string, err error) {
+		var measured []string
+		for _, part := range []struct {
+			name string
+			run  func(context.Context, *backups.Site) error
+		}{{"restic", j.backupBesideRestic}, {"memory", j.backupMemory}, {"requests", j.backupRequests}} {
+			if match.MatchString(part.name) {
+				measured, err = append(measured, part.name), errors.Join(err, part.run(ctx, site))
+			}
+		}
+		if len(measured) == 0 {
+			return "", fmt.Errorf("no measurement matches %q", match)
+		}
+		return "within the limits: " + strings.Join(measured, ", "), err
+	})
+}
+
+func (j *runner) backupBesideRestic(ctx context.Context, site *backups.Site) error {
+	s, err := site.CompareWithRestic(ctx, j.backup.speedSize, j.seed)
+	if err != nil {
+		return err
+	}
+	for _, c := range []struct {
+		name     string
+		times    backups.Pair
+		minRatio float64
+	}{
+		{"first backup of " + size.Format(uint64(j.backup.speedSize)), s.First, 1},
+		{"restore", s.Restore, 1},
+		{"backup after 1% changed in 1 MiB extents", s.Extents, minIncrementalRatio},
+		{"backup after 1% changed in 4 KiB writes", s.Scattered, 0}, // touches nearly every block
+	} {
+		if printDetail(fmt.Sprintf("%s: %v", c.name, c.times)); c.times.Ratio() < c.minRatio {
+			err = errors.Join(err, tooSlow{fmt.Errorf("%s: less than %gx the speed of restic", c.name, c.minRatio)})
+		}
+	}
+	return err
+}
+
+func (j *runner) backupMemory(ctx context.Context, site *backups.Site) error {
+	peaks, err := site.PeakMemory(ctx, sparseVolumeSize, max(j.backup.speedSize>>23, 1)<<20, j.seed)
+	if err != nil {
+		return err
+	}
+	var parts []string
+	for _, command := range slices.Sorted(maps.Keys(peaks)) {
+		parts = append(parts, fmt.Sprintf("%s %d MB", command, peaks[command]/1e6))
+		if peaks[command] >= maxBackupMemory {
+			err = errors.Join(err, tooSlow{fmt.Errorf("backup %s used %d MB of memory", command, peaks[command]/1e6)})
+		}
+	}
+	printDetail("peak memory for a sparse volume of 10 TiB: " + strings.Join(parts, ", "))
+	return err
+}
+
+func (j *runner) backupRequests(ctx context.Context, site *backups.Site) error {
+	late := max(j.backup.count, earlyBackup+1)
+	counts, err := site.CountRequests(ctx, j.seed, earlyBackup, late)
+	if err != nil {
+		return err
+	}
+	result := fmt.Sprintf("%d requests for backup %d, and %d for backup %d", counts[0], earlyBackup, counts[1], late)
+	if printDetail(result); counts[1] > counts[0] {
+		return errors.New(result)
+	}
+	return nil
+}
