@@ -21,6 +21,8 @@ const maxDetail = 200
 var (
 	errUnordered  = errors.New("the server does not list keys in order. Use a bucket that supports sorted listings")
 	errNotListing = errors.New("the response is not an S3 listing. Check the endpoint and any proxy")
+
+	errForeignNotFound = errors.New("the response has status 404 but is not from an S3 server")
 )
 
 // A diagnosis is the meaning of some S3 error codes, and the next step.
@@ -99,7 +101,7 @@ func rejectsCondition(err error) bool {
 // otherRegion returns the bucket's region if a request failed because it was signed for another.
 func otherRegion(err error, used string) string {
 	r := responseOf(err)
-	redirected := r.StatusCode == http.StatusMovedPermanently || r.StatusCode == http.StatusBadRequest
+	redirected := r.StatusCode/100 == 3 || r.StatusCode == http.StatusBadRequest
 	if redirected && r.Region != used && regionName.MatchString(r.Region) {
 		return r.Region
 	}

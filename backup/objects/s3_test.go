@@ -137,6 +137,7 @@ func TestS3RetriesTemporaryFailures(t *testing.T) {
 		"SlowDown":       s3.SlowDown,
 		"InternalError":  s3.Error(500, "InternalError", ""),
 		"BadGateway":     respond(502, "<html>Bad gateway</html>"),
+		"NoRoute":        respond(404, "404 page not found"),
 		"TooMany":        respond(429, ""),
 		"RequestTimeout": s3.Error(400, "RequestTimeout", ""),
 		"Conflict":       s3.Error(409, "ConditionalRequestConflict", ""),

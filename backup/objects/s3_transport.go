@@ -81,28 +81,33 @@ func (t *transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	}
 	w.timer.Reset(stallTimeout)
 	body := responseBody{&watchedBody{response.Body, w}, response.Body, w}
-	if response.StatusCode == http.StatusOK && request.URL.Query().Has("list-type") {
-		if body.Reader, err = requireListing(body.Reader); err != nil {
-			body.Close()
-			return nil, err
-		}
+	// The client library takes any page for an empty listing, and any 404 for a missing object. Both
+	// also come from proxies, such as a login page or a route whose server is down.
+	switch {
+	case response.StatusCode == http.StatusOK && request.URL.Query().Has("list-type"):
+		body.Reader, err = requireElement(body.Reader, "ListBucketResult", errNotListing)
+	case response.StatusCode == http.StatusNotFound:
+		body.Reader, err = requireElement(body.Reader, "<Error", errForeignNotFound)
+	}
+	if err != nil {
+		body.Close()
+		return nil, err
 	}
 	response.Body = body
 	return response, nil
 }
 
-// requireListing checks the root element of a listing. The client library accepts any document,
-// such as a proxy's login page, as an empty listing.
-func requireListing(body io.Reader) (io.Reader, error) {
+// requireElement fails with missing unless an XML element is at the beginning of a body.
+func requireElement(body io.Reader, element string, missing error) (io.Reader, error) {
 	buffered := bufio.NewReader(body)
 	head, err := buffered.Peek(256)
 	switch {
-	case bytes.Contains(head, []byte("ListBucketResult")):
+	case bytes.Contains(head, []byte(element)):
 		return buffered, nil
 	case err != nil && err != io.EOF:
 		return nil, err
 	}
-	return nil, errNotListing
+	return nil, missing
 }
 
 // watchdog cancels a request when its timer expires.
