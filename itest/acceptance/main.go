@@ -166,7 +166,7 @@ func run() int {
 	flag.IntVar(&j.mds, "mds", 3, "metadata servers of the cluster that faults are done to")
 	flag.DurationVar(&j.faultTime, "faults", 2*time.Minute, "how long faults are done, one every 10 s")
 	flag.DurationVar(&j.faultHold, "hold", 6500*time.Millisecond, "how long each fault lasts (a chunk server may be silent for some 5 s)")
-	flag.StringVar(&j.kinds, "kinds", "", "kinds of fault, also of the trial alarms, events of failover or parts of proxmox and backup-*, that this `REGEX` matches")
+	flag.StringVar(&j.kinds, "kinds", "", "`REGEX` that selects the faults, events or scenarios of faults, alarms, failover, proxmox and backup-*")
 	flag.BoolVar(&j.plain, "plain", false, "do faults to a cluster in which nobody has to prove who they are, and nothing is encrypted")
 	flag.IntVar(&j.moves, "moves", 100, "planned moves in the trial failover")
 	flag.IntVar(&j.rounds, "rounds", 3, "how often each event of the trial failover happens")
