@@ -8,8 +8,8 @@ package admin
 //     volume gets a guard, an export that admits no client, before it is complete. The guard stays
 //     until the recorded exports or the LUN replace it.
 //   - Restrictions come from the most recent backup that records them, even if the data does not.
-//   - Targets are created stopped. Backups contain no CHAP secrets, so a missing account gets a random
-//     secret that nobody knows.
+//   - Targets are created stopped. Backups contain no CHAP secrets, so a missing account gets a
+//     random secret that nobody knows.
 //   - Existing targets and exports are never changed.
 
 import (
@@ -121,7 +121,8 @@ func (rec *recovery) restoreTarget(ctx context.Context, t *targetRecord) error {
 			return err
 		}
 	}
-	_, err := rec.CreateTarget(ctx, t.IQN, CreateTargetOptions{Portals: t.Portals, Initiators: t.Initiators, Account: t.Account, Mutual: t.Mutual, Comment: t.Comment})
+	_, err := rec.CreateTarget(ctx, t.IQN, CreateTargetOptions{Portals: t.Portals, Initiators: t.Initiators,
+		Account: t.Account, Mutual: t.Mutual, Comment: t.Comment})
 	if err == nil && len(t.Groups) > 0 {
 		groups := views.Map(t.Groups, func(g groupRecord) *targetpb.Group {
 			return &targetpb.Group{Id: g.ID, State: g.State, Preferred: g.Preferred}

@@ -22,8 +22,8 @@ const (
 	ambiguityWindow = 32
 )
 
-// Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that ends
-// with a slash stands for the volumes below that directory.
+// Backups lists the backups of some volumes, or of all, by volume and oldest first. A name that
+// ends with a slash stands for the volumes below that directory.
 func (r *Repository) Backups(ctx context.Context, volumes ...string) ([]views.Backup, error) {
 	var all []*repo.Backup
 	var err error

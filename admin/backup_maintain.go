@@ -64,8 +64,8 @@ type RetentionOptions struct {
 	Volumes  []string // a name that ends with a slash stands for the volumes below that directory
 }
 
-// PlanRetention finds the backups that a policy does not keep. Volumes of the same name in different
-// clusters count separately. Backups whose description cannot be read are kept.
+// PlanRetention finds the backups that a policy does not keep. Volumes of the same name in
+// different clusters count separately. Backups whose description cannot be read are kept.
 func (r *Repository) PlanRetention(ctx context.Context, o RetentionOptions) (*DeleteBackupsPlan, error) {
 	if p := o.Policy; min(p.Last, p.Hourly, p.Daily, p.Weekly, p.Monthly) < 0 {
 		return nil, Errorf(Invalid, "the number of backups to keep must not be negative")

@@ -9,6 +9,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -21,7 +22,11 @@ import (
 	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
+
+// serverPollInterval is how often a restore checks whether enough chunk servers are up.
+const serverPollInterval = 200 * time.Millisecond
 
 // RestoreOptions are the options of RestoreBackup.
 type RestoreOptions struct {
@@ -33,9 +38,9 @@ type RestoreOptions struct {
 	Progress   func(BackupProgress) // must not block; may be nil
 }
 
-// RestoreBackup creates a volume from a backup, named VOLUME, VOLUME@latest or VOLUME@ID. The volume
-// gets the attributes, labels and snapshot schedule of the original, but no target or export. Under
-// the original name it also gets the UUID and the missing directories.
+// RestoreBackup creates a volume from a backup, named VOLUME, VOLUME@latest or VOLUME@ID. The
+// volume gets the attributes, labels and snapshot schedule of the original, but no target or
+// export. Under the original name it also gets the UUID and the missing directories.
 //
 // No client can open the volume until it is complete. If the restore is interrupted, the same call
 // resumes it.
@@ -181,7 +186,8 @@ func (run *restoreRun) create(ctx context.Context) (*metapb.FileInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	request := &metapb.CreateRequest{Path: run.path, Size: uint64(run.header.Size), Attributes: attributes, Incoming: run.incoming(0), Labels: run.labels(original)}
+	request := &metapb.CreateRequest{Path: run.path, Size: uint64(run.header.Size), Attributes: attributes,
+		Incoming: run.incoming(0), Labels: run.labels(original)}
 	if original {
 		request.Uuid, _ = fsm.ParseSnapshotID(run.m.UUID)
 	}
@@ -198,8 +204,8 @@ func (run *restoreRun) create(ctx context.Context) (*metapb.FileInfo, error) {
 // csiLabels is the prefix of the labels that tie a volume to a Kubernetes claim.
 const csiLabels = "csi.pstorage.io/"
 
-// labels returns the recorded labels and, if there is room for it, views.RestoredLabel. A copy under
-// another name does not belong to the claim of the original.
+// labels returns the recorded labels and, if there is room for it, views.RestoredLabel. A copy
+// under another name does not belong to the claim of the original.
 func (run *restoreRun) labels(original bool) views.Labels {
 	labels := views.Labels{}
 	for key, value := range run.m.Labels {
@@ -266,19 +272,29 @@ func (run *restoreRun) ownAttributes(ctx context.Context) (*metapb.Attributes, e
 	return run.protoAttributes(ctx, own)
 }
 
-// checkWritable refuses attributes with which the writes of the restore would block.
+// checkWritable refuses attributes with which the writes of the restore would block. It waits
+// briefly for chunk servers that are still connecting to a new cluster or a new leader.
 func (run *restoreRun) checkWritable(ctx context.Context, values attr.Values) error {
 	attributes, err := run.protoAttributes(ctx, values)
 	if err != nil {
 		return err
 	}
-	reply, err := callMeta(ctx, run.Client, metapb.MetaClient.Status, &metapb.StatusRequest{})
-	if err != nil {
-		return run.Explain(run.subject(), err)
+	for began := time.Now(); ; {
+		reply, err := callMeta(ctx, run.Client, metapb.MetaClient.Status, &metapb.StatusRequest{})
+		if err != nil {
+			return run.Explain(run.subject(), err)
+		}
+		places, domain := availablePlaces(reply, attributes.GetFailureDomain())
+		if places >= int(attributes.GetReplicasMin()) {
+			return nil
+		}
+		connecting := places == 0 || slices.ContainsFunc(reply.GetServers(), func(s *metapb.Server) bool { return s.GetState() != metapb.Server_ACTIVE })
+		if !connecting || time.Since(began) >= run.config.Timeout {
+			return Errorf(Refused, "cannot restore %s: it requires %s, each on a different %s, but chunk servers are up on only %d; add chunk "+
+				"servers, or use --replicas or --failure-domain", run.path[1:], english.Count(attributes.GetReplicasMin(), "replica"), domain, places)
+		}
+		if err := retry.Sleep(ctx, serverPollInterval); err != nil {
+			return err
+		}
 	}
-	if places, domain := availablePlaces(reply, attributes.GetFailureDomain()); places < int(attributes.GetReplicasMin()) {
-		return Errorf(Refused, "cannot restore %s: it requires %s, each on a different %s, but chunk servers are up on only %d; "+
-			"add chunk servers, or use --replicas or --failure-domain", run.path[1:], english.Count(attributes.GetReplicasMin(), "replica"), domain, places)
-	}
-	return nil
 }

@@ -135,7 +135,8 @@ func TestALostClusterIsRestored(t *testing.T) {
 	wantBlock(t, c, "prod/db", 0, 1)
 	for _, name := range []string{"demo", "prod/db", lunVolume} {
 		was, is := ok(lost.Volume(ctx, name)), ok(c.Volume(ctx, name))
-		if !reflect.DeepEqual([]any{was.UUID, was.View, was.Schedule, was.Quotas, was.Labels["env"]}, []any{is.UUID, is.View, is.Schedule, is.Quotas, is.Labels["env"]}) {
+		if !reflect.DeepEqual([]any{was.UUID, was.View, was.Schedule, was.Quotas, was.Labels["env"]},
+			[]any{is.UUID, is.View, is.Schedule, is.Quotas, is.Labels["env"]}) {
 			t.Errorf("%s was %+v, and is %+v", name, was, is)
 		}
 	}

@@ -2,10 +2,10 @@ package admin
 
 // # Snapshots of backups
 //
-// A backup reads an unnamed snapshot with the label views.BackupLabel. The snapshot is pending until
-// the backup is complete and adds views.BackupVolumeLabel. The newest complete snapshot stays, one
-// for each repository, as the base of the next backup. Each backup removes what earlier ones have
-// left, so no other state is needed after a crash.
+// A backup reads an unnamed snapshot with the label views.BackupLabel. The snapshot is pending
+// until the backup is complete and adds views.BackupVolumeLabel. The newest complete snapshot
+// stays, one for each repository, as the base of the next backup. Each backup removes what earlier
+// ones have left, so no other state is needed after a crash.
 //
 // Correctness never depends on these snapshots. A base is used only if a backup in the repository
 // names it, and deleting one at any time causes at worst a full read or a failed backup.
@@ -118,8 +118,8 @@ type backupBase struct {
 	device   *blockstore.Snapshot
 }
 
-// findBase returns the newest backup whose snapshot can be compared with the source, or nil. It also
-// deletes the snapshots that killed backups have left.
+// findBase returns the newest backup whose snapshot can be compared with the source, or nil. It
+// also deletes the snapshots that killed backups have left.
 func (run *backupRun) findBase(ctx context.Context, it *backupItem, source *blockstore.Snapshot) (base *backupBase, err error) {
 	all, err := run.snapshotsOf(ctx, it.snapshot.GetPath())
 	if err != nil {
@@ -250,8 +250,8 @@ func (run *backupRun) stalePending(list []*metapb.Snapshot, before time.Time) (s
 	return stale
 }
 
-// dropOrphans deletes the snapshots of backups that have outlived their volumes. RemoveVolume leaves
-// them if it is interrupted.
+// dropOrphans deletes the snapshots of backups that have outlived their volumes. RemoveVolume
+// leaves them if it is interrupted.
 func (run *backupRun) dropOrphans(ctx context.Context) {
 	page, err := run.SnapshotPage(ctx, "", Filter{Labels: []string{views.BackupLabel}})
 	if err != nil {

@@ -5,8 +5,8 @@
 // Invariants:
 //
 //   - The newest backup of a series is kept, both by sequence and by date.
-//   - The policy counts periods that have a backup, not elapsed time. Backups therefore do not expire
-//     while no new ones are made, whatever the clock says.
+//   - The policy counts periods that have a backup, not elapsed time. Backups therefore do not
+//     expire while no new ones are made, whatever the clock says.
 //   - A backup that is dated in the future is kept and uses no part of the policy.
 //   - A group is kept or expires as a whole.
 //

@@ -44,7 +44,8 @@ backup of a volume uploads its damaged blocks again.`,
 	return cmd
 }
 
-// parseShare converts a percentage to a fraction. It requires the sign, since 0.5 could mean either.
+// parseShare converts a percentage to a fraction. It requires the sign, since 0.5 could mean
+// either.
 func parseShare(text string) (float64, error) {
 	number, signed := strings.CutSuffix(text, "%")
 	if percent, err := strconv.ParseFloat(number, 64); signed && err == nil && percent >= 0 && percent <= 100 {
