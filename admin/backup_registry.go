@@ -106,6 +106,15 @@ func (c *Client) Registration(ctx context.Context, name string) (*Registration, 
 			AccessKey: secrets.GetAccessKey(), SecretKey: secrets.GetSecretKey(), SessionToken: secrets.GetSessionToken()}}}, nil
 }
 
+// OpenRegistered opens a registered repository. The empty name stands for the only one.
+func (c *Client) OpenRegistered(ctx context.Context, name string) (*Repository, error) {
+	r, err := c.Registration(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return OpenRepository(ctx, r.RepositoryOptions)
+}
+
 // Register stores a new registration, or one that Registration has returned and the caller has
 // changed. It first opens the repository, to verify the location and the secrets.
 func (c *Client) Register(ctx context.Context, r Registration) (none views.RegisteredRepository, err error) {

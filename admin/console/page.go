@@ -129,6 +129,8 @@ var functions = template.FuncMap{
 	"count":      func(n any, noun string) string { return view.Count(whole(n), noun) },
 	"amount":     func(n int64) string { return view.Bytes(uint64(n)) },
 	"percent":    func(part, all uint64) string { return fmt.Sprintf("%.1f%%", view.Percent(part, all)) },
+	"share":      view.Share,
+	"seconds":    func(n int64) string { return view.Span(time.Duration(n) * time.Second) },
 	"join":       func(texts []string) string { return strings.Join(texts, ", ") },
 	"list":       func(items ...any) []any { return items },
 	"asset":      func(name string) string { return "/assets/" + assetVersion() + "/" + name },

@@ -37,8 +37,8 @@ func (c *Console) volumes(p *page) {
 	order := cmp.Or(p.Query.Get("sort"), "name")
 	data := volumesData{listing: paged(p, view.SelectVolumes(p.Picture.Volumes, p.search(), order), pageRows, "page"), Columns: []column{
 		{ID: "name", Title: "Name"}, {ID: "state", Title: "State"}, {ID: "size", Title: "Size", Class: "figure"}, {ID: "taken", Title: "Used", Class: "wide"},
-		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "user", Title: "Used by", Class: "wide"},
-		{ID: "speed", Title: "Throughput", Class: "figure wide"}}}
+		{ID: "snapshots", Title: "Snapshots", Class: "figure wide"}, {ID: "backup", Title: "Last backup", Class: "wide"},
+		{ID: "user", Title: "Used by", Class: "wide"}, {ID: "speed", Title: "Throughput", Class: "figure wide"}}}
 	data.Unhealthy = view.Unhealthy(p.Picture.Volumes)
 	for i := range data.Columns {
 		col := &data.Columns[i]
@@ -48,7 +48,7 @@ func (c *Console) volumes(p *page) {
 		}
 		if id, reverse := strings.CutPrefix(order, "-"); id == col.ID {
 			col.Order = "descending"
-			if text := id == "name" || id == "user"; text != reverse {
+			if text := id == "name" || id == "user" || id == "backup"; text != reverse {
 				col.Order = "ascending"
 			}
 		}

@@ -32,6 +32,7 @@ func (c *Console) handler() http.Handler {
 		"GET /volumes": c.forViewers(c.volumes), "GET /volume": c.forViewers(c.volume), "GET /pending": c.forViewers(c.pending),
 		"GET /targets": c.forViewers(c.targets), "GET /target": c.forViewers(c.target),
 		"GET /hosts": c.forViewers(c.hostList), "GET /host": c.forViewers(c.host),
+		"GET /backups": c.forViewers(c.backups), "GET /repository": c.forAdmins(c.repository),
 		"GET /events": c.forViewers(c.events), "GET /settings": c.forViewers(c.settings),
 		"GET /password": c.forAccounts(c.passwordPage), "POST /password": c.forAccounts(c.changePassword),
 		"GET /": c.forViewers(func(p *page) { p.missing("This page does not exist.") }),

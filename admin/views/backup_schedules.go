@@ -20,6 +20,9 @@ type LastBackup struct {
 	Failed     time.Time `json:"failed,omitzero"`
 }
 
+// IsRegistered reports whether Repository is a name rather than a location.
+func (b LastBackup) IsRegistered() bool { return !strings.Contains(b.Repository, "/") }
+
 func newLastBackup(b *metapb.LastBackup) *LastBackup {
 	if b == nil {
 		return nil

@@ -7,8 +7,8 @@ import (
 	"pstorage/admin/attr"
 )
 
-var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, labelActions, attachmentActions,
-	servingActions, iscsiActions, serverActions, accountActions, automationActions, settingActions)
+var catalog = slices.Concat(volumeActions, bulkActions, snapshotActions, cloneActions, backupActions, labelActions,
+	attachmentActions, servingActions, iscsiActions, serverActions, accountActions, automationActions, settingActions)
 
 // Pages that show the results.
 const (

@@ -15,6 +15,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/admintest"
+	"pstorage/backup/objects"
 	"pstorage/blockstore"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/eventually"
@@ -321,6 +322,19 @@ func (s *session) checkReportsAndExport() {
 	}
 }
 
+func (s *session) checkBackups() {
+	s.do(step{form: "backup?volume=db", code: admin.NotFound, says: "no backup repository is registered"})
+	options := admin.RepositoryOptions{Name: "local", Location: objects.Location{URL: s.TempDir()}, Password: []byte("secret")}
+	_, err := admin.InitRepository(s.Context(), options)
+	s.must(err)
+	_, err = s.cluster.Admin.Register(s.Context(), admin.Registration{RepositoryOptions: options})
+	s.must(err)
+	s.do(step{form: "backup?volume=db", says: "created backup db@"})
+	s.do(step{form: "restore?backup=db@latest&name=db", code: admin.Exists})
+	s.do(step{form: "restore?backup=db@latest&name=again&repository=" + s.TempDir(), code: admin.NotFound})
+	s.do(step{form: "restore?backup=db@latest&name=again&repository=local", says: "to again"})
+}
+
 func TestEveryActionAgainstACluster(t *testing.T) {
 	s := newSession(t)
 	s.removeServers()
@@ -330,6 +344,7 @@ func TestEveryActionAgainstACluster(t *testing.T) {
 		s.do(step)
 	}
 	s.checkReportsAndExport()
+	s.checkBackups()
 	for _, a := range catalog {
 		if a.Script == nil && !s.done[a.ID] {
 			t.Errorf("no step for %s", a.ID)

@@ -83,6 +83,19 @@ func (v Volume) Limits() (limits []string) {
 	return limits
 }
 
+// BackedUp returns the time of the last backup, which is zero if there is none.
+func (v Volume) BackedUp() time.Time {
+	if v.LastBackup == nil {
+		return time.Time{}
+	}
+	return v.LastBackup.Time
+}
+
+// Restoring returns the volumes whose restore is incomplete.
+func Restoring(all []*Volume) []*Volume {
+	return slices.DeleteFunc(slices.Clone(all), func(v *Volume) bool { return v.Import == nil || v.Labels[views.RestoredLabel] == "" })
+}
+
 // IsMultiAttach reports whether the attribute multi-attach is on.
 func (v Volume) IsMultiAttach() bool { return v.MultiAttach != nil && *v.MultiAttach }
 
@@ -132,6 +145,7 @@ var volumeOrders = map[string]func(a, b *Volume) int{
 	"taken":     func(a, b *Volume) int { return cmp.Compare(b.Taken(), a.Taken()) },
 	"snapshots": func(a, b *Volume) int { return cmp.Compare(b.Snapshots, a.Snapshots) },
 	"speed":     func(a, b *Volume) int { return cmp.Compare(b.Traffic(), a.Traffic()) },
+	"backup":    func(a, b *Volume) int { return a.BackedUp().Compare(b.BackedUp()) },
 	"user":      func(a, b *Volume) int { return strings.Compare(cmp.Or(a.User(), last), cmp.Or(b.User(), last)) },
 }
 

@@ -64,6 +64,14 @@ func Rate(n float64) string { return Number(uint64(n + 0.5)) }
 // IOPS formats the sum of reads and writes per second.
 func IOPS(io views.IO) string { return Rate(io.Reads + io.Writes) }
 
+// Share formats progress as a percentage. It is empty if the total is unknown.
+func Share(done, total int64) string {
+	if total <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("%.0f%%", Percent(uint64(done), uint64(total)))
+}
+
 // Span formats a time in its largest unit: "12 minutes".
 func Span(d time.Duration) string {
 	const day = 24 * time.Hour
@@ -94,11 +102,12 @@ func Percent(part, whole uint64) float64 {
 // Tone returns the class of the style sheet for a state, a severity or a status.
 func Tone(state string) string {
 	switch state {
-	case "healthy", "active", "avail", "running", "ok":
+	case "healthy", "active", "avail", "running", "ok", "syncing":
 		return "good"
-	case "blocked", "failure", "offline", "failing", "error", "broken", "service failed", "unavail", "silent", "unreachable":
+	case "blocked", "failure", "offline", "failing", "error", "broken", "service failed", "unavail", "silent", "unreachable",
+		"failed", "two-primaries", "split-brain":
 		return "bad"
-	case "info", "stopped", "unregistered", "dropped", "drained", "unknown", "":
+	case "info", "stopped", "unregistered", "dropped", "drained", "unknown", "waiting", "due", "initializing", "":
 		return "plain"
 	}
 	return "warn"

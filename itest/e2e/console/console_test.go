@@ -24,7 +24,7 @@ import (
 )
 
 var pages = []string{"/", "/volumes", "/volume?name=demo", "/volume?name=demo&tab=snapshots", "/volume?name=demo&tab=connect",
-	"/volume?name=demo&tab=hosts", "/pending", "/targets", "/hosts", "/events", "/settings"}
+	"/volume?name=demo&tab=hosts", "/pending", "/backups", "/targets", "/hosts", "/events", "/settings"}
 
 func TestOnlyAdminsAtTheConsolesOwnPagesChangeAnything(t *testing.T) {
 	t.Parallel()

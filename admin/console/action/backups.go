@@ -1,0 +1,65 @@
+package action
+
+import (
+	"context"
+
+	"golang.org/x/sync/semaphore"
+
+	"pstorage/admin"
+	"pstorage/admin/size"
+)
+
+// transfers limits the backups and restores that run at a time, since their buffers take memory
+// from a metadata server.
+var transfers = semaphore.NewWeighted(2)
+
+var repository = Field{Name: "repository", Label: "Repository", Flag: "--repo", Optional: true,
+	Hint: "The name of a registered repository. Leave empty if there is only one."}
+
+var backupActions = []*Action{
+	{ID: "backup", run: backUp, Title: "Back up {volume}", Button: "Back up",
+		Words: words("backup create"), Next: volumePage, Fields: []Field{volume, repository},
+		About: "Only blocks that have changed since the last backup are read."},
+	{ID: "restore", run: restore, Title: "Restore {backup}", Button: "Restore",
+		Words: words("backup restore"), Next: "/volume?name={name}",
+		Fields: []Field{{Name: "backup", Kind: Given}, {Name: "name", Label: "New volume", Flag: "--to"}, repository},
+		About:  "The backup is restored to a new volume, which can be used once it is complete. To resume an interrupted restore, submit the same form again."},
+}
+
+// withRepository waits for its turn, and opens the repository of the form.
+func (t *task) withRepository(ctx context.Context, use func(*admin.Repository) error) error {
+	t.progress("waiting for other backups and restores of this console")
+	if err := transfers.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer transfers.Release(1)
+	t.progress("opening the repository")
+	r, err := t.admin.OpenRegistered(ctx, t.text(repository.Name))
+	if err != nil {
+		return err
+	}
+	return use(r)
+}
+
+func (t *task) transferProgress(p admin.BackupProgress) {
+	t.progress("%s: %d%% of %s", p.Volume, 100*p.Position/max(p.Size, 1), size.Format(uint64(p.Size)))
+}
+
+func backUp(ctx context.Context, t *task) error {
+	return t.withRepository(ctx, func(r *admin.Repository) error {
+		results, err := t.admin.CreateBackups(ctx, r, []string{t.text("volume")}, admin.CreateBackupOptions{Progress: t.transferProgress})
+		for _, result := range results {
+			if result.Err == nil {
+				t.say("created backup %s", result.Backup.At())
+			}
+		}
+		return err
+	})
+}
+
+func restore(ctx context.Context, t *task) error {
+	return t.withRepository(ctx, func(r *admin.Repository) error {
+		restored, err := t.admin.RestoreBackup(ctx, r, t.text("backup"), admin.RestoreOptions{To: t.text("name"), Progress: t.transferProgress})
+		return t.result(err, "restored %s to %s", restored.Backup.At(), restored.Volume)
+	})
+}
