@@ -109,6 +109,7 @@ type attempts struct {
 	title    string
 	worker   *workerState // nil unless it is running
 	canceled bool
+	outdated bool // the running attempt began before RetryNow
 	started  time.Time
 	ended    time.Time
 	retryAt  time.Time
@@ -139,12 +140,15 @@ func (d *Dispatcher) Status(kind, key string) Status {
 }
 
 // RetryNow ends the delay of all failed jobs of a kind, because an administrator has changed
-// something that may let them succeed.
+// something that may let them succeed. If a running job fails, it is not delayed either.
 func (d *Dispatcher) RetryNow(kind string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id, a := range d.jobs {
-		if id.kind == kind && time.Now().Before(a.retryAt) {
+		if id.kind != kind {
+			continue
+		}
+		if a.outdated = a.Running; time.Now().Before(a.retryAt) {
 			a.retryAt = time.Now()
 		}
 	}

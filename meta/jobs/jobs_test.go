@@ -250,6 +250,30 @@ func TestFailuresBackOffAndPreferAnotherHost(t *testing.T) {
 	})
 }
 
+func TestAChangeDuringAFailingAttemptSkipsOneDelay(t *testing.T) {
+	inSite(t, 0, func(s *site) {
+		s.work = func(context.Context, string) error { time.Sleep(time.Minute); return errors.New("no") }
+		s.add(1, "")
+		s.host("a", true)
+		s.after(time.Minute, "a", 1, 1)
+		s.leader.Load().RetryNow("test")
+		s.after(adoptionDelay+6*time.Second, "aa", 1, 1)
+		s.after(time.Minute+5*time.Second, "aa", 0, 1)
+	})
+}
+
+func TestAPanicFailsOnlyItsJob(t *testing.T) {
+	inSite(t, 0, func(s *site) {
+		s.work = func(context.Context, string) error { panic("bug") }
+		s.add(1, "")
+		s.host("a", true)
+		time.Sleep(adoptionDelay + 3*time.Second)
+		if got := s.leader.Load().Status("test", "0"); got.Error != "internal error: bug" {
+			s.t.Error(got)
+		}
+	})
+}
+
 func TestOnlyACanceledJobIsStopped(t *testing.T) {
 	inSite(t, time.Hour, func(s *site) {
 		s.add(1, "")

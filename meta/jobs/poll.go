@@ -166,7 +166,7 @@ func (d *Dispatcher) start(id jobID, title string, w *workerState) *attempts {
 		a = &attempts{}
 		d.jobs[id] = a
 	}
-	a.title, a.worker, a.started = shorten(title), w, time.Now()
+	a.title, a.worker, a.started, a.outdated = shorten(title), w, time.Now(), false
 	a.Running, a.Host, a.Done, a.Total = true, w.host, 0, 0
 	for _, p := range d.kinds {
 		if p.Name == id.kind {
@@ -188,7 +188,9 @@ func (a *attempts) finish(failure string) {
 		*a = attempts{ended: a.ended}
 		return
 	}
-	a.retryAt = a.ended.Add(min(cmp.Or(a.maxRetry, maxRetry), firstRetry<<min(a.Failures, 10)))
+	if a.retryAt = a.ended; !a.outdated {
+		a.retryAt = a.ended.Add(min(cmp.Or(a.maxRetry, maxRetry), firstRetry<<min(a.Failures, 10)))
+	}
 	a.Failures, a.Error = a.Failures+1, shorten(failure)
 	if !slices.Contains(a.failedOn, a.Host) {
 		a.failedOn = append(a.failedOn, a.Host)

@@ -8,7 +8,9 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -151,7 +153,7 @@ func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOr
 		defer retry.Wake(w.wake)
 		defer close(j.ended)
 		defer stop()
-		err := handler.Run(ctx, order.Spec, func(done, total int64) { j.done.Store(done); j.total.Store(total) })
+		err := w.attempt(ctx, handler, j)
 		switch {
 		case err == nil:
 			w.Logger.Debug("job completed", "job", order.Title, "duration", time.Since(j.started))
@@ -164,6 +166,17 @@ func (w *worker) start(ctx context.Context, handler Handler, order *metapb.JobOr
 			w.Logger.Warn("job failed", "job", order.Title, "error", err)
 		}
 	}()
+}
+
+// attempt converts a panic to an error, because the process also serves volumes.
+func (w *worker) attempt(ctx context.Context, handler Handler, j *job) (err error) {
+	defer func() {
+		if r := recover(); r != nil {
+			w.Logger.Error("assertion failed in a job", "job", j.order.Title, "panic", r, "stack", string(debug.Stack()))
+			err = fmt.Errorf("internal error: %v", r)
+		}
+	}()
+	return handler.Run(ctx, j.order.Spec, func(done, total int64) { j.done.Store(done); j.total.Store(total) })
 }
 
 // leave lets the leader reassign the jobs at once. If that fails, it does so after a timeout.
