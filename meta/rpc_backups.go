@@ -6,6 +6,22 @@ import (
 	"pstorage/meta/metapb"
 )
 
+// isBackupSnapshot reports whether a request takes or deletes a snapshot that only backups use.
+// Hourly backups of many volumes would push all other events out of the log.
+func (s *Server) isBackupSnapshot(req any) (is bool) {
+	switch in := req.(type) {
+	case *metapb.SnapshotRequest:
+		return in.Name == "" && in.Labels[metapb.BackupLabel] != ""
+	case *metapb.DeleteSnapshotRequest:
+		_ = s.View(func(v *fsm.View) error { // without the snapshot, the request fails
+			snapshot, err := v.Snapshot(in.Id)
+			is = snapshot.GetName() == "" && snapshot.GetLabels()[metapb.BackupLabel] != ""
+			return err
+		})
+	}
+	return is
+}
+
 func backupEvent(req any) (none events.Event) {
 	const code = "backup-configured"
 	switch in := req.(type) {

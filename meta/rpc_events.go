@@ -159,6 +159,9 @@ func (s *Server) entryEvent(folder uint64, name, what string) (e events.Event) {
 }
 
 func (s *Server) snapshotEvent(req any) (none events.Event) {
+	if s.isBackupSnapshot(req) {
+		return none
+	}
 	switch in := req.(type) {
 	case *metapb.SnapshotRequest:
 		return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)

@@ -1,11 +1,15 @@
 package views
 
-import "time"
+import (
+	"time"
+
+	"pstorage/meta/metapb"
+)
 
 // Labels that backups and restores store in the cluster. They are part of the format.
 const (
 	// BackupLabel marks a snapshot that a backup has taken. Its value is the ID of the repository.
-	BackupLabel = "pstorage.io/backup"
+	BackupLabel = metapb.BackupLabel
 	// BackupVolumeLabel is added to that snapshot when its backup is complete. Its value is the name
 	// of the volume in the repository, or empty if the name does not fit in a label.
 	BackupVolumeLabel = "pstorage.io/backup-volume"
