@@ -48,12 +48,28 @@ groups:
       - alert: PstorageNeedsAttention
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
-          condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent"}) > 0
+          condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: the condition {{ $labels.condition }} needs attention; run pstorage stat"
           runbook: problems.md#check-cluster-health
+
+      - alert: PstorageBackupFailed
+        expr: max by (job, schedule) (pstorage_mds_backup_volumes{state="failed"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: backups of schedule {{ $labels.schedule }} are failing ({{ $value }} affected)"
+          runbook: problems.md#backup-failed-or-is-late
+
+      - alert: PstorageBackupLate
+        expr: max by (job, schedule) (pstorage_mds_backup_volumes{state="late"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: backups of schedule {{ $labels.schedule }} are overdue ({{ $value }} affected)"
+          runbook: problems.md#backup-failed-or-is-late
 
   - name: pstorage-servers
     rules:
