@@ -27,7 +27,8 @@ func changeBackups(ctx context.Context, c *client.Client) {
 	b := metapb.NewBackupsClient(c)
 	f := sure(c.Create(ctx, &metapb.CreateRequest{Path: "/backed-up", Size: 1 << 20}))
 	sure(b.SetBackupRepository(ctx, repositoryRequest()))
-	sure(b.SetBackupSchedule(ctx, &metapb.SetBackupScheduleRequest{Schedule: &metapb.BackupSchedule{Name: "s", Repository: "r", Paths: []string{f.Path}, Daily: 1}}))
+	sure(b.SetBackupSchedule(ctx, &metapb.SetBackupScheduleRequest{
+		Schedule: &metapb.BackupSchedule{Name: "s", Repository: "r", Paths: []string{f.Path}, Daily: 1}}))
 	sure(b.RunBackupSchedule(ctx, &metapb.RunBackupScheduleRequest{Name: "s"}))
 	sure(b.RecordBackups(ctx, &metapb.RecordBackupsRequest{Repository: "r", Outcomes: []*metapb.BackupOutcome{{Uuid: f.Uuid, Volume: f.Path[1:], Id: "a"}}}))
 	sure(b.RecordPrune(ctx, &metapb.RecordPruneRequest{Job: &metapb.PruneJob{Repository: "r"}, Pruned: true}))

@@ -104,7 +104,8 @@ func withStalledBackup(script func(s *backupSite, host string)) func(*stage) {
 		s.startWorker(l.newClientHost(62).name)
 		s.change()
 		s.stalled.Store(true)
-		_, err = s.api.SetBackupSchedule(ctx, "s", admin.BackupScheduleOptions{Paths: []string{"/a", "/b"}, Group: true, Retention: views.BackupRetention{Monthly: 1}})
+		_, err = s.api.SetBackupSchedule(ctx, "s", admin.BackupScheduleOptions{Paths: []string{"/a", "/b"}, Group: true,
+			Retention: views.BackupRetention{Monthly: 1}})
 		s.expect(err)
 		s.until("the job uploads", func() bool { return s.waiting.Load() > 0 })
 		script(s, s.runningOn())
@@ -139,7 +140,7 @@ func (s *backupSite) awaitWithin(limit time.Duration, what string, reached func(
 	}))
 }
 
-// complete lets the uploads continue, waits until no job is left, and checks the number of attempts.
+// complete lets the uploads continue, waits until no job is left, and counts the attempts.
 func (s *backupSite) complete(attempts int32) {
 	s.stalled.Store(false)
 	idle := func() bool {

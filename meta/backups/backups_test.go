@@ -246,7 +246,8 @@ func TestSelectionFollowsPathsAndLabels(t *testing.T) {
 		s.set(&metapb.BackupSchedule{Daily: 1, Labels: []string{"env=prod"}}, "/")
 		s.conditions("Backup schedule s selects no volumes.")
 		time.Sleep(day)
-		s.must(s.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_SetLabels{SetLabels: &fsmpb.SetLabels{Path: "/d2/c", Set: map[string]string{"env": "prod"}}}}))
+		s.must(s.Propose(t.Context(), &fsmpb.Command{Command: &fsmpb.Command_SetLabels{SetLabels: &fsmpb.SetLabels{
+			Path: "/d2/c", Set: map[string]string{"env": "prod"}}}}))
 		s.conditions()
 		time.Sleep(maxDelay)
 		s.conditions("Volume d2/c is overdue for a backup by schedule s.")

@@ -133,11 +133,14 @@ func TestLateResultsDoNotReplaceNewerOnes(t *testing.T) {
 	b.check(t)
 }
 
-func TestAClonedVolumeHasNoBackup(t *testing.T) {
+func TestTheLastBackupSurvivesARollbackButIsNotCloned(t *testing.T) {
 	b, f := scheduled(t)
 	mustDo(t, b, recording(f, 2, 10, "a"))
 	if clone := b.clone(t, 1, "/c"); clone.Node.Backups != nil {
 		t.Error(clone.Node.Backups)
+	}
+	if now := b.switchTo(t, f, 1); now.ID == f.ID || now.Node.Backups.GetId() != "a" {
+		t.Error(now.Node.Backups)
 	}
 }
 

@@ -49,6 +49,7 @@ func TestPrometheusSeesAClusterAndItsTroubles(t *testing.T) {
 	}
 
 	eventually.Succeeds(t, patience, func() error { use(); return p.fillsDashboard() })
+	scheduleBackups(t, c)
 	checkPages(t, c)
 	eventually.Succeeds(t, patience, p.fires([]string{"PstorageDiskDying"}, "PstorageChunkServerDown", "PstorageCopiesMissing", "PstorageNoLeader"))
 
@@ -57,6 +58,24 @@ func TestPrometheusSeesAClusterAndItsTroubles(t *testing.T) {
 
 	must(t, c.StartCS(ctx, 2))
 	eventually.Succeeds(t, patience, p.fires(nil, "PstorageChunkServerDown", "PstorageCopiesMissing"))
+}
+
+// scheduleBackups creates a schedule, because only then does the leader have backup metrics.
+func scheduleBackups(t *testing.T, c *cluster.Cluster) {
+	ctx, dir := eventually.Context(t), t.TempDir()
+	must(t, os.WriteFile(dir+"/key", []byte("secret"), 0o600))
+	location := " --repo " + dir + "/repository --password-file " + dir + "/key"
+	for _, line := range []string{"init" + location, "repo add r" + location, "schedule set s v daily=1"} {
+		_, err := c.Run(ctx, strings.Fields("backup "+line)...)
+		must(t, err)
+	}
+	eventually.Succeeds(t, patience, func() error {
+		oldest, err := c.MDS[0].Metric(ctx, "pstorage_mds_backup_oldest_seconds")
+		if err == nil && oldest == 0 {
+			err = errors.New("the volume has no backup")
+		}
+		return err
+	})
 }
 
 // fillsDashboard checks that each query of the dashboard has data, with the labels that its legend
