@@ -92,6 +92,7 @@ var trials = []trial{
 	{"backup-postgres", (*runner).backupPostgres},
 	{"backup-speed", (*runner).backupSpeed},
 	{"backup-faults", (*runner).backupFaults},
+	{"mirror", (*runner).mirror},
 	{"clone-guests", (*runner).cloneGuests},
 	{"lists", (*runner).lists},
 	{"api-creations", (*runner).apiCreate},

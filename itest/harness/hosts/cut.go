@@ -1,6 +1,8 @@
 package hosts
 
 import (
+	"github.com/vishvananda/netlink"
+
 	"errors"
 	"fmt"
 )
@@ -45,6 +47,26 @@ func (h *Host) Mute(other *Host) error {
 // Shut drops what others send to a TCP port of the host, until Heal.
 func (h *Host) Shut(port string) error {
 	return h.net.hub.run("nft", fmt.Sprintf("add rule bridge cut c oifname %s tcp dport %s drop", h.port(), port))
+}
+
+// Reset answers every TCP segment from other hosts with a reset, until accept is called. A firewall
+// that has lost its state does so.
+func (h *Host) Reset() (accept func() error, err error) {
+	err = h.run("nft", "add table inet resets; add chain inet resets c { type filter hook input priority 0; }; "+
+		"add rule inet resets c iifname eth0 meta l4proto tcp reject with tcp reset")
+	return func() error { return h.run("nft", "delete table inet resets") }, err
+}
+
+// Sent returns the number of bytes that the host has sent to the first switch, with all headers.
+func (h *Host) Sent() (bytes int64, err error) {
+	err = h.Do(func() error {
+		card, err := netlink.LinkByName("eth0")
+		if err == nil {
+			bytes = int64(card.Attrs().Statistics.TxBytes)
+		}
+		return err
+	})
+	return bytes, err
 }
 
 // Heal ends all cuts.
