@@ -13,6 +13,9 @@ import (
 // ClosedByMirror reports whether a mirror keeps users from opening a volume.
 func (v *View) ClosedByMirror(n *fsmpb.Node) bool { return closes(v.mirror(n.Mirror)) }
 
+// CheckPrimary returns the error for a user of such a volume.
+func (v *View) CheckPrimary(f *File) error { return v.checkPrimary(f.ID, f.Node) }
+
 func closes(m *mirrorpb.Mirror) bool {
 	return m != nil && (m.Role != mirrorpb.Role_PRIMARY || m.Incoming != nil)
 }

@@ -35,6 +35,9 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
+		if err := l.checkPrimary(f, in); err != nil {
+			return err
+		}
 		err := errors.Join(notCopying(f), readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.admit(f, in))
 		if err == nil && !in.ReadOnly { // a snapshot moves a small file to chunks, and its writer continues there
 			err = l.opens.checkWriter(f, in.Client, errHeld)

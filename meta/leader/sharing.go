@@ -36,6 +36,7 @@ func (l *Leader) admit(f *fsm.File, in *metapb.OpenRequest) error {
 	case in.Since != nil && (f.Node.ReplacedBy != 0 || f.Node.Removed):
 		return fmt.Errorf("%s: %w", f.Path, fsm.ErrNotFound)
 	case in.ReadOnly, l.LeftOut().Has(rules.R19admit):
+	case len(f.Node.Mirror) > 0 && len(in.Incoming) > 0: // any host may receive a point, while no user can open the volume
 	case a.GetState() != fsmpb.Attachment_ATTACHED, in.Since != nil && a.GetFenced() > *in.Since:
 		return fmt.Errorf("%s is %w to host %s, which was detached from it; run pstorage attach to use it there", f.Path, errBarred, host)
 	case in.Since != nil: // only a detachment ends a use that was admitted
