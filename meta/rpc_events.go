@@ -15,6 +15,7 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust/join"
 )
@@ -164,6 +165,9 @@ func (s *Server) snapshotEvent(req any) (none events.Event) {
 	}
 	switch in := req.(type) {
 	case *metapb.SnapshotRequest:
+		if in.Description == mirrorpb.SnapshotDescription { // one every minute would flood the log
+			return none
+		}
 		return event("snapshot-taken", either(in.Name == "", "a snapshot", "snapshot "+in.Name)+" was taken", named(in.Paths...)...)
 	case *metapb.CloneRequest:
 		label, path := in.Snapshot, in.Path

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	"google.golang.org/protobuf/proto"
 
@@ -303,7 +304,8 @@ func (s *mirrorStep) report(c *mirrorpb.Change_Report, hasOutcome bool) {
 	s.m.Sent = countSession(s.m.Sent, c.GetSession(), c.GetSent())
 	if hasOutcome {
 		s.m.Standoff, s.m.Checked = c.GetStandoff(), s.now
-		s.m.Error = strings.ToValidUTF8(c.GetError()[:min(len(c.GetError()), maxMirrorError)], "")
+		text := strings.ToValidUTF8(c.GetError()[:min(len(c.GetError()), maxMirrorError)], "")
+		s.m.Error = strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ") // the peer may have written it
 	}
 }
 
