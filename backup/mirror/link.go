@@ -113,17 +113,19 @@ func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summ
 }
 
 // persist repeats an attempt while the peer is unavailable, until it has made no progress for
-// Patience.
+// Patience. A transfer learns of its progress only in the next attempt, so no single attempt uses up
+// all of that time.
 func (s *Site) persist(ctx context.Context, attempt func() (progressed bool, err error)) error {
-	pauses, since := retry.NewBackoff(firstRetry, maxRetry), time.Now()
-	for {
+	pauses, waited := retry.NewBackoff(firstRetry, maxRetry), time.Duration(0)
+	for last := time.Now(); ; {
 		progressed, err := attempt()
+		waited, last = waited+min(time.Since(last), s.Patience/3), time.Now()
 		if progressed {
-			since = time.Now()
+			waited = 0
 			pauses.Reset()
 		}
 		_, ofPeer := errors.AsType[*PeerError](err)
-		if !ofPeer || status.Code(err) != codes.Unavailable || time.Since(since) >= s.Patience || retry.Sleep(ctx, pauses.NextBackOff()) != nil {
+		if !ofPeer || status.Code(err) != codes.Unavailable || waited >= s.Patience || retry.Sleep(ctx, pauses.NextBackOff()) != nil {
 			return err
 		}
 	}
