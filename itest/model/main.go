@@ -14,6 +14,7 @@ import (
 	"pstorage/itest/model/failover"
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/members"
+	"pstorage/itest/model/mirror"
 	"pstorage/itest/model/prune"
 	"pstorage/itest/model/replication"
 	"pstorage/itest/model/resume"
@@ -36,6 +37,7 @@ func run(args []string, out, errors io.Writer) int {
 	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
 	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
 	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
+	mirroring := flags.Bool("mirror", false, "explore two sites that fail a mirror over; rules R21")
 	failing := flags.Bool("failover", false, "explore nodes that serve a resource in turn, in bounds of their own; rules R16 and R17")
 	large := flags.Bool("larger", false, "explore larger bounds, one set after the other, with all rules")
 	bounds(flags, &m.Bounds)
@@ -69,6 +71,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := prune.RuleOf(*without); err == nil && (*pruning || rule != prune.None) {
 		return tell(out, rule, search.Run(&prune.Model{Without: rule}, o))
+	}
+	if rule, err := mirror.RuleOf(*without); err == nil && (*mirroring || rule != mirror.None) {
+		return tell(out, rule, search.Run(&mirror.Model{Writes: 2, Without: rule}, o))
 	}
 	if rule, err := failover.RuleOf(*without); err == nil && (*failing || rule != failover.None) {
 		return runFailover(out, rule, o)
@@ -119,6 +124,7 @@ func listRules(out io.Writer) {
 	list(out, attach.Rules())
 	list(out, copies.Rules())
 	list(out, prune.Rules())
+	list(out, mirror.Rules())
 }
 
 func list[R rule](out io.Writer, rules []R) {
