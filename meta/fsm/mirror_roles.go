@@ -15,15 +15,15 @@ func (s *mirrorStep) demote(point []byte) error {
 	if err != nil {
 		return err
 	}
-	// The peer may have the first unsent point, but the second was never offered.
+	// The peer may have the first unsent point, but the second was never offered (R21offered).
 	s.m.Role, s.m.Unsent = mirrorpb.Role_DEMOTED, append(s.m.Unsent[:min(len(s.m.Unsent), 1)], final)
 	s.clearOutcome()
 	s.sweep()
 	return nil
 }
 
-// yield permits the peer to become primary. It changes only the revision, which makes a concurrent
-// promotion of this site fail (R21yield).
+// yield permits the peer to become primary if it has all writes (R21covers). It changes only the
+// revision, which makes a concurrent promotion of this site fail (R21yield).
 func (s *mirrorStep) yield(peer *mirrorpb.Summary) error {
 	if s.m.Role == mirrorpb.Role_PRIMARY || !s.m.Consent && !peer.Covers(s.m.Summary()) {
 		return changedMeanwhile(s.m)
