@@ -48,7 +48,8 @@ groups:
       - alert: PstorageNeedsAttention
         expr: >-
           max by (job, condition) (pstorage_mds_conditions{severity=~"warning|degraded",
-          condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late"}) > 0
+          condition!~"disk-smart|disk-slow|room-scarce|chunks-degraded|chunk-server-down|chunk-server-offline|metadata-server-down|ha-node-silent|backup-failed|backup-late",
+          condition!~"mirror-lagging|mirror-failed|mirror-two-primaries|mirror-split-brain"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -175,6 +176,24 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: the front end at {{ $labels.instance }} is running without its read cache"
           runbook: problems.md#read-cache-is-down
+
+  - name: pstorage-mirrors
+    rules:
+      - alert: PstorageMirrorBehind
+        expr: max by (job, condition) (pstorage_mds_conditions{condition=~"mirror-lagging|mirror-failed"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: mirrors are not keeping up ({{ $labels.condition }}, {{ $value }} affected)"
+          runbook: problems.md#mirror-is-not-replicating
+
+      - alert: PstorageMirrorSplitBrain
+        expr: max by (job, condition) (pstorage_mds_conditions{condition=~"mirror-two-primaries|mirror-split-brain"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: mirrors need a decision after a failover ({{ $labels.condition }}, {{ $value }} affected)"
+          runbook: problems.md#mirror-is-not-replicating
 
   - name: pstorage-high-availability
     rules:

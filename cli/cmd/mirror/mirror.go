@@ -30,8 +30,8 @@ all volumes of the mirror, taken at one moment.
 
 For a planned failover, run demote at the primary site and promote at the secondary. If the primary
 site is lost, run promote --force.`,
-		Example: `  pstorage -c east mirror invite west --address e1.example.com,e2.example.com >token
-  pstorage -c west mirror join east --address w1.example.com,w2.example.com --token-file token
+		Example: `  pstorage -c east mirror invite west --address 192.0.2.1,192.0.2.2 >token
+  pstorage -c west mirror join east --address 198.51.100.1,198.51.100.2 --token-file token
   pstorage -c east mirror create shop db wal --peer west --interval 1m`,
 		Args: env.UnknownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },

@@ -38,7 +38,7 @@ at the other site.
 
 List at least two hosts that run targetd and have the admin role, so that mirroring survives the
 failure of one. They listen from now on, until the token expires unused or you run "mirror unpair".`,
-		Example: "  pstorage -c east mirror invite west --address e1.example.com,e2.example.com >token",
+		Example: "  pstorage -c east mirror invite west --address 192.0.2.1,192.0.2.2 >token",
 		Args:    cmdutil.Exactly("PEER"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
 			lifetime, err := admin.ParseLifetime(expires)
@@ -62,7 +62,7 @@ func joinCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Pair this cluster with the one where "mirror invite" was run. PEER is the name by which this cluster
 will know it. Afterwards, either cluster can mirror volumes to the other. If the command is
 interrupted, run it again with the same token.`,
-		Example: "  pstorage -c west mirror join east --address w1.example.com,w2.example.com --token-file token",
+		Example: "  pstorage -c west mirror join east --address 198.51.100.1,198.51.100.2 --token-file token",
 		Args:    cmdutil.Exactly("PEER"), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
 			token, err := readToken(env, file)
@@ -106,7 +106,7 @@ func setPeerCommand(env *cmdutil.Env) *cobra.Command {
 		Use: "set-peer PEER", Short: "Change the addresses of a pairing",
 		Long: `Change the addresses of a pairing at this site. After you replace a host, set --listen at its site
 and --peer-address at the other.`,
-		Example: "  pstorage -c west mirror set-peer east --peer-address e1.example.com,e3.example.com",
+		Example: "  pstorage -c west mirror set-peer east --peer-address 192.0.2.1,192.0.2.3",
 		Args:    cmdutil.Exactly("PEER"), ValidArgsFunction: cmdutil.First(completePeers(env)),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
 			if len(addresses)+len(listen) == 0 {

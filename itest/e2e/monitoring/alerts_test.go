@@ -124,6 +124,8 @@ var troubles = map[string]map[string]string{
 		`pstorage_mds_conditions{condition="backup-failed", severity="warning"}`: present},
 	"PstorageBackupLate": {`pstorage_mds_backup_volumes{schedule="s", state="late"}`: flag,
 		`pstorage_mds_conditions{condition="backup-late", severity="warning"}`: present},
+	"PstorageMirrorBehind":       {`pstorage_mds_conditions{condition="mirror-lagging", severity="warning"}`: present},
+	"PstorageMirrorSplitBrain":   {`pstorage_mds_conditions{condition="mirror-split-brain", severity="warning"}`: present},
 	"PstorageNeedsAttention":     {`pstorage_mds_conditions{condition="authority-expires", severity="warning"}`: present},
 	"PstorageChunkServerDown":    {`pstorage_mds_chunk_server_up{cs="1025"}`: down},
 	"PstorageMetadataServerDown": {`pstorage_mds_metadata_server_up{mds="2"}`: down},
