@@ -18,7 +18,7 @@ import (
 
 const (
 	// DefaultMirrorPort is the port of an address that names none.
-	DefaultMirrorPort = "2520"
+	DefaultMirrorPort = "2560"
 	// DefaultInvitationLifetime is how long a pairing token is valid by default.
 	DefaultInvitationLifetime = time.Hour
 )
