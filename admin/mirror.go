@@ -83,7 +83,8 @@ func (c *Client) CreateMirror(ctx context.Context, name, peer string, volumes []
 	if err != nil {
 		return views.Mirror{}, err
 	}
-	create := &mirrorpb.Change_Create{Name: name, Peer: peer, Paths: paths, Settings: o.apply(&mirrorpb.Settings{Interval: int64(DefaultMirrorInterval / time.Second)})}
+	settings := o.apply(&mirrorpb.Settings{Interval: int64(DefaultMirrorInterval / time.Second)})
+	create := &mirrorpb.Change_Create{Name: name, Peer: peer, Paths: paths, Settings: settings}
 	s, err := c.changeMirror(ctx, "create mirror "+name, &mirrorpb.Change{Mirror: mirror.NewID(), Step: &mirrorpb.Change_Create_{Create: create}})
 	return views.NewMirror(s), err
 }
@@ -153,7 +154,7 @@ func (c *Client) requestAndWait(ctx context.Context, what string, s *mirrorpb.St
 	return s, err
 }
 
-// DemoteMirror closes the volumes of a primary, which must not be in use, and sends the last writes.
+// DemoteMirror closes a primary's volumes, which must not be in use, and sends the last writes.
 func (c *Client) DemoteMirror(ctx context.Context, name string, w MirrorWait) (views.Mirror, error) {
 	s, err := c.findMirror(ctx, name)
 	if err == nil {

@@ -107,8 +107,8 @@ func (c *Client) MirrorPeer(ctx context.Context, name string) (views.MirrorPeer,
 	return views.MirrorPeer{}, cmp.Or(err, Errorf(NotFound, "no peer is named %s (run %q to list them)", name, "pstorage mirror peers"))
 }
 
-// SetMirrorPeer replaces the peer's addresses, and those that this cluster listens at. An empty list
-// changes nothing.
+// SetMirrorPeer replaces the peer's addresses, and those that this cluster listens at. An empty
+// list changes nothing.
 func (c *Client) SetMirrorPeer(ctx context.Context, name string, peerAddresses, listen []string) (_ views.MirrorPeer, err error) {
 	set := &mirrorpb.PeerChange_Set{Name: name}
 	if set.Addresses, err = mirrorAddresses(peerAddresses); err == nil {

@@ -96,7 +96,7 @@ func (l *link) failure(err error) error {
 }
 
 // ask makes a call that is not a transfer.
-func ask[Request, Reply any](ctx context.Context, l *link, method func(context.Context, Request, ...grpc.CallOption) (Reply, error), in Request) (Reply, error) {
+func ask[In, Out any](ctx context.Context, l *link, method func(context.Context, In, ...grpc.CallOption) (Out, error), in In) (Out, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	reply, err := method(ctx, in)
@@ -113,8 +113,8 @@ func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summ
 }
 
 // persist repeats an attempt while the peer is unavailable, until it has made no progress for
-// Patience. A transfer learns of its progress only in the next attempt, so no single attempt uses up
-// all of that time.
+// Patience. A transfer learns of its progress only in the next attempt, so no single attempt uses
+// up all of that time.
 func (s *Site) persist(ctx context.Context, attempt func() (progressed bool, err error)) error {
 	pauses, waited := retry.NewBackoff(firstRetry, maxRetry), time.Duration(0)
 	for last := time.Now(); ; {

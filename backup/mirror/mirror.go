@@ -4,7 +4,7 @@
 // # DESIGN
 //
 // This package only moves data and proposes steps. The metadata servers of each site check every
-// step (meta/fsm/mirror.go), so any function here can be interrupted, repeated or run twice at once.
+// step (meta/fsm/mirror.go), so each function can be interrupted, repeated or run twice at once.
 // A step that has become obsolete fails with ABORTED, and its proposer starts over from the record.
 //
 // Errors carry gRPC status codes. Those from the other site are PeerErrors.

@@ -24,10 +24,12 @@ import (
 
 // goldenToken pins the format. Its key and secret are placeholders.
 const goldenToken = tokenPrefix +
-	"fNkjrgoQAQEBAQEBAQEBAQEBAQEBARIgAgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgIaIAMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDIgdlMToyNTIw"
+	"fNkjrgoQAQEBAQEBAQEBAQEBAQEBARIgAgICAgICAgICAgICAgICAgICAgICAgICAgICAg" +
+	"ICAgIaIAMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDAwMDIgdlMToyNTIw"
 
 func sampleToken() *peerpb.Token {
-	return &peerpb.Token{Pairing: bytes.Repeat([]byte{1}, 16), PublicKey: bytes.Repeat([]byte{2}, 32), Secret: bytes.Repeat([]byte{3}, 32), Addresses: []string{"e1:2520"}}
+	return &peerpb.Token{Pairing: bytes.Repeat([]byte{1}, 16), PublicKey: bytes.Repeat([]byte{2}, 32), Secret: bytes.Repeat([]byte{3}, 32),
+		Addresses: []string{"e1:2520"}}
 }
 
 func TestATokenKeepsItsFormatAndDetectsTruncation(t *testing.T) {

@@ -160,8 +160,8 @@ func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror) (*mirrorpb.Status
 	return s, err
 }
 
-// checkPrimary refuses a user of a volume that its mirror has closed. The state machine does so too,
-// but only after the user has waited for the lease of a transfer.
+// checkPrimary refuses a user of a volume that its mirror has closed. The state machine does so
+// too, but only after the user has waited for the lease of a transfer.
 func (l *Leader) checkPrimary(f *fsm.File, in *metapb.OpenRequest) error {
 	if len(f.Node.Mirror) == 0 || len(in.Incoming) > 0 {
 		return nil

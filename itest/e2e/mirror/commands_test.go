@@ -38,7 +38,8 @@ func startProcess(t *testing.T) *process {
 	if err = errors.Join(err, metricsErr); err != nil {
 		t.Fatal(err)
 	}
-	u, err := cluster.StartUp(eventually.Context(t), binary, filepath.Join(t.TempDir(), "data"), "--cs", "1", "--chunk-size", "1M", "--metrics", ports.Local(metrics))
+	u, err := cluster.StartUp(eventually.Context(t), binary, filepath.Join(t.TempDir(), "data"),
+		"--cs", "1", "--chunk-size", "1M", "--metrics", ports.Local(metrics))
 	if err != nil {
 		t.Fatal(err)
 	}

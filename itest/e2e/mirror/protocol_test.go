@@ -99,7 +99,8 @@ func TestAnUnchangedOldPrimaryRejoinsWithoutConsent(t *testing.T) {
 	east.must(east.sync(id))
 	west.must(west.sync(id))
 	m := east.record(id)
-	if m.Role != mirrorpb.Role_SECONDARY || m.Received.GetTotal() > 8*kib || !bytes.Equal(east.readSnapshot("db", mirrorpb.SnapshotName(m.Base.Id)), west.read("db")) {
+	if m.Role != mirrorpb.Role_SECONDARY || m.Received.GetTotal() > 8*kib ||
+		!bytes.Equal(east.readSnapshot("db", mirrorpb.SnapshotName(m.Base.Id)), west.read("db")) {
 		t.Errorf("%v", m)
 	}
 }

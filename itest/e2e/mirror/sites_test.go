@@ -70,7 +70,8 @@ func pairedSites(t *testing.T) (east, west *site) {
 	return east, west
 }
 
-var anyAddress = admin.PairOptions{Addresses: []string{"127.0.0.1:1"}} // dial ignores it
+// anyAddress names two hosts of each site, of which one is down. Only dial interprets them.
+var anyAddress = admin.PairOptions{Addresses: []string{"down.invalid:1", "up.invalid:1"}}
 
 func (s *site) invite(peer string) string {
 	token, err := s.admin.InvitePeer(s.t.Context(), peer, anyAddress, 0)
@@ -107,7 +108,10 @@ func (s *site) restart() {
 	s.server.Admit(peers.Peers)
 }
 
-func (s *site) dial(ctx context.Context, _ string) (net.Conn, error) {
+func (s *site) dial(ctx context.Context, address string) (net.Conn, error) {
+	if address == anyAddress.Addresses[0] {
+		return nil, errors.New("the host is down")
+	}
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", *s.other.address.Load())
 	if err != nil {
 		return nil, err

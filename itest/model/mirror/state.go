@@ -1,6 +1,6 @@
 // Package mirror models the two sites of a mirror (R21). Each step is one entry in the log of one
-// site. A crash or a lost reply is a step that is never followed up, and an offer can arrive late or
-// several times.
+// site. A crash or a lost reply is a step that is never followed up, and an offer can arrive late
+// or several times.
 package mirror
 
 import (
