@@ -73,14 +73,15 @@ var allowed = map[string][]string{
 	"admin/admintest":       {"admin", "meta", "itest/harness"},
 	"admin/attr":            {"admin/size", "meta/metapb", "meta/topology"},
 	"admin/size":            nil,
-	"admin/views":           {"meta/mirrorpb", "admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
-	"cli/print":             {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
-	"admin/report":          {"meta/metapb"},
-	"cli":                   {"admin", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
-	module:                  {"cli"},
-	"itest/model":           nil,
-	"itest":                 {"admin", "cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
-	"blockstore/blocktest":  {"blockstore/block"},
+	"admin/views": {"admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb",
+		"meta/mirrorpb", "meta/targetpb", "target/nbd"},
+	"cli/print":            {"admin/size", "admin/views", "backup/stream", "meta/hapb", "meta/license", "meta/metapb", "meta/targetpb", "target/nbd"},
+	"admin/report":         {"meta/metapb"},
+	"cli":                  {"admin", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	module:                 {"cli"},
+	"itest/model":          nil,
+	"itest":                {"admin", "cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
+	"blockstore/blocktest": {"blockstore/block"},
 }
 
 // allMayUse lists what every part may import.
