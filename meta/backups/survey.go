@@ -32,6 +32,7 @@ type scheduleState struct {
 	selector fsm.Selector
 	members  []member
 	missing  []string // paths that do not exist
+	standby  bool     // it has left out a volume that the peer of a mirror is responsible for
 }
 
 type memberID struct {
@@ -66,6 +67,10 @@ func newSurvey(v *fsm.View, now time.Time, before *survey) *survey {
 	for _, root := range outermost(byPath) {
 		v.EachVolume(root, func(volume string, uuid []byte, n *fsmpb.Node) {
 			for _, s := range selecting(byPath, volume, n) {
+				if v.ClosedByMirror(n) { // no snapshot of it can be taken
+					s.standby = true
+					continue
+				}
 				out.add(s, member{ScheduledBackup: fsm.ScheduledBackupOf(n, s.Id), name: volume[1:], uuid: uuid}, known)
 			}
 		})
@@ -122,7 +127,7 @@ func (s *scheduleState) problem() string {
 	case len(s.missing) > 0:
 		return "{names|name} " + english.Names("path", s.missing[:min(len(s.missing), 3)], len(s.missing)) +
 			english.Agree(len(s.missing), ", which no longer {exists|exist}")
-	case len(s.members) == 0:
+	case len(s.members) == 0 && !s.standby:
 		return "{selects|select} no volumes"
 	}
 	return ""
