@@ -10,12 +10,12 @@ package admin
 //   - Restrictions come from the most recent backup that records them, even if the data does not.
 //   - Targets are created stopped. Backups contain no CHAP secrets, so a missing account gets a
 //     random secret that nobody knows.
+//   - A LUN keeps its serial number only together with its UUID, which is unique in a cluster.
 //   - Existing targets and exports are never changed.
 
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"slices"
 	"strings"
 
@@ -90,19 +90,11 @@ func (rec *recovery) restoreLUN(ctx context.Context, b *repo.Backup, t *targetRe
 	}
 	l := t.LUNs[i]
 	o := AddLUNOptions{Disk: disk, BlockSize: l.BlockSize, ReadOnly: l.ReadOnly}
-	if disk != "" {
-		_, err := rec.AddLUN(ctx, t.IQN, l.Number, o)
-		return err
+	if disk == "" {
+		o.Volume, o.replaces = path, guardName(b)
 	}
-	// A volume with an export cannot become a LUN. Nothing must interrupt the exchange.
-	ctx, o.Volume = context.WithoutCancel(ctx), path
-	if err := rec.removeGuard(ctx, b); err != nil {
-		return err
-	}
-	if _, err := rec.AddLUN(ctx, t.IQN, l.Number, o); err != nil {
-		return errors.Join(err, rec.setGuard(ctx, b))
-	}
-	return nil
+	_, err := rec.AddLUN(ctx, t.IQN, l.Number, o)
+	return err
 }
 
 // restoreTarget creates a target, or checks that an existing one is restricted as recorded.

@@ -8,6 +8,8 @@ import (
 	"path"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
@@ -33,6 +35,7 @@ type backupMetadata struct {
 	Layer uint32 `json:"layer"`
 
 	UUID             string            `json:"uuid"`
+	Serial           string            `json:"serial,omitempty"`     // by which initiators identify the disk, as a UUID
 	Length           uint64            `json:"length"`               // a file in a mount can end within a sector
 	Attributes       attr.Values       `json:"attributes,omitempty"` // set on the volume itself
 	Effective        attr.Values       `json:"effective_attributes,omitempty"`
@@ -130,6 +133,7 @@ func (c *Client) BackupClusterID(ctx context.Context) (string, error) {
 // describer collects the metadata of the backups of one run.
 type describer struct {
 	c           *Client
+	cluster     uuid.UUID
 	common      backupMetadata
 	exports     []*metapb.Export
 	directories map[string]directoryRecord // by path
@@ -140,12 +144,16 @@ func (c *Client) newDescriber(ctx context.Context, schedule string) (*describer,
 	if err != nil {
 		return nil, err
 	}
+	cluster, err := uuid.Parse(id)
+	if err != nil {
+		return nil, fmt.Errorf("the metadata servers returned an invalid cluster ID: %w", err)
+	}
 	reply, err := callMeta(ctx, c, metapb.MetaClient.ListExports, &metapb.ListExportsRequest{})
 	if err != nil {
 		return nil, c.Explain("list exports", err)
 	}
 	common := backupMetadata{Version: metadataVersion, Cluster: c.config.Cluster, ClusterID: id, Schedule: schedule}
-	return &describer{c, common, reply.GetExports(), map[string]directoryRecord{}}, nil
+	return &describer{c, cluster, common, reply.GetExports(), map[string]directoryRecord{}}, nil
 }
 
 // describe returns the metadata for the backup of a snapshot of a volume.
@@ -153,6 +161,7 @@ func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.
 	m, view := d.common, views.NewVolume(f)
 	m.File, m.Layer, m.Length, m.Disk = s.GetFile(), s.GetLayer(), s.GetSize(), f.GetDisk()
 	m.UUID, m.Labels, m.SnapshotSchedule = view.UUID, view.Labels, view.Schedule
+	m.Serial = f.SerialNumber(d.cluster).String()
 	m.Attributes, m.Effective = attr.ValuesOf(f.GetOwn()), attr.ValuesOf(f.GetEffective())
 	for dir := path.Dir(f.GetPath()); len(dir) > 1; dir = path.Dir(dir) {
 		record, err := d.directory(ctx, dir)

@@ -12,6 +12,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/meta/english"
+	"pstorage/meta/fsm"
 )
 
 // RestoreAllPlan is the restore of all volumes of a cluster.
@@ -229,6 +230,9 @@ func (rec *recovery) restoreVolume(ctx context.Context, b *repo.Backup, index in
 		return false, err
 	}
 	run.guarded = !rec.o.VolumesOnly && (access.Target != nil || len(access.Exports) > 0)
+	if run.guarded && access.Target != nil { // a mere copy must not pass for another path to the original
+		run.serial, _ = fsm.ParseSnapshotID(run.m.Serial)
+	}
 	run.progress = BackupProgress{Volume: b.Volume, Index: index, Count: len(rec.p.chosen), Size: b.Size}.reporter(rec.o.Progress)
 	if run.m.Disk == "" {
 		if existed, err = run.restore(ctx); err != nil {

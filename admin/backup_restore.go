@@ -76,7 +76,8 @@ type restoreRun struct {
 	b         *repo.Backup
 	m         backupMetadata
 	overrides attr.Values
-	guarded   bool // NBD clients must not reach the volume until its access is restored
+	guarded   bool   // NBD clients must not reach the volume until its access is restored
+	serial    []byte // of the original LUN; nil: the volume gets a new one
 	progress  func(position int64)
 }
 
@@ -190,12 +191,13 @@ func (run *restoreRun) create(ctx context.Context) (*metapb.FileInfo, error) {
 		Incoming: run.incoming(0), Labels: run.labels(original)}
 	if original {
 		request.Uuid, _ = fsm.ParseSnapshotID(run.m.UUID)
+		request.Serial = run.serial
 	}
 	f, err := callMeta(ctx, run.Client, metapb.MetaClient.Create, request)
 	if code := status.Code(err); request.Uuid != nil && (code == codes.AlreadyExists || code == codes.InvalidArgument) {
-		request.Uuid = nil // it is in use, or this cluster has assigned it and never reuses it
+		request.Uuid, request.Serial = nil, nil // it is in use, or this cluster has assigned it and never reuses it
 		if f, err = callMeta(ctx, run.Client, metapb.MetaClient.Create, request); err == nil {
-			run.notify(Info, "%s gets a new UUID, because this cluster has already used that of the original", run.path[1:])
+			run.notify(Info, "%s gets a new UUID and serial number, because this cluster has already used those of the original", run.path[1:])
 		}
 	}
 	return f, run.explainCreate(run.path, err)

@@ -10,6 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/google/uuid"
+	"google.golang.org/grpc"
+
 	"pstorage/admin"
 	"pstorage/admin/admintest"
 	"pstorage/admin/attr"
@@ -154,6 +157,52 @@ func TestALostClusterIsRestored(t *testing.T) {
 	again := ok(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
 	if slices.ContainsFunc(again, func(r views.Restored) bool { return !r.Existed }) || len(ok(c.NBDExports(ctx))) > 0 {
 		t.Errorf("a repeated restore has changed the cluster: %+v", again)
+	}
+}
+
+func serialNumber(t *testing.T, c *admin.Client, volume string) uuid.UUID {
+	f := ok(ok(c.Conn()).Meta.Lookup(t.Context(), &metapb.LookupRequest{Path: "/" + volume}))
+	return f.SerialNumber(uuid.MustParse(ok(c.BackupClusterID(t.Context()))))
+}
+
+func TestOnlyARestoredLUNKeepsItsSerialNumber(t *testing.T) {
+	lost, r := backUpSite(t)
+	c, ctx := admintest.Start(t, 1).Admin, t.Context()
+	plan, original := ok(r.PlanRestoreAll(ctx, "", false)), serialNumber(t, lost, lunVolume)
+	ok(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	ok(c.RestoreBackup(ctx, r, lunVolume, admin.RestoreOptions{To: "copy"}))
+	if lun, copied := serialNumber(t, c, lunVolume), serialNumber(t, c, "copy"); lun != original || copied == original {
+		t.Errorf("the original has %s, the LUN %s, and the copy %s", original, lun, copied)
+	}
+	drill := admintest.Start(t, 1).Admin
+	ok(drill.RestoreAll(ctx, plan, admin.RestoreAllOptions{VolumesOnly: true}))
+	if serialNumber(t, drill, lunVolume) == original {
+		t.Error("the volume of a drill has the serial number of the original")
+	}
+}
+
+// guardKeeper fails a test if an export is removed by a request of its own.
+type guardKeeper struct {
+	metapb.MetaClient
+	t *testing.T
+}
+
+func (m guardKeeper) DeleteExport(ctx context.Context, r *metapb.DeleteExportRequest, _ ...grpc.CallOption) (*metapb.DeleteExportReply, error) {
+	m.t.Errorf("a crash now leaves the volume of %s unguarded", r.Name)
+	return m.MetaClient.DeleteExport(ctx, r)
+}
+
+func TestALUNReplacesItsGuardInOneStep(t *testing.T) {
+	_, lost := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	ok(lost.CreateTarget(ctx, "t", admin.CreateTargetOptions{Portals: []string{"127.0.0.1:3261"}}))
+	ok(lost.AddLUN(ctx, "t", 1, admin.AddLUNOptions{Volume: "demo"}))
+	backUp(t, lost, r, "demo")
+	c := admintest.Start(t, 1).NewClient(func(conn *admin.Conn) { conn.Meta = guardKeeper{conn.Meta, t} })
+	ok(c.RestoreAll(ctx, ok(r.PlanRestoreAll(ctx, "", false)), admin.RestoreAllOptions{}))
+	if exports, target := ok(c.NBDExports(ctx)), ok(c.Target(ctx, "t")); len(exports) != 0 || len(target.LUNs) != 1 {
+		t.Errorf("%+v, %+v", exports, target)
 	}
 }
 

@@ -120,6 +120,8 @@ type AddLUNOptions struct {
 	BlockSize  uint32 // 512 or 4096; 0: 512
 	ReadOnly   bool
 	Attributes attr.Values // of its volume
+
+	replaces string // NBD export of Volume that is removed in the same step
 }
 
 // Check refuses options that exclude each other. sized says that a size was given.
@@ -140,7 +142,7 @@ func (o *AddLUNOptions) Check(sized bool) error {
 // AddLUN adds a new or an existing volume to a target. It warns if writes to it would have to wait.
 func (c *Client) AddLUN(ctx context.Context, target string, number uint32, o AddLUNOptions) (views.Target, error) {
 	return c.onTarget(target, func(iqn string, _ Host) (*targetpb.Target, error) {
-		r := &targetpb.AddLunRequest{Name: iqn, Number: number, Size: o.Size, BlockSize: o.BlockSize, ReadOnly: o.ReadOnly}
+		r := &targetpb.AddLunRequest{Name: iqn, Number: number, Size: o.Size, BlockSize: o.BlockSize, ReadOnly: o.ReadOnly, Replaces: o.replaces}
 		if err := c.setLUNSource(ctx, r, o); err != nil {
 			return nil, err
 		}

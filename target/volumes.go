@@ -1,9 +1,7 @@
 package target
 
 import (
-	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"path"
 	"slices"
@@ -169,12 +167,10 @@ func (v *Volumes) clusterID(ctx context.Context) (uuid.UUID, error) {
 	return id, nil
 }
 
-// newInfo makes the description of a volume. The volume's id is derived from the ids of the cluster
-// and of the file, which are never reused.
+// newInfo makes the description of a volume.
 func newInfo(cluster uuid.UUID, name string, f *metapb.FileInfo) block.VolumeInfo {
-	id := uuid.NewSHA1(cluster, binary.BigEndian.AppendUint64(nil, cmp.Or(f.Identity, f.Id)))
 	size := (f.Size + block.SectorSize - 1) / block.SectorSize * block.SectorSize // as blockstore opens a file of a mount
-	return block.VolumeInfo{Name: name, Size: int64(size), ID: id, Contents: f.Id, Unused: f.Epoch <= 1}
+	return block.VolumeInfo{Name: name, Size: int64(size), ID: f.SerialNumber(cluster), Contents: f.Id, Unused: f.Epoch <= 1}
 }
 
 func volumePath(name string) (clean string, ok bool) {

@@ -26,7 +26,7 @@ func (tx *txn) addLun(c *fsmpb.AddLun) (*fsmpb.Target, error) {
 	}
 	l := &fsmpb.Lun{Number: c.Number, BlockSize: cmp.Or(c.BlockSize, sector), ReadOnly: c.ReadOnly}
 	if c.Volume != nil {
-		return tx.addKeptLun(t, l, c.Volume)
+		return tx.addKeptLun(t, l, c.Volume, c.Replaces)
 	}
 	size, err := tx.newLunSize(c)
 	if err == nil {

@@ -15,7 +15,8 @@ import (
 const keptLevel = 12
 
 // addKeptLun makes an existing volume a LUN. The leader has checked that no client holds it.
-func (tx *txn) addKeptLun(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch) (*fsmpb.Target, error) {
+// The LUN can replace an export, so that the volume is never open to all NBD clients in between.
+func (tx *txn) addKeptLun(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch, replaces string) (*fsmpb.Target, error) {
 	n, err := tx.namedNode(seen.File)
 	if err != nil {
 		return nil, err
@@ -24,21 +25,29 @@ func (tx *txn) addKeptLun(t *fsmpb.Target, l *fsmpb.Lun, seen *fsmpb.VolumeEpoch
 	if n.Epoch != seen.Epoch {
 		return nil, fmt.Errorf("%s was opened concurrently: %w", path, ErrConflict)
 	}
-	if err := tx.checkKept(t, path, n); err != nil {
+	if err := tx.checkKept(t, path, n, replaces); err != nil {
 		return nil, err
 	}
 	if err := checkLun(t, l, n.Size); err != nil {
 		return nil, fmt.Errorf("target %s: %w", t.Name, err)
+	}
+	if replaces != "" && tx.export(replaces).GetPath() == path {
+		if err := tx.deleteExport(&fsmpb.DeleteExport{Name: replaces}); err != nil {
+			return nil, err
+		}
 	}
 	l.File, l.Kept = seen.File, true
 	tx.assignVolume(l.File, n, t.Name)
 	return tx.insertLun(t, l), nil
 }
 
-// CheckKept fails if a file cannot become a LUN of a target.
-func (v *View) CheckKept(t *fsmpb.Target, f *File) error { return v.checkKept(t, f.Path, f.Node) }
+// CheckKept fails if a file cannot become a LUN of a target. It ignores the export that the LUN
+// replaces, if any.
+func (v *View) CheckKept(t *fsmpb.Target, f *File, replaces string) error {
+	return v.checkKept(t, f.Path, f.Node, replaces)
+}
 
-func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node) error {
+func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node, replaces string) error {
 	switch {
 	case n.Directory || n.Link != "" || n.Removed:
 		return fmt.Errorf("%s is not a volume: %w", path, ErrInvalid)
@@ -54,7 +63,7 @@ func (tx *txn) checkKept(t *fsmpb.Target, path string, n *fsmpb.Node) error {
 		return fmt.Errorf("%s: %w", path, ErrImporting)
 	}
 	for _, key := range keysWith(tx.exports, nil) {
-		if e := tx.export(string(key)); e.GetPath() == path && e.GetSnapshot() == "" {
+		if e := tx.export(string(key)); e.GetPath() == path && e.GetSnapshot() == "" && e.Name != replaces {
 			return fmt.Errorf("%s is %w by the NBD export %s; remove the export first", path, ErrInUse, e.Name)
 		}
 	}

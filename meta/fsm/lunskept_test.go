@@ -34,6 +34,23 @@ func withVolumeAndTargets(t *testing.T) *bench {
 	return b
 }
 
+func TestAKeptLunReplacesAnExportInOneStep(t *testing.T) {
+	b := withVolumeAndTargets(t)
+	mustDo(t, b, &fsmpb.CreateNode{Path: "/other", Size: 1 << 20})
+	mustDo(t, b, &fsmpb.SetExport{Export: &fsmpb.Export{Name: "guard", Path: "/d/v"}})
+	replacing := func(number uint32, path string) *fsmpb.AddLun {
+		c := b.keep(t, "t", number, path)
+		c.Replaces = "guard"
+		return c
+	}
+	mustDo(t, b, replacing(1, "/other")) // the export belongs to another volume, and stays
+	b.refused(t, replacing(1, "/d/v"), ErrExists)
+	b.refused(t, b.keep(t, "t", 2, "/d/v"), ErrInUse)
+	mustDo(t, b, replacing(2, "/d/v"))
+	b.refused(t, &fsmpb.DeleteExport{Name: "guard"}, ErrUnknownExport)
+	b.resources(t) // checks the state
+}
+
 func TestAKeptVolumeOutlivesItsLunAndItsTarget(t *testing.T) {
 	b := withVolumeAndTargets(t)
 	file := b.lookup(t, "/d/v").ID
@@ -85,7 +102,7 @@ func TestVolumesThatCannotBecomeLuns(t *testing.T) {
 	b.refused(t, b.keep(t, "t", 1, "/moving"), ErrInUse)
 	b.refused(t, b.keep(t, "t", 1, "/d"), ErrNotFound) // the leader has a better message
 	target, directory := b.targetNamed(t, "t"), b.lookup(t, "/d")
-	if err := b.View(func(v *View) error { return v.CheckKept(target, directory) }); !errors.Is(err, ErrInvalid) {
+	if err := b.View(func(v *View) error { return v.CheckKept(target, directory, "") }); !errors.Is(err, ErrInvalid) {
 		t.Errorf("a directory: %v", err)
 	}
 	odd, opened := b.keep(t, "t", 1, "/odd"), b.keep(t, "t", 1, "/d/v")

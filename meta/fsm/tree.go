@@ -62,6 +62,9 @@ func checkCreation(c *fsmpb.CreateNode) error {
 	if c.Directory && (c.Creation != nil || len(c.Labels) > 0) {
 		return fmt.Errorf("%s: a directory cannot have a UUID or labels: %w", c.Path, ErrInvalid)
 	}
+	if n := len(c.Creation.GetSerial()); n != 0 && n != serialSize {
+		return fmt.Errorf("%s: a serial number must have %d bytes: %w", c.Path, serialSize, ErrInvalid)
+	}
 	if err := CheckLabels(c.Labels); err != nil {
 		return err
 	}

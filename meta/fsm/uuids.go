@@ -32,6 +32,9 @@ const (
 // number.
 const uuidVariant = 1 << 63
 
+// serialSize is the size of the SCSI serial number that a restored volume keeps with its UUID.
+const serialSize = 16
+
 // aliasOf returns the key by which the index finds a node, or "" if it needs none.
 func aliasOf(id uint64, n *fsmpb.Node) string {
 	switch {

@@ -21,9 +21,13 @@ func (l *Leader) Create(ctx context.Context, in *metapb.CreateRequest) (*metapb.
 	if err := l.allowReplicas(in.Attributes); err != nil {
 		return nil, Status(err)
 	}
+	creation := creationOf(in.Uuid, in)
+	if creation != nil {
+		creation.Serial = in.Serial
+	}
 	f, err := propose[*fsm.File](ctx, l, &fsmpb.Command{Command: &fsmpb.Command_Create{Create: &fsmpb.CreateNode{
 		Path: in.Path, Directory: in.Directory, Size: in.Size, Attributes: attributesIn(in.Attributes), Created: unixNow(), Incoming: incomingIn(in.Incoming),
-		Creation: creationOf(in.Uuid, in), Labels: in.Labels}}})
+		Creation: creation, Labels: in.Labels}}})
 	if err != nil {
 		return nil, Status(err)
 	}

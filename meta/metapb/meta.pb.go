@@ -452,6 +452,7 @@ type FileInfo struct {
 	Disk             string                 `protobuf:"bytes,70,opt,name=disk,proto3" json:"disk,omitempty"`                                                  // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data
 	Uuid             []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`                                                 // of a volume; it stays the same through rename and rollback
 	Labels           map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Serial           []byte                 `protobuf:"bytes,302,opt,name=serial,proto3" json:"serial,omitempty"`       // of a restored volume: the SCSI serial number of the original; empty: it is derived (SerialNumber)
 	Revision         uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // a digest of its settings, for a Precondition
 	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"`        // the iSCSI target of which it is a LUN; empty: none
 	// Scrubbing, on the servers that are up: the oldest time at which a replica was last verified (0: none ever was), and how many never were.
@@ -727,6 +728,13 @@ func (x *FileInfo) GetUuid() []byte {
 func (x *FileInfo) GetLabels() map[string]string {
 	if x != nil {
 		return x.Labels
+	}
+	return nil
+}
+
+func (x *FileInfo) GetSerial() []byte {
+	if x != nil {
+		return x.Serial
 	}
 	return nil
 }
@@ -1316,6 +1324,7 @@ type CreateRequest struct {
 	Incoming      *Incoming              `protobuf:"bytes,20,opt,name=incoming,proto3" json:"incoming,omitempty"`
 	Uuid          []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Serial        []byte                 `protobuf:"bytes,302,opt,name=serial,proto3" json:"serial,omitempty"` // with uuid: the SCSI serial number that the volume with this UUID had in another cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1395,6 +1404,13 @@ func (x *CreateRequest) GetUuid() []byte {
 func (x *CreateRequest) GetLabels() map[string]string {
 	if x != nil {
 		return x.Labels
+	}
+	return nil
+}
+
+func (x *CreateRequest) GetSerial() []byte {
+	if x != nil {
+		return x.Serial
 	}
 	return nil
 }
@@ -12623,7 +12639,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xc8\v\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xe1\v\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -12666,7 +12682,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04link\x18> \x01(\tR\x04link\x12\x12\n" +
 	"\x04disk\x18F \x01(\tR\x04disk\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12?\n" +
-	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12\x1b\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12\x17\n" +
+	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x12\x1b\n" +
 	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12\x16\n" +
 	"\x06target\x18G \x01(\tR\x06target\x12#\n" +
 	"\rverified_unix\x18\x1e \x01(\x03R\fverifiedUnix\x12%\n" +
@@ -12718,7 +12735,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x126\n" +
-	"\bincoming\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\"\xe1\x02\n" +
+	"\bincoming\x18\x04 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\"\xfa\x02\n" +
 	"\rCreateRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1c\n" +
 	"\tdirectory\x18\x02 \x01(\bR\tdirectory\x12\x12\n" +
@@ -12728,7 +12745,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"attributes\x126\n" +
 	"\bincoming\x18\x14 \x01(\v2\x1a.pstorage.meta.v1.IncomingR\bincoming\x12\x13\n" +
 	"\x04uuid\x18\xac\x02 \x01(\fR\x04uuid\x12D\n" +
-	"\x06labels\x18\xad\x02 \x03(\v2+.pstorage.meta.v1.CreateRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\xad\x02 \x03(\v2+.pstorage.meta.v1.CreateRequest.LabelsEntryR\x06labels\x12\x17\n" +
+	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x01\n" +

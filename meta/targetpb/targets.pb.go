@@ -1297,6 +1297,7 @@ type AddLunRequest struct {
 	Snapshot      []byte                 `protobuf:"bytes,11,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`
 	Volume        string                 `protobuf:"bytes,21,opt,name=volume,proto3" json:"volume,omitempty"`
+	Replaces      string                 `protobuf:"bytes,22,opt,name=replaces,proto3" json:"replaces,omitempty"`
 	Serving       *metapb.Attributes     `protobuf:"bytes,300,opt,name=serving,proto3" json:"serving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1419,6 +1420,13 @@ func (x *AddLunRequest) GetDisk() string {
 func (x *AddLunRequest) GetVolume() string {
 	if x != nil {
 		return x.Volume
+	}
+	return ""
+}
+
+func (x *AddLunRequest) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
 	}
 	return ""
 }
@@ -2904,7 +2912,7 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x03 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05place\x18\x04 \x01(\tR\x05place\"\xab\x03\n" +
+	"\x05place\x18\x04 \x01(\tR\x05place\"\xc7\x03\n" +
 	"\rAddLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -2920,7 +2928,8 @@ const file_meta_targetpb_targets_proto_rawDesc = "" +
 	" \x01(\tR\rfailureDomain\x12\x1a\n" +
 	"\bsnapshot\x18\v \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04disk\x18\x14 \x01(\tR\x04disk\x12\x16\n" +
-	"\x06volume\x18\x15 \x01(\tR\x06volume\x127\n" +
+	"\x06volume\x18\x15 \x01(\tR\x06volume\x12\x1a\n" +
+	"\breplaces\x18\x16 \x01(\tR\breplaces\x127\n" +
 	"\aserving\x18\xac\x02 \x01(\v2\x1c.pstorage.meta.v1.AttributesR\aserving\"p\n" +
 	"\x10RemoveLunRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +

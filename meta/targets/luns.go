@@ -51,7 +51,8 @@ func (s *Service) addKeptLun(ctx context.Context, in *targetpb.AddLunRequest) (*
 		}
 		blocked = append(blocked, end)
 		return &fsmpb.Command{Command: &fsmpb.Command_AddLun{AddLun: &fsmpb.AddLun{Name: now.Name, Revision: now.Revision, Number: in.Number,
-			BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Volume: &fsmpb.VolumeEpoch{File: f.ID, Epoch: f.Node.Epoch}}}}, nil
+			BlockSize: in.BlockSize, ReadOnly: in.ReadOnly, Replaces: in.Replaces,
+			Volume: &fsmpb.VolumeEpoch{File: f.ID, Epoch: f.Node.Epoch}}}}, nil
 	})
 }
 
@@ -65,7 +66,7 @@ func (s *Service) volumeFor(now *current, in *targetpb.AddLunRequest) (f *fsm.Fi
 		if added = l.GetKept() && l.File == f.ID && l.ReadOnly == in.ReadOnly && l.BlockSize == cmp.Or(in.BlockSize, defaultBlockSize); added {
 			return nil
 		}
-		return v.CheckKept(now.Target, f)
+		return v.CheckKept(now.Target, f, in.Replaces)
 	})
 	return f, added, err
 }

@@ -3161,6 +3161,7 @@ type Creation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Uuid          []byte                 `protobuf:"bytes,1,opt,name=uuid,proto3" json:"uuid,omitempty"`
 	Digest        uint64                 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	Serial        []byte                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3207,6 +3208,13 @@ func (x *Creation) GetDigest() uint64 {
 		return x.Digest
 	}
 	return 0
+}
+
+func (x *Creation) GetSerial() []byte {
+	if x != nil {
+		return x.Serial
+	}
+	return nil
 }
 
 // SetLabels changes the labels of the snapshot with an ID, or else of the volume at a path.
@@ -6740,9 +6748,10 @@ type AddLun struct {
 	ReadOnly      bool                   `protobuf:"varint,6,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	Attributes    *Attributes            `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	Created       int64                  `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
-	Snapshot      []byte                 `protobuf:"bytes,9,opt,name=snapshot,proto3" json:"snapshot,omitempty"` // of which the volume is to be a clone, with the same size; size is 0 then
-	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`        // the ploop disk that it is to show (Node.disk)
-	Volume        *VolumeEpoch           `protobuf:"bytes,21,opt,name=volume,proto3" json:"volume,omitempty"`    // an existing volume that becomes the LUN; no volume is created then
+	Snapshot      []byte                 `protobuf:"bytes,9,opt,name=snapshot,proto3" json:"snapshot,omitempty"`  // of which the volume is to be a clone, with the same size; size is 0 then
+	Disk          string                 `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`         // the ploop disk that it is to show (Node.disk)
+	Volume        *VolumeEpoch           `protobuf:"bytes,21,opt,name=volume,proto3" json:"volume,omitempty"`     // an existing volume that becomes the LUN; no volume is created then
+	Replaces      string                 `protobuf:"bytes,22,opt,name=replaces,proto3" json:"replaces,omitempty"` // with volume: an NBD export of it, which is deleted in the same step
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6852,6 +6861,13 @@ func (x *AddLun) GetVolume() *VolumeEpoch {
 		return x.Volume
 	}
 	return nil
+}
+
+func (x *AddLun) GetReplaces() string {
+	if x != nil {
+		return x.Replaces
+	}
+	return ""
 }
 
 type RemoveLun struct {
@@ -12595,10 +12611,11 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"6\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"N\n" +
 	"\bCreation\x12\x12\n" +
 	"\x04uuid\x18\x01 \x01(\fR\x04uuid\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xc7\x01\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12\x16\n" +
+	"\x06serial\x18\x03 \x01(\fR\x06serial\"\xc7\x01\n" +
 	"\tSetLabels\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bsnapshot\x18\x02 \x01(\fR\bsnapshot\x12:\n" +
@@ -12883,7 +12900,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\fDeleteTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12;\n" +
-	"\avolumes\x18\x03 \x03(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\avolumes\"\xe7\x02\n" +
+	"\avolumes\x18\x03 \x03(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\avolumes\"\x83\x03\n" +
 	"\x06AddLun\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -12898,7 +12915,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\acreated\x18\b \x01(\x03R\acreated\x12\x1a\n" +
 	"\bsnapshot\x18\t \x01(\fR\bsnapshot\x12\x12\n" +
 	"\x04disk\x18\x14 \x01(\tR\x04disk\x129\n" +
-	"\x06volume\x18\x15 \x01(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\x06volume\"\x8e\x01\n" +
+	"\x06volume\x18\x15 \x01(\v2!.pstorage.meta.fsm.v1.VolumeEpochR\x06volume\x12\x1a\n" +
+	"\breplaces\x18\x16 \x01(\tR\breplaces\"\x8e\x01\n" +
 	"\tRemoveLun\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
