@@ -19,6 +19,7 @@ type backupSelection struct {
 	filter Filter
 	seen   map[[2]string]bool // by path and snapshot ID
 	items  []*backupItem
+	closed map[string]string // names of the mirrors that are not primary, by volume
 }
 
 // selectBackups resolves names and labels. A name that cannot be resolved yields an item with an
@@ -36,6 +37,9 @@ func (c *Client) selectBackups(ctx context.Context, names, labels []string) ([]*
 		return nil, err
 	}
 	s.labels = views.Map(selectors, func(l *metapb.LabelSelector) fsm.Requirement { return fsm.Requirement{Key: l.Key, Value: l.Value} })
+	if s.closed, err = c.closedByMirrors(ctx); err != nil {
+		return nil, err
+	}
 	for _, name := range names {
 		switch err := s.addName(ctx, name); {
 		case CodeOf(err) == Unavailable || ctx.Err() != nil && err != nil:
@@ -75,11 +79,41 @@ func (s *backupSelection) addName(ctx context.Context, name string) (err error) 
 		return Errorf(Invalid, "it is a symbolic link; back up its target")
 	case f.GetDirectory():
 		return s.c.eachFile(ctx, path, ListOptions{Filter: s.filter, Recursive: true}, func(f *metapb.FileInfo) error {
-			s.add(f, nil)
+			if err := s.checkPrimary(f); err != nil { // the other site backs it up
+				s.c.notify(Warning, "%s is not backed up: %v", f.GetPath()[1:], err)
+			} else {
+				s.add(f, nil)
+			}
 			return nil
 		})
+	case snapshot == nil:
+		if err := s.checkPrimary(f); err != nil {
+			return err
+		}
 	}
 	s.add(f, snapshot)
+	return nil
+}
+
+// closedByMirrors returns the volumes of the mirrors that are not primary, with their mirrors.
+func (c *Client) closedByMirrors(ctx context.Context) (map[string]string, error) {
+	mirrors, err := c.Mirrors(ctx)
+	closed := map[string]string{}
+	for _, m := range mirrors {
+		for _, volume := range m.Volumes {
+			if m.Role != "primary" {
+				closed[volume] = m.Name
+			}
+		}
+	}
+	return closed, err
+}
+
+// checkPrimary fails for a selected volume of which only its mirror can take snapshots.
+func (s *backupSelection) checkPrimary(f *metapb.FileInfo) error {
+	if mirror := s.closed[f.GetPath()[1:]]; mirror != "" && s.labels.Matches(f.GetLabels()) {
+		return Errorf(Refused, "its mirror %s is not primary at this site; back it up at the primary site, or back up a snapshot of it", mirror)
+	}
 	return nil
 }
 

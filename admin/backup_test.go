@@ -24,7 +24,9 @@ import (
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
 	"pstorage/blockstore/blocktest"
+	"pstorage/meta/client"
 	"pstorage/meta/metapb"
+	"pstorage/meta/mirrorpb"
 )
 
 // hookedStore lets a test fail or delay the requests for packs.
@@ -264,6 +266,38 @@ func TestAFailingVolumeDoesNotLoseTheOtherBackups(t *testing.T) {
 	}
 	_, err = c.CreateBackups(ctx, r, []string{""}, admin.CreateBackupOptions{})
 	wantError(t, err, admin.Invalid, "a volume name is required")
+}
+
+// asSecondary returns a client to which a volume appears as part of a secondary mirror.
+func asSecondary(t *testing.T, cluster *admintest.Cluster, volume string) (*admin.Client, *[]string) {
+	intercept := func(ctx context.Context, method string, request, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
+		err := invoke(ctx, method, request, reply, cc, o...)
+		if list, is := reply.(*mirrorpb.ListMirrorsReply); is {
+			list.Mirrors = []*mirrorpb.Status{{Mirror: &mirrorpb.Mirror{Name: "m", Role: mirrorpb.Role_SECONDARY},
+				Volumes: []*mirrorpb.Status_Volume{{Path: "/" + volume}}}}
+		}
+		return err
+	}
+	var notices []string
+	c := admin.New(admin.Config{Root: t.TempDir(), Notify: func(n admin.Notice) { notices = append(notices, n.String()) },
+		Dial: func(options ...client.Option) (*admin.Conn, error) {
+			return cluster.Dial(append(options, client.WithDialOptions(grpc.WithChainUnaryInterceptor(intercept)))...)
+		}})
+	t.Cleanup(func() { c.Close() })
+	return c, &notices
+}
+
+func TestADirectorySkipsTheVolumesOfASecondaryMirror(t *testing.T) {
+	cluster, primary := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ok(primary.CreateVolume(t.Context(), "local", smallVolume))
+	c, notices := asSecondary(t, cluster, "demo")
+	if b := backUp(t, c, r, "/"); b.Volume != "local" || b.GroupSize != 1 {
+		t.Errorf("%+v", b)
+	}
+	wantNotice(t, *notices, "demo is not backed up")
+	_, err := c.CreateBackups(t.Context(), r, []string{"demo"}, admin.CreateBackupOptions{})
+	wantError(t, err, admin.Refused, "back it up at the primary site")
 }
 
 func TestTwoClustersShareARepositoryAndAVolumeName(t *testing.T) {
