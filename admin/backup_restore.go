@@ -123,10 +123,17 @@ func (run *restoreRun) restore(ctx context.Context) (existed bool, err error) {
 	if run.blocks, err = run.BlockClient(); err != nil {
 		return false, err
 	}
-	if err = errors.Join(run.fill(ctx, f), run.blocks.Close()); err != nil {
+	if err = errors.Join(run.fill(ctx, f), run.blocks.Close()); err != nil && !run.isComplete(ctx, f) {
 		return false, run.explainIncomplete(backupError(err))
 	}
 	return false, run.dropFinalSnapshot(ctx)
+}
+
+// isComplete reports whether the restore into a volume is known to have ended. Another command may
+// have completed it while this one waited for the volume.
+func (run *restoreRun) isComplete(ctx context.Context, was *metapb.FileInfo) bool {
+	f, err := run.lookup(ctx, run.path)
+	return err == nil && f.GetId() == was.GetId() && f.GetIncoming() == nil
 }
 
 func (run *restoreRun) explainIncomplete(err error) error {
