@@ -48,11 +48,23 @@ func (rec *recovery) restoreAccess(ctx context.Context, b *repo.Backup, m backup
 		return rec.restoreLUN(ctx, b, rec.p.targets[m.Target.IQN], m.Disk)
 	}
 	existing, err := rec.NBDExports(ctx)
-	if err != nil || !slices.ContainsFunc(existing, func(e views.NBDExport) bool { return e.Name == guardName(b) }) {
-		return err // without a guard, an earlier run has restored the exports
+	if err != nil {
+		return err
 	}
-	for _, e := range m.Exports {
-		if slices.ContainsFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name && x.Of() == b.Volume }) {
+	existing = slices.DeleteFunc(existing, func(e views.NBDExport) bool { return e.Of() != b.Volume })
+	if len(existing) == 0 {
+		rec.notify(Warning, "%s was restored earlier and has no NBD export, so the access restrictions of the original do not apply", b.Volume)
+	}
+	if !slices.ContainsFunc(existing, func(e views.NBDExport) bool { return e.Name == guardName(b) }) {
+		return nil // an earlier run has restored the exports, or was not asked to
+	}
+	exports := slices.DeleteFunc(slices.Clone(m.Exports), func(e exportRecord) bool { return rec.p.exports[e.Name] != b.Volume })
+	if len(exports) == 0 {
+		rec.inform("the exports of %s belong to newer volumes; to access it, remove the export %s", b.Volume, guardName(b))
+		return nil
+	}
+	for _, e := range exports {
+		if slices.ContainsFunc(existing, func(x views.NBDExport) bool { return x.Name == e.Name }) {
 			continue
 		}
 		export := &metapb.Export{Name: e.Name, Path: NamespacePath(b.Volume), Address: e.Address, ReadOnly: e.ReadOnly, Hosts: e.Hosts, Clients: e.Clients}

@@ -197,7 +197,7 @@ func (run *backupRun) source(ctx context.Context, it *backupItem, device block.D
 	}
 	s.Description = repo.Description{Volume: it.name, Snapshot: repo.ID(it.snapshot.GetId()),
 		Created: time.Unix(it.snapshot.GetCreatedUnix(), 0).UTC(), Group: it.group, GroupSize: it.groupSize}
-	s.Metadata, err = run.describer.describe(ctx, it.file, it.snapshot)
+	s.Metadata, err = run.describer.describe(ctx, it.file, it.snapshot, it.taken)
 	return s, err
 }
 

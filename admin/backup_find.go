@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// latestBackup stands for the backup of a volume that was made last.
+	// latestBackup stands for the backup that has the most recent state of a volume.
 	latestBackup = "latest"
 	// minIDPrefix is the length of the shortest abbreviation of an ID.
 	minIDPrefix = 4
@@ -109,10 +109,12 @@ func (r *Repository) withID(ctx context.Context, volume, prefix string) (matches
 	return matches, nil
 }
 
-// latest returns the backup of a volume that was made last. It neither falls back to an earlier
-// backup if that one is damaged, nor chooses between unrelated volumes of different clusters.
+// latest returns the backup of a volume that was made last, unless that one is of an older snapshot
+// than another. It neither falls back to an earlier backup if the latest is damaged, nor chooses
+// between unrelated volumes of different clusters.
 func (r *Repository) latest(ctx context.Context, volume, cluster string) (latest *repo.Backup, _ error) {
 	var seen []views.Backup
+	settled := false // a backup has taken its own snapshot, so those before it have no newer data
 	for b, err := range r.repo.Backups(ctx, volume) {
 		if err != nil {
 			return nil, backupError(err)
@@ -121,9 +123,13 @@ func (r *Repository) latest(ctx context.Context, volume, cluster string) (latest
 			return nil, Errorf(Damaged, "the latest backup of %s is damaged (%w); specify an earlier one as %s@ID", volume, b.Err, volume)
 		}
 		if view := backupView(b); b.Err == nil && isFromCluster(view, cluster) {
-			latest, seen = cmp.Or(latest, b), append(seen, view)
+			if latest == nil || predates(latest, b) {
+				latest = b
+			}
+			m, _ := metadataOf(b) // without metadata, only the order of the backups counts
+			seen, settled = append(seen, view), settled || !m.Existing
 		}
-		if len(seen) == ambiguityWindow {
+		if settled && len(seen) >= ambiguityWindow {
 			break
 		}
 	}

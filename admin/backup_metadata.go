@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -33,6 +34,8 @@ type backupMetadata struct {
 	// give the UUID of a deleted snapshot to another one.
 	File  uint64 `json:"file"`
 	Layer uint32 `json:"layer"`
+	// Existing is set if the backup did not take its snapshot, which can therefore be of any age.
+	Existing bool `json:"existing_snapshot,omitempty"`
 
 	UUID             string            `json:"uuid"`
 	Serial           string            `json:"serial,omitempty"`     // by which initiators identify the disk, as a UUID
@@ -102,6 +105,15 @@ func metadataOf(b *repo.Backup) (backupMetadata, error) {
 	return m, nil
 }
 
+// predates reports whether a has an earlier state of the same volume than b, whichever backup was
+// made first. Dates alone do not decide, because they have whole seconds and a clock can be wrong.
+func predates(a, b *repo.Backup) bool {
+	x, _ := metadataOf(a) // without metadata, the order is unknown
+	y, _ := metadataOf(b)
+	return x.UUID != "" && x.UUID == y.UUID && x.ClusterID == y.ClusterID && !a.Created.After(b.Created) &&
+		cmp.Or(cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer)) < 0
+}
+
 // backupName returns the name of a backup on the command line.
 func backupName(b *repo.Backup) string { return views.Backup{ID: b.ID.String(), Volume: b.Volume}.At() }
 
@@ -157,11 +169,11 @@ func (c *Client) newDescriber(ctx context.Context, schedule string) (*describer,
 }
 
 // describe returns the metadata for the backup of a snapshot of a volume.
-func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.Snapshot) (_ json.RawMessage, err error) {
+func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.Snapshot, taken bool) (_ json.RawMessage, err error) {
 	m, view := d.common, views.NewVolume(f)
 	m.File, m.Layer, m.Length, m.Disk = s.GetFile(), s.GetLayer(), s.GetSize(), f.GetDisk()
 	m.UUID, m.Labels, m.SnapshotSchedule = view.UUID, view.Labels, view.Schedule
-	m.Serial = f.SerialNumber(d.cluster).String()
+	m.Serial, m.Existing = f.SerialNumber(d.cluster).String(), !taken
 	m.Attributes, m.Effective = attr.ValuesOf(f.GetOwn()), attr.ValuesOf(f.GetEffective())
 	for dir := path.Dir(f.GetPath()); len(dir) > 1; dir = path.Dir(dir) {
 		record, err := d.directory(ctx, dir)

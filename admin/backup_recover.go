@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +24,9 @@ type RestoreAllPlan struct {
 
 	r       *Repository
 	chosen  []*repo.Backup           // one for each volume, by name
-	newest  map[string]*repo.Backup  // by volume; it has the most recent access restrictions
+	newest  map[string]*repo.Backup  // by volume; it has the most recent data
+	last    map[string]*repo.Backup  // by volume; it was made last, and has the most recent access restrictions
+	exports map[string]string        // the volume that had an export last, by the export's name
 	targets map[string]*targetRecord // the most recent record, by IQN
 	damaged int                      // backups whose volume and cluster are unknown
 }
@@ -57,6 +61,7 @@ func (r *Repository) PlanRestoreAll(ctx context.Context, cluster string, latest 
 	slices.SortFunc(all, compareBackups)
 	p.choose(all, latest)
 	p.findTargets()
+	p.findExports()
 	return p, nil
 }
 
@@ -67,13 +72,16 @@ func (p *RestoreAllPlan) warn(format string, args ...any) {
 // choose selects the backups from a list that compareBackups has sorted.
 func (p *RestoreAllPlan) choose(all []*repo.Backup, latest bool) {
 	groups, chosen := map[repo.ID][]*repo.Backup{}, map[string]*repo.Backup{}
+	p.last = map[string]*repo.Backup{}
 	for _, b := range all {
-		groups[b.Group], p.newest[b.Volume] = append(groups[b.Group], b), b
+		groups[b.Group], p.last[b.Volume] = append(groups[b.Group], b), b
+		p.newest[b.Volume] = newer(p.newest[b.Volume], b)
 	}
 	p.dropFormerNames()
+	p.dropReplacedPaths()
 	for _, b := range all {
 		if newest := p.newest[b.Volume]; newest != nil && len(groups[b.Group]) >= b.GroupSize && volumeUUID(b) == volumeUUID(newest) {
-			chosen[b.Volume] = b
+			chosen[b.Volume] = newer(chosen[b.Volume], b)
 		}
 	}
 	var older []string
@@ -93,6 +101,15 @@ func (p *RestoreAllPlan) choose(all []*repo.Backup, latest bool) {
 	p.warnOfSplitGroups(groups, chosen)
 }
 
+// newer returns the backup that was made later, unless it is of an older snapshot. earlier may be
+// nil.
+func newer(earlier, later *repo.Backup) *repo.Backup {
+	if earlier != nil && predates(later, earlier) {
+		return earlier
+	}
+	return later
+}
+
 func volumeUUID(b *repo.Backup) string { return backupView(b).VolumeUUID }
 
 // dropFormerNames keeps only the last name of a volume that was renamed.
@@ -100,7 +117,7 @@ func (p *RestoreAllPlan) dropFormerNames() {
 	current := map[string]*repo.Backup{} // by UUID
 	for _, b := range slices.Backward(p.newestByDate()) {
 		id := volumeUUID(b)
-		if later := current[id]; later != nil && later.Created.After(b.Created) {
+		if later := current[id]; later != nil && (later.Created.After(b.Created) || predates(b, later)) {
 			p.warn("%s is not restored, because it was renamed to %s", b.Volume, later.Volume)
 			delete(p.newest, b.Volume)
 		} else if id != "" {
@@ -109,10 +126,35 @@ func (p *RestoreAllPlan) dropFormerNames() {
 	}
 }
 
+// dropReplacedPaths resolves the conflicts between a volume and a directory that had the same name
+// at different times, in favor of the newer backup.
+func (p *RestoreAllPlan) dropReplacedPaths() {
+	volumes, directories := map[string]bool{}, map[string]bool{}
+	for _, b := range slices.Backward(p.newestByDate()) {
+		var above []string
+		for dir := path.Dir(b.Volume); dir != "." && dir != "/"; dir = path.Dir(dir) {
+			above = append(above, dir)
+		}
+		if directories[b.Volume] || slices.ContainsFunc(above, func(dir string) bool { return volumes[dir] }) {
+			p.warn("%s is not restored, because its path conflicts with a newer volume; restore it separately with --to", b.Volume)
+			delete(p.newest, b.Volume)
+			continue
+		}
+		volumes[b.Volume] = true
+		for _, dir := range above {
+			directories[dir] = true
+		}
+	}
+}
+
 // newestByDate returns the newest backup of each volume, the oldest of them first.
 func (p *RestoreAllPlan) newestByDate() []*repo.Backup {
 	list := slices.SortedFunc(maps.Values(p.newest), compareBackups)
-	slices.SortStableFunc(list, func(a, b *repo.Backup) int { return a.Created.Compare(b.Created) })
+	slices.SortStableFunc(list, func(a, b *repo.Backup) int {
+		x, _ := metadataOf(a) // the plan has only backups with valid metadata
+		y, _ := metadataOf(b)
+		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(x.File, y.File), cmp.Compare(x.Layer, y.Layer))
+	})
 	return list
 }
 
@@ -141,7 +183,7 @@ func (p *RestoreAllPlan) warnOfSplitGroups(groups map[repo.ID][]*repo.Backup, ch
 // findTargets finds the most recent record of each target, and warns of LUNs that will be missing.
 func (p *RestoreAllPlan) findTargets() {
 	for _, b := range p.newestByDate() {
-		if m, _ := metadataOf(b); m.Target != nil { // the plan has only backups with valid metadata
+		if m, _ := metadataOf(p.last[b.Volume]); m.Target != nil { // the plan has only backups with valid metadata
 			p.targets[m.Target.IQN] = m.Target
 		}
 	}
@@ -149,6 +191,22 @@ func (p *RestoreAllPlan) findTargets() {
 		for _, l := range p.targets[iqn].LUNs {
 			if p.newest[strings.TrimPrefix(l.Path, "/")] == nil {
 				p.warn("LUN %d of target %s has no backup", l.Number, iqn)
+			}
+		}
+	}
+}
+
+// findExports gives each export to the volume that had it last. Otherwise its clients could get the
+// old data of a deleted volume.
+func (p *RestoreAllPlan) findExports() {
+	p.exports = map[string]string{}
+	for _, b := range slices.Backward(p.newestByDate()) {
+		m, _ := metadataOf(p.last[b.Volume]) // the plan has only backups with valid metadata
+		for _, e := range m.Exports {
+			if owner, taken := p.exports[e.Name]; taken {
+				p.warn("%s does not get its export %s, which was later used for %s", b.Volume, e.Name, owner)
+			} else {
+				p.exports[e.Name] = b.Volume
 			}
 		}
 	}
@@ -225,7 +283,7 @@ func (rec *recovery) restoreVolume(ctx context.Context, b *repo.Backup, index in
 	if err != nil {
 		return false, err
 	}
-	access, err := metadataOf(rec.p.newest[b.Volume])
+	access, err := metadataOf(rec.p.last[b.Volume])
 	if err != nil {
 		return false, err
 	}

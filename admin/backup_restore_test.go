@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -102,6 +103,70 @@ func TestAFileOfAMountKeepsItsLength(t *testing.T) {
 	}
 }
 
+func TestABackupOfAnOldSnapshotIsNotTheLatest(t *testing.T) {
+	_, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	writeBlock(t, c, "demo", 0, 1)
+	ok(c.TakeSnapshots(ctx, []string{"demo"}, admin.SnapshotOptions{Name: "old"}))
+	writeBlock(t, c, "demo", 0, 2)
+	current := backUp(t, c, r, "demo")
+	backUp(t, c, r, "demo@old")
+	if !bytes.Equal(contentsOfBackup(t, r, "demo"), contentsOf(t, c, "demo")) {
+		t.Error("the latest backup has old data")
+	}
+	for _, latest := range []bool{false, true} {
+		if chosen := ok(r.PlanRestoreAll(ctx, "", latest)).Backups(); len(chosen) != 1 || chosen[0].ID != current.ID {
+			t.Errorf("chose %+v, want %s", chosen, current.ID)
+		}
+	}
+}
+
+// racingMeta runs a function after the first creation of a volume.
+type racingMeta struct {
+	metapb.MetaClient
+	created func()
+}
+
+func (m racingMeta) Create(ctx context.Context, r *metapb.CreateRequest, _ ...grpc.CallOption) (*metapb.FileInfo, error) {
+	defer m.created()
+	return m.MetaClient.Create(ctx, r)
+}
+
+func TestARestoreThatAnotherHasCompletedSucceeds(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx, o := t.Context(), admin.RestoreOptions{To: "copy"}
+	writeBlock(t, c, "demo", 0, 1)
+	backUp(t, c, r, "demo")
+	overtake := sync.OnceFunc(func() { ok(c.RestoreBackup(ctx, r, "demo", o)) })
+	ok(cluster.NewClient(func(conn *admin.Conn) { conn.Meta = racingMeta{conn.Meta, overtake} }).RestoreBackup(ctx, r, "demo", o))
+	wantBlock(t, c, "copy", 0, 1)
+}
+
+func TestAReusedPathOrExportBelongsToTheNewerVolume(t *testing.T) {
+	_, lost := withVolume(t, 1)
+	r, _ := newRepository(t)
+	ctx := t.Context()
+	ok(lost.CreateVolume(ctx, "vm", smallVolume))
+	ok(lost.ExportNBD(ctx, "demo", admin.NBDExportOptions{Name: "db"}))
+	backUp(t, lost, r, "demo", "vm")
+	ok(lost.UnexportNBD(ctx, "db"))
+	check(lost.RenameVolume(ctx, "vm", "unused"))
+	ok(lost.CreateDirectory(ctx, "vm", nil))
+	ok(lost.CreateVolume(ctx, "vm/disk", smallVolume))
+	ok(lost.ExportNBD(ctx, "vm/disk", admin.NBDExportOptions{Name: "db"}))
+	backUp(t, lost, r, "vm")
+
+	c, plan := admintest.Start(t, 1).Admin, ok(r.PlanRestoreAll(ctx, "", false))
+	wantNotice(t, plan.Warnings, "vm is not restored")
+	wantNotice(t, plan.Warnings, "demo does not get its export db")
+	ok(c.RestoreAll(ctx, plan, admin.RestoreAllOptions{}))
+	if e := ok(c.NBDExports(ctx)); len(e) != 2 || e[0].Name != "db" || e[0].Volume != "vm/disk" || e[1].Volume != "demo" || len(e[1].Clients) != 1 {
+		t.Errorf("exports: %+v", e)
+	}
+}
+
 const (
 	lunVolume = "iscsi/t/1"
 	initiator = "iqn.2026-01.example:host"
@@ -158,6 +223,7 @@ func TestALostClusterIsRestored(t *testing.T) {
 	if slices.ContainsFunc(again, func(r views.Restored) bool { return !r.Existed }) || len(ok(c.NBDExports(ctx))) > 0 {
 		t.Errorf("a repeated restore has changed the cluster: %+v", again)
 	}
+	wantNotice(t, cluster.Notices(), "prod/db was restored earlier and has no NBD export")
 }
 
 func serialNumber(t *testing.T, c *admin.Client, volume string) uuid.UUID {
