@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// holdTries is how often an operation opens idle volumes. Other clients may open and close them
-	// meanwhile.
+	// holdTries is how often an operation tries to open idle volumes without gaining one. Other
+	// clients may open and close them meanwhile.
 	holdTries = 4
 	// holdTimeout limits the opening of one volume, as another client may have opened it by now.
 	holdTimeout = 10 * time.Second
@@ -28,18 +28,23 @@ var errContended = errors.New("other clients keep opening and closing the volume
 type holder struct {
 	c       *Client
 	clients []*blockstore.Client
-	wanted  func() // called when another client needs one of the volumes; may be nil
+	opened  map[string]bool // by path
+	wanted  func()          // called when another client needs one of the volumes; may be nil
 }
 
-// do repeats a request that fails because volumes are idle, after it has opened them.
+// do repeats a request that fails because volumes are idle, after it has opened them. The
+// clients of a large group may close one volume after the other, so that can take many rounds.
 func (h *holder) do(ctx context.Context, request func() error) error {
-	for range holdTries {
+	for tries := 0; tries < holdTries; {
 		err := request()
 		idle := idleVolumes(err)
 		if len(idle) == 0 {
 			return err
 		}
-		err = h.open(ctx, idle)
+		before := len(h.opened)
+		if err = h.open(ctx, idle); len(h.opened) == before {
+			tries++
+		}
 		if taken := status.Code(err) == codes.Unavailable || errors.Is(err, context.DeadlineExceeded); err != nil && !taken {
 			return err
 		}
@@ -53,6 +58,9 @@ func (h *holder) open(ctx context.Context, paths []string) error {
 		return err
 	}
 	h.clients = append(h.clients, client)
+	if h.opened == nil {
+		h.opened = map[string]bool{}
+	}
 	for _, path := range paths {
 		opening, cancel := context.WithTimeout(ctx, holdTimeout)
 		volume, err := client.Open(opening, path, blockstore.OpenOptions{ReadOnly: true})
@@ -60,6 +68,7 @@ func (h *holder) open(ctx context.Context, paths []string) error {
 		if err != nil {
 			return err
 		}
+		h.opened[path] = true
 		if h.wanted != nil {
 			volume.OnWanted(h.wanted)
 		}
@@ -72,7 +81,7 @@ func (h *holder) release() (err error) {
 	for _, client := range h.clients {
 		err = errors.Join(err, client.Close())
 	}
-	h.clients = nil
+	h.clients, h.opened = nil, nil
 	return err
 }
 

@@ -2,6 +2,8 @@ package admin_test
 
 import (
 	"context"
+	"io"
+	"strconv"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -47,6 +49,28 @@ func TestAGroupOfUsedAndIdleVolumesIsTaken(t *testing.T) {
 	}
 	if v := ok(c.Volume(ctx, "db/idle")); v.Holder != "" || !v.Clean {
 		t.Errorf("it is not released: %+v", v)
+	}
+}
+
+func TestAGroupIsTakenWhileItsVolumesAreClosedOneByOne(t *testing.T) {
+	cluster, c := withVolume(t, 1)
+	names, users := []string{"demo"}, make(chan io.Closer, 6)
+	for i := range cap(users) {
+		name := "v" + strconv.Itoa(i)
+		ok(c.CreateVolume(t.Context(), name, smallVolume))
+		_, user := openVolume(t, cluster.NewClient(nil), name)
+		names = append(names, name)
+		users <- user
+	}
+	close(users)
+	taker := beforeOpen(cluster, func() error {
+		if user, more := <-users; more {
+			return user.Close()
+		}
+		return nil
+	})
+	if taken := ok(taker.TakeSnapshots(t.Context(), names, admin.SnapshotOptions{})); len(taken) != len(names) {
+		t.Errorf("%+v", taken)
 	}
 }
 
