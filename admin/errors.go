@@ -81,7 +81,9 @@ func (c *Client) unavailableReason(said string) string {
 // serverMessage returns the message of a server's error with sizes in units. It drops the trailing
 // sentinel of an invalid argument, which the error's code already conveys.
 func serverMessage(err error) string {
-	return size.InText(strings.TrimSuffix(status.Convert(err).Message(), ": "+fsm.ErrInvalid.Error()))
+	s := status.Convert(err)
+	message := strings.Replace(s.Message(), "rpc error: code = "+s.Code().String()+" desc = ", "", 1) // if err wraps the status
+	return size.InText(strings.TrimSuffix(message, ": "+fsm.ErrInvalid.Error()))
 }
 
 // stripSubject removes the subject from a server's message.

@@ -84,6 +84,7 @@ func TestASnapshotDoesNotFightForAVolume(t *testing.T) {
 	}
 	wantError(t, take(func() error { return inUse }), admin.Unavailable, "keep opening and closing")
 	wantError(t, take(func() error { return status.Error(codes.NotFound, "/demo: no such file or directory") }), admin.NotFound, "demo")
+	wantError(t, take(func() error { return status.Error(codes.FailedPrecondition, "it is closed") }), admin.Refused, "/demo: it is closed")
 	check(take(func() error {
 		_, user := openVolume(t, other, "demo")
 		t.Cleanup(func() { user.Close() })
