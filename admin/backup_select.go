@@ -101,7 +101,7 @@ func (c *Client) closedByMirrors(ctx context.Context) (map[string]string, error)
 	closed := map[string]string{}
 	for _, m := range mirrors {
 		for _, volume := range m.Volumes {
-			if m.Role != "primary" {
+			if m.Role != views.MirrorPrimary {
 				closed[volume] = m.Name
 			}
 		}
