@@ -14,6 +14,10 @@ import (
 // ErrIncomplete means that Promote must be repeated when the peer has sent its last writes.
 var ErrIncomplete = errors.New("the peer has not sent its last writes yet")
 
+// ErrNoConflict means that Resync would give up writes that the peer is going to receive.
+var ErrNoConflict = refusef("the peer has not taken over, so there is no split brain; use mirror sync to send the last writes, " +
+	"or mirror promote to undo the demotion")
+
 // Demote closes a primary's volumes to users, and takes the final point. The mirror's job sends it.
 func (s *Site) Demote(ctx context.Context, id []byte) error {
 	if err := s.finishPromotion(ctx, id); err != nil {
@@ -23,7 +27,14 @@ func (s *Site) Demote(ctx context.Context, id []byte) error {
 		if st.Mirror.Role != mirrorpb.Role_PRIMARY {
 			return nil
 		}
-		return s.stepIdle(ctx, st, &mirrorpb.Change{Step: &mirrorpb.Change_Demote{Demote: NewID()}})
+		err := s.settle(ctx, st)
+		if status.Code(err) == codes.FailedPrecondition {
+			return refusef("%s; stop the clients of the mirror's volumes first", Message(err))
+		}
+		if err != nil {
+			return err
+		}
+		return s.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_Demote{Demote: NewID()}})
 	})
 }
 
@@ -93,7 +104,25 @@ func (s *Site) Resync(ctx context.Context, id []byte) error {
 		case mirrorpb.Role_SECONDARY:
 			return nil
 		}
+		if err := s.checkConflict(ctx, st.Mirror); err != nil {
+			return err
+		}
 		return s.step(ctx, st.Mirror, &mirrorpb.Change{Step: &mirrorpb.Change_Consent{Consent: &mirrorpb.Change_Empty{}}})
+	})
+}
+
+// checkConflict fails unless the peer leads, or may have writes of its own. Consent stops a demoted
+// site from sending, so in a planned failover the peer would be promoted without the last writes.
+func (s *Site) checkConflict(ctx context.Context, m *mirrorpb.Mirror) error {
+	if m.Consent || m.Standoff != mirrorpb.Standoff_NONE {
+		return nil
+	}
+	return s.callPeerOf(ctx, m, func(l *link) error {
+		peer, err := l.describe(ctx, m)
+		if undecided := peer.GetComparing() && !peer.Consent; err != nil || undecided || standoff(m, peer) != mirrorpb.Standoff_NONE {
+			return err
+		}
+		return ErrNoConflict
 	})
 }
 

@@ -3,6 +3,7 @@ package mirror
 import (
 	"bytes"
 	"crypto/sha256"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"pstorage/backup/mirror"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/meta/mirrorpb"
@@ -248,7 +250,11 @@ func (h *history) converge() {
 		loser.must(loser.Demote(ctx, h.id))
 		h.check()
 		h.consented[loser] = true
-		loser.must(loser.Resync(ctx, h.id))
+		err := loser.Resync(ctx, h.id)
+		if errors.Is(err, mirror.ErrNoConflict) {
+			err = loser.sync(h.id)
+		}
+		loser.must(err)
 	}
 	winner.must(winner.Promote(ctx, h.id, false))
 	h.check()

@@ -3,6 +3,7 @@ package mirror
 import (
 	"bytes"
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"testing"
@@ -102,6 +103,37 @@ func TestAnUnchangedOldPrimaryRejoinsWithoutConsent(t *testing.T) {
 	if m.Role != mirrorpb.Role_SECONDARY || m.Received.GetTotal() > 8*kib ||
 		!bytes.Equal(east.readSnapshot("db", mirrorpb.SnapshotName(m.Base.Id)), west.read("db")) {
 		t.Errorf("%v", m)
+	}
+}
+
+func TestAResyncCannotDropTheLastWritesOfAPlannedFailover(t *testing.T) {
+	t.Parallel()
+	east, west := pairedSites(t)
+	id, data := east.createMirror("m", mib, "db"), blocktest.Bytes(1, mib)
+	east.must(east.sync(id))
+	east.write("db", 0, data)
+	east.must(east.Demote(t.Context(), id))
+	if err := east.Resync(t.Context(), id); !errors.Is(err, mirror.ErrNoConflict) {
+		t.Errorf("resync: %v", err)
+	}
+	east.must(east.sync(id))
+	west.must(west.Promote(t.Context(), id, false))
+	if !bytes.Equal(west.read("db"), data) {
+		t.Error("the new primary lacks the last writes")
+	}
+}
+
+func TestAVolumeInUsePreventsADemotion(t *testing.T) {
+	t.Parallel()
+	east, _ := pairedSites(t)
+	id := east.createMirror("m", mib, "db")
+	east.must(east.use("db", func(block.Device) {
+		if err := east.Demote(t.Context(), id); err == nil || !strings.Contains(err.Error(), "stop the clients") {
+			t.Errorf("demote: %v", err)
+		}
+	}))
+	if role := east.record(id).Role; role != mirrorpb.Role_PRIMARY {
+		t.Errorf("the role is %v", role)
 	}
 }
 
