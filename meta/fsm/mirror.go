@@ -200,8 +200,10 @@ func (s *mirrorStep) newMirror(id []byte, c *mirrorpb.Change_Create) (*mirrorpb.
 	}
 	all := s.mirrorList()
 	switch {
-	case len(id) != mirrorpb.IDSize || len(c.Paths) == 0 || len(c.Paths) > MaxMirrorVolumes:
-		return nil, fmt.Errorf("a mirror needs an ID and 1 to %d volumes: %w", MaxMirrorVolumes, ErrInvalid)
+	case len(id) != mirrorpb.IDSize:
+		return nil, fmt.Errorf("the ID of the mirror is malformed: %w", ErrInvalid)
+	case len(c.Paths) == 0 || len(c.Paths) > MaxMirrorVolumes:
+		return nil, fmt.Errorf("a mirror can have 1 to %d volumes, not %d: %w", MaxMirrorVolumes, len(c.Paths), ErrInvalid)
 	case !s.peer(c.Peer).GetPaired():
 		return nil, fmt.Errorf("%s: %w", shorten(c.Peer), ErrUnknownPeer)
 	case slices.ContainsFunc(all, func(m *mirrorpb.Mirror) bool { return m.Name == c.Name }):

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
+	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 )
 
@@ -22,6 +23,9 @@ func confirmed(ctx context.Context, env *cmdutil.Env, name string, yes bool, que
 	return plan, err
 }
 
+// isSecondary tells a command that was run at the wrong site from one that had an effect.
+const isSecondary = "mirror %s is secondary at this site, and receives its data from %s"
+
 func demoteCommand(env *cmdutil.Env) *cobra.Command {
 	var wait admin.MirrorWait
 	cmd := &cobra.Command{
@@ -33,6 +37,9 @@ to undo the demotion.`,
 		Args:    cmdutil.Exactly("NAME"), ValidArgsFunction: completeMirror(env),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
 			m, err := env.Admin().DemoteMirror(ctx, args[0], wait)
+			if m.Role == views.MirrorSecondary {
+				return env.Result(m, err, isSecondary, m.Name, m.Peer)
+			}
 			return env.Result(m, err, "demoted mirror %s", m.Name)
 		}),
 	}
@@ -84,6 +91,9 @@ the last snapshot that both sites have.`,
 				return err
 			}
 			m, err := env.Admin().ResyncMirror(ctx, plan)
+			if plan.Mirror.Role == views.MirrorSecondary {
+				return env.Result(m, err, isSecondary, m.Name, m.Peer)
+			}
 			return env.Result(m, err, "mirror %s will be resynchronized from %s", m.Name, m.Peer)
 		}),
 	}

@@ -110,6 +110,8 @@ func TestFailoverAndFailbackByCommands(t *testing.T) {
 	west.expect("mirror clone shop drill", "drill/db")
 	west.verify("drill/db", first)
 	west.expect("mirror promote shop", "!east is primary")
+	west.expect("mirror demote shop", "^mirror shop is secondary at this site")
+	west.expect("mirror resync shop --yes", "^mirror shop is secondary at this site")
 
 	east.write(second)
 	west.expect("mirror promote shop --force", "!--yes")
