@@ -123,10 +123,20 @@ func TestAResyncCannotDropTheLastWritesOfAPlannedFailover(t *testing.T) {
 	}
 }
 
+// impatient tries only once to open a volume.
+type impatient struct{ mirror.Cluster }
+
+func (i impatient) Open(ctx context.Context, file uint64, ticket []byte, readOnly bool) (mirror.Volume, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	return i.Cluster.Open(ctx, file, ticket, readOnly)
+}
+
 func TestAVolumeInUsePreventsADemotion(t *testing.T) {
 	t.Parallel()
 	east, _ := pairedSites(t)
 	id := east.createMirror("m", mib, "db")
+	east.Cluster = impatient{east.real}
 	east.must(east.use("db", func(block.Device) {
 		if err := east.Demote(t.Context(), id); err == nil || !strings.Contains(err.Error(), "stop the clients") {
 			t.Errorf("demote: %v", err)
