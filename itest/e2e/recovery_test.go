@@ -337,6 +337,8 @@ var runbookTests = map[string][]string{
 	"Low space":                                 {"TestRunbookFullDisk", "TestDisksFillInTurn", "TestRunbookFullCluster"},
 	"Read cache is down":                        {"TestAnSSDThatFailsCostsTheCacheAndNothingElse"},
 	"Resource failed over or is not served":     {"TestWhatWorksNowhereIsBrokenUntilItIsCleanedUp"},
+	"Backup failed or is late":                  {"TestAScheduledBackupSurvivesLeaderChanges", "TestMissedRunsCollapseIntoOneAndAreLate"},
+	"Mirror is not replicating":                 {"TestFailoverAndFailbackByCommands", "TestAMirrorLagsAfterTwoIntervalsAndAMargin"},
 	"Clock skew":                                {"TestStoppedLeaderStopsNoWriter"},
 	"Daemon or command is refused":              {"TestADiskThatIsNotMountedIsAskedFor"},
 	"Restart after a power outage":              {"TestRunbookColdStartInAnyOrder", "TestKilledClusterHasEveryAcknowledgedWrite"},
@@ -362,7 +364,7 @@ func TestRunbookNamesWhatExists(t *testing.T) {
 	sources, err := filepath.Glob("*_test.go")
 	must(t, err)
 	// tests that need virtual time, or servers that answer as the test says
-	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go", "../../blockstore/cache/*_test.go"} {
+	for _, others := range []string{"../../meta/*/*_test.go", "../sim/*_test.go", "monitoring/*_test.go", "mirror/*_test.go", "../../blockstore/cache/*_test.go"} {
 		more, err := filepath.Glob(others)
 		must(t, err)
 		sources = append(sources, more...)
