@@ -123,15 +123,17 @@ func (c *servers) awaitCommitted(i int) {
 	})
 }
 
-// refusal returns the answer to a request while there is no leader.
-func (c *servers) refusal() string {
-	ctx, cancel := context.WithTimeout(c.t.Context(), 200*time.Millisecond)
-	defer cancel()
-	_, err := c.client().List(ctx, &metapb.ListRequest{Path: "/"})
-	if err == nil {
-		return ""
-	}
-	return err.Error()
+// awaitRefusal waits until a server refuses requests because it has forgotten changes. It asks each
+// server itself, since a client reports only the answer that came last before its timeout.
+func (c *servers) awaitRefusal() {
+	c.t.Helper()
+	m, ctx := c.client(), within(c.t)
+	await(c.t, "they say why", func() bool {
+		return slices.ContainsFunc(c.addresses(), func(address string) bool {
+			_, err := metapb.NewMetaClient(m.At(address)).List(ctx, &metapb.ListRequest{Path: "/"})
+			return err != nil && strings.Contains(err.Error(), "as if its directory had been restored from a backup")
+		})
+	})
 }
 
 func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
@@ -140,8 +142,7 @@ func TestAMajorityThatHasForgottenWaitsForWhoeverKnowsMore(t *testing.T) {
 	c.start(1)
 	c.start(2)
 	w.says(c)
-	const why = "as if its directory had been restored from a backup"
-	await(t, "the change is missed", func() bool { return strings.Contains(c.refusal(), why) })
+	c.awaitRefusal()
 	time.Sleep(3 * electionTimeout) // an election would have been over by then
 	for _, s := range c.up() {
 		if s.node.raft.State() == raft.Leader {
@@ -165,9 +166,7 @@ func TestWhoKnowsMoreKeepsIt(t *testing.T) {
 	c.create("/other")
 	c.start(0)
 	await(t, "nobody leads", func() bool { return !c.running[1].Leading() && !c.running[2].Leading() && !c.running[0].Leading() })
-	await(t, "they say why", func() bool {
-		return strings.Contains(c.refusal(), "as if its directory had been restored from a backup")
-	})
+	c.awaitRefusal()
 	c.keptPrecious(0)
 }
 
@@ -216,8 +215,6 @@ func TestNoSnapshotReplacesWhatAMemberKnowsBetter(t *testing.T) {
 		c.compact(i)
 	}
 	c.start(0)
-	await(t, "they say why", func() bool {
-		return strings.Contains(c.refusal(), "as if its directory had been restored from a backup")
-	})
+	c.awaitRefusal()
 	c.keptPrecious(0)
 }
