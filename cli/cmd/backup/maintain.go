@@ -55,8 +55,7 @@ func parseShare(text string) (float64, error) {
 }
 
 func runCheck(ctx context.Context, env *cmdutil.Env, r *admin.Repository, share float64) error {
-	p := newProgress(env)
-	result, err := r.Check(ctx, repo.CheckOptions{Sample: share, Progress: func(done, total int64) { p.report("verified", done, total) }})
+	result, err := r.Check(ctx, repo.CheckOptions{Sample: share, Progress: newProgress(env).packs})
 	if err := cmdutil.Show(env, result, err, print.BackupCheckText); err != nil {
 		return err
 	}

@@ -31,10 +31,14 @@ func (p *progress) volume(at admin.BackupProgress) {
 	if at.Count > 1 {
 		at.Volume += fmt.Sprintf(" (%d of %d)", at.Index+1, at.Count)
 	}
-	p.report(at.Volume, at.Position, at.Size)
+	p.report(at.Volume, at.Position, at.Size, amount)
 }
 
-func (p *progress) report(what string, done, total int64) {
+func (p *progress) packs(done, total int64) {
+	p.report("packs checked", done, total, func(n int64) string { return fmt.Sprint(n) })
+}
+
+func (p *progress) report(what string, done, total int64, format func(int64) string) {
 	interval := logInterval
 	if p.env.Interactive {
 		interval = terminalInterval
@@ -45,7 +49,7 @@ func (p *progress) report(what string, done, total int64) {
 		return
 	}
 	p.last = time.Now()
-	fmt.Fprintf(p.env.Err, "%s: %s of %s (%d%%)\n", views.Printable(what), amount(done), amount(total), int(100*float64(done)/float64(total)))
+	fmt.Fprintf(p.env.Err, "%s: %s of %s (%d%%)\n", views.Printable(what), format(done), format(total), int(100*float64(done)/float64(total)))
 }
 
 func amount(bytes int64) string { return size.Format(uint64(bytes)) }
