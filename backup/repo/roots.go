@@ -58,8 +58,11 @@ func (p *pruner) findRoots(ctx context.Context) (found roots, err error) {
 }
 
 // lock excludes other prunes, and returns the time by the store's clock. If two prunes start
-// together, at least one sees the other.
+// together, at least one sees the other. A dry run writes nothing, so it uses the local clock.
 func (p *pruner) lock(ctx context.Context) (now time.Time, unlock func(), err error) {
+	if p.options.DryRun {
+		return time.Now(), func() {}, nil
+	}
 	key := locksDir + newID().String()
 	if err := p.store.Delete(ctx, key); err != nil { // append-only credentials would leave the lock behind
 		return now, nil, err
@@ -216,6 +219,9 @@ func (p *pruner) loadPins(ctx context.Context, dir string) ([]pin, error) {
 	return pins, inParallel(ctx, parallelRequests, len(listed), func(ctx context.Context, i int) (err error) {
 		if !p.ignored[listed[i].key] {
 			pins[i], err = p.loadPin(ctx, listed[i])
+		}
+		if p.options.DryRun && errors.Is(err, objects.ErrNotFound) { // a prune has removed it
+			return nil
 		}
 		if errors.Is(err, ErrDamaged) {
 			return fmt.Errorf("%w; pruning is not safe until that object expires", err)
