@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -17,10 +19,14 @@ import (
 	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raftstore"
+	"pstorage/meta/retry"
 )
 
 // ErrUnknownNumber: no metadata server of the cluster has the number.
 var ErrUnknownNumber = errors.New("the cluster has no metadata server with this ID")
+
+// ErrNoQuorum means that too few metadata servers respond.
+var ErrNoQuorum = errors.New("too few of the other metadata servers respond")
 
 // AddressOf returns the address at which other metadata servers reach the one in a folder.
 func AddressOf(dir string) (string, error) {
@@ -75,22 +81,12 @@ func Move(ctx context.Context, dir, address string, reach ...client.Option) erro
 		if err := errors.Join(checkFixed(address), usable(address)); err != nil {
 			return err
 		}
-		servers, err := configured(dir)
+		others, err := othersOf(dir, id, reach)
 		if err != nil {
 			return err
 		}
-		others := readPeers(dir)
-		for _, s := range servers {
-			if a, err := nextPort(string(s.Address)); err == nil && s.ID != serverID(id.Node) && !slices.Contains(others, a) {
-				others = append(others, a)
-			}
-		}
-		if alone := len(servers) == 1 && servers[0].ID == serverID(id.Node); !alone {
-			prove, err := proveFrom(dir, id)
-			if err != nil {
-				return err
-			}
-			if err := agree(ctx, id, address, others, slices.Concat([]client.Option{prove}, reach)); err != nil {
+		if !others.none {
+			if err := others.agree(ctx, id, address); err != nil {
 				return fmt.Errorf("metadata server %d cannot move to %s: %w", id.Node, address, err)
 			}
 		}
@@ -99,13 +95,82 @@ func Move(ctx context.Context, dir, address string, reach ...client.Option) erro
 	})
 }
 
+// AwaitQuorum waits until enough other metadata servers respond to form a quorum without the
+// stopped one in a directory. They need not have a leader yet.
+func AwaitQuorum(ctx context.Context, dir string, reach ...client.Option) error {
+	return stopped(dir, func(id *identity) error {
+		others, err := othersOf(dir, id, reach)
+		if err != nil || others.none {
+			return err
+		}
+		for others.responding(ctx, id) < others.quorum {
+			if retry.Sleep(ctx, askInterval) != nil {
+				return ErrNoQuorum
+			}
+		}
+		return nil
+	})
+}
+
+// otherServers is what a stopped metadata server knows about the rest of its cluster.
+type otherServers struct {
+	none      bool
+	quorum    int
+	addresses []string // for clients; a server that has moved may have two
+	reach     []client.Option
+}
+
+func othersOf(dir string, id *identity, reach []client.Option) (otherServers, error) {
+	servers, err := configured(dir)
+	if err != nil {
+		return otherServers{}, err
+	}
+	if len(servers) == 1 && servers[0].ID == serverID(id.Node) {
+		return otherServers{none: true}, nil
+	}
+	addresses, voters := readPeers(dir), 0
+	for _, s := range servers {
+		if a, err := nextPort(string(s.Address)); err == nil && s.ID != serverID(id.Node) && !slices.Contains(addresses, a) {
+			addresses = append(addresses, a)
+		}
+		if s.Suffrage == raft.Voter {
+			voters++
+		}
+	}
+	prove, err := proveFrom(dir, id)
+	return otherServers{quorum: voters/2 + 1, addresses: addresses, reach: slices.Concat([]client.Option{prove}, reach)}, err
+}
+
+// responding counts the servers that respond. One that knows a leader stands for a quorum, because
+// the stored addresses of the rest may be out of date.
+func (o otherServers) responding(ctx context.Context, id *identity) int {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	replies := make([]*metapb.MembersReply, len(o.addresses))
+	var asking sync.WaitGroup
+	for i, address := range o.addresses {
+		asking.Go(func() { replies[i], _ = client.Ask(ctx, address, o.reach...) })
+	}
+	asking.Wait()
+	count := 0
+	for _, r := range replies {
+		if !bytes.Equal(r.GetClusterId(), id.ClusterID[:]) {
+			continue
+		}
+		if count++; r.Leader != "" {
+			return o.quorum
+		}
+	}
+	return count
+}
+
 // agree asks the leader to commit a server's new address.
-func agree(ctx context.Context, id *identity, address string, others []string, reach []client.Option) error {
+func (o otherServers) agree(ctx context.Context, id *identity, address string) error {
 	clients, err := nextPort(address)
 	if err != nil {
 		return err
 	}
-	c, err := client.New(others, reach...)
+	c, err := client.New(o.addresses, o.reach...)
 	if err != nil {
 		return err
 	}

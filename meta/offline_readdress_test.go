@@ -93,12 +93,27 @@ func TestAServerThatMovesIsFollowed(t *testing.T) {
 	}
 }
 
+func TestAStoppedServerFindsOutWhetherTheOthersHaveAQuorum(t *testing.T) {
+	c := found(t, 3)
+	leader := c.leader()
+	c.stop(leader)
+	if err := AwaitQuorum(within(t), c.dirs[leader]); err != nil {
+		t.Fatal(err)
+	}
+	c.stop((leader + 1) % 3)
+	await(t, "the last server has missed its leader", func() bool {
+		attempt, cancel := context.WithTimeout(within(t), 3*askInterval)
+		defer cancel()
+		return errors.Is(AwaitQuorum(attempt, c.dirs[leader]), ErrNoQuorum)
+	})
+}
+
 func TestTheOnlyServerMoves(t *testing.T) {
 	c := found(t, 1)
 	c.create("/before")
 	c.stop(0)
 	c.address[0] = c.elsewhere()
-	if err := Move(within(t), c.dirs[0], c.address[0]); err != nil {
+	if err := errors.Join(AwaitQuorum(within(t), c.dirs[0]), Move(within(t), c.dirs[0], c.address[0])); err != nil {
 		t.Fatal(err)
 	}
 	c.start(0)

@@ -63,9 +63,9 @@ func StartLine(env *cmdutil.Env, command, dir, address string) string {
 	return line
 }
 
-// settleTimeout is how long a metadata server that moves to the back network waits for the others
-// to agree.
-const settleTimeout = 5 * time.Second
+// quorumTimeout is how long a metadata server that moves to the back network waits for the others
+// to respond. Their agreement can take longer, because it may need an election.
+const quorumTimeout = 5 * time.Second
 
 // SettleMDS gives a metadata server another address before it starts: the given one, or this host's
 // own address in the back network, if the server's is not there.
@@ -105,11 +105,13 @@ func SettleMDS(ctx context.Context, env *cmdutil.Env, dir, given string, log *sl
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	waiting, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	err = moveMDS(ctx, env, dir, now)
+	if err = meta.AwaitQuorum(waiting, dir); err == nil {
+		err = moveMDS(ctx, env, dir, now)
+	}
 	switch {
-	case cmdutil.ExitCode(err) != cmdutil.ExitUnreachable:
+	case !errors.Is(err, meta.ErrNoQuorum) && cmdutil.ExitCode(err) != cmdutil.ExitUnreachable:
 		return err
 	case NotLocal(before):
 		return cmdutil.Coded(cmdutil.ExitUnreachable,

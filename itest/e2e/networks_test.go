@@ -15,6 +15,7 @@ import (
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
+	"pstorage/meta"
 )
 
 // twoNetworks has hosts with a card on a back and one on a front network, each a switch of its own.
@@ -185,10 +186,11 @@ func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
 	must(t, c.AwaitMDS(ctx, 3))
 	l.goesOn(c)
 	for i := range c.MDS {
-		if _, err := c.MDS[i].Stop(); err != nil {
-			t.Fatal(err)
-		}
+		c.MDS[i].Kill() // without a handover, the move of a leader has to wait for an election
 		must(t, c.StartMDS(ctx, i))
+		if at, err := meta.AddressOf(c.MDSDir(i)); err != nil || !strings.HasPrefix(at, moved(i)+":") {
+			t.Fatalf("metadata server %d has restarted at %s (%v)", i+1, at, err)
+		}
 		must(t, c.AwaitMDS(ctx, 3))
 		l.goesOn(c)
 	}
