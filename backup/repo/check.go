@@ -46,7 +46,7 @@ type checker struct {
 
 // packDamage describes what is wrong with a pack.
 type packDamage struct {
-	lost    blobSet
+	lost    bitSet
 	err     error
 	certain bool // otherwise a concurrent prune may have removed the blobs with their backup
 }
@@ -63,7 +63,7 @@ func (r *Repository) Check(ctx context.Context, o CheckOptions) (CheckResult, er
 		return CheckResult{}, err
 	}
 	err = c.usage.addTrees(ctx, c.reader, treesOf(all), func(_ int, at ref, err error) error {
-		var lost blobSet
+		var lost bitSet
 		lost.add(at.index)
 		c.report(at.pack, packDamage{lost: lost, err: err})
 		return nil
@@ -203,7 +203,7 @@ func (c *checker) checkVersion(ctx context.Context, id packID, key string) error
 func (c *checker) attribute(ctx context.Context, all []*Backup) error {
 	below := map[ref]packSet{}
 	for _, b := range all {
-		affected, err := c.damageBelow(ctx, b.tree, treeLevels, below)
+		affected, err := c.damageBelow(ctx, content{ref: b.tree}, treeLevels, below)
 		if err != nil {
 			return err
 		}
@@ -226,14 +226,14 @@ func (c *checker) attribute(ctx context.Context, all []*Backup) error {
 }
 
 // damageBelow returns the packs whose lost blobs a subtree references. below caches the results.
-func (c *checker) damageBelow(ctx context.Context, at ref, level int, below map[ref]packSet) (packSet, error) {
-	if d := c.damage[at.pack]; d != nil && d.lost.has(at.index) {
-		return packSet{at.pack: true}, nil
+func (c *checker) damageBelow(ctx context.Context, at content, level int, below map[ref]packSet) (packSet, error) {
+	if lost := c.lostPacks(at); len(lost) > 0 || level == 0 || len(c.damage) == 0 {
+		return lost, nil
 	}
-	if affected, cached := below[at]; cached || level == 0 || len(c.damage) == 0 {
+	if affected, cached := below[at.ref]; cached {
 		return affected, nil
 	}
-	n, err := c.node(ctx, at)
+	n, err := c.node(ctx, at.ref)
 	if errors.Is(err, ErrDamaged) { // since the first walk
 		c.report(at.pack, packDamage{err: err})
 		return packSet{at.pack: true}, nil
@@ -241,11 +241,22 @@ func (c *checker) damageBelow(ctx context.Context, at ref, level int, below map[
 	affected := packSet{}
 	for i := 0; i < len(n) && err == nil; i++ {
 		var more packSet
-		more, err = c.damageBelow(ctx, n[i].ref, level-1, below)
+		more, err = c.damageBelow(ctx, n[i].content, level-1, below)
 		maps.Copy(affected, more)
 	}
-	below[at] = affected
+	below[at.ref] = affected
 	return affected, err
+}
+
+// lostPacks returns the packs that have lost a blob of a node or block.
+func (c *checker) lostPacks(at content) packSet {
+	lost := packSet{}
+	for _, blob := range at.blobs() {
+		if d := c.damage[blob.pack]; d != nil && d.lost.has(blob.index) {
+			lost[blob.pack] = true
+		}
+	}
+	return lost
 }
 
 // record lists and marks the damaged packs. Read-only credentials cannot mark them.

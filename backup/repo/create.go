@@ -67,6 +67,7 @@ func (r *Repository) Create(ctx context.Context, s Source) (*Backup, error) {
 type creation struct {
 	*reader
 	source   Source
+	plan     *plan
 	name     name
 	previous ref // the tree of the base, or else of the volume's latest backup
 	known    *knownBlobs
@@ -74,16 +75,16 @@ type creation struct {
 }
 
 func (r *Repository) create(ctx context.Context, s Source) (*Backup, error) {
-	todo, err := blocksToRead(ctx, s)
+	todo, err := newPlan(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	c := &creation{reader: r.newReader(), source: s}
-	if err := c.begin(ctx, todo); err != nil {
+	c := &creation{reader: r.newReader(), source: s, plan: todo}
+	if err := c.begin(ctx); err != nil {
 		return nil, err
 	}
 	packs := r.newPackWriter(ctx, c.name.id)
-	tree, err := c.write(packs.ctx, packs, todo)
+	tree, err := c.write(packs.ctx, packs)
 	if uploadErr := packs.close(); uploadErr != nil {
 		return nil, uploadErr
 	}
@@ -96,58 +97,34 @@ func (r *Repository) create(ctx context.Context, s Source) (*Backup, error) {
 	return c.commit(ctx, tree.ref)
 }
 
-// blockRange is a range of block numbers.
-type blockRange struct {
-	from, to int64
-	zero     bool // known to be zeros, so it needs no read
-}
-
-// blocksToRead returns the blocks that have changed or, without a base, that have data.
-func blocksToRead(ctx context.Context, s Source) (todo []blockRange, _ error) {
-	add := func(r blockRange) {
-		last := len(todo) - 1
-		if last >= 0 {
-			r.from = max(r.from, todo[last].to)
-		}
-		if last >= 0 && todo[last].to == r.from && todo[last].zero == r.zero {
-			todo[last].to = max(r.from, r.to)
-		} else if r.from < r.to {
-			todo = append(todo, r)
-		}
-	}
-	extents := s.Changed
-	if s.Base == nil {
-		extents = s.Device.Extents
-	}
-	err := backup.EachExtent(ctx, extents, 0, s.Device.Size(), func(x block.Extent) error {
-		if s.Base == nil && x.Zero || s.Base != nil && !x.Allocated {
-			return nil
-		}
-		from, to := x.Offset/BlockSize, blocksIn(x.Offset+x.Length)
-		if x.Zero { // the blocks at its ends may also contain data
-			add(blockRange{from: from, to: blocksIn(x.Offset)})
-			add(blockRange{from: from, to: (x.Offset + x.Length) / BlockSize, zero: true})
-		}
-		add(blockRange{from: from, to: to})
-		return nil
-	})
-	return todo, err
-}
-
-// blocksIn returns the number of blocks that size bytes occupy.
-func blocksIn(size int64) int64 { return (size + BlockSize - 1) / BlockSize }
-
 // encodedBlock is a block on its way into the tree.
 type encodedBlock struct {
+	content
 	number int64
 	read   int64
-	ref    ref         // only the digest is set while the block is in the buffer
-	buffer *blobBuffer // nil if the block is zeros or already stored
+	buffer *blobBuffer // nil if the block is zeros or its new blob is already stored
 	sealed []byte
 }
 
+// newBlob returns the reference to the patch, if there is one, or else to the whole block. Only its
+// digest is set while the blob is in the buffer.
+func (b *encodedBlock) newBlob() *ref {
+	if b.patch.pages != (bitSet{}) {
+		return &b.patch.ref
+	}
+	return &b.ref
+}
+
+// readPadded fills data from a device, and with zeros beyond its end.
+func (b *encodedBlock) readPadded(d block.Device, data []byte, offset int64) error {
+	length := min(int64(len(data)), d.Size()-offset)
+	clear(data[length:])
+	b.read += length
+	return backup.ReadAt(d, data[:length], offset)
+}
+
 // write stores the blocks and their tree.
-func (c *creation) write(ctx context.Context, packs *packWriter, todo []blockRange) (entry, error) {
+func (c *creation) write(ctx context.Context, packs *packWriter) (entry, error) {
 	var base ref
 	if c.source.Base != nil {
 		base = c.previous
@@ -156,17 +133,15 @@ func (c *creation) write(ctx context.Context, packs *packWriter, todo []blockRan
 	if err != nil {
 		return entry{}, err
 	}
-	produce := func(ctx context.Context, start starter[encodedBlock]) error { return c.readAll(ctx, todo, start) }
-	err = pipeline(ctx, blocksInFlight, produce, func(b encodedBlock) error {
-		at, err := c.storeBlock(packs, b)
-		if err != nil {
+	err = pipeline(ctx, blocksInFlight, c.readAll, func(b encodedBlock) error {
+		if err := c.storeBlob(packs, &b); err != nil {
 			return err
 		}
 		if c.stats.Read += b.read; c.source.Progress != nil {
 			c.source.Progress(min((b.number+1)*BlockSize, c.source.Device.Size()))
 		}
 		packs.heartbeat()
-		return tree.set(ctx, b.number, at)
+		return tree.set(ctx, b.number, b.content)
 	})
 	if err != nil {
 		return entry{}, err
@@ -175,12 +150,12 @@ func (c *creation) write(ctx context.Context, packs *packWriter, todo []blockRan
 }
 
 // readAll starts a task for each block.
-func (c *creation) readAll(ctx context.Context, todo []blockRange, start starter[encodedBlock]) (err error) {
+func (c *creation) readAll(ctx context.Context, start starter[encodedBlock]) (err error) {
 	var leaf node
 	leafNumber := int64(-1)
-	for _, r := range todo {
+	for _, r := range c.plan.ranges {
 		if r.zero {
-			err = c.walkBlocks(ctx, c.previous, r.from, r.to, func(number int64, _ ref) error {
+			err = c.walkBlocks(ctx, c.previous, r.from, r.to, func(number int64, _ content) error {
 				return start(func() (encodedBlock, error) { return encodedBlock{number: number}, nil })
 			})
 		}
@@ -201,7 +176,8 @@ func (c *creation) readAll(ctx context.Context, todo []blockRange, start starter
 	return nil
 }
 
-// previousLeaf reads a leaf of the previous backup for deduplication, which can do without it.
+// previousLeaf reads a leaf of the previous backup for deduplication and patches. A backup can do
+// without it.
 func (c *creation) previousLeaf(ctx context.Context, number int64) (node, error) {
 	leaf, err := c.leaf(ctx, c.previous, number)
 	if errors.Is(err, ErrDamaged) {
@@ -213,40 +189,65 @@ func (c *creation) previousLeaf(ctx context.Context, number int64) (node, error)
 	return leaf, err
 }
 
-// encode reads a block, and seals it unless the repository has it. old is the block at the same
-// offset in the previous backup.
-func (c *creation) encode(number int64, old ref) (encodedBlock, error) {
+// encode reads what has changed in a block. old is the block at the same offset in the previous
+// backup.
+func (c *creation) encode(number int64, old content) (encodedBlock, error) {
 	buffer := getBuffer()
 	defer buffer.release()
-	data, offset := buffer[:BlockSize], number*BlockSize
-	b := encodedBlock{number: number, read: min(BlockSize, c.source.Device.Size()-offset)}
-	clear(data[b.read:])
-	if err := backup.ReadAt(c.source.Device, data[:b.read], offset); err != nil || block.IsZero(data) {
+	if changed, known := c.plan.changedPages(number); known {
+		if pages, worthwhile := old.patchAfter(changed); worthwhile {
+			return c.encodePatch(number, content{old.ref, patch{pages: pages}}, buffer[:0])
+		}
+	}
+	b, data := encodedBlock{number: number}, buffer[:BlockSize]
+	if err := b.readPadded(c.source.Device, data, number*BlockSize); err != nil || block.IsZero(data) {
 		return b, err
 	}
-	b.ref.digest = c.keys.digest(data)
-	if old.digest == b.ref.digest && c.known.trusts(old) {
-		b.ref = old
-	} else if stored, found := c.known.find(b.ref.digest); found {
-		b.ref = stored
-	} else {
-		b.buffer = getBuffer()
-		b.sealed = c.codec.sealBlob(b.buffer[:0], b.ref.digest, data)
-	}
+	c.seal(&b, data, old.ref)
 	return b, nil
 }
 
-func (c *creation) storeBlock(packs *packWriter, b encodedBlock) (ref, error) {
+// encodePatch reads all pages of a patch from the device, so it needs no earlier patch.
+func (c *creation) encodePatch(number int64, patched content, data []byte) (encodedBlock, error) {
+	b := encodedBlock{number: number, content: patched}
+	for first, length := range patched.patch.pages.runs() {
+		run := data[len(data):][:length*pageSize]
+		if err := b.readPadded(c.source.Device, run, number*BlockSize+int64(first)*pageSize); err != nil {
+			return b, err
+		}
+		data = data[:len(data)+len(run)]
+	}
+	c.seal(&b, data, ref{})
+	return b, nil
+}
+
+// seal makes data the new blob of a block, unless the repository has it. same is a likely match.
+func (c *creation) seal(b *encodedBlock, data []byte, same ref) {
+	id := c.keys.digest(data)
+	if same.digest == id && c.known.trusts(same) {
+		*b.newBlob() = same
+	} else if stored, found := c.known.find(id); found {
+		*b.newBlob() = stored
+	} else {
+		b.newBlob().digest, b.buffer = id, getBuffer()
+		b.sealed = c.codec.sealBlob(b.buffer[:0], id, data)
+	}
+}
+
+// storeBlob adds a block's sealed blob to a pack, and completes its reference.
+func (c *creation) storeBlob(packs *packWriter, b *encodedBlock) (err error) {
 	if b.buffer == nil {
-		return b.ref, nil
+		return nil
 	}
 	defer b.buffer.release()
-	if stored, found := c.known.find(b.ref.digest); found { // an equal block was in flight
-		return stored, nil
+	blob := b.newBlob()
+	if stored, found := c.known.find(blob.digest); found { // an equal one was in flight
+		*blob = stored
+		return nil
 	}
-	at, err := packs.add(b.ref.digest, b.sealed)
-	c.known.add(at)
-	return at, err
+	*blob, err = packs.add(blob.digest, b.sealed)
+	c.known.add(*blob)
+	return err
 }
 
 // commit writes the manifest, unless a prune has given up on this backup.

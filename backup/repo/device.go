@@ -22,7 +22,7 @@ var errEnough = errors.New("enough extents")
 type device struct {
 	reader  *reader
 	backup  *Backup
-	cache   *lru.Cache[digest, []byte]
+	cache   *lru.Cache[string, []byte]
 	loading singleflight.Group
 	slots   chan struct{} // limits the requests that are served at a time
 	ctx     context.Context
@@ -34,7 +34,7 @@ type device struct {
 
 // Device returns a read-only device with the contents of a backup.
 func (r *Repository) Device(b *Backup) block.Device {
-	d := &device{reader: r.newReader(), backup: b, cache: must(lru.New[digest, []byte](cachedBlocks)),
+	d := &device{reader: r.newReader(), backup: b, cache: must(lru.New[string, []byte](cachedBlocks)),
 		slots: make(chan struct{}, parallelRequests)}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
@@ -76,7 +76,7 @@ func (d *device) read(p []byte, offset int64) error {
 	defer func() { <-d.slots }()
 	clear(p)
 	end := offset + int64(len(p))
-	err := d.reader.walkBlocks(d.ctx, d.backup.tree, offset/BlockSize, blocksIn(end), func(number int64, at ref) error {
+	err := d.reader.walkBlocks(d.ctx, d.backup.tree, offset/BlockSize, blocksIn(end), func(number int64, at content) error {
 		data, err := d.block(at)
 		if err == nil {
 			begin := max(offset, number*BlockSize)
@@ -91,19 +91,18 @@ func (d *device) read(p []byte, offset int64) error {
 }
 
 // block returns a block from the cache. Concurrent readers share one request to the store.
-func (d *device) block(at ref) ([]byte, error) {
-	data, err, _ := d.loading.Do(string(at.digest[:]), func() (any, error) {
-		if data, cached := d.cache.Get(at.digest); cached {
+func (d *device) block(at content) ([]byte, error) {
+	key := at.key()
+	data, err, _ := d.loading.Do(key, func() (any, error) {
+		if data, cached := d.cache.Get(key); cached {
 			return data, nil
 		}
-		data, err := d.reader.readBlob(d.ctx, at, new(blobBuffer))
-		if err == nil && len(data) != BlockSize {
-			err = errAltered(at.pack)
-		}
+		run := []storedBlock{{content: at}}
+		err := d.reader.readRun(d.ctx, run)
 		if err == nil {
-			d.cache.Add(at.digest, data)
+			d.cache.Add(key, run[0].data)
 		}
-		return data, err
+		return run[0].data, err
 	})
 	return data.([]byte), err
 }
@@ -130,7 +129,7 @@ func (d *device) Extents(ctx context.Context, offset, length int64, limit int) (
 		offset = to
 		return nil
 	}
-	err := d.reader.walkBlocks(ctx, d.backup.tree, offset/BlockSize, blocksIn(end), func(number int64, _ ref) error {
+	err := d.reader.walkBlocks(ctx, d.backup.tree, offset/BlockSize, blocksIn(end), func(number int64, _ content) error {
 		if err := extend(number*BlockSize, false); err != nil {
 			return err
 		}

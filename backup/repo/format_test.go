@@ -17,15 +17,15 @@ var update = flag.Bool("update", false, "write the golden repository, which only
 const goldenFile = "testdata/v1.json"
 
 var (
-	goldenImage       = newImage(2*tebibyte+512, 0, 2, span(2)).with(2*tebibyte/page, 9)
+	goldenImage       = newImage(2*tebibyte+512, 0, 2, span(2)).filled(2, 3).with(3*pagesPerBlock+9, 8).with(2*tebibyte/page, 9)
 	goldenDescription = Description{Volume: "dir/vm", Snapshot: ID{1}, Created: time.Unix(1700000000, 0).UTC(), Group: ID{2}, GroupSize: 1,
 		Metadata: json.RawMessage(`{"a":1}`)}
 )
 
-// writeGolden stores a repository with a rewritten pack, a running pin and a pin in the trash.
+// writeGolden stores a repository with a patch, a rewritten pack, a running pin and a pin in the trash.
 func writeGolden(t *testing.T) {
 	f := newFixture(t)
-	old := f.save("dir/vm", newImage(goldenImage.size, 0, 1, 2), saved{})
+	old := f.save("dir/vm", newImage(goldenImage.size, 0, 1, 2).filled(2, 3), saved{})
 	_, err := f.Create(t.Context(), Source{Description: goldenDescription, Device: goldenImage, Base: old.Backup, Changed: goldenImage.since(old.image)})
 	f.ok(err)
 	f.delete(old)
@@ -97,7 +97,7 @@ func FuzzDecoders(f *testing.F) {
 	blob := builder.add(digest{1}, 3, nil)
 	blob.length = 100
 	f.Add(readGolden(f)[configKey])
-	f.Add(node{{blob, 7, 1}, {blob, 9, 1}}.encode())
+	f.Add(node{{content{ref: blob}, 7, 1}, {content{blob, patch{blob, bitSet{5}}}, 9, 1}}.encode())
 	f.Add(builder.table)
 	f.Add(c.compressor().EncodeAll(make([]byte, 2*BlockSize), []byte{encodingZstd}))
 	f.Add([]byte(backupsDir + name{}.String()))

@@ -20,9 +20,8 @@ import (
 )
 
 const (
-	page          = block.Size
-	pagesPerBlock = BlockSize / page
-	tebibyte      = 1 << 40
+	page     = pageSize
+	tebibyte = 1 << 40
 )
 
 var (
@@ -42,6 +41,18 @@ func newImage(size int64, blocks ...int64) image {
 	m := image{size, map[int64]uint64{}}
 	for _, b := range blocks {
 		m.pages[b*pagesPerBlock] = uint64(b) + 1
+	}
+	return m
+}
+
+// filled returns a copy with count pages of data at the start of each of the given blocks. A block
+// is patched only if it has several.
+func (m image) filled(count int64, blocks ...int64) image {
+	m.pages = maps.Clone(m.pages)
+	for _, b := range blocks {
+		for n := b * pagesPerBlock; n < b*pagesPerBlock+count; n++ {
+			m.pages[n] = uint64(n) + 1<<32
+		}
 	}
 	return m
 }

@@ -129,7 +129,7 @@ func (r *reader) readBlob(ctx context.Context, blob ref, into *blobBuffer) ([]by
 type loadedPack struct {
 	data   []byte
 	blobs  []ref
-	intact blobSet
+	intact bitSet
 }
 
 func (p *loadedPack) sealed(blob ref) []byte { return p.data[blob.offset:][:blob.length] }

@@ -87,14 +87,14 @@ func (w *world) expect(what string, err error, allowed ...error) {
 }
 
 // writer returns a step that changes a volume and backs it up. Few distinct seeds and pages make
-// blocks reappear, also in other volumes.
+// blocks and patches reappear, also in other volumes.
 func (w *world) writer(volume string) func() {
 	blocks := []int64{0, 1, 2, 3, fanout, span(2)}
-	m := newImage(2 * tebibyte)
+	m := newImage(2*tebibyte).filled(5, 2, fanout)
 	var base saved
 	return func() {
 		for range 1 + w.intN(4) {
-			m = m.with(blocks[w.intN(len(blocks))]*pagesPerBlock, uint64(w.intN(12)))
+			m = m.with(blocks[w.intN(len(blocks))]*pagesPerBlock+int64(w.intN(2)*w.intN(3)), uint64(w.intN(12)))
 		}
 		if w.intN(5) == 0 {
 			base = saved{}

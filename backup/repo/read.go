@@ -16,8 +16,8 @@ var runBuffers = sync.Pool{New: func() any { return new([maxRunBlocks * maxBlobS
 
 // storedBlock is a non-zero block of a backup.
 type storedBlock struct {
+	content
 	number int64
-	ref    ref
 	buffer *blobBuffer
 	data   []byte
 }
@@ -49,14 +49,15 @@ func (r *Repository) Read(ctx context.Context, b *Backup, from int64, yield func
 	return r.explainMissing(ctx, b, err)
 }
 
-// eachRun groups the blocks of a backup into runs that one request can read.
+// eachRun groups the blocks of a backup into runs that one request can read, apart from their
+// patches.
 func (r *reader) eachRun(ctx context.Context, b *Backup, from int64, use func([]storedBlock) error) error {
 	var run []storedBlock
-	err := r.walkBlocks(ctx, b.tree, from, blocksIn(b.Size), func(number int64, at ref) (err error) {
-		if n := len(run); n == maxRunBlocks || n > 0 && !follows(run[n-1].ref, at) {
+	err := r.walkBlocks(ctx, b.tree, from, blocksIn(b.Size), func(number int64, at content) (err error) {
+		if n := len(run); n == maxRunBlocks || n > 0 && !follows(run[n-1].ref, at.ref) {
 			run, err = nil, use(run)
 		}
-		run = append(run, storedBlock{number: number, ref: at})
+		run = append(run, storedBlock{number: number, content: at})
 		return err
 	})
 	if err != nil || len(run) == 0 {
@@ -65,23 +66,55 @@ func (r *reader) eachRun(ctx context.Context, b *Backup, from int64, use func([]
 	return use(run)
 }
 
-// readRun fills in the data of a run. Live blobs stay adjacent when their pack is rewritten.
+// readRun fills in the data of a run.
 func (r *reader) readRun(ctx context.Context, run []storedBlock) error {
-	buffer := runBuffers.Get().(*[maxRunBlocks * maxBlobSize]byte)
-	defer runBuffers.Put(buffer)
-	first, last := run[0].ref, run[len(run)-1].ref
-	sealed := buffer[:last.offset+last.length-first.offset]
-	if err := r.fetch(ctx, first, sealed); err != nil {
+	var blocks, patches []ref
+	var patched []*storedBlock
+	for i := range run {
+		if blocks = append(blocks, run[i].ref); !run[i].patch.isZero() {
+			patches, patched = append(patches, run[i].patch.ref), append(patched, &run[i])
+		}
+	}
+	err := r.readBlobs(ctx, blocks, func(i int, buffer *blobBuffer, data []byte) bool {
+		run[i].buffer, run[i].data = buffer, data
+		return len(data) == BlockSize
+	})
+	if err != nil {
 		return err
 	}
-	for i := range run {
-		block := &run[i]
-		block.buffer = getBuffer()
-		data, ok := r.codec.openBlob(block.buffer, block.ref.digest, sealed[:block.ref.length])
-		if !ok || len(data) != BlockSize {
-			return errAltered(first.pack)
+	return r.readBlobs(ctx, patches, func(i int, buffer *blobBuffer, data []byte) bool {
+		defer buffer.release()
+		return patched[i].patch.apply(patched[i].data, data)
+	})
+}
+
+// readBlobs passes the verified contents of up to maxRunBlocks blobs to accept, which owns the
+// buffer. Adjacent blobs share a request; they stay adjacent when their pack is rewritten.
+func (r *reader) readBlobs(ctx context.Context, blobs []ref, accept func(i int, buffer *blobBuffer, data []byte) bool) error {
+	fetched := runBuffers.Get().(*[maxRunBlocks * maxBlobSize]byte)
+	defer runBuffers.Put(fetched)
+	var sealed []byte
+	for i, blob := range blobs {
+		if len(sealed) == 0 {
+			sealed = fetched[:adjacentLength(blobs[i:])]
+			if err := r.fetch(ctx, blob, sealed); err != nil {
+				return err
+			}
 		}
-		block.data, sealed = data, sealed[block.ref.length:]
+		buffer := getBuffer()
+		if data, ok := r.codec.openBlob(buffer, blob.digest, sealed[:blob.length]); !ok || !accept(i, buffer, data) {
+			return errAltered(blob.pack)
+		}
+		sealed = sealed[blob.length:]
 	}
 	return nil
+}
+
+// adjacentLength returns the size of the first blob and of those that directly follow it.
+func adjacentLength(blobs []ref) uint32 {
+	length := blobs[0].length
+	for i := 1; i < len(blobs) && follows(blobs[i-1], blobs[i]); i++ {
+		length += blobs[i].length
+	}
+	return length
 }

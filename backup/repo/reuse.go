@@ -59,7 +59,7 @@ func (k *knownBlobs) find(id digest) (ref, bool) {
 }
 
 // begin names the backup, chooses the existing data that it may reference, and pins that data.
-func (c *creation) begin(ctx context.Context, todo []blockRange) error {
+func (c *creation) begin(ctx context.Context) error {
 	damagedPacks, err := c.damagedPacks(ctx)
 	if err != nil {
 		return err
@@ -72,12 +72,7 @@ func (c *creation) begin(ctx context.Context, todo []blockRange) error {
 	if err != nil {
 		return err
 	}
-	var blocks int64
-	for _, r := range todo {
-		if !r.zero {
-			blocks += r.to - r.from
-		}
-	}
+	blocks := c.plan.blocksToRead()
 	search := c.source.Base == nil || blocks >= minBlocksForDonors
 	donors, err := c.chooseDonors(ctx, latest, search)
 	if err != nil {
@@ -104,9 +99,11 @@ func (c *creation) verifyBase(ctx context.Context) error {
 	if base == nil || len(c.known.damaged) == 0 || base.avoids == c.known.damaged.fingerprint() {
 		return nil
 	}
-	err := c.walk(ctx, base.tree, func(at ref, _ int, _ int64) (bool, error) {
-		if !c.known.trusts(at) {
-			return false, errBaseUnusable
+	err := c.walk(ctx, base.tree, func(at content, _ int, _ int64) (bool, error) {
+		for _, blob := range at.blobs() {
+			if !c.known.trusts(blob) {
+				return false, errBaseUnusable
+			}
 		}
 		return true, nil
 	})
@@ -272,9 +269,9 @@ func (c *creation) learnPack(ctx context.Context, id packID, version objects.Inf
 func (c *creation) learnTrees(ctx context.Context, donors []*Backup, nodes int64) error {
 	nodes = min(nodes, maxKnownBlobs/fanout*2)
 	for _, b := range donors {
-		err := c.walk(ctx, b.tree, func(at ref, level int, _ int64) (bool, error) {
+		err := c.walk(ctx, b.tree, func(at content, level int, _ int64) (bool, error) {
 			if level == 0 {
-				c.known.add(at)
+				c.known.add(at.ref)
 				return false, nil
 			}
 			nodes--

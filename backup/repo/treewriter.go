@@ -36,15 +36,15 @@ func (w *treeWriter) open(ctx context.Context, at ref) error {
 	return err
 }
 
-// set stores a block's reference, which is zero for a block of zeros.
-func (w *treeWriter) set(ctx context.Context, block int64, at ref) error {
+// set stores a block's location, which is zero for a block of zeros.
+func (w *treeWriter) set(ctx context.Context, block int64, at content) error {
 	for w.level() < treeLevels && block/span(w.level()) != w.block/span(w.level()) {
 		if _, err := w.closeLowest(); err != nil {
 			return err
 		}
 	}
 	for w.block = block; w.level() > 1; {
-		if err := w.open(ctx, w.lowest().child(slotOf(block, w.level()))); err != nil {
+		if err := w.open(ctx, w.lowest().child(slotOf(block, w.level())).ref); err != nil {
 			return err
 		}
 	}

@@ -3,41 +3,12 @@ package repo
 import (
 	"context"
 	"errors"
-	"math/bits"
 	"sync"
 )
 
-// blobSet is a set of the blobs of one pack, by index.
-type blobSet [maxPackBlobs / 64]uint64
-
-func (s *blobSet) add(index uint8) { s[index/64] |= 1 << (index % 64) }
-
-func (s blobSet) has(index uint8) bool { return s[index/64]&(1<<(index%64)) != 0 }
-
-func (s blobSet) count() (n int) {
-	for _, word := range s {
-		n += bits.OnesCount64(word)
-	}
-	return n
-}
-
-func (s blobSet) union(other blobSet) blobSet {
-	for i := range s {
-		s[i] |= other[i]
-	}
-	return s
-}
-
-func (s blobSet) without(other blobSet) blobSet {
-	for i := range s {
-		s[i] &^= other[i]
-	}
-	return s
-}
-
 // packUsage describes the referenced blobs of a pack.
 type packUsage struct {
-	blobs blobSet
+	blobs bitSet
 	bytes int64
 	end   int64 // of the last one, in the original version
 }
@@ -72,13 +43,16 @@ func (u *usage) add(blob ref) bool {
 // damaged node it calls onDamage, possibly concurrently, and continues unless that fails.
 func (u *usage) addTrees(ctx context.Context, r *reader, trees []ref, onDamage func(tree int, at ref, err error) error) error {
 	return inParallel(ctx, parallelRequests, len(trees), func(ctx context.Context, i int) error {
-		return r.walk(ctx, trees[i], func(at ref, level int, _ int64) (bool, error) {
-			if !u.add(at) || level == 0 {
+		return r.walk(ctx, trees[i], func(at content, level int, _ int64) (bool, error) {
+			if !at.patch.isZero() {
+				u.add(at.patch.ref)
+			}
+			if !u.add(at.ref) || level == 0 {
 				return false, nil
 			}
-			_, err := r.node(ctx, at) // the walk finds it in the cache
+			_, err := r.node(ctx, at.ref) // the walk finds it in the cache
 			if errors.Is(err, ErrDamaged) {
-				return false, onDamage(i, at, err)
+				return false, onDamage(i, at.ref, err)
 			}
 			return true, err
 		})
