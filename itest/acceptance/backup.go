@@ -112,7 +112,9 @@ func (j *runner) backupBesideRestic(ctx context.Context, site *backups.Site) err
 		{"first backup of " + size.Format(uint64(j.backup.speedSize)), s.First, 1},
 		{"restore", s.Restore, 1},
 		{"backup after 1% changed in 1 MiB extents", s.Extents, minIncrementalRatio},
-		{"backup after 1% changed in 4 KiB writes", s.Scattered, 0}, // touches nearly every block
+		{"backup after 1% changed in 4 KiB writes", s.Scattered, minIncrementalRatio},
+		{"the same, mean of the following rounds", s.Sustained, 0},
+		{"restore of the last backup", s.Patched, 1},
 	} {
 		if printDetail(fmt.Sprintf("%s: %v", c.name, c.times)); c.times.Ratio() < c.minRatio {
 			err = errors.Join(err, tooSlow{fmt.Errorf("%s: less than %gx the speed of restic", c.name, c.minRatio)})

@@ -38,7 +38,15 @@ type Speeds struct {
 	First, Restore Pair
 	Extents        Pair // a backup after 1% has changed, in extents of 1 MiB
 	Scattered      Pair // the same in writes of 4 KiB
+	// Sustained is the mean of further rounds like Scattered, in which patches grow and blocks are
+	// stored again. restic's work is the same in each round, so it is not timed again.
+	Sustained Pair
+	// Patched is the restore of the last backup, beside restic's restore of the first.
+	Patched Pair
 }
+
+// sustainedRounds is about twice the number of rounds after which a patch reaches its limit.
+const sustainedRounds = 24
 
 // comparison runs both programs on one volume and one server.
 type comparison struct {
@@ -65,24 +73,51 @@ func (s *Site) CompareWithRestic(ctx context.Context, size int64, seed uint64) (
 		func() error { return c.restore(&speeds.Restore, size) },
 		func() error { return writeBlocks(uri, blocks, random, func(int) []byte { return buffer }) },
 		func() error { return c.backUp(&speeds.Extents) },
-		func() error { return workload.Scatter(uri, size, int(size/100/4096), seed) },
+		func() error { return c.scatter(size, seed) },
 		func() error { return c.backUp(&speeds.Scattered) },
-		func() error { return c.do(ctx, "restore", "v", "--to", "last") },
-		func() error { return c.compareAndDelete("last") })
+		func() error { return c.sustain(&speeds.Sustained.Ours, size, seed) },
+		func() error { return c.restoreOurs(&speeds.Patched.Ours) })
+	speeds.Sustained.Restic, speeds.Patched.Restic = speeds.Scattered.Restic, speeds.Restore.Restic
 	return speeds, err
 }
 
+// scatter overwrites 1% of the volume in random writes of 4 KiB.
+func (c comparison) scatter(size int64, seed uint64) error {
+	return workload.Scatter(c.site.Cluster.NBD("v"), size, int(size/100/4096), seed)
+}
+
+func (c comparison) sustain(mean *time.Duration, size int64, seed uint64) error {
+	for round := range uint64(sustainedRounds) {
+		var took time.Duration
+		err := steps(
+			func() error { return c.scatter(size, seed+1+round) },
+			func() error { return c.backUpOurs(&took) })
+		if err != nil {
+			return err
+		}
+		*mean += took / sustainedRounds
+	}
+	return nil
+}
+
+func (c comparison) backUpOurs(took *time.Duration) error {
+	return timed(took, func() error { return c.do(c.ctx, "create", "v") })
+}
+
+func (c comparison) restoreOurs(took *time.Duration) error {
+	if err := timed(took, func() error { return c.do(c.ctx, "restore", "v", "--to", "ours") }); err != nil {
+		return err
+	}
+	return c.compareAndDelete("ours")
+}
+
 func (c comparison) backUp(p *Pair) error {
-	return errors.Join(
-		timed(&p.Ours, func() error { return c.do(c.ctx, "create", "v") }),
-		timed(&p.Restic, c.resticBackup))
+	return errors.Join(c.backUpOurs(&p.Ours), timed(&p.Restic, c.resticBackup))
 }
 
 func (c comparison) restore(p *Pair, size int64) error {
-	restore := func() error { return c.do(c.ctx, "restore", "v", "--to", "ours") }
 	return steps(
-		func() error { return timed(&p.Ours, restore) },
-		func() error { return c.compareAndDelete("ours") },
+		func() error { return c.restoreOurs(&p.Ours) },
 		func() error { return c.site.createVolume(c.ctx, "restic", size) },
 		func() error { return timed(&p.Restic, c.resticRestore) },
 		func() error { return c.compareAndDelete("restic") })
