@@ -61,8 +61,8 @@ func Fill(ctx context.Context, client *nbd.Client, bytes int64) error {
 	return nil
 }
 
-// Scatter writes one block at each of many random offsets within the first bytes of a volume, and
-// flushes.
+// Scatter writes one incompressible block at each of many random offsets within the first bytes of a
+// volume, and flushes.
 func Scatter(uri string, bytes int64, writes int, seed uint64) error {
 	client, err := nbd.Connect(uri)
 	if err != nil {
@@ -72,8 +72,9 @@ func Scatter(uri string, bytes int64, writes int, seed uint64) error {
 	random := rand.New(rand.NewPCG(seed, 7))
 	data := make([]byte, 4096)
 	for i := range writes {
-		binary.LittleEndian.PutUint64(data, uint64(i)+1)
-		binary.LittleEndian.PutUint64(data[8:], seed)
+		for at := 0; at < len(data); at += 8 {
+			binary.LittleEndian.PutUint64(data[at:], random.Uint64())
+		}
 		if err := client.Write(data, random.Int64N(bytes/4096)*4096); err != nil {
 			return fmt.Errorf("write %d: %w", i, err)
 		}
