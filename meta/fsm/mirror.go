@@ -32,7 +32,7 @@ const (
 	MinMirrorInterval = 60
 	MaxMirrorInterval = 30 * 24 * 60 * 60
 	// MinMirrorBandwidth is the lowest limit, in bytes per second.
-	MinMirrorBandwidth = 16 << 10
+	MinMirrorBandwidth = 64 << 10
 
 	maxMirrorError = 1024
 	maxMirrorTerm  = 1 << 62

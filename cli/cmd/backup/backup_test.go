@@ -136,7 +136,7 @@ func TestBadArgumentsOfBackupCommandsAreRefused(t *testing.T) {
 	s := newSite(t)
 	for line, why := range map[string]string{
 		"create":                         "VOLUME is missing",
-		"create db --bwlimit 50":         "invalid --bwlimit",
+		"create db --bwlimit 50":         "at least 64KiB",
 		"restore db@xyz":                 "invalid backup name",
 		"restore db --all":               "omit the backup",
 		"restore db --dry-run":           "require --all",

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
+	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
@@ -49,11 +50,11 @@ interrupted backup leaves earlier backups intact, and the next one reuses its up
 
 func runCreate(ctx context.Context, env *cmdutil.Env, r *admin.Repository, names []string, o admin.CreateBackupOptions) error {
 	var created []views.Backup
-	o.Progress = newProgress(env).volume
+	o.Progress = volumeProgress(env)
 	o.Done = func(result admin.BackupResult) {
 		if b := result.Backup; result.Err == nil {
 			created = append(created, b)
-			env.Say("created backup %s (%s read, %s uploaded)", b.At(), amount(b.Read), amount(b.Uploaded))
+			env.Say("created backup %s (%s read, %s uploaded)", b.At(), size.Format(uint64(b.Read)), size.Format(uint64(b.Uploaded)))
 		}
 	}
 	_, err := env.Admin().CreateBackups(ctx, r, names, o)

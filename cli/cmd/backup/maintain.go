@@ -55,7 +55,8 @@ func parseShare(text string) (float64, error) {
 }
 
 func runCheck(ctx context.Context, env *cmdutil.Env, r *admin.Repository, share float64) error {
-	result, err := r.Check(ctx, repo.CheckOptions{Sample: share, Progress: newProgress(env).packs})
+	progress := env.NewProgress()
+	result, err := r.Check(ctx, repo.CheckOptions{Sample: share, Progress: func(done, total int64) { progress.Count("packs checked", done, total) }})
 	if err := cmdutil.Show(env, result, err, print.BackupCheckText); err != nil {
 		return err
 	}

@@ -2,24 +2,18 @@ package backup
 
 import (
 	"context"
-	"math"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/size"
 	"pstorage/backup/objects"
 	"pstorage/cli/cmdutil"
 	"pstorage/meta/smallfile"
 )
 
-const (
-	// minBandwidth is the lowest --bwlimit. A lower value probably lacks its unit.
-	minBandwidth = 64 << 10
-	// maxCAFile is the size of the largest file of certificates.
-	maxCAFile = 1 << 20
-)
+// maxCAFile is the size of the largest file of certificates.
+const maxCAFile = 1 << 20
 
 var errNoRepository = cmdutil.Usagef("no repository specified; use --repo s3://BUCKET/PREFIX, or --repo DIRECTORY with a slash, such as ./backups")
 
@@ -27,7 +21,7 @@ var errNoRepository = cmdutil.Usagef("no repository specified; use --repo s3://B
 type repositoryFlags struct {
 	repo, passwordFile   string
 	endpoint, region, ca string
-	bandwidth            string
+	bandwidth            uint64
 }
 
 func (f *repositoryFlags) add(cmd *cobra.Command) {
@@ -48,21 +42,17 @@ func (f *repositoryFlags) addLocation(cmd *cobra.Command) {
 
 // addBandwidth adds --bwlimit to a command that transfers data.
 func (f *repositoryFlags) addBandwidth(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.bandwidth, "bwlimit", "", "transfer at most `SIZE` bytes per second, such as 50M")
+	cmdutil.BandwidthFlag(cmd, &f.bandwidth, "transfer at most `SIZE` bytes per second, such as 50M")
 }
 
 // options converts the flags, and reads the files that they name.
 func (f *repositoryFlags) options(ctx context.Context, env *cmdutil.Env) (o admin.RepositoryOptions, err error) {
-	bandwidth, err := parseBandwidth(f.bandwidth)
-	if err != nil {
-		return o, err
-	}
 	if strings.Contains(f.repo, "/") {
 		o, err = f.unregistered()
 	} else {
 		o, err = f.registered(ctx, env)
 	}
-	o.Bandwidth = bandwidth
+	o.Bandwidth = int64(f.bandwidth)
 	return o, err
 }
 
@@ -91,18 +81,6 @@ func (f *repositoryFlags) location() (l objects.Location, err error) {
 		}
 	}
 	return l.WithEnvironment()
-}
-
-// parseBandwidth returns bytes per second, or 0 for no limit.
-func parseBandwidth(text string) (int64, error) {
-	if text == "" || text == "0" || text == "none" {
-		return 0, nil
-	}
-	n, err := size.Parse(text)
-	if err != nil || n < minBandwidth || n > math.MaxInt64 {
-		return 0, cmdutil.Usagef("invalid --bwlimit %q: use a size of at least %s, such as 50M", text, size.Format(minBandwidth))
-	}
-	return int64(n), nil
 }
 
 func (f *repositoryFlags) open(ctx context.Context, env *cmdutil.Env) (*admin.Repository, error) {

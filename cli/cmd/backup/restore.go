@@ -91,7 +91,7 @@ func (o *restoreOptions) check(cmd *cobra.Command, args []string) error {
 
 func (o *restoreOptions) restoreOne(ctx context.Context, env *cmdutil.Env, r *admin.Repository, name string) (err error) {
 	var result views.Restored
-	progress := newProgress(env).volume
+	progress := volumeProgress(env)
 	if o.file != "" {
 		result, err = r.RestoreToFile(ctx, name, o.file, admin.RestoreFileOptions{Cluster: o.cluster, Format: o.format, Progress: progress})
 	} else {
@@ -112,7 +112,7 @@ func (o *restoreOptions) restoreAll(ctx context.Context, env *cmdutil.Env, r *ad
 		return cmdutil.Show(env, plan.Backups(), nil, print.BackupTable)
 	}
 	results, err := env.Admin().RestoreAll(ctx, plan, admin.RestoreAllOptions{Attributes: o.attributes, VolumesOnly: o.volumesOnly,
-		Progress: newProgress(env).volume, Done: func(result views.Restored) { sayRestored(env, result) }})
+		Progress: volumeProgress(env), Done: func(result views.Restored) { sayRestored(env, result) }})
 	if len(results) == 0 {
 		return err
 	}

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -30,7 +29,6 @@ role and run targetd, and reports late and failed backups in "pstorage stat".`,
 
 func scheduleSetCommand(env *cmdutil.Env) *cobra.Command {
 	var o admin.BackupScheduleOptions
-	var bandwidth string
 	cmd := &cobra.Command{
 		Use: "set NAME [VOLUME | DIRECTORY]... PERIOD=N...", Short: "Create or replace a backup schedule",
 		Long: `Back up volumes periodically. PERIOD is hourly, daily, weekly or monthly. The schedule runs once in
@@ -48,11 +46,7 @@ this schedule, and never deletes the last backup of a volume.`,
   pstorage -c pcs1 backup schedule set prod --label env=prod daily=30 --bwlimit 50M`,
 		Args: cmdutil.AtLeast("NAME"), ValidArgsFunction: env.CompleteNames(true, true),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
-			limit, err := parseBandwidth(bandwidth)
-			if err != nil {
-				return err
-			}
-			o.Bandwidth = uint64(limit)
+			var err error
 			if o.Paths, o.Retention, err = parseRetention(args[1:]); err != nil {
 				return err
 			}
@@ -65,7 +59,7 @@ this schedule, and never deletes the last backup of a volume.`,
 	flags.StringArrayVar(&o.Labels, "label", nil, "select only volumes with this label, as `KEY[=VALUE]` (can be repeated)")
 	flags.StringVar(&o.At, "at", "", "start at `HH:MM` in UTC; an hourly schedule uses only the minutes (default 00:00)")
 	flags.BoolVar(&o.Group, "group", false, "back up all volumes at the same instant, as a consistency group")
-	flags.StringVar(&bandwidth, "bwlimit", "", "transfer at most `SIZE` bytes per second, such as 50M, one volume at a time")
+	cmdutil.BandwidthFlag(cmd, &o.Bandwidth, "transfer at most `SIZE` bytes per second, such as 50M, one volume at a time")
 	return cmd
 }
 
@@ -113,13 +107,8 @@ continue if the command is interrupted. They count toward the schedule's retenti
 		Example: "  pstorage -c pcs1 backup schedule run nightly",
 		Args:    cmdutil.Exactly("NAME"),
 		RunE: env.RunE(func(ctx context.Context, env *cmdutil.Env, args []string) error {
-			var shown uint64
-			o.Progress = func(done, volumes uint64) {
-				if env.Interactive && !env.JSON && done != shown && done < volumes {
-					fmt.Fprintf(env.Err, "%d of %d volumes\n", done, volumes)
-				}
-				shown = done
-			}
+			progress := env.NewProgress()
+			o.Progress = func(done, volumes uint64) { progress.Count("volumes backed up", int64(done), int64(volumes)) }
 			s, err := env.Admin().RunBackupSchedule(ctx, args[0], o)
 			if o.NoWait {
 				return env.Result(s, err, "started the backup of %s", english.Count(s.Volumes, "volume"))

@@ -3,22 +3,16 @@ package mirror
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"pstorage/admin"
-	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
 )
-
-// progressInterval is how often a command that waits reports on a terminal.
-const progressInterval = 5 * time.Second
 
 // Command returns `pstorage mirror`.
 func Command(env *cmdutil.Env) *cobra.Command {
@@ -47,14 +41,15 @@ func completeMirror(env *cmdutil.Env) cobra.CompletionFunc {
 }
 
 type settingsFlags struct {
-	cmd                 *cobra.Command
-	interval, bandwidth string
+	cmd       *cobra.Command
+	interval  string
+	bandwidth uint64
 }
 
 func (f *settingsFlags) add(cmd *cobra.Command, defaultInterval string) {
 	f.cmd = cmd
 	cmd.Flags().StringVar(&f.interval, "interval", "", "replicate every `TIME`, from 1m to 30d"+defaultInterval)
-	cmd.Flags().StringVar(&f.bandwidth, "bwlimit", "", "send at most `SIZE` compressed bytes per second, such as 10M; 0 is unlimited")
+	cmdutil.BandwidthFlag(cmd, &f.bandwidth, "send at most `SIZE` compressed bytes per second, such as 10M; 0 is unlimited")
 }
 
 func (f *settingsFlags) parse() (s admin.MirrorSettings, err error) {
@@ -66,11 +61,7 @@ func (f *settingsFlags) parse() (s admin.MirrorSettings, err error) {
 		s.Interval = &interval
 	}
 	if f.cmd.Flags().Changed("bwlimit") {
-		bandwidth, err := size.Parse(f.bandwidth)
-		if err != nil {
-			return s, cmdutil.Usagef("invalid --bwlimit %q: use a size such as 10M, or 0", f.bandwidth)
-		}
-		s.Bandwidth = &bandwidth
+		s.Bandwidth = &f.bandwidth
 	}
 	return s, nil
 }
@@ -145,16 +136,11 @@ sites have. A forced failover loses the writes of that period.`,
 	}
 }
 
-// waitFlag adds --no-wait, and reports progress on a terminal.
+// waitFlag adds --no-wait, and reports the progress.
 func waitFlag(env *cmdutil.Env, cmd *cobra.Command, w *admin.MirrorWait) {
 	cmd.Flags().BoolVar(&w.NoWait, "no-wait", false, "return without waiting for the transfer")
-	last := time.Now()
-	w.Progress = func(done, total int64) {
-		if env.Interactive && time.Since(last) >= progressInterval {
-			last = time.Now()
-			fmt.Fprintf(env.Err, "transferring: at %s of %s\n", size.Format(uint64(done)), size.Format(uint64(total)))
-		}
-	}
+	progress := env.NewProgress()
+	w.Progress = func(done, total int64) { progress.Bytes("transferring", done, total) }
 }
 
 func syncCommand(env *cmdutil.Env) *cobra.Command {
