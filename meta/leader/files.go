@@ -35,7 +35,7 @@ func (l *Leader) Open(ctx context.Context, in *metapb.OpenRequest) (*metapb.Open
 		return nil, Status(invalid("client ID %x is reserved for recovery", in.Client.Id))
 	}
 	return l.open(ctx, in, func(f *fsm.File) error {
-		if err := l.checkPrimary(f, in); err != nil {
+		if err := l.checkPrimary(f); err != nil && len(in.Incoming) == 0 {
 			return err
 		}
 		err := errors.Join(notCopying(f), readable(f, in.ReadsParent), hasLength(f, in.Lengths), l.admit(f, in))

@@ -8,7 +8,6 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
 	"pstorage/meta/sealed"
 )
@@ -161,9 +160,10 @@ func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror) (*mirrorpb.Status
 }
 
 // checkPrimary refuses a user of a volume that its mirror has closed. The state machine does so
-// too, but only after the user has waited for the lease of a transfer.
-func (l *Leader) checkPrimary(f *fsm.File, in *metapb.OpenRequest) error {
-	if len(f.Node.Mirror) == 0 || len(in.Incoming) > 0 {
+// too, but only after the user has waited for the lease of a transfer. A mount even reads without a
+// lease, and would see a part of the transfer.
+func (l *Leader) checkPrimary(f *fsm.File) error {
+	if len(f.Node.Mirror) == 0 {
 		return nil
 	}
 	return l.View(func(v *fsm.View) error { return v.CheckPrimary(f) })

@@ -209,6 +209,9 @@ func (l *Leader) OpenInode(ctx context.Context, in *metapb.OpenInodeRequest) (*m
 		return nil, posixStatus(err)
 	}
 	f, err := l.fileOf(in.State.GetId())
+	if err == nil {
+		err = l.checkPrimary(f)
+	}
 	if err == nil && in.Write && in.Client.Mount {
 		err = l.View(func(v *fsm.View) error { return v.CheckLUNStopped(f) })
 	}
