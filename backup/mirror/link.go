@@ -105,7 +105,7 @@ func ask[In, Out any](ctx context.Context, l *link, method func(context.Context,
 
 // describe returns the peer's summary of a mirror, or nil if the peer does not have the mirror yet.
 func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summary, error) {
-	reply, err := ask(ctx, l, l.Describe, &peerpb.Summary{Mirror: m.Id, Summary: m.Summary()})
+	reply, err := ask(ctx, l, l.Describe, &peerpb.Summary{Mirror: m.Id, Summary: m.Summary(), Error: m.Error})
 	if err == nil && reply.Summary == nil && m.Base != nil {
 		err = l.failure(refusef("mirror %s no longer exists there; remove it at this site too", m.Name))
 	}

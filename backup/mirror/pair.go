@@ -104,10 +104,8 @@ func (s *Site) Join(ctx context.Context, p Pairing, token string) error {
 	}
 	err = s.persist(ctx, func() (bool, error) {
 		return false, s.call(peer, func(l *link) error {
-			ctx, cancel := context.WithTimeout(ctx, callTimeout)
-			defer cancel()
-			_, err := l.Pair(ctx, &peerpb.PairRequest{Secret: t.Secret, Addresses: p.Addresses})
-			return l.failure(err)
+			_, err := ask(ctx, l, l.Pair, &peerpb.PairRequest{Secret: t.Secret, Addresses: p.Addresses})
+			return err
 		})
 	})
 	if err != nil {

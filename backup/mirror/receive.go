@@ -97,10 +97,7 @@ func (r *reception) run(call transferCall, m *mirrorpb.Mirror) error {
 	defer r.volume.OnWanted(func() { out.CloseWithError(errSuperseded) })()
 	go r.copyFrames(call, out)
 
-	want := stream.Header{Snapshot: stream.ID(m.SnapshotID(r.request.Point, volume)), Size: r.volume.Size()}
-	if m.Base != nil {
-		want.Base, want.BaseSize = stream.ID(m.SnapshotID(m.Base.Id, volume)), int64(m.Base.Sizes[volume])
-	}
+	want := header(m, m.Incoming.Point, volume, resume)
 	// The end of the call must not stop the import before it has stored what has arrived.
 	ctx := context.WithoutCancel(call.Context())
 	sink := backup.Sink{Device: r.volume, Upto: int64(resume.Offset), Interval: checkpointInterval,

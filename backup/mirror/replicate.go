@@ -1,9 +1,11 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,6 +14,9 @@ import (
 	"pstorage/backup/mirror/peerpb"
 	"pstorage/meta/mirrorpb"
 )
+
+// shareTimeout bounds the report of a failure to the peer, which may be unreachable.
+const shareTimeout = 3 * time.Second
 
 // replication is one run of Replicate.
 type replication struct {
@@ -45,11 +50,21 @@ func (s *Site) Replicate(ctx context.Context, id []byte, progress func(done, tot
 	if err == errNoMirror {
 		return nil
 	}
-	_, reportErr := r.report(context.WithoutCancel(ctx), err, ctx.Err() == nil)
-	if err == nil {
-		return reportErr
+	st, reportErr := r.report(context.WithoutCancel(ctx), err, ctx.Err() == nil)
+	if m := st.GetMirror(); m.GetError() != "" {
+		s.shareError(ctx, m)
 	}
-	return err
+	return cmp.Or(err, reportErr)
+}
+
+// shareError lets the secondary show a failure at once. Otherwise the next run would report it.
+func (s *Site) shareError(ctx context.Context, m *mirrorpb.Mirror) {
+	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
+	defer cancel()
+	_ = s.callPeerOf(ctx, m, func(l *link) error {
+		_, err := l.describe(ctx, m)
+		return err
+	})
 }
 
 // report records the bytes sent, and the outcome unless the mirror has changed since it was read.

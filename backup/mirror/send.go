@@ -53,6 +53,15 @@ func sum(sizes []uint64) (total int64) {
 	return total
 }
 
+// header describes the stream that takes a volume from the mirror's base to a point.
+func header(m *mirrorpb.Mirror, p *mirrorpb.Point, volume int, resume *mirrorpb.Incoming_Progress) stream.Header {
+	h := stream.Header{Snapshot: stream.ID(m.SnapshotID(p.Id, volume)), Size: int64(p.Sizes[volume]), From: int64(resume.Offset)}
+	if m.Base != nil {
+		h.Base, h.BaseSize = stream.ID(m.SnapshotID(m.Base.Id, volume)), int64(m.Base.Sizes[volume])
+	}
+	return h
+}
+
 // transfer sends one volume of the first unsent point, from where the peer has stopped.
 func (r *replication) transfer(ctx context.Context, l *link, st *mirrorpb.Status, volume int) error {
 	ctx, cancel := context.WithCancel(ctx)
@@ -72,17 +81,14 @@ func (r *replication) transfer(ctx context.Context, l *link, st *mirrorpb.Status
 	if err != nil || resume.Done {
 		return l.failure(err)
 	}
-	h := stream.Header{Snapshot: stream.ID(m.SnapshotID(p.Id, volume)), Size: int64(p.Sizes[volume]), From: int64(resume.Offset)}
-	if m.Base != nil {
-		h.Base, h.BaseSize = stream.ID(m.SnapshotID(m.Base.Id, volume)), int64(m.Base.Sizes[volume])
-	}
+	h := header(m, p, volume, resume)
 	before, total := sum(p.Sizes[:volume]), sum(p.Sizes)
 	if now := (position{string(p.Id), before + h.From}); now != r.position {
 		r.position, r.progressed = now, true
 	}
 	source.Progress = func(next int64) { r.progress(before+next, total) }
 	r.meter.limit(m.Settings)
-	out := &frameWriter{ctx: ctx, r: r, call: call}
+	out := &frameWriter{ctx: ctx, r: r, call: call, began: time.Now()}
 	if err := export(ctx, source, h, out); err != nil && !out.closed {
 		return err
 	}
@@ -133,6 +139,7 @@ type frameWriter struct {
 	ctx    context.Context
 	r      *replication
 	call   grpc.BidiStreamingClient[peerpb.TransferRequest, mirrorpb.Incoming_Progress]
+	began  time.Time
 	closed bool // the call has ended, and Recv has the reason
 }
 
@@ -150,7 +157,8 @@ func (w *frameWriter) Write(p []byte) (n int, err error) {
 	}
 	if time.Since(m.reported) >= reportInterval {
 		m.reported = time.Now()
-		if st, err := w.r.report(w.ctx, nil, true); err == nil { // the next report makes up for a lost one
+		lasted := time.Since(w.began) >= reportInterval            // until then, the last error may recur
+		if st, err := w.r.report(w.ctx, nil, lasted); err == nil { // the next report makes up for a lost one
 			m.limit(st.Mirror.Settings)
 		}
 	}

@@ -87,8 +87,8 @@ func (s *service) Pair(ctx context.Context, in *peerpb.PairRequest) (*peerpb.Emp
 	return &peerpb.Empty{}, s.Cluster.ChangePeer(ctx, &mirrorpb.PeerChange{Step: &mirrorpb.PeerChange_Accept_{Accept: accept}})
 }
 
-// Describe implements peerpb.PeerServer. If the caller claims to be primary too, it makes this
-// site's job due, which reports that.
+// Describe implements peerpb.PeerServer. A secondary adopts the caller's error as its own. If the
+// caller claims to be primary too, this site's job becomes due, which reports that.
 func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Summary, error) {
 	pairing, st, err := s.open(ctx, in.Mirror)
 	if st == nil {
@@ -96,8 +96,15 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	}
 	m := st.Mirror
 	resting := m.Standoff == mirrorpb.Standoff_NONE && len(m.Unsent) == 0 && !m.NeedsPoint(st.Now)
-	if resting && m.Role == mirrorpb.Role_PRIMARY && in.Summary.GetRole() == mirrorpb.Role_PRIMARY {
-		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Request{Request: &mirrorpb.Change_Empty{}}}) // the caller asks again
+	report := &mirrorpb.Change_Report{}
+	if in.Error != "" {
+		report.Error = m.Peer + " reports: " + in.Error
+	}
+	switch { // if a step fails, the caller's next attempt repeats it
+	case m.Role == mirrorpb.Role_SECONDARY && m.Error != report.Error:
+		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Report_{Report: report}})
+	case resting && m.Role == mirrorpb.Role_PRIMARY && in.Summary.GetRole() == mirrorpb.Role_PRIMARY:
+		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Request{Request: &mirrorpb.Change_Empty{}}})
 	}
 	return &peerpb.Summary{Summary: m.Summary()}, nil
 }

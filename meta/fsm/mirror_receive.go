@@ -167,6 +167,9 @@ func (s *mirrorStep) checkpoint(c *mirrorpb.Change_Checkpoint) error {
 		return changedMeanwhile(s.m)
 	}
 	p := s.m.Incoming.Volumes[c.Volume]
+	if c.Progress.GetOffset() > p.Offset {
+		s.clearOutcome()
+	}
 	p.Offset, p.Done = max(p.Offset, c.Progress.GetOffset()), p.Done || c.Progress.GetDone()
 	s.m.Received = countSession(s.m.Received, c.Session, c.Received)
 	return nil
@@ -182,6 +185,7 @@ func (s *mirrorStep) commit(point []byte) error {
 		return err
 	}
 	s.m.Base, s.m.Incoming = base, nil
+	s.clearOutcome()
 	s.sweep()
 	return nil
 }

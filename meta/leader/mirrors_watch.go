@@ -110,7 +110,11 @@ func mirrorConditions(v *fsm.View, add func(health.Condition)) {
 		case !v.MirrorPeer(m.Peer).GetPaired():
 			report("mirror-failed", "{has|have} no peer, because "+m.Peer+" was unpaired", "pair the clusters again, or run mirror remove")
 		case m.Error != "":
-			report("mirror-failed", "{is|are} failing to replicate to "+m.Peer+": "+m.Error, "check the link and the peer. Replication resumes automatically")
+			direction := " to "
+			if m.Role == mirrorpb.Role_SECONDARY {
+				direction = " from "
+			}
+			report("mirror-failed", "{is|are} failing to replicate"+direction+m.Peer+": "+m.Error, "check the link and both sites. Replication resumes automatically")
 		}
 		if lags(m, now) {
 			report("mirror-lagging", "{is|are} more than two intervals behind (mirror status shows the lag)",

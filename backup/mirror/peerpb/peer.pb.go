@@ -186,6 +186,7 @@ type Summary struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mirror        []byte                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	Summary       *mirrorpb.Summary      `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,6 +233,13 @@ func (x *Summary) GetSummary() *mirrorpb.Summary {
 		return x.Summary
 	}
 	return nil
+}
+
+func (x *Summary) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
 }
 
 type TransferRequest struct {
@@ -368,10 +376,11 @@ const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\x05Empty\"C\n" +
 	"\vPairRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"X\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"n\n" +
 	"\aSummary\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x125\n" +
-	"\asummary\x18\x02 \x01(\v2\x1b.pstorage.mirror.v1.SummaryR\asummary\"k\n" +
+	"\asummary\x18\x02 \x01(\v2\x1b.pstorage.mirror.v1.SummaryR\asummary\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"k\n" +
 	"\x0fTransferRequest\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\fR\x05point\x12\x16\n" +

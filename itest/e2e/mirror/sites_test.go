@@ -180,6 +180,11 @@ func (s *site) createMirror(name string, size uint64, volumes ...string) []byte 
 		_, err := s.admin.CreateVolume(s.t.Context(), volume, admin.VolumeOptions{Size: size})
 		s.must(err)
 	}
+	return s.mirrorVolumes(name, volumes...)
+}
+
+// mirrorVolumes is createMirror for existing volumes.
+func (s *site) mirrorVolumes(name string, volumes ...string) []byte {
 	id := mirror.NewID()
 	create := &mirrorpb.Change_Create{Name: name, Peer: s.other.name, Settings: &mirrorpb.Settings{Interval: 3600}}
 	for _, volume := range volumes {
