@@ -27,7 +27,7 @@ type Step[S any] struct {
 }
 
 // System is a system to be searched.
-type System[S any] interface {
+type System[S comparable] interface {
 	Start() S
 	// Steps appends everything that can happen in a state.
 	Steps(s *S, out []Step[S]) []Step[S]
@@ -68,7 +68,7 @@ type Options struct {
 const progressInterval = 5 * time.Second
 
 // Run searches until it finds a violation, has visited all states, or reaches the bound.
-func Run[S any](sys System[S], o Options) Result {
+func Run[S comparable](sys System[S], o Options) Result {
 	e := &explorer[S]{sys: sys, o: o, seed: maphash.MakeSeed(), report: time.Now().Add(progressInterval)}
 	start := sys.Start()
 	level := &keys{}
@@ -83,12 +83,13 @@ func Run[S any](sys System[S], o Options) Result {
 	return e.result
 }
 
-type explorer[S any] struct {
+type explorer[S comparable] struct {
 	sys     System[S]
 	o       Options
 	seed    maphash.Seed
 	seen    set
 	history history
+	current S // the state being visited; a local variable would be allocated each time
 	steps   []Step[S]
 	report  time.Time
 	result  Result
@@ -101,8 +102,8 @@ func (e *explorer[S]) walk(level, next *keys) {
 	e.result.Depth++
 	first := e.history.len() - level.len()
 	for i := range level.len() {
-		s := e.sys.Decode(level.at(i))
-		e.steps = e.sys.Steps(&s, e.steps[:0])
+		e.current = e.sys.Decode(level.at(i))
+		e.steps = e.sys.Steps(&e.current, e.steps[:0])
 		for k := range e.steps {
 			if e.found(&e.steps[k].Next, next, first+i, k); e.result.Violation != "" {
 				return
@@ -118,16 +119,17 @@ func (e *explorer[S]) walk(level, next *keys) {
 	}
 }
 
-// found handles a state that step k of state parent leads to.
+// found handles a state that step k of state parent leads to, and modifies it. Most states have
+// been seen before, so it hashes the state itself and encodes only new ones.
 func (e *explorer[S]) found(s *S, next *keys, parent, k int) {
 	why := e.sys.Violation(s)
 	e.sys.Prune(s)
-	key := e.canonical(*s)
-	if !e.seen.add(maphash.Comparable(e.seed, key)) {
+	e.sys.Canonical(s)
+	if !e.seen.add(maphash.Comparable(e.seed, *s)) {
 		return
 	}
 	e.history.add(parent, k)
-	next.add(key)
+	next.add(e.sys.Encode(s))
 	if why != "" {
 		e.result.Trace, e.result.Violation = e.trace(e.history.len() - 1)
 	}
