@@ -150,17 +150,56 @@ func (s *state) reach(l *log) mark {
 // Violation says what is wrong with a state.
 func (m *Model) Violation(s *state) string { return m.text(s.broken) }
 
-// Prune removes what a proven member was told when it started.
+// Prune removes what a proven member was told when it started, and whom a member has voted for:
+// steps only ask whether it has voted.
 func (m *Model) Prune(s *state) {
 	for i := range s.members {
-		if n := &s.members[i]; n.proven {
+		n := &s.members[i]
+		if n.proven {
 			n.asked, n.floor = false, mark{}
+		}
+		if n.vote != nobody {
+			n.vote = 0
 		}
 	}
 }
 
-// Canonical leaves a state as it is, as member 0 starts as the leader.
-func (m *Model) Canonical(*state) {}
+// Canonical sorts the members, since all of them follow the same rules. A candidate leads as soon as
+// it gets a second vote, so the only vote that it can have is its own.
+func (m *Model) Canonical(s *state) {
+	var ranks [members]uint64
+	for i := range s.members {
+		ranks[i] = s.members[i].rank()
+		for k := i; k > 0 && ranks[k] < ranks[k-1]; k-- {
+			ranks[k], ranks[k-1] = ranks[k-1], ranks[k]
+			s.members[k], s.members[k-1] = s.members[k-1], s.members[k]
+		}
+	}
+	for i := range s.members {
+		if n := &s.members[i]; n.votes != 0 {
+			n.votes = 1 << i
+		}
+	}
+}
+
+// Canonical relies on a majority of two.
+var _ = [1]struct{}{}[majority-2]
+
+// rank is a number that differs between members unless they are alike but for their names.
+func (m *member) rank() (r uint64) {
+	for _, e := range m.log {
+		r = r<<3 | uint64(e)
+	}
+	for _, n := range [...]uint8{m.term, m.vote, m.known, m.floor.term, m.floor.index} {
+		r = r<<3 | uint64(n)
+	}
+	for _, b := range [...]bool{m.up, m.leads, m.proven, m.asked, m.votes != 0} {
+		if r <<= 1; b {
+			r++
+		}
+	}
+	return r
+}
 
 // Encode packs a state.
 func (m *Model) Encode(s *state) search.Key {
