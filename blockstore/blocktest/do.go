@@ -1,6 +1,7 @@
 package blocktest
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -65,11 +66,7 @@ func Write(offset int64, data []byte) *block.Request {
 
 // Read returns a request that reads length bytes, into a buffer filled with other data.
 func Read(offset, length int64) *block.Request {
-	r := &block.Request{Op: block.Read, Offset: offset, Length: length, Data: make([]byte, length)}
-	for i := range r.Data {
-		r.Data[i] = 0xa5
-	}
-	return r
+	return &block.Request{Op: block.Read, Offset: offset, Length: length, Data: fill(0xa5, int(length))}
 }
 
 // Zero returns a WriteZeroes or a Discard request.
@@ -93,10 +90,4 @@ func Bytes(seed uint64, n int) []byte {
 	return out
 }
 
-func fill(b byte, n int) []byte {
-	out := make([]byte, n)
-	for i := range out {
-		out[i] = b
-	}
-	return out
-}
+func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }

@@ -37,13 +37,16 @@ func (m Model) Step(t *rapid.T, d block.Device) { m.Run(t, d, m.Batch(t)) }
 
 // Run submits a batch that Batch has drawn, and compares every result.
 func (m Model) Run(t Failer, d block.Device, batch []*block.Request) {
-	before := bytes.Clone(m)
+	had := make([][]byte, len(batch))
+	for i, r := range batch {
+		had[i] = bytes.Clone(observed(r, m))
+	}
 	for _, r := range batch {
 		m.apply(r)
 	}
 	Do(d, batch...)
-	for _, r := range batch {
-		Verify(t, r, before)
+	for i, r := range batch {
+		verify(t, r, had[i])
 	}
 }
 
@@ -135,17 +138,27 @@ func (m Model) apply(r *block.Request) {
 	}
 }
 
-// Verify checks the result of one request, given the bytes that its range had before.
-func Verify(t Failer, r *block.Request, before []byte) {
+// Verify checks the result of one request, given the bytes that the device had before.
+func Verify(t Failer, r *block.Request, before []byte) { verify(t, r, observed(r, before)) }
+
+// observed returns the part of a disk that a request's result depends on.
+func observed(r *block.Request, disk []byte) []byte {
+	if r.Op != block.Read && r.Op != block.CompareAndWrite {
+		return nil
+	}
+	return disk[r.Offset:][:r.Length]
+}
+
+func verify(t Failer, r *block.Request, had []byte) {
 	switch {
-	case r.Op == block.CompareAndWrite && !bytes.Equal(before[r.Offset:][:r.Length], r.Compare):
-		want := block.Mismatch(before[r.Offset:][:r.Length], r.Compare)
+	case r.Op == block.CompareAndWrite && !bytes.Equal(had, r.Compare):
+		want := block.Mismatch(had, r.Compare)
 		if !errors.Is(r.Err, block.ErrMiscompare) || r.Miscompare != want {
 			t.Fatalf("compare of %d bytes at %d: %v at %d, want a difference at %d", r.Length, r.Offset, r.Err, r.Miscompare, want)
 		}
 	case r.Err != nil:
 		t.Fatalf("%v of %d bytes at %d: %v", r.Op, r.Length, r.Offset, r.Err)
-	case r.Op == block.Read && !bytes.Equal(r.Data, before[r.Offset:][:r.Length]):
-		t.Fatalf("read of %d bytes at %d differs at %d", r.Length, r.Offset, r.Offset+int64(block.Mismatch(r.Data, before[r.Offset:][:r.Length])))
+	case r.Op == block.Read && !bytes.Equal(r.Data, had):
+		t.Fatalf("read of %d bytes at %d differs at %d", r.Length, r.Offset, r.Offset+int64(block.Mismatch(r.Data, had)))
 	}
 }

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"testing"
 
+	"pstorage/blockstore/blocktest"
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
 	"pstorage/cs/wire/wiretest"
@@ -172,14 +172,7 @@ func must(t *testing.T, c *Conn, call *Call) *Call {
 	return call
 }
 
-func random(seed uint64, n int) []byte {
-	r := rand.New(rand.NewPCG(seed, 1))
-	b := make([]byte, n)
-	for i := range b {
-		b[i] = byte(r.Uint32())
-	}
-	return b
-}
+func random(seed uint64, n int) []byte { return blocktest.Bytes(seed, n) }
 
 func dialPlain(ctx context.Context, addr string, h Hello) (*Conn, error) {
 	nc, err := net.Dial("tcp", addr)

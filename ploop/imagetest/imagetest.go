@@ -3,6 +3,7 @@
 package imagetest
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math/rand/v2"
 	"slices"
@@ -76,11 +77,7 @@ func (m *Disk) Change(rnd *rand.Rand, d block.Device, limit int64) error {
 }
 
 func stamped(stamp uint32, sectors int64) []byte {
-	b := make([]byte, 0, sectors*block.SectorSize)
-	for range sectors * block.SectorSize / 4 {
-		b = binary.LittleEndian.AppendUint32(b, stamp)
-	}
-	return b
+	return bytes.Repeat(binary.LittleEndian.AppendUint32(nil, stamp), int(sectors*block.SectorSize/4))
 }
 
 // Flushed says that all changes are durable.
@@ -133,6 +130,9 @@ func (m *Disk) compare(t Failer, d block.Device, crashed bool) (torn []int64) {
 // sector checks a sector. It returns false if that is torn.
 func (m *Disk) sector(t Failer, at int64, data []byte, crashed bool) bool {
 	first := binary.LittleEndian.Uint32(data)
+	if first == m.Now[at] && bytes.Equal(data[4:], data[:len(data)-4]) { // all words are equal
+		return true
+	}
 	torn := false
 	for ; len(data) > 0; data = data[4:] {
 		have := binary.LittleEndian.Uint32(data)
