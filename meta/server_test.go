@@ -32,7 +32,7 @@ func within(t *testing.T) context.Context {
 func create(t *testing.T) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "mds")
-	if err := Create(dir, CreateOptions{Cluster: "pcs1", Password: "secret", Address: "127.0.0.1:0"}); err != nil {
+	if err := Create(dir, CreateOptions{Cluster: "pcs1", Address: "127.0.0.1:0"}); err != nil {
 		t.Fatal(err)
 	}
 	return dir

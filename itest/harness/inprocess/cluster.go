@@ -41,7 +41,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := meta.Create(c.metaDir(), meta.CreateOptions{Cluster: "test", Password: "test", Address: ports.Local(port)}); err != nil {
+	if err := meta.Create(c.metaDir(), meta.CreateOptions{Cluster: "test", Address: ports.Local(port)}); err != nil {
 		return err
 	}
 	if err := c.startMeta(ctx); err != nil {
