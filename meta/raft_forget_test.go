@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -14,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/metadata"
 
-	"pstorage/meta/client"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
 	"pstorage/meta/raftstore"
@@ -59,21 +57,23 @@ func (w *witness) record(dir string) {
 	}
 }
 
-// says sends that to all running servers.
+// says sends that to all running servers. Like a chunk server, it repeats the call until it has
+// arrived.
 func (w *witness) says(c *servers) {
-	for _, address := range c.addresses() {
-		m, err := client.New([]string{address})
-		if err != nil {
-			w.t.Fatal(err)
-		}
-		ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(w.t.Context(), position.Header, w.claim.Encode()), time.Second)
-		if stream, err := m.Attach(ctx); err == nil {
-			_, _ = stream.Recv()
-		}
-		cancel()
-		if err := m.Close(); err != nil {
-			w.t.Error(err)
-		}
+	w.t.Helper()
+	m := c.client()
+	ctx := metadata.AppendToOutgoingContext(within(w.t), position.Header, w.claim.Encode())
+	for _, s := range c.up() {
+		await(w.t, "the server has the chunk server's claim", func() bool {
+			if stream, err := metapb.NewChunkServersClient(m.At(s.ClientAddr())).Attach(ctx); err == nil {
+				_ = stream.CloseSend()
+				_, _ = stream.Recv()
+			}
+			s.floor.mu.Lock()
+			defer s.floor.mu.Unlock()
+			got := s.floor.received[w.claim.Who]
+			return got != nil && got.Position == w.claim.Position
+		})
 	}
 }
 
