@@ -118,7 +118,8 @@ func TestACorruptReplicaIsReplacedWhileRecoveryIsStopped(t *testing.T) {
 			c.s[which].Stop()
 			c.drop(t, which)
 		}
-		c.Within(6*time.Minute, "recovery stops", func() bool { return c.status(t).Recovery.Stopped })
+		time.Sleep(4*time.Minute + 50*time.Second) // polling the status all that time is expensive
+		c.Within(70*time.Second, "recovery stops", func() bool { return c.status(t).Recovery.Stopped })
 		before := c.Chunk(c.v.File, 1).Version
 		c.s[0].Report(&metapb.BadReplicas{File: c.v.File, Indices: []uint32{1}, What: "checksum", Corrupt: true})
 		c.Within(5*time.Second, "rebuilt", func() bool { return c.Chunk(c.v.File, 1).Version > before+1 && c.whole(0, 1, 2) })

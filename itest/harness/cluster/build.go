@@ -17,7 +17,7 @@ func WithProgram(path *string, run func() int) int {
 	}
 	defer os.RemoveAll(dir)
 	*path = filepath.Join(dir, "pstorage")
-	build := exec.Command("go", "build", "-o", *path, "pstorage")
+	build := exec.Command("go", "build", "-ldflags=-w", "-o", *path, "pstorage") // DWARF doubles the time to link
 	build.Stderr = os.Stderr
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "build:", err)

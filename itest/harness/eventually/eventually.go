@@ -12,7 +12,11 @@ import (
 )
 
 const (
-	pause       = 100 * time.Millisecond // between two attempts
+	// Most attempts start a process, which costs 25 ms of processor time. So the pause between them
+	// grows to a tenth of the time waited so far.
+	minPause = 100 * time.Millisecond
+	maxPause = 500 * time.Millisecond
+
 	testTimeout = 4 * time.Minute
 )
 
@@ -27,12 +31,12 @@ func Context(t testing.TB) context.Context {
 // error.
 func Succeeds(t testing.TB, limit time.Duration, do func() error) {
 	t.Helper()
-	for end := time.Now().Add(limit); ; time.Sleep(pause) {
+	for start := time.Now(); ; time.Sleep(min(max(time.Since(start)/10, minPause), maxPause)) {
 		err := do()
 		if err == nil {
 			return
 		}
-		if time.Now().After(end) {
+		if time.Since(start) > limit {
 			t.Fatalf("not within %v: %v", limit, err)
 		}
 	}
