@@ -54,7 +54,7 @@ quick:
 test:
 	itest/run-tests '$(RACE)'
 
-## race       Run the unit tests with the race detector (requires a C compiler).
+## race       Run the short unit tests with the race detector (requires a C compiler).
 race:
 	CGO_ENABLED=1 $(GO) test $(RACE) $(PRODUCT)
 

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
+	"pstorage/itest/harness/effort"
 )
 
 // unreplayed is a store that was killed with all writes in its journal, and the expected content of
@@ -48,6 +49,7 @@ func wantReplayed(t *testing.T, m *disktest.Mem, want map[chunk.ID][]byte) {
 }
 
 func TestAReplayCutOffAtAnyStepLosesNothing(t *testing.T) {
+	effort.Sequential(t)
 	for _, power := range []bool{false, true} {
 		for step := 1; ; step++ {
 			m, want := unreplayed(t, uint64(step), power)

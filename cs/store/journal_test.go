@@ -13,6 +13,7 @@ import (
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/journal"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 // journaledStore is memStore with a journal of that many bytes.
@@ -206,7 +207,7 @@ func TestACheckpointGoesOnWithoutAReplicaThatWasDropped(t *testing.T) {
 }
 
 func TestWhatWasCleanIsNotUndoneByAnOlderRecord(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range effort.Seeds(20) {
 		m := disktest.NewMem(seed)
 		must(t, Create(m, "cs"))
 		must(t, AddJournal(m, "cs", "ssd", journalSize))

@@ -8,6 +8,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 // givingUp repairs the only replica that is left.
@@ -292,7 +293,7 @@ func TestAReplayKeepsWhatIsLost(t *testing.T) {
 // or has the new data.
 func TestLostBlocksThatWereWrittenInPartNeverReadAsZeros(t *testing.T) {
 	fresh := pattern(1, 2*bs)
-	for seed := range uint64(50) {
+	for seed := range effort.Seeds(50) {
 		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		s := opened(t, m, "cs", Options{})

@@ -8,6 +8,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 // cutMerge is a merge with a crash: two layers, the upper of which was not flushed.
@@ -19,6 +20,7 @@ type cutMerge struct {
 }
 
 func TestAMergeCutOffAtAnyStepLosesNothing(t *testing.T) {
+	effort.Sequential(t)
 	bothWays(t, testAMergeCutOffAtAnyStepLosesNothing)
 }
 

@@ -28,7 +28,7 @@ func TestRebuildsWhileALayerIsMerged(t *testing.T) { bothWays(t, testRebuildsWhi
 func testRebuildsWhileALayerIsMerged(t *testing.T) {
 	seeds := uint64(150)
 	if testing.Short() {
-		seeds = 10
+		seeds = 4
 	}
 	for seed := range seeds {
 		rnd := rand.New(rand.NewPCG(seed, 9))

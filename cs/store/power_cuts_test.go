@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 // againBlocks is how many blocks of the chunk are used. It is small, so that operations often meet.
@@ -30,7 +31,7 @@ func TestNothingOldComesBackHoweverOftenPowerIsLost(t *testing.T) {
 }
 
 func testNothingOldComesBackHoweverOftenPowerIsLost(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range effort.Seeds(60) {
 		a := &again{cutOff: newCutOff(t, seed, nil), rnd: rand.New(rand.NewPCG(seed, 1)), layers: []uint32{1, 2}}
 		for i := range a.shows {
 			a.shows[i] = make([]byte, sector)

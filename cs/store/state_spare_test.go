@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"pstorage/cs/disk"
+	"pstorage/itest/harness/effort"
 )
 
 // smallDisk is a folder on a disk of its own, which the test can fill.
@@ -46,6 +47,7 @@ func put(db disk.StateDB, first, count uint64) error {
 }
 
 func TestTheDatabaseGoesOnOnAFullDisk(t *testing.T) {
+	effort.Sequential(t)
 	const batch = 2000
 	dir := smallDisk(t, "32m")
 	db, err := openBolt(filepath.Join(dir, stateName), true)

@@ -7,6 +7,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 // longTable is a store with a replica whose table has four pages. Each takes space with its first
@@ -132,7 +133,7 @@ func TestAMergeWithoutRoomForCodesTakesNoSpace(t *testing.T) {
 // it.
 func TestAMergeWithoutRoomLeavesNothingForTheNextWrite(t *testing.T) {
 	lower, fresh := pattern(1, 64*bs), pattern(3, bs)
-	for seed := range uint64(30) {
+	for seed := range effort.Seeds(30) {
 		m := disktest.NewMem(seed)
 		created(t, m, "cs")
 		c := &cutOff{t: t, m: m, s: opened(t, m, "cs", Options{}), at: access}

@@ -14,6 +14,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/effort"
 )
 
 var repairIDs = []chunk.ID{{File: 7, Index: 0}, {File: 7, Index: 1}, {File: 7, Index: 300}, {File: 9, Index: 0}}
@@ -148,7 +149,7 @@ func makeStray(t *testing.T, m *disktest.Mem, h chunk.Header, data bool) {
 // served that were not written. No replica has a better state than before, and another check finds
 // only marked damage.
 func TestRepairNeverMakesAnythingWorse(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range effort.Seeds(150) {
 		damaged := func() (*disktest.Mem, []string) {
 			m, rnd := disktest.NewMem(1), rand.New(rand.NewPCG(seed, 3))
 			repairable(t, m, "cs")
@@ -199,6 +200,7 @@ func TestRepairNeverMakesAnythingWorse(t *testing.T) {
 }
 
 func TestRepairCutOffAtAnyStepCanBeRepeated(t *testing.T) {
+	effort.Sequential(t)
 	for _, power := range []bool{false, true} {
 		for step, done := 1, false; !done; step += 3 {
 			m := disktest.NewMem(uint64(step))

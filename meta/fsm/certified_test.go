@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -139,6 +140,7 @@ func TestAChunkServerBelongsToOneNode(t *testing.T) {
 }
 
 func TestNodesThatWereRevokedLongAgoMakeRoom(t *testing.T) {
+	effort.Sequential(t)
 	b := withAuthority(t)
 	for i := range firstMaxCertified {
 		mustDo(t, b, admit(i, 1))

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -70,6 +71,7 @@ func (b *bench) lineageOf(t testing.TB, path string) (paths []string) {
 }
 
 func TestALinkedCloneIsRolledBackWithoutLimit(t *testing.T) {
+	effort.Sequential(t)
 	for keep, most := range map[bool]int{true: DeepChain, false: minMerged} {
 		b, _ := snapped(t)
 		b.clone(t, 1, "/c")
@@ -95,6 +97,7 @@ func TestALinkedCloneIsRolledBackWithoutLimit(t *testing.T) {
 }
 
 func TestClonesOfClonesHaveNoLimitAndKeepTheirParent(t *testing.T) {
+	effort.Sequential(t)
 	b, f := snapped(t)
 	b.shut(t, f)
 	for n := byte(2); n < 80; n++ {
@@ -239,6 +242,7 @@ func (l *randomLife) descend(clone bool) {
 }
 
 func TestNoOrderOfDeletionsAndCopiesLeavesARecordBehind(t *testing.T) {
+	effort.Sequential(t)
 	dir := t.TempDir()
 	rapid.Check(t, func(rt *rapid.T) {
 		l := &randomLife{bench: machine(rt, dir, "life"), t: t, rt: rt, volumes: []string{"/v"}}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -57,6 +58,7 @@ func TestAHostKeepsItsTargetsWhateverItIsCalled(t *testing.T) {
 }
 
 func TestHostsWithoutTargetsAreForgotten(t *testing.T) {
+	effort.Sequential(t)
 	b := newBench(t)
 	b.level(t, hostLevel)
 	must[*fsmpb.Target](t, b, &fsmpb.CreateTarget{Target: &fsmpb.Target{Name: "t0", Host: "n0", Portals: []*fsmpb.Portal{{Address: "10.0.0.1"}}}})

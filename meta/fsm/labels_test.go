@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 )
@@ -204,6 +205,7 @@ func labeledVolumes(t testing.TB, count int) *bench {
 }
 
 func TestASearchIsPagedAndBounded(t *testing.T) {
+	effort.Sequential(t)
 	const count = maxVisited + 100
 	b := labeledVolumes(t, count)
 	for _, c := range []struct {

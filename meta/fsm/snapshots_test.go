@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 )
 
@@ -311,6 +312,7 @@ func TestASnapshotHasTheSizeThatTheFileHadThen(t *testing.T) {
 }
 
 func TestAFileHasNoMoreSnapshotsThanTheLimit(t *testing.T) {
+	effort.Sequential(t)
 	b, f, _ := reconciled(t)
 	id := func(i int) []byte { return append(make([]byte, SnapshotIDSize-2), byte(i>>8), byte(i)) }
 	for i := range MaxSnapshots + 1 {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/topology"
@@ -74,7 +75,7 @@ func TestAnEmptyServerGetsItsShare(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 		before := c.held()
-		c.Never(15*time.Minute, "moves go on", func() bool { return !slices.Equal(c.held(), before) })
+		c.Never(effort.Watch(15*time.Minute), "moves go on", func() bool { return !slices.Equal(c.held(), before) })
 	})
 }
 
@@ -86,7 +87,7 @@ func TestNothingIsEvenedOutWhenThatIsOff(t *testing.T) {
 		}
 		c.volume(20, 2)
 		c.addAt("d", "", 0)
-		c.Never(15*time.Minute, "replicas move", func() bool { return c.s[3].Held() > 0 })
+		c.Never(effort.Watch(15*time.Minute), "replicas move", func() bool { return c.s[3].Held() > 0 })
 	})
 }
 

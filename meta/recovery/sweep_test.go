@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -90,7 +91,7 @@ func TestUnknownReplicasStayWhileNoGoodOneIsUp(t *testing.T) {
 			c.s[i].Stop()
 		}
 		c.s[2].Start()
-		c.Never(20*time.Minute, "removed", func() bool { return c.s[2].Replica(k).State == 0 })
+		c.Never(effort.Watch(20*time.Minute), "removed", func() bool { return c.s[2].Replica(k).State == 0 })
 		c.s[2].Stop()
 		for _, i := range []int{0, 1, 3} {
 			c.s[i].Start()

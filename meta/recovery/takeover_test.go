@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
@@ -231,6 +232,7 @@ func TestATakeoverFollowsTheDropOfAnOfflineServer(t *testing.T) {
 }
 
 func TestATakeoverThatFailsIsTriedAgainLessAndLessOften(t *testing.T) {
+	metatest.Long(t)
 	s := successor{busy: func(context.Context, metapb.MetaClient, *metatest.Volume) error { return errors.New("unreachable") }}
 	abandon(t, &s, func(t *testing.T, c *scene) {
 		time.Sleep(time.Hour)
@@ -291,6 +293,6 @@ func TestAChunkThatWaitsForAServerKeepsNoFileFromBeingTakenOver(t *testing.T) {
 			t.Errorf("the chunk that waits: %+v", got)
 		}
 		tries := s.tries.Load()
-		c.Never(20*time.Minute, "taken over again for nothing", func() bool { return s.tries.Load() > tries })
+		c.Never(effort.Watch(20*time.Minute), "taken over again for nothing", func() bool { return s.tries.Load() > tries })
 	})
 }

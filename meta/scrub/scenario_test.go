@@ -80,6 +80,7 @@ func (c *scene) repaired(t *testing.T) uint64 {
 }
 
 func TestEachServerVerifiesSoManyReplicasAMinute(t *testing.T) {
+	metatest.Long(t)
 	for value, want := range map[string]int{"": 20, "0": 0, "1": 10, "30": 300, "1200": 12000} {
 		play(t, func(t *testing.T, c *scene) {
 			c.Config("mds.wd.verify_chunks", value)

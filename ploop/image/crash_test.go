@@ -10,13 +10,14 @@ import (
 	"pstorage/blockstore/blocktest"
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/ploop/imagetest"
 )
 
 // TestCrashesLoseOnlyWhatWasNotFlushed kills the process or the machine at a random step, again and
 // again, and then looks at each sector.
 func TestCrashesLoseOnlyWhatWasNotFlushed(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range effort.Seeds(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			crashes(t, seed)

@@ -1,0 +1,38 @@
+// Package effort scales tests down for short runs (go test -short).
+//
+// "make test" runs each unit test twice: at full size, and then short under the race detector,
+// which makes it five to twenty times as expensive. A data race shows in the first few seeds, so the
+// second run needs no more.
+package effort
+
+import (
+	"testing"
+	"time"
+)
+
+// Seeds returns how many of n seeds or random steps to run: all of them, or in a short run a tenth,
+// but at least two, because tests often choose between two variants by the seed's parity.
+func Seeds(n uint64) uint64 {
+	if testing.Short() {
+		return min(n, max(2, n/10))
+	}
+	return n
+}
+
+// Watch returns for how much of d a test watches that nothing happens: all of it, or in a short run
+// at most a minute. An idle hour of virtual time costs 15 s under the race detector.
+func Watch(d time.Duration) time.Duration {
+	if testing.Short() {
+		return min(d, time.Minute)
+	}
+	return d
+}
+
+// Sequential skips an expensive test in a short run. The test must not depend on how goroutines
+// interleave, and cheaper tests must run the same code.
+func Sequential(t *testing.T) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("an exhaustive sequential test, which runs without -short")
+	}
+}
