@@ -57,19 +57,21 @@ func (w backupWorker) runBackup(ctx context.Context, spec []byte, progress func(
 	if err != nil && ctx.Err() != nil {
 		return err
 	}
+	failure := err // of the job; without one, a volume that is still due would be retried at once
 	for _, volume := range job.Volumes {
 		result := BackupResult{Volume: volume.Volume, Err: cmp.Or(err, errVolumeReplaced)}
 		if i := slices.IndexFunc(results, func(r BackupResult) bool { return r.UUID == views.UUIDText(volume.Uuid) }); i >= 0 {
 			result = results[i]
 		}
 		setOutcome(volume, result)
+		failure = cmp.Or(failure, result.Err)
 	}
 	_, recordErr := callBackups(ctx, w.Client, metapb.BackupsClient.RecordBackups,
 		&metapb.RecordBackupsRequest{Repository: job.Schedule.GetRepository(), Run: job.Run, Outcomes: job.Volumes})
-	return cmp.Or(err, recordErr)
+	return cmp.Or(failure, recordErr)
 }
 
-var errVolumeReplaced = errors.New("the volume was renamed when its backup began")
+var errVolumeReplaced = errors.New("the volume was renamed or emptied when its backup began")
 
 func (w backupWorker) backUp(ctx context.Context, job *metapb.BackupJob, progress func(done, total int64)) ([]BackupResult, error) {
 	r, err := w.openRegistered(ctx, job.Schedule.GetRepository(), job.Schedule.GetBandwidth())

@@ -93,6 +93,9 @@ func outermost(byPath map[string][]*scheduleState) []string {
 // selecting returns the schedules that select a volume. An import must first complete, but a
 // volume that has had a backup stays selected while it receives an increment.
 func selecting(byPath map[string][]*scheduleState, volume string, n *fsmpb.Node) (found []*scheduleState) {
+	if n.Size == 0 { // an empty file of a mount, which backups skip
+		return nil
+	}
 	for p := volume; ; p = path.Dir(p) {
 		for _, s := range byPath[p] {
 			if s.selector.Matches(n.Labels) && !slices.Contains(found, s) && (n.Incoming == nil || fsm.ScheduledBackupOf(n, s.Id) != nil) {
