@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
@@ -12,8 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/admin/views"
-	"pstorage/backup/repo"
-	"pstorage/backup/retention"
 	"pstorage/meta/backups"
 	"pstorage/meta/jobs/worker"
 	"pstorage/meta/metapb"
@@ -115,68 +112,4 @@ func (c *Client) recordBackup(ctx context.Context, r *Repository, result BackupR
 		Repository: strings.ToValidUTF8(cmp.Or(r.name, r.location), "?"), Outcomes: []*metapb.BackupOutcome{outcome}}); err != nil {
 		c.notify(Warning, "cannot record the last backup of %s in the cluster: %v", result.Volume, err)
 	}
-}
-
-// runPrune applies the retention of a repository's schedules and frees space, as far as either is
-// due.
-func (w backupWorker) runPrune(ctx context.Context, spec []byte, _ func(done, total int64)) error {
-	record := &metapb.RecordPruneRequest{Job: &metapb.PruneJob{}}
-	if err := proto.Unmarshal(spec, record.Job); err != nil {
-		return err
-	}
-	r, err := w.openRegistered(ctx, record.Job.Repository, 0)
-	if err == nil && record.Job.Retention {
-		err = w.applyRetention(ctx, r, record)
-		record.Retained = err == nil
-	}
-	if r != nil && record.Job.Prune { // even if retention has failed: the store may be full
-		result, pruneErr := r.Prune(ctx, repo.PruneOptions{Grace: repo.DefaultGrace})
-		record.Pruned, record.Unfinished, err = pruneErr == nil, result.Waiting+result.Locked > 0, cmp.Or(err, pruneErr)
-	}
-	record.Error = errorText(err)
-	_, recordErr := callBackups(ctx, w.Client, metapb.BackupsClient.RecordPrune, record)
-	return cmp.Or(err, recordErr)
-}
-
-func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record *metapb.RecordPruneRequest) error {
-	cluster, err := w.BackupClusterID(ctx)
-	if err != nil {
-		return err
-	}
-	schedules, err := w.BackupSchedules(ctx)
-	if err != nil {
-		return err
-	}
-	for _, s := range schedules {
-		if s.Repository != r.name {
-			continue
-		}
-		keep := s.Retention
-		plan, err := r.PlanRetention(ctx, RetentionOptions{Schedule: s.Name, Cluster: cluster,
-			Policy: retention.Policy{Hourly: int(keep.Hourly), Daily: int(keep.Daily), Weekly: int(keep.Weekly), Monthly: int(keep.Monthly)}})
-		if err == nil && len(plan.backups) > 0 {
-			if err = w.confirmRetention(ctx, s); err == nil {
-				record.Deleted, err = true, r.DeleteBackups(ctx, plan)
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("cannot apply the retention of schedule %s: %w", s.Name, err)
-		}
-	}
-	return nil
-}
-
-// confirmRetention fails if a plan was made for settings that no longer apply. Planning can take
-// minutes, and this worker may have been cut off from the leader.
-func (w backupWorker) confirmRetention(ctx context.Context, planned views.BackupSchedule) error {
-	status, _, err := w.backupSchedule(ctx, planned.Name)
-	if err != nil {
-		return err
-	}
-	now := views.NewBackupSchedule(status)
-	repository, err := w.RegisteredRepository(ctx, now.Repository)
-	if err == nil && (now.Retention != planned.Retention || now.Repository != planned.Repository || repository.AppendOnly) {
-		err = Errorf(Changed, "its settings were changed meanwhile")
-	}
-	return err
 }

@@ -70,23 +70,39 @@ func (r *Repository) PlanRetention(ctx context.Context, o RetentionOptions) (*De
 	if p := o.Policy; min(p.Last, p.Hourly, p.Daily, p.Weekly, p.Monthly) < 0 {
 		return nil, Errorf(Invalid, "the number of backups to keep must not be negative")
 	}
-	p := &DeleteBackupsPlan{}
 	if o.Policy.IsZero() {
-		return p, nil
+		return &DeleteBackupsPlan{}, nil
 	}
+	all, err := r.inventory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return all.expired(o), nil
+}
+
+// inventory is all backups of a repository, with their views at the same indexes.
+type inventory struct {
+	backups []*repo.Backup
+	views   []views.Backup
+}
+
+// inventory reads every manifest, which takes one request for each.
+func (r *Repository) inventory(ctx context.Context) (inventory, error) {
 	all, err := r.repo.All(ctx)
 	if err != nil {
-		return nil, backupError(err)
+		return inventory{}, backupError(err)
 	}
 	slices.SortFunc(all, compareBackups)
-	candidates := views.Map(all, func(b *repo.Backup) retention.Backup {
-		v := backupView(b)
+	return inventory{all, views.Map(all, backupView)}, nil
+}
+
+// expired plans the deletion of the backups that a policy does not keep.
+func (all inventory) expired(o RetentionOptions) *DeleteBackupsPlan {
+	candidates := views.Map(all.views, func(v views.Backup) retention.Backup {
 		return retention.Backup{Series: v.ClusterID + "/" + v.Volume, Group: v.Group, Sequence: v.Sequence, Created: v.Created, Exempt: !o.selects(v)}
 	})
-	for _, i := range retention.Expired(o.Policy, candidates, time.Now()) {
-		p.backups = append(p.backups, all[i])
-	}
-	return p, nil
+	expired := retention.Expired(o.Policy, candidates, time.Now())
+	return &DeleteBackupsPlan{views.Map(expired, func(i int) *repo.Backup { return all.backups[i] })}
 }
 
 func (o RetentionOptions) selects(b views.Backup) bool {

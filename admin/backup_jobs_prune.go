@@ -1,0 +1,92 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"pstorage/admin/views"
+	"pstorage/backup/repo"
+	"pstorage/backup/retention"
+	"pstorage/meta/metapb"
+)
+
+// runPrune applies the retention of a repository's schedules and frees space, as far as either is
+// due.
+func (w backupWorker) runPrune(ctx context.Context, spec []byte, _ func(done, total int64)) error {
+	record := &metapb.RecordPruneRequest{Job: &metapb.PruneJob{}}
+	if err := proto.Unmarshal(spec, record.Job); err != nil {
+		return err
+	}
+	r, err := w.openRegistered(ctx, record.Job.Repository, 0)
+	if err == nil && record.Job.Retention {
+		err = w.applyRetention(ctx, r, record)
+		record.Retained = err == nil
+	}
+	if r != nil && record.Job.Prune { // even if retention has failed: the store may be full
+		result, pruneErr := r.Prune(ctx, repo.PruneOptions{Grace: repo.DefaultGrace})
+		record.Pruned, record.Unfinished, err = pruneErr == nil, result.Waiting+result.Locked > 0, cmp.Or(err, pruneErr)
+	}
+	record.Error = errorText(err)
+	_, recordErr := callBackups(ctx, w.Client, metapb.BackupsClient.RecordPrune, record)
+	return cmp.Or(err, recordErr)
+}
+
+// applyRetention deletes the expired backups of all schedules of a repository. It reads the
+// manifests once.
+func (w backupWorker) applyRetention(ctx context.Context, r *Repository, record *metapb.RecordPruneRequest) error {
+	cluster, err := w.BackupClusterID(ctx)
+	if err != nil {
+		return err
+	}
+	schedules, err := w.BackupSchedules(ctx)
+	schedules = slices.DeleteFunc(schedules, func(s views.BackupSchedule) bool { return s.Repository != r.name })
+	if err != nil || len(schedules) == 0 {
+		return err
+	}
+	all, err := r.inventory(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot list the backups: %w", err)
+	}
+	for _, s := range schedules {
+		keep := s.Retention
+		plan := all.expired(RetentionOptions{Schedule: s.Name, Cluster: cluster,
+			Policy: retention.Policy{Hourly: int(keep.Hourly), Daily: int(keep.Daily), Weekly: int(keep.Weekly), Monthly: int(keep.Monthly)}})
+		if len(plan.backups) == 0 {
+			continue
+		}
+		if err = w.announceDeletion(ctx, s, record.Job); err == nil {
+			record.Deleted, err = true, r.DeleteBackups(ctx, plan)
+		}
+		if err != nil {
+			return fmt.Errorf("cannot apply the retention of schedule %s: %w", s.Name, err)
+		}
+	}
+	return nil
+}
+
+// announceDeletion makes a prune due before backups are deleted. If this worker dies afterwards,
+// the next attempt finds nothing to delete, and would not know that there is space to free.
+//
+// It fails if the plan was made for settings that no longer apply. Planning can take minutes, and
+// this worker may have been cut off from the leader.
+func (w backupWorker) announceDeletion(ctx context.Context, planned views.BackupSchedule, job *metapb.PruneJob) error {
+	status, _, err := w.backupSchedule(ctx, planned.Name)
+	if err != nil {
+		return err
+	}
+	now := views.NewBackupSchedule(status)
+	repository, err := w.RegisteredRepository(ctx, now.Repository)
+	if err != nil {
+		return err
+	}
+	if now.Retention != planned.Retention || now.Repository != planned.Repository || repository.AppendOnly {
+		return Errorf(Changed, "its settings were changed meanwhile")
+	}
+	_, err = callBackups(ctx, w.Client, metapb.BackupsClient.RecordPrune,
+		&metapb.RecordPruneRequest{Job: job, Deleted: true, Error: repository.PruneError}) // an earlier error stays until the job ends
+	return err
+}
