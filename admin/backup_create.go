@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,7 +125,7 @@ func (run *backupRun) backUpAll(ctx context.Context) (results []BackupResult, _ 
 			run.discard(it)
 		}
 		if run.o.Schedule == "" { // a schedule's job records all results together
-			run.recordBackup(ctx, run.r, result)
+			run.recordBackup(ctx, cmp.Or(run.r.name, run.r.location), result)
 		}
 		if results = append(results, result); run.o.Done != nil {
 			run.o.Done(result)

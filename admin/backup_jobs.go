@@ -101,7 +101,7 @@ func errorText(err error) string {
 
 // recordBackup stores the result of a manual backup with the volume. A failure to do so is only a
 // warning, since the backup does not depend on the record.
-func (c *Client) recordBackup(ctx context.Context, r *Repository, result BackupResult) {
+func (c *Client) recordBackup(ctx context.Context, repository string, result BackupResult) {
 	id, err := uuid.Parse(result.UUID)
 	if err != nil || ctx.Err() != nil { // the volume was not found, or the user has interrupted the backup
 		return
@@ -109,7 +109,20 @@ func (c *Client) recordBackup(ctx context.Context, r *Repository, result BackupR
 	outcome := &metapb.BackupOutcome{Uuid: id[:]}
 	setOutcome(outcome, result)
 	if _, err := callBackups(ctx, c, metapb.BackupsClient.RecordBackups, &metapb.RecordBackupsRequest{
-		Repository: strings.ToValidUTF8(cmp.Or(r.name, r.location), "?"), Outcomes: []*metapb.BackupOutcome{outcome}}); err != nil {
+		Repository: strings.ToValidUTF8(repository, "?"), Outcomes: []*metapb.BackupOutcome{outcome}}); err != nil {
 		c.notify(Warning, "cannot record the last backup of %s in the cluster: %v", result.Volume, err)
+	}
+}
+
+// RecordFailedBackups records that the volumes which CreateBackups would select were not backed up,
+// because their repository could not be opened. The cluster then reports the failure. If it is
+// unreachable too, nothing is recorded.
+func (c *Client) RecordFailedBackups(ctx context.Context, o RepositoryOptions, names, labels []string, cause error) {
+	if c.requireProvisioning(ctx, "backups") != nil {
+		return
+	}
+	items, _ := c.selectBackups(ctx, names, labels) // the caller reports the cause instead
+	for _, it := range items {
+		c.recordBackup(ctx, cmp.Or(o.Name, o.Location.String()), BackupResult{Volume: it.name, UUID: views.NewVolume(it.file).UUID, Err: cause})
 	}
 }

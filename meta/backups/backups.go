@@ -13,7 +13,8 @@
 // Schedules select by path and label, not by identity. A volume that is renamed within the
 // selection is backed up under its new name, and a path that has disappeared is a condition.
 //
-// There are no locks or goroutines. The dispatcher's goroutine replaces the survey.
+// There are no goroutines. The dispatcher's goroutine replaces the survey and the list of failed
+// manual backups.
 package backups
 
 import (
@@ -45,6 +46,7 @@ type Service struct {
 	metapb.UnimplementedBackupsServer
 	leader Leader
 	survey atomic.Pointer[survey]
+	manual manualFailures
 }
 
 // New returns the service, and registers its kinds of jobs.
@@ -206,6 +208,9 @@ func (s *Service) RecordBackups(ctx context.Context, in *metapb.RecordBackupsReq
 		Planned: in.Run.GetPlannedUnix(), Now: time.Now().Unix(), Present: applied + 1}
 	for _, o := range in.Outcomes {
 		c.Results = append(c.Results, &fsmpb.RecordBackups_Result{Uuid: o.Uuid, Volume: o.Volume, Id: o.Id, Time: o.TimeUnix, Error: fsm.BackupText(o.Error)})
+		if c.Schedule == 0 && o.Error != "" {
+			s.manual.watch(o.Uuid, time.Now())
+		}
 	}
 	return s.propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_RecordBackups{RecordBackups: c}})
 }

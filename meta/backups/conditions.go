@@ -31,22 +31,27 @@ func (s *Service) Conditions(v *fsm.View, add func(health.Condition)) {
 		}
 		state.conditions(warn)
 	}
+	s.manual.conditions(warn)
+}
+
+// quoter appends errors to the texts of conditions, up to maxErrors different ones.
+type quoter map[string]bool
+
+func (q quoter) quote(text, detail string) string {
+	if !q[detail] && len(q) >= maxErrors {
+		return text
+	}
+	q[detail] = true
+	return text + detail
 }
 
 // conditions reports the volumes of a schedule.
 func (s *scheduleState) conditions(add func(health.Condition)) {
-	quoted := map[string]bool{}
-	quote := func(failure string) string {
-		if !quoted[failure] && len(quoted) >= maxErrors {
-			return ""
-		}
-		quoted[failure] = true
-		return ": " + failure
-	}
+	q := quoter{}
 	for _, m := range s.members {
 		if m.GetError() != "" {
 			add(health.Condition{Code: "backup-failed", Kind: health.Volume, Object: m.name,
-				What:   "{was|were} not backed up by schedule " + s.Name + quote(m.Error),
+				What:   q.quote("{was|were} not backed up by schedule "+s.Name, ": "+m.Error),
 				Advice: "the cluster keeps retrying. After fixing the cause, retry at once with backup schedule run " + s.Name})
 		}
 		if m.late {

@@ -29,6 +29,7 @@ const retentionPace = time.Second
 func (s *Service) dueBackups(v *fsm.View, now time.Time) []jobs.Job {
 	current := newSurvey(v, now, s.survey.Load())
 	s.survey.Store(current)
+	s.manual.refresh(v, now)
 	return current.jobs()
 }
 

@@ -143,6 +143,7 @@ var Kinds = []Kind{
 	{Code: "backup-error", System: Volumes, Severity: Warning, Object: health.Volume, Hourly: few},
 	{Code: "backup-failed", System: Volumes, Severity: Warning, Object: health.Volume, Settles: retrying, Ended: "the scheduled backup is no longer failing"},
 	{Code: "backup-late", System: Volumes, Severity: Warning, Object: health.Volume, Ended: "{is|are} no longer overdue for a backup"},
+	{Code: "backup-manual-failed", System: Volumes, Severity: Warning, Object: health.Volume, Settles: retrying, Ended: "the failed manual backup is no longer reported"},
 	{Code: "backup-prune-failed", System: Volumes, Severity: Warning, Object: health.BackupRepository, Settles: retrying, Ended: "pruning is no longer failing"},
 	{Code: "backup-selection", System: Volumes, Severity: Warning, Object: health.BackupSchedule, Settles: retrying, Ended: "the selection is valid again"},
 	{Code: "jobs-no-worker", System: Volumes, Severity: Warning, Settles: time.Minute, Ended: "background jobs are no longer waiting for a host"},

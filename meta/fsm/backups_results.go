@@ -68,6 +68,7 @@ func (tx *txn) recordBackups(c *fsmpb.RecordBackups) error {
 		b.Scheduled = slices.DeleteFunc(b.Scheduled, func(s *fsmpb.ScheduledBackup) bool { return !schedules[s.Schedule] })
 		if !schedules[c.Schedule] || recordScheduled(f.Node, c, r) {
 			recordLast(b, c, r)
+			recordManual(b, c, r)
 		}
 		tx.putNode(f.ID, f.Node)
 	}
@@ -119,6 +120,17 @@ func recordLast(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.RecordB
 	b.Error, b.Failed = "", 0
 	if r.Time >= b.Time || b.Time > c.Now {
 		b.Id, b.Repository, b.Volume, b.Time = r.Id, BackupText(c.Repository), r.Volume, r.Time
+	}
+}
+
+// recordManual keeps the failure of a manual backup until another manual backup succeeds, or a
+// scheduled one to the same repository. A schedule for another repository must not hide it.
+func recordManual(b *fsmpb.VolumeBackups, c *fsmpb.RecordBackups, r *fsmpb.RecordBackups_Result) {
+	switch manual, repository := c.Schedule == 0, BackupText(c.Repository); {
+	case r.Error != "" && manual:
+		b.Manual = &fsmpb.ManualFailure{Repository: repository, Error: BackupText(r.Error), Time: c.Now}
+	case r.Error == "" && (manual || repository == b.Manual.GetRepository()):
+		b.Manual = nil
 	}
 }
 

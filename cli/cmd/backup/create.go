@@ -39,13 +39,32 @@ interrupted backup leaves earlier backups intact, and the next one reuses its up
 		},
 		ValidArgsFunction: env.CompleteNames(true, true),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.with(cmd, env, func(ctx context.Context, r *admin.Repository) error { return runCreate(ctx, env, r, args, o) })
+			return cmdutil.WithSignals(cmd, func(ctx context.Context) error {
+				r, err := f.openForBackup(ctx, env, args, o.Labels)
+				if err != nil {
+					return err
+				}
+				return runCreate(ctx, env, r, args, o)
+			})
 		},
 	}
 	f.add(cmd)
 	f.addBandwidth(cmd)
 	cmd.Flags().StringArrayVar(&o.Labels, "label", nil, "select only volumes with this label, as `KEY[=VALUE]` (can be repeated)")
 	return cmd
+}
+
+// openForBackup is open, but reports a failure to the cluster, since the command may run unattended.
+func (f *repositoryFlags) openForBackup(ctx context.Context, env *cmdutil.Env, names, labels []string) (*admin.Repository, error) {
+	o, err := f.options(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	r, err := admin.OpenRepository(ctx, o)
+	if err != nil && admin.CodeOf(err) != admin.Invalid {
+		env.Admin().RecordFailedBackups(ctx, o, names, labels, err)
+	}
+	return r, err
 }
 
 func runCreate(ctx context.Context, env *cmdutil.Env, r *admin.Repository, names []string, o admin.CreateBackupOptions) error {

@@ -94,6 +94,8 @@ func TestARegisteredRepositoryAndItsSchedule(t *testing.T) {
 	r.expect("backup schedule set s --label env=prod daily=1", ok, "warning: schedule s selects no volumes")
 
 	r.accepted.Store(newKey)
+	r.expect("backup create db", refused, "denied") // the repository cannot even be opened
+	r.expect("get-attr db", ok, "Backup failed: ")
 	r.expect("backup schedule set s db daily=1", ok, "backs up 1 volume to offsite")
 	r.expect("backup schedule run s", cmdutil.ExitFailure, "denied")
 	r.expect("backup schedule list", ok, "1 failed")

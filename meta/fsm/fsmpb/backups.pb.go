@@ -359,6 +359,7 @@ type VolumeBackups struct {
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	Failed        int64                  `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"` // of the last attempt, if that failed
 	Scheduled     []*ScheduledBackup     `protobuf:"bytes,7,rep,name=scheduled,proto3" json:"scheduled,omitempty"`
+	Manual        *ManualFailure         `protobuf:"bytes,8,opt,name=manual,proto3" json:"manual,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -442,6 +443,74 @@ func (x *VolumeBackups) GetScheduled() []*ScheduledBackup {
 	return nil
 }
 
+func (x *VolumeBackups) GetManual() *ManualFailure {
+	if x != nil {
+		return x.Manual
+	}
+	return nil
+}
+
+// ManualFailure is a failed manual backup that no later backup has made up for.
+type ManualFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	Time          int64                  `protobuf:"varint,3,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ManualFailure) Reset() {
+	*x = ManualFailure{}
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ManualFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ManualFailure) ProtoMessage() {}
+
+func (x *ManualFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ManualFailure.ProtoReflect.Descriptor instead.
+func (*ManualFailure) Descriptor() ([]byte, []int) {
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ManualFailure) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *ManualFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *ManualFailure) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
 // ScheduledBackup is the state of one volume in one schedule.
 type ScheduledBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -457,7 +526,7 @@ type ScheduledBackup struct {
 
 func (x *ScheduledBackup) Reset() {
 	*x = ScheduledBackup{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -469,7 +538,7 @@ func (x *ScheduledBackup) String() string {
 func (*ScheduledBackup) ProtoMessage() {}
 
 func (x *ScheduledBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[4]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -482,7 +551,7 @@ func (x *ScheduledBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackup.ProtoReflect.Descriptor instead.
 func (*ScheduledBackup) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{4}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ScheduledBackup) GetSchedule() uint64 {
@@ -538,7 +607,7 @@ type SetBackupRepository struct {
 
 func (x *SetBackupRepository) Reset() {
 	*x = SetBackupRepository{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +619,7 @@ func (x *SetBackupRepository) String() string {
 func (*SetBackupRepository) ProtoMessage() {}
 
 func (x *SetBackupRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[5]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +632,7 @@ func (x *SetBackupRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupRepository.ProtoReflect.Descriptor instead.
 func (*SetBackupRepository) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{5}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SetBackupRepository) GetRepository() *BackupRepository {
@@ -589,7 +658,7 @@ type DeleteBackupRepository struct {
 
 func (x *DeleteBackupRepository) Reset() {
 	*x = DeleteBackupRepository{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -601,7 +670,7 @@ func (x *DeleteBackupRepository) String() string {
 func (*DeleteBackupRepository) ProtoMessage() {}
 
 func (x *DeleteBackupRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[6]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -614,7 +683,7 @@ func (x *DeleteBackupRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupRepository.ProtoReflect.Descriptor instead.
 func (*DeleteBackupRepository) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{6}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DeleteBackupRepository) GetName() string {
@@ -633,7 +702,7 @@ type SetBackupSchedule struct {
 
 func (x *SetBackupSchedule) Reset() {
 	*x = SetBackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +714,7 @@ func (x *SetBackupSchedule) String() string {
 func (*SetBackupSchedule) ProtoMessage() {}
 
 func (x *SetBackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[7]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +727,7 @@ func (x *SetBackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBackupSchedule.ProtoReflect.Descriptor instead.
 func (*SetBackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{7}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SetBackupSchedule) GetSchedule() *BackupSchedule {
@@ -677,7 +746,7 @@ type DeleteBackupSchedule struct {
 
 func (x *DeleteBackupSchedule) Reset() {
 	*x = DeleteBackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -689,7 +758,7 @@ func (x *DeleteBackupSchedule) String() string {
 func (*DeleteBackupSchedule) ProtoMessage() {}
 
 func (x *DeleteBackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[8]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -702,7 +771,7 @@ func (x *DeleteBackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBackupSchedule.ProtoReflect.Descriptor instead.
 func (*DeleteBackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{8}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteBackupSchedule) GetName() string {
@@ -722,7 +791,7 @@ type RunBackupSchedule struct {
 
 func (x *RunBackupSchedule) Reset() {
 	*x = RunBackupSchedule{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +803,7 @@ func (x *RunBackupSchedule) String() string {
 func (*RunBackupSchedule) ProtoMessage() {}
 
 func (x *RunBackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[9]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +816,7 @@ func (x *RunBackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBackupSchedule.ProtoReflect.Descriptor instead.
 func (*RunBackupSchedule) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{9}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RunBackupSchedule) GetName() string {
@@ -779,7 +848,7 @@ type RecordBackups struct {
 
 func (x *RecordBackups) Reset() {
 	*x = RecordBackups{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -791,7 +860,7 @@ func (x *RecordBackups) String() string {
 func (*RecordBackups) ProtoMessage() {}
 
 func (x *RecordBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[10]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -804,7 +873,7 @@ func (x *RecordBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackups.ProtoReflect.Descriptor instead.
 func (*RecordBackups) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{10}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecordBackups) GetRepository() string {
@@ -874,7 +943,7 @@ type RecordPrune struct {
 
 func (x *RecordPrune) Reset() {
 	*x = RecordPrune{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +955,7 @@ func (x *RecordPrune) String() string {
 func (*RecordPrune) ProtoMessage() {}
 
 func (x *RecordPrune) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[11]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +968,7 @@ func (x *RecordPrune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordPrune.ProtoReflect.Descriptor instead.
 func (*RecordPrune) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{11}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecordPrune) GetRepository() string {
@@ -977,7 +1046,7 @@ type Pruning_Step struct {
 
 func (x *Pruning_Step) Reset() {
 	*x = Pruning_Step{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1058,7 @@ func (x *Pruning_Step) String() string {
 func (*Pruning_Step) ProtoMessage() {}
 
 func (x *Pruning_Step) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[12]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1108,7 @@ type RecordBackups_Result struct {
 
 func (x *RecordBackups_Result) Reset() {
 	*x = RecordBackups_Result{}
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1120,7 @@ func (x *RecordBackups_Result) String() string {
 func (*RecordBackups_Result) ProtoMessage() {}
 
 func (x *RecordBackups_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[13]
+	mi := &file_meta_fsm_fsmpb_backups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1133,7 @@ func (x *RecordBackups_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBackups_Result.ProtoReflect.Descriptor instead.
 func (*RecordBackups_Result) Descriptor() ([]byte, []int) {
-	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{10, 0}
+	return file_meta_fsm_fsmpb_backups_proto_rawDescGZIP(), []int{11, 0}
 }
 
 func (x *RecordBackups_Result) GetUuid() []byte {
@@ -1145,7 +1214,7 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	" \x01(\rR\vstartMinute\x12\x14\n" +
 	"\x05group\x18\v \x01(\bR\x05group\x12\x1c\n" +
 	"\tbandwidth\x18\f \x01(\x04R\tbandwidth\x12\x1c\n" +
-	"\trequested\x18\r \x01(\x04R\trequested\"\xde\x01\n" +
+	"\trequested\x18\r \x01(\x04R\trequested\"\x9b\x02\n" +
 	"\rVolumeBackups\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1e\n" +
 	"\n" +
@@ -1155,7 +1224,14 @@ const file_meta_fsm_fsmpb_backups_proto_rawDesc = "" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x16\n" +
 	"\x06failed\x18\x06 \x01(\x03R\x06failed\x12C\n" +
-	"\tscheduled\x18\a \x03(\v2%.pstorage.meta.fsm.v1.ScheduledBackupR\tscheduled\"\xa9\x01\n" +
+	"\tscheduled\x18\a \x03(\v2%.pstorage.meta.fsm.v1.ScheduledBackupR\tscheduled\x12;\n" +
+	"\x06manual\x18\b \x01(\v2#.pstorage.meta.fsm.v1.ManualFailureR\x06manual\"Y\n" +
+	"\rManualFailure\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x01 \x01(\tR\n" +
+	"repository\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x12\n" +
+	"\x04time\x18\x03 \x01(\x03R\x04time\"\xa9\x01\n" +
 	"\x0fScheduledBackup\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\x04R\bschedule\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +
@@ -1220,36 +1296,38 @@ func file_meta_fsm_fsmpb_backups_proto_rawDescGZIP() []byte {
 	return file_meta_fsm_fsmpb_backups_proto_rawDescData
 }
 
-var file_meta_fsm_fsmpb_backups_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_meta_fsm_fsmpb_backups_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_meta_fsm_fsmpb_backups_proto_goTypes = []any{
 	(*BackupRepository)(nil),       // 0: pstorage.meta.fsm.v1.BackupRepository
 	(*Pruning)(nil),                // 1: pstorage.meta.fsm.v1.Pruning
 	(*BackupSchedule)(nil),         // 2: pstorage.meta.fsm.v1.BackupSchedule
 	(*VolumeBackups)(nil),          // 3: pstorage.meta.fsm.v1.VolumeBackups
-	(*ScheduledBackup)(nil),        // 4: pstorage.meta.fsm.v1.ScheduledBackup
-	(*SetBackupRepository)(nil),    // 5: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 6: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 7: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 8: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 9: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 10: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 11: pstorage.meta.fsm.v1.RecordPrune
-	(*Pruning_Step)(nil),           // 12: pstorage.meta.fsm.v1.Pruning.Step
-	(*RecordBackups_Result)(nil),   // 13: pstorage.meta.fsm.v1.RecordBackups.Result
+	(*ManualFailure)(nil),          // 4: pstorage.meta.fsm.v1.ManualFailure
+	(*ScheduledBackup)(nil),        // 5: pstorage.meta.fsm.v1.ScheduledBackup
+	(*SetBackupRepository)(nil),    // 6: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 7: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 8: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 9: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 10: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 11: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 12: pstorage.meta.fsm.v1.RecordPrune
+	(*Pruning_Step)(nil),           // 13: pstorage.meta.fsm.v1.Pruning.Step
+	(*RecordBackups_Result)(nil),   // 14: pstorage.meta.fsm.v1.RecordBackups.Result
 }
 var file_meta_fsm_fsmpb_backups_proto_depIdxs = []int32{
 	1,  // 0: pstorage.meta.fsm.v1.BackupRepository.pruning:type_name -> pstorage.meta.fsm.v1.Pruning
-	12, // 1: pstorage.meta.fsm.v1.Pruning.retention:type_name -> pstorage.meta.fsm.v1.Pruning.Step
-	12, // 2: pstorage.meta.fsm.v1.Pruning.prune:type_name -> pstorage.meta.fsm.v1.Pruning.Step
-	4,  // 3: pstorage.meta.fsm.v1.VolumeBackups.scheduled:type_name -> pstorage.meta.fsm.v1.ScheduledBackup
-	0,  // 4: pstorage.meta.fsm.v1.SetBackupRepository.repository:type_name -> pstorage.meta.fsm.v1.BackupRepository
-	2,  // 5: pstorage.meta.fsm.v1.SetBackupSchedule.schedule:type_name -> pstorage.meta.fsm.v1.BackupSchedule
-	13, // 6: pstorage.meta.fsm.v1.RecordBackups.results:type_name -> pstorage.meta.fsm.v1.RecordBackups.Result
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	13, // 1: pstorage.meta.fsm.v1.Pruning.retention:type_name -> pstorage.meta.fsm.v1.Pruning.Step
+	13, // 2: pstorage.meta.fsm.v1.Pruning.prune:type_name -> pstorage.meta.fsm.v1.Pruning.Step
+	5,  // 3: pstorage.meta.fsm.v1.VolumeBackups.scheduled:type_name -> pstorage.meta.fsm.v1.ScheduledBackup
+	4,  // 4: pstorage.meta.fsm.v1.VolumeBackups.manual:type_name -> pstorage.meta.fsm.v1.ManualFailure
+	0,  // 5: pstorage.meta.fsm.v1.SetBackupRepository.repository:type_name -> pstorage.meta.fsm.v1.BackupRepository
+	2,  // 6: pstorage.meta.fsm.v1.SetBackupSchedule.schedule:type_name -> pstorage.meta.fsm.v1.BackupSchedule
+	14, // 7: pstorage.meta.fsm.v1.RecordBackups.results:type_name -> pstorage.meta.fsm.v1.RecordBackups.Result
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_backups_proto_init() }
@@ -1263,7 +1341,7 @@ func file_meta_fsm_fsmpb_backups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_fsm_fsmpb_backups_proto_rawDesc), len(file_meta_fsm_fsmpb_backups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
