@@ -40,6 +40,10 @@ type snapshotHold struct {
 func (v *Volume) holdForSnapshot(request []byte, flushLater bool) {
 	hold := &snapshotHold{v, request, flushLater}
 	switch taken, err := hold.run(); {
+	case err != nil && v.closed.Load():
+		// The snapshot may well exist: an import closes its volume as soon as it learns that, which
+		// can be before this hold has its answer. If it does not, its requester gets the error.
+		v.log.Info("the volume was closed during a snapshot")
 	case err != nil:
 		v.log.Warn("cannot pause writes for a snapshot", "error", err)
 	default:

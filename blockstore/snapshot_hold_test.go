@@ -3,6 +3,8 @@ package blockstore
 import (
 	"bytes"
 	"errors"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -73,6 +75,28 @@ func powerLostAfterSnapshot(t *testing.T, without rules.Set) error {
 		s.kill(true)
 	}
 	return k.unchanged(layer, was)
+}
+
+// A restore closes its volume when the snapshot is taken, possibly before the hold has its answer.
+func TestClosingAfterASnapshotLogsNoFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		k := newCluster(3, testSize, 3, 2)
+		v, err := k.logging(t, slog.New(slog.NewTextHandler(&log, nil))).Open(t.Context(), "/demo", OpenOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		k.meta.orders.frozen = func() { time.Sleep(time.Second) } // delays the answer
+		r := k.meta.request("snapshot")
+		<-r.decided
+		k.end(v)
+		time.Sleep(time.Second)
+		synctest.Wait()
+		if text := log.String(); !r.taken || !strings.Contains(text, "closed during a snapshot") || strings.Contains(text, "level=WARN") {
+			t.Errorf("taken: %v; log:\n%s", r.taken, text)
+		}
+	})
 }
 
 // Writes go on when a snapshot is taken, though none of its data can be flushed yet. The snapshot
