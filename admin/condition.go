@@ -2,9 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
-
-	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
 	"pstorage/meta/fsm"
@@ -61,8 +58,6 @@ func (c *Client) requireConditions(ctx context.Context) error {
 }
 
 func isChanged(err error) bool {
-	return slices.ContainsFunc(status.Convert(err).Details(), func(detail any) bool {
-		_, is := detail.(*metapb.PreconditionFailed)
-		return is
-	})
+	_, is := detailOf[*metapb.PreconditionFailed](err)
+	return is
 }

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/meta/fsm"
+	"pstorage/meta/metapb"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -39,6 +40,26 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
+
+// QuotaError is the cause of an error with the code Refused if a quota would be exceeded.
+type QuotaError struct {
+	Directory         string // that has the quota; empty: the root directory
+	Limit, Used, More uint64 // in bytes; More is the refused amount
+
+	message string
+}
+
+func (e *QuotaError) Error() string { return e.message }
+
+// detailOf returns the detail of a type from a server's error.
+func detailOf[T any](err error) (detail T, found bool) {
+	for _, d := range status.Convert(err).Details() {
+		if detail, found = d.(T); found {
+			break
+		}
+	}
+	return detail, found
+}
 
 var errNoPlan = Errorf(Invalid, "the plan is missing: call the Plan method first")
 
@@ -110,6 +131,9 @@ func (c *Client) Explain(what string, err error) error {
 	message := stripSubject(what, serverMessage(err))
 	if isChanged(err) {
 		return Errorf(Changed, "%s: %s", what, message)
+	}
+	if q, is := detailOf[*metapb.QuotaExceeded](err); is {
+		return Errorf(Refused, "%s: %w", what, &QuotaError{strings.TrimPrefix(q.Path, "/"), q.Limit, q.Used, q.More, message})
 	}
 	switch status.Code(err) {
 	case codes.NotFound:

@@ -37,7 +37,8 @@ func (c *Client) listPending(ctx context.Context, path string) (*metapb.ListPend
 
 // isTooDeep reports whether a request was refused because a chain of parents is too long.
 func isTooDeep(err error) bool {
-	return slices.ContainsFunc(status.Convert(err).Details(), func(d any) bool { _, is := d.(*metapb.TooDeep); return is })
+	_, is := detailOf[*metapb.TooDeep](err)
+	return is
 }
 
 // whenShortened repeats a request that was refused for the length of a chain, while the leader is

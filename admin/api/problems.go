@@ -15,6 +15,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"pstorage/admin"
+	"pstorage/admin/size"
 	"pstorage/meta/fsm"
 )
 
@@ -165,19 +166,19 @@ var summaries = map[admin.Code]string{
 // noScope contains no name. It stands for a caller whose token is not known.
 const noScope scope = "/"
 
-// quotaMessage matches the end of a message from fsm.QuotaError, and the directory in it.
-var quotaMessage = regexp.MustCompile(`(?s)^.*(` + fsm.ErrQuota.Error() + `: cannot add [^/]* to directory )/(.*)(, which uses [^/]*)$`)
-
 // quotaDetail returns the figures of an exceeded quota, unless its directory is outside the scope.
-func (s scope) quotaDetail(message string) string {
-	m := quotaMessage.FindStringSubmatch(message)
+func (s scope) quotaDetail(err error) string {
+	q, known := errors.AsType[*admin.QuotaError](err) // an older leader does not send the figures
 	switch {
-	case m != nil && s.contains(m[2]):
-		return m[1] + cmp.Or(m[2], "/") + m[3]
-	case s.confined():
+	case known && s.contains(q.Directory):
+		figures := &fsm.QuotaError{Quota: fsm.Quota{Path: cmp.Or(q.Directory, "/"), Limit: q.Limit, Used: q.Used}, More: q.More}
+		return size.InText(figures.Error())
+	case !s.confined():
+		return err.Error()
+	case known:
 		return "quota exceeded in a directory above that of the token; ask the administrator to raise it"
 	}
-	return message
+	return "quota exceeded; ask the administrator to raise it"
 }
 
 // problemOf converts the error of an operation. For a confined token, the result repeats only those
@@ -203,7 +204,7 @@ func problemOf(err error, s scope) *Problem {
 		}
 	}
 	if code == quotaExceeded {
-		detail = s.quotaDetail(detail)
+		detail = s.quotaDetail(err)
 	} else if s.confined() && summary != "" {
 		detail = summary
 	}

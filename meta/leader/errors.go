@@ -148,6 +148,9 @@ func Status(err error) error {
 	if errors.Is(err, fsm.ErrPrecondition) {
 		return detailed(codes.FailedPrecondition, err, &metapb.PreconditionFailed{})
 	}
+	if q, is := errors.AsType[*fsm.QuotaError](err); is {
+		return detailed(codes.FailedPrecondition, err, &metapb.QuotaExceeded{Path: q.Path, Limit: q.Limit, Used: q.Used, More: q.More})
+	}
 	for _, c := range statusCodes {
 		if errors.Is(err, c.err) {
 			s := status.New(c.code, err.Error())

@@ -75,7 +75,7 @@ func (x Task_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Task_State.Descriptor instead.
 func (Task_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{13, 0}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{14, 0}
 }
 
 type ApiToken struct {
@@ -857,6 +857,75 @@ func (*PreconditionFailed) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{12}
 }
 
+// QuotaExceeded is a detail of FAILED_PRECONDITION: the quota of the directory at path has refused so many more bytes.
+type QuotaExceeded struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Limit         uint64                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	Used          uint64                 `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`
+	More          uint64                 `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaExceeded) Reset() {
+	*x = QuotaExceeded{}
+	mi := &file_meta_metapb_automation_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaExceeded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaExceeded) ProtoMessage() {}
+
+func (x *QuotaExceeded) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_automation_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaExceeded.ProtoReflect.Descriptor instead.
+func (*QuotaExceeded) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *QuotaExceeded) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *QuotaExceeded) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *QuotaExceeded) GetUsed() uint64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *QuotaExceeded) GetMore() uint64 {
+	if x != nil {
+		return x.More
+	}
+	return 0
+}
+
 type Task struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -878,7 +947,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_meta_metapb_automation_proto_msgTypes[13]
+	mi := &file_meta_metapb_automation_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +959,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_automation_proto_msgTypes[13]
+	mi := &file_meta_metapb_automation_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +972,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{13}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Task) GetId() uint64 {
@@ -1009,7 +1078,7 @@ type StartTaskRequest struct {
 
 func (x *StartTaskRequest) Reset() {
 	*x = StartTaskRequest{}
-	mi := &file_meta_metapb_automation_proto_msgTypes[14]
+	mi := &file_meta_metapb_automation_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1021,7 +1090,7 @@ func (x *StartTaskRequest) String() string {
 func (*StartTaskRequest) ProtoMessage() {}
 
 func (x *StartTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_automation_proto_msgTypes[14]
+	mi := &file_meta_metapb_automation_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1034,7 +1103,7 @@ func (x *StartTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTaskRequest.ProtoReflect.Descriptor instead.
 func (*StartTaskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{14}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StartTaskRequest) GetKind() string {
@@ -1079,7 +1148,7 @@ type UpdateTaskRequest struct {
 
 func (x *UpdateTaskRequest) Reset() {
 	*x = UpdateTaskRequest{}
-	mi := &file_meta_metapb_automation_proto_msgTypes[15]
+	mi := &file_meta_metapb_automation_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1160,7 @@ func (x *UpdateTaskRequest) String() string {
 func (*UpdateTaskRequest) ProtoMessage() {}
 
 func (x *UpdateTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_automation_proto_msgTypes[15]
+	mi := &file_meta_metapb_automation_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1173,7 @@ func (x *UpdateTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTaskRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTaskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{15}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateTaskRequest) GetId() uint64 {
@@ -1158,7 +1227,7 @@ type CancelTaskRequest struct {
 
 func (x *CancelTaskRequest) Reset() {
 	*x = CancelTaskRequest{}
-	mi := &file_meta_metapb_automation_proto_msgTypes[16]
+	mi := &file_meta_metapb_automation_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1239,7 @@ func (x *CancelTaskRequest) String() string {
 func (*CancelTaskRequest) ProtoMessage() {}
 
 func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_automation_proto_msgTypes[16]
+	mi := &file_meta_metapb_automation_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1252,7 @@ func (x *CancelTaskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTaskRequest.ProtoReflect.Descriptor instead.
 func (*CancelTaskRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{16}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CancelTaskRequest) GetId() uint64 {
@@ -1203,7 +1272,7 @@ type ListTasksRequest struct {
 
 func (x *ListTasksRequest) Reset() {
 	*x = ListTasksRequest{}
-	mi := &file_meta_metapb_automation_proto_msgTypes[17]
+	mi := &file_meta_metapb_automation_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1215,7 +1284,7 @@ func (x *ListTasksRequest) String() string {
 func (*ListTasksRequest) ProtoMessage() {}
 
 func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_automation_proto_msgTypes[17]
+	mi := &file_meta_metapb_automation_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1228,7 +1297,7 @@ func (x *ListTasksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksRequest.ProtoReflect.Descriptor instead.
 func (*ListTasksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{17}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListTasksRequest) GetId() uint64 {
@@ -1254,7 +1323,7 @@ type ListTasksReply struct {
 
 func (x *ListTasksReply) Reset() {
 	*x = ListTasksReply{}
-	mi := &file_meta_metapb_automation_proto_msgTypes[18]
+	mi := &file_meta_metapb_automation_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1266,7 +1335,7 @@ func (x *ListTasksReply) String() string {
 func (*ListTasksReply) ProtoMessage() {}
 
 func (x *ListTasksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_automation_proto_msgTypes[18]
+	mi := &file_meta_metapb_automation_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1279,7 +1348,7 @@ func (x *ListTasksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTasksReply.ProtoReflect.Descriptor instead.
 func (*ListTasksReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{18}
+	return file_meta_metapb_automation_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListTasksReply) GetTasks() []*Task {
@@ -1345,7 +1414,12 @@ const file_meta_metapb_automation_proto_rawDesc = "" +
 	"\x04task\x18\x05 \x01(\x04R\x04task\x12\x16\n" +
 	"\x06export\x18\x06 \x01(\tR\x06export\x12\x16\n" +
 	"\x06target\x18\a \x01(\tR\x06target\"\x14\n" +
-	"\x12PreconditionFailed\"\xae\x03\n" +
+	"\x12PreconditionFailed\"a\n" +
+	"\rQuotaExceeded\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x12\n" +
+	"\x04used\x18\x03 \x01(\x04R\x04used\x12\x12\n" +
+	"\x04more\x18\x04 \x01(\x04R\x04more\"\xae\x03\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -1419,7 +1493,7 @@ func file_meta_metapb_automation_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_automation_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_meta_metapb_automation_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_meta_metapb_automation_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_meta_metapb_automation_proto_goTypes = []any{
 	(Task_State)(0),               // 0: pstorage.meta.v1.Task.State
 	(*ApiToken)(nil),              // 1: pstorage.meta.v1.ApiToken
@@ -1435,39 +1509,40 @@ var file_meta_metapb_automation_proto_goTypes = []any{
 	(*Terms)(nil),                 // 11: pstorage.meta.v1.Terms
 	(*Precondition)(nil),          // 12: pstorage.meta.v1.Precondition
 	(*PreconditionFailed)(nil),    // 13: pstorage.meta.v1.PreconditionFailed
-	(*Task)(nil),                  // 14: pstorage.meta.v1.Task
-	(*StartTaskRequest)(nil),      // 15: pstorage.meta.v1.StartTaskRequest
-	(*UpdateTaskRequest)(nil),     // 16: pstorage.meta.v1.UpdateTaskRequest
-	(*CancelTaskRequest)(nil),     // 17: pstorage.meta.v1.CancelTaskRequest
-	(*ListTasksRequest)(nil),      // 18: pstorage.meta.v1.ListTasksRequest
-	(*ListTasksReply)(nil),        // 19: pstorage.meta.v1.ListTasksReply
+	(*QuotaExceeded)(nil),         // 14: pstorage.meta.v1.QuotaExceeded
+	(*Task)(nil),                  // 15: pstorage.meta.v1.Task
+	(*StartTaskRequest)(nil),      // 16: pstorage.meta.v1.StartTaskRequest
+	(*UpdateTaskRequest)(nil),     // 17: pstorage.meta.v1.UpdateTaskRequest
+	(*CancelTaskRequest)(nil),     // 18: pstorage.meta.v1.CancelTaskRequest
+	(*ListTasksRequest)(nil),      // 19: pstorage.meta.v1.ListTasksRequest
+	(*ListTasksReply)(nil),        // 20: pstorage.meta.v1.ListTasksReply
 }
 var file_meta_metapb_automation_proto_depIdxs = []int32{
 	1,  // 0: pstorage.meta.v1.ListApiTokensReply.tokens:type_name -> pstorage.meta.v1.ApiToken
 	12, // 1: pstorage.meta.v1.Terms.precondition:type_name -> pstorage.meta.v1.Precondition
 	0,  // 2: pstorage.meta.v1.Task.state:type_name -> pstorage.meta.v1.Task.State
 	0,  // 3: pstorage.meta.v1.UpdateTaskRequest.state:type_name -> pstorage.meta.v1.Task.State
-	14, // 4: pstorage.meta.v1.ListTasksReply.tasks:type_name -> pstorage.meta.v1.Task
+	15, // 4: pstorage.meta.v1.ListTasksReply.tasks:type_name -> pstorage.meta.v1.Task
 	2,  // 5: pstorage.meta.v1.Automation.CreateApiToken:input_type -> pstorage.meta.v1.CreateApiTokenRequest
 	3,  // 6: pstorage.meta.v1.Automation.ListApiTokens:input_type -> pstorage.meta.v1.ListApiTokensRequest
 	5,  // 7: pstorage.meta.v1.Automation.RevokeApiToken:input_type -> pstorage.meta.v1.RevokeApiTokenRequest
 	7,  // 8: pstorage.meta.v1.Automation.VerifyApiToken:input_type -> pstorage.meta.v1.VerifyApiTokenRequest
 	8,  // 9: pstorage.meta.v1.Automation.ClaimKey:input_type -> pstorage.meta.v1.ClaimKeyRequest
 	9,  // 10: pstorage.meta.v1.Automation.CompleteKey:input_type -> pstorage.meta.v1.CompleteKeyRequest
-	15, // 11: pstorage.meta.v1.Automation.StartTask:input_type -> pstorage.meta.v1.StartTaskRequest
-	16, // 12: pstorage.meta.v1.Automation.UpdateTask:input_type -> pstorage.meta.v1.UpdateTaskRequest
-	17, // 13: pstorage.meta.v1.Automation.CancelTask:input_type -> pstorage.meta.v1.CancelTaskRequest
-	18, // 14: pstorage.meta.v1.Automation.ListTasks:input_type -> pstorage.meta.v1.ListTasksRequest
+	16, // 11: pstorage.meta.v1.Automation.StartTask:input_type -> pstorage.meta.v1.StartTaskRequest
+	17, // 12: pstorage.meta.v1.Automation.UpdateTask:input_type -> pstorage.meta.v1.UpdateTaskRequest
+	18, // 13: pstorage.meta.v1.Automation.CancelTask:input_type -> pstorage.meta.v1.CancelTaskRequest
+	19, // 14: pstorage.meta.v1.Automation.ListTasks:input_type -> pstorage.meta.v1.ListTasksRequest
 	1,  // 15: pstorage.meta.v1.Automation.CreateApiToken:output_type -> pstorage.meta.v1.ApiToken
 	4,  // 16: pstorage.meta.v1.Automation.ListApiTokens:output_type -> pstorage.meta.v1.ListApiTokensReply
 	6,  // 17: pstorage.meta.v1.Automation.RevokeApiToken:output_type -> pstorage.meta.v1.RevokeApiTokenReply
 	1,  // 18: pstorage.meta.v1.Automation.VerifyApiToken:output_type -> pstorage.meta.v1.ApiToken
 	10, // 19: pstorage.meta.v1.Automation.ClaimKey:output_type -> pstorage.meta.v1.KeyRecord
 	10, // 20: pstorage.meta.v1.Automation.CompleteKey:output_type -> pstorage.meta.v1.KeyRecord
-	14, // 21: pstorage.meta.v1.Automation.StartTask:output_type -> pstorage.meta.v1.Task
-	14, // 22: pstorage.meta.v1.Automation.UpdateTask:output_type -> pstorage.meta.v1.Task
-	14, // 23: pstorage.meta.v1.Automation.CancelTask:output_type -> pstorage.meta.v1.Task
-	19, // 24: pstorage.meta.v1.Automation.ListTasks:output_type -> pstorage.meta.v1.ListTasksReply
+	15, // 21: pstorage.meta.v1.Automation.StartTask:output_type -> pstorage.meta.v1.Task
+	15, // 22: pstorage.meta.v1.Automation.UpdateTask:output_type -> pstorage.meta.v1.Task
+	15, // 23: pstorage.meta.v1.Automation.CancelTask:output_type -> pstorage.meta.v1.Task
+	20, // 24: pstorage.meta.v1.Automation.ListTasks:output_type -> pstorage.meta.v1.ListTasksReply
 	15, // [15:25] is the sub-list for method output_type
 	5,  // [5:15] is the sub-list for method input_type
 	5,  // [5:5] is the sub-list for extension type_name
@@ -1486,7 +1561,7 @@ func file_meta_metapb_automation_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_automation_proto_rawDesc), len(file_meta_metapb_automation_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
