@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 
 	"pstorage/admin/views"
@@ -45,6 +46,15 @@ func conditionID(text string) []byte {
 		return id
 	}
 	return make([]byte, fsm.SnapshotIDSize)
+}
+
+// checkUUID fails if the context's condition requires another volume under the name of f.
+func checkUUID(ctx context.Context, f *metapb.FileInfo) error {
+	p := requestid.TermsOf(ctx).GetPrecondition()
+	if len(p.GetUuid()) > 0 && p.GetPath() == f.GetPath() && !bytes.Equal(p.GetUuid(), f.GetUuid()) {
+		return Errorf(Changed, "%s does not have the UUID that was specified", f.GetPath()[1:])
+	}
+	return nil
 }
 
 func unconditional(ctx context.Context) context.Context { return requestid.WithPrecondition(ctx, nil) }

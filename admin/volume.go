@@ -183,12 +183,16 @@ func (p *RemoveVolumePlan) AttachedHosts() string {
 }
 
 // PlanRemoveVolume returns what removing a volume or directory would destroy.
+// It checks the UUID in a condition of If, and the plan is bound to that volume.
 func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolumePlan, error) {
 	path, err := volumePath(name)
 	if err != nil {
 		return nil, err
 	}
-	file, err := c.lookup(ctx, path)
+	file, err := c.lookup(unconditional(ctx), path)
+	if err == nil {
+		err = checkUUID(ctx, file)
+	}
 	if err != nil {
 		return nil, c.Explain(path[1:], err)
 	}

@@ -214,7 +214,7 @@ func (c *caller) checkDetached(ctx context.Context, v views.Volume) error {
 	if err == nil && plan.Volume.UUID == v.UUID && len(plan.Attached) > 0 {
 		return problem(inUse, "volume %q is attached to %s; detach it first, or set force=true", v.Name, plan.AttachedHosts())
 	}
-	if isNotFound(err) { // the deletion reports what has become of the volume
+	if isNotFound(err) || admin.CodeOf(err) == admin.Changed { // the deletion reports what has become of the volume
 		return nil
 	}
 	return err

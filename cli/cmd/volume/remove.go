@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,6 @@ import (
 type removeOptions struct {
 	yes, force, deferred, keepSnapshots bool
 	ifUUID                              string
-	checkUUID                           bool // also for an empty value, which a script may pass by mistake
 }
 
 // RemoveCommand returns the command rm.
@@ -45,8 +45,12 @@ outcome for each name.`,
   pstorage -c pcs1 rm template --defer
   pstorage -c pcs1 rm demo --force    # clients that have it open get I/O errors`,
 		Args: cmdutil.AtLeast("NAME"), ValidArgsFunction: env.CompleteNames(true, true),
-		PreRun: func(cmd *cobra.Command, _ []string) { o.checkUUID = cmd.Flags().Changed("if-uuid") },
-		RunE:   env.RunE(o.run),
+		PreRun: func(cmd *cobra.Command, _ []string) {
+			if cmd.Flags().Changed("if-uuid") { // a script may pass an empty value by mistake, which must match no volume
+				o.ifUUID = cmp.Or(o.ifUUID, "none")
+			}
+		},
+		RunE: env.RunE(o.run),
 	}
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip confirmation")
 	cmd.Flags().BoolVarP(&o.force, "force", "f", false, "skip confirmation and delete volumes even if they are in use")
@@ -97,12 +101,9 @@ func (o *removeOptions) plan(ctx context.Context, env *cmdutil.Env, names []stri
 		if slices.ContainsFunc(all, func(other *removal) bool { return other.Name == r.Name }) {
 			continue
 		}
-		if r.plan, r.err = env.Admin().PlanRemoveVolume(ctx, name); admin.CodeOf(r.err) == admin.Unavailable {
+		r.plan, r.err = env.Admin().PlanRemoveVolume(admin.If(ctx, admin.Condition{Volume: name, UUID: o.ifUUID}), name)
+		if admin.CodeOf(r.err) == admin.Unavailable {
 			return nil, r.err
-		}
-		// The plan is bound to the volume, so the name cannot be reused after this check.
-		if r.plan != nil && o.checkUUID && !strings.EqualFold(r.plan.Volume.UUID, o.ifUUID) {
-			r.plan, r.err = nil, admin.Errorf(admin.Changed, "%s does not have the UUID %q, and was not deleted", r.Name, o.ifUUID)
 		}
 		if r.plan != nil {
 			r.plan.Force, r.plan.Defer, r.plan.KeepSnapshots = o.force, o.deferred, o.keepSnapshots
