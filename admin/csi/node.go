@@ -57,7 +57,7 @@ func (n *node) NodePublishVolume(ctx context.Context, r *spec.NodePublishVolumeR
 		return nil, refusef("the staging target path is required")
 	}
 	// A node that was fenced may still regard the volume as staged.
-	device, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
+	device, _, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
 	if err != nil {
 		return nil, err
 	}

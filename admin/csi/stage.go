@@ -22,8 +22,7 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	if err := cmp.Or(required("staging target path", staging), checkCapability(capability)); err != nil {
 		return nil, err
 	}
-	_, before := n.DataPath.Device(ctx, r.GetVolumeId())
-	device, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
+	device, wasMapped, err := n.stage(ctx, r.GetVolumeId(), staging, capability)
 	if err == nil && capability.GetMount() != nil && !isReadOnlyAt(staging) {
 		err = n.growMounted(device.Path, staging)
 	}
@@ -32,7 +31,7 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 		err = nil
 	}
 	// A kubelet does not unstage a volume whose staging has failed.
-	if err != nil && isNotFound(before) && device.Path != "" {
+	if err != nil && !wasMapped && device.Path != "" {
 		if undo := n.unstage(ctx, device.UUID, staging); undo != nil {
 			n.Logger.Warn("cannot unmap a volume after its staging has failed", "volume", device.Name, "error", undo)
 		}
@@ -40,43 +39,50 @@ func (n *node) NodeStageVolume(ctx context.Context, r *spec.NodeStageVolumeReque
 	return &spec.NodeStageVolumeResponse{}, err
 }
 
-// stage performs the steps of staging that are not done yet.
-func (n *node) stage(ctx context.Context, id, staging string, capability *spec.VolumeCapability) (device datapath.Device, _ error) {
+// stage performs the steps of staging that are not done yet. wasMapped reports that the volume
+// already had a device.
+func (n *node) stage(ctx context.Context, id, staging string, capability *spec.VolumeCapability) (device datapath.Device, wasMapped bool, _ error) {
 	v, err := n.volume(ctx, id)
-	if err != nil {
-		return device, err
+	if err == nil {
+		device, wasMapped, err = n.mapVolume(ctx, v, staging)
 	}
-	if device, err = n.mapVolume(ctx, v, staging); err != nil {
-		return device, err
+	if err == nil {
+		err = n.stageDevice(ctx, v, device, staging, capability)
 	}
+	return device, wasMapped, err
+}
+
+// stageDevice makes a mapped volume ready for publishing.
+func (n *node) stageDevice(ctx context.Context, v views.Volume, device datapath.Device, staging string, capability *spec.VolumeCapability) error {
 	if err := checkPlacement(v); err != nil && !device.ReadOnly {
-		return device, err
+		return err
 	}
 	if capability.GetBlock() != nil {
 		if device.ReadOnly {
-			return device, nil
+			return nil
 		}
-		return device, n.markUsed(ctx, v)
+		return n.markUsed(ctx, v)
 	}
 	wanted := capability.GetMount().GetFsType()
 	switch m, err := mountAt(staging); {
 	case err != nil:
-		return device, err
+		return err
 	case m == nil:
-		return device, n.mountVolume(ctx, v, device, staging, capability)
+		return n.mountVolume(ctx, v, device, staging, capability)
 	case !isMountOf(m, device.Path) || wanted != "" && wanted != m.FSType:
-		return device, admin.Errorf(admin.Exists, "%s is already a mount of %s with type %s", staging, m.Source, m.FSType)
+		return admin.Errorf(admin.Exists, "%s is already a mount of %s with type %s", staging, m.Source, m.FSType)
 	}
-	return device, nil
+	return nil
 }
 
 // attachment returns the device that this node's current attachment entitles it to.
 func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request, error) {
-	r, attached, err := datapath.Entitlement(ctx, n.Admin, v)
+	records, err := n.Admin.Attachments(ctx, v.Name, "")
+	r, attached := datapath.EntitlementAmong(records, v)
 	if err != nil || attached {
 		return r, err
 	}
-	if records, _ := n.Admin.Attachments(ctx, v.Name, ""); slices.Contains(publishedNodes(records), n.NodeID) {
+	if slices.Contains(publishedNodes(records), n.NodeID) {
 		return r, refusef("%s is still published to another host that had the node ID %s; unpublish it, and publish it again", v.Name, n.NodeID)
 	}
 	return r, refusef("%s is not published to node %s", v.Name, n.NodeID)
@@ -84,12 +90,13 @@ func (n *node) attachment(ctx context.Context, v views.Volume) (datapath.Request
 
 // mapVolume returns a working device with the size of the volume. It replaces a device that has
 // failed or that belongs to an earlier attachment, provided that no container still uses it.
-func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (datapath.Device, error) {
+func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (_ datapath.Device, wasMapped bool, _ error) {
 	wanted, err := n.attachment(ctx, v)
 	if err != nil {
-		return datapath.Device{}, err
+		return datapath.Device{}, false, err
 	}
 	old, err := n.DataPath.Device(ctx, v.UUID)
+	wasMapped = !isNotFound(err)
 	isCurrent := err == nil && old.Request == wanted && old.Failure == ""
 	if err == nil && !isCurrent {
 		if err = checkUnpublished(old, staging); err == nil {
@@ -100,18 +107,18 @@ func (n *node) mapVolume(ctx context.Context, v views.Volume, staging string) (d
 		}
 	}
 	if err != nil && !isNotFound(err) {
-		return datapath.Device{}, err
+		return datapath.Device{}, wasMapped, err
 	}
 	device, err := n.DataPath.Map(ctx, wanted)
 	if err != nil {
-		return device, fmt.Errorf("cannot map %s on node %s: %w", v.Name, n.NodeID, err)
+		return device, wasMapped, fmt.Errorf("cannot map %s on node %s: %w", v.Name, n.NodeID, err)
 	}
 	if !isCurrent {
 		if err := n.checkUnreachable(ctx, device); err != nil {
-			return device, err
+			return device, wasMapped, err
 		}
 	}
-	return device, n.DataPath.Grow(ctx, v.UUID, int64(v.Size))
+	return device, wasMapped, n.DataPath.Grow(ctx, v.UUID, int64(v.Size))
 }
 
 // checkUnreachable unmaps a new device if a container can already open it. The kernel reuses the

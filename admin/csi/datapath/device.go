@@ -38,12 +38,18 @@ type Device struct {
 // Entitlement returns the request that this host's current attachment to a volume permits.
 func Entitlement(ctx context.Context, c *admin.Client, v views.Volume) (_ Request, attached bool, _ error) {
 	records, err := c.Attachments(ctx, v.Name, "")
+	r, attached := EntitlementAmong(records, v)
+	return r, attached, err
+}
+
+// EntitlementAmong is Entitlement for a caller that has listed the volume's attachments.
+func EntitlementAmong(records []views.Attachment, v views.Volume) (_ Request, attached bool) {
 	for _, a := range records {
 		if a.Local && a.State == "attached" {
-			return Request{v.UUID, v.Name, Generation(a), a.ReadOnly}, true, nil
+			return Request{v.UUID, v.Name, Generation(a), a.ReadOnly}, true
 		}
 	}
-	return Request{}, false, err
+	return Request{}, false
 }
 
 // Generation distinguishes the attachments of one host to a volume. It includes the time, because
