@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"slices"
 	"strings"
 
@@ -59,7 +60,9 @@ func (f *NBDFlags) Check(env *cmdutil.Env) (t nbd.TLS, err error) {
 		if strings.HasPrefix(address, "unix:") || address == "" {
 			continue
 		}
-		if err := cmdutil.CheckAddress(address, env.Insecure || t.Authenticates()); err != nil {
+		if err := cmdutil.CheckAddress(address, env.Insecure || t.Authenticates()); errors.Is(err, cmdutil.ErrNotLoopback) {
+			return t, cmdutil.Usagef("%w; to authenticate clients instead, use --nbd-tls require with client certificates", err)
+		} else if err != nil {
 			return t, cmdutil.Coded(cmdutil.ExitUsage, err)
 		}
 	}
