@@ -92,6 +92,7 @@ var trials = []trial{
 	{"backup-postgres", (*runner).backupPostgres},
 	{"backup-speed", (*runner).backupSpeed},
 	{"backup-faults", (*runner).backupFaults},
+	{"backup-schedules", (*runner).backupSchedules},
 	{"mirror", (*runner).mirror},
 	{"clone-guests", (*runner).cloneGuests},
 	{"lists", (*runner).lists},

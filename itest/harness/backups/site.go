@@ -27,6 +27,9 @@ const (
 	password = "test-repository-password"
 )
 
+// secrets must not appear in any output.
+var secrets = []string{password, s3.Admin.SecretKey, s3.AppendOnly.SecretKey}
+
 // Site is a cluster and an S3 server.
 type Site struct {
 	Cluster *cluster.Cluster
@@ -112,9 +115,13 @@ func (r repository) store() (objects.Store, error) {
 
 // command returns "pstorage backup" with arguments.
 func (r repository) command(ctx context.Context, args ...string) *exec.Cmd {
+	return r.program(ctx, slices.Concat([]string{"backup"}, args, []string{"--repo", r.url(), "--password-file", r.passwordFile})...)
+}
+
+// program returns a pstorage command that has the S3 credentials in its environment.
+func (r repository) program(ctx context.Context, args ...string) *exec.Cmd {
 	c := r.site.Cluster
-	args = slices.Concat([]string{"-c", cluster.Name, "backup"}, args, []string{"--repo", r.url(), "--password-file", r.passwordFile})
-	command := newCommand(ctx, c.Binary, args...)
+	command := newCommand(ctx, c.Binary, append([]string{"-c", cluster.Name}, args...)...)
 	command.Env = slices.Concat(os.Environ(), r.user.Environment(r.endpoint), []string{"PSTORAGE_ROOT=" + c.Dir})
 	return command
 }
@@ -182,7 +189,7 @@ func output(command *exec.Cmd) ([]byte, error) {
 	command.Stdout, command.Stderr = &stdout, &stderr
 	err := command.Run()
 	message := strings.TrimSpace(stderr.String())
-	for _, secret := range []string{password, s3.Admin.SecretKey, s3.AppendOnly.SecretKey} {
+	for _, secret := range secrets {
 		if strings.Contains(command.String()+stdout.String()+message, secret) {
 			return nil, fmt.Errorf("%v revealed the secret %s", command, secret)
 		}
