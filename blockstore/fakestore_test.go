@@ -159,15 +159,19 @@ var lostData = []byte{}
 func isLost(data []byte) bool { return data != nil && len(data) == 0 }
 
 func (r *fakeReplica) read(w *wire.Call) (st wire.Status) {
+	if w.Op == wire.OpRead {
+		w.Data = slices.Grow(w.Data, int(w.Length))
+	}
+	blocks, zeros := r.seen(w.Layer), make([]byte, block.Size)
 	for i := range w.Length / block.Size {
 		no := w.Offset/block.Size + i
-		data := r.seen(w.Layer)[no]
+		data := blocks[no]
 		code := chunk.Absent
 		switch {
 		case data == nil:
-			data = make([]byte, block.Size)
+			data = zeros
 		case isLost(data):
-			data, code = make([]byte, block.Size), chunk.Lost
+			data, code = zeros, chunk.Lost
 			if w.Op == wire.OpRead {
 				w.Aux0, st = uint64(no), wire.Lost
 			}
