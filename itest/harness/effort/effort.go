@@ -1,7 +1,7 @@
 // Package effort scales tests down for short runs (go test -short).
 //
 // "make test" runs each unit test twice: at full size, and then short under the race detector,
-// which makes it five to twenty times as expensive. A data race shows in the first few seeds, so the
+// which makes it many times as expensive. A data race shows in the first few seeds, so the
 // second run needs no more.
 package effort
 

@@ -164,8 +164,8 @@ func (m *Model) Prune(s *state) {
 	}
 }
 
-// Canonical sorts the members, since all of them follow the same rules. A candidate leads as soon as
-// it gets a second vote, so the only vote that it can have is its own.
+// Canonical sorts the members, since all of them follow the same rules. A candidate leads as soon
+// as it gets a second vote, so the only vote that it can have is its own.
 func (m *Model) Canonical(s *state) {
 	var ranks [members]uint64
 	for i := range s.members {
