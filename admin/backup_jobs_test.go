@@ -141,7 +141,8 @@ func TestScheduledPrunes(t *testing.T) {
 			t.Errorf("after %v: %d of %d bytes are left; recorded %v", step.ahead, after, before, record)
 		}
 	}
-	if result := ok(s.repo.Check(ctx, repo.CheckOptions{Sample: 1})); len(result.Problems) > 0 || !bytes.Equal(contentsOfBackup(t, s.repo, "demo"), contentsOf(t, c, "demo")) {
+	result := ok(s.repo.Check(ctx, repo.CheckOptions{Sample: 1}))
+	if len(result.Problems) > 0 || !bytes.Equal(contentsOfBackup(t, s.repo, "demo"), contentsOf(t, c, "demo")) {
 		t.Errorf("a retained backup is damaged: %+v", result)
 	}
 }

@@ -54,7 +54,7 @@ interrupted backup leaves earlier backups intact, and the next one reuses its up
 	return cmd
 }
 
-// openForBackup is open, but reports a failure to the cluster, since the command may run unattended.
+// openForBackup is open, but reports a failure to the cluster. The command may run unattended.
 func (f *repositoryFlags) openForBackup(ctx context.Context, env *cmdutil.Env, names, labels []string) (*admin.Repository, error) {
 	o, err := f.options(ctx, env)
 	if err != nil {
