@@ -97,32 +97,6 @@ func (r *Repository) create(ctx context.Context, s Source) (*Backup, error) {
 	return c.commit(ctx, tree.ref)
 }
 
-// encodedBlock is a block on its way into the tree.
-type encodedBlock struct {
-	content
-	number int64
-	read   int64
-	buffer *blobBuffer // nil if the block is zeros or its new blob is already stored
-	sealed []byte
-}
-
-// newBlob returns the reference to the patch, if there is one, or else to the whole block. Only its
-// digest is set while the blob is in the buffer.
-func (b *encodedBlock) newBlob() *ref {
-	if b.patch.pages != (bitSet{}) {
-		return &b.patch.ref
-	}
-	return &b.ref
-}
-
-// readPadded fills data from a device, and with zeros beyond its end.
-func (b *encodedBlock) readPadded(d block.Device, data []byte, offset int64) error {
-	length := min(int64(len(data)), d.Size()-offset)
-	clear(data[length:])
-	b.read += length
-	return backup.ReadAt(d, data[:length], offset)
-}
-
 // write stores the blocks and their tree.
 func (c *creation) write(ctx context.Context, packs *packWriter) (entry, error) {
 	var base ref
@@ -167,7 +141,7 @@ func (c *creation) readAll(ctx context.Context, start starter[encodedBlock]) (er
 				}
 			}
 			old := leaf.child(slotOf(number, 1))
-			err = start(func() (encodedBlock, error) { return c.encode(number, old) })
+			err = start(func() (encodedBlock, error) { return c.encode(ctx, number, old) })
 		}
 		if err != nil {
 			return err
@@ -187,67 +161,6 @@ func (c *creation) previousLeaf(ctx context.Context, number int64) (node, error)
 		c.known.add(e.ref)
 	}
 	return leaf, err
-}
-
-// encode reads what has changed in a block. old is the block at the same offset in the previous
-// backup.
-func (c *creation) encode(number int64, old content) (encodedBlock, error) {
-	buffer := getBuffer()
-	defer buffer.release()
-	if changed, known := c.plan.changedPages(number); known {
-		if pages, worthwhile := old.patchAfter(changed); worthwhile {
-			return c.encodePatch(number, content{old.ref, patch{pages: pages}}, buffer[:0])
-		}
-	}
-	b, data := encodedBlock{number: number}, buffer[:BlockSize]
-	if err := b.readPadded(c.source.Device, data, number*BlockSize); err != nil || block.IsZero(data) {
-		return b, err
-	}
-	c.seal(&b, data, old.ref)
-	return b, nil
-}
-
-// encodePatch reads all pages of a patch from the device, so it needs no earlier patch.
-func (c *creation) encodePatch(number int64, patched content, data []byte) (encodedBlock, error) {
-	b := encodedBlock{number: number, content: patched}
-	for first, length := range patched.patch.pages.runs() {
-		run := data[len(data):][:length*pageSize]
-		if err := b.readPadded(c.source.Device, run, number*BlockSize+int64(first)*pageSize); err != nil {
-			return b, err
-		}
-		data = data[:len(data)+len(run)]
-	}
-	c.seal(&b, data, ref{})
-	return b, nil
-}
-
-// seal makes data the new blob of a block, unless the repository has it. same is a likely match.
-func (c *creation) seal(b *encodedBlock, data []byte, same ref) {
-	id := c.keys.digest(data)
-	if same.digest == id && c.known.trusts(same) {
-		*b.newBlob() = same
-	} else if stored, found := c.known.find(id); found {
-		*b.newBlob() = stored
-	} else {
-		b.newBlob().digest, b.buffer = id, getBuffer()
-		b.sealed = c.codec.sealBlob(b.buffer[:0], id, data)
-	}
-}
-
-// storeBlob adds a block's sealed blob to a pack, and completes its reference.
-func (c *creation) storeBlob(packs *packWriter, b *encodedBlock) (err error) {
-	if b.buffer == nil {
-		return nil
-	}
-	defer b.buffer.release()
-	blob := b.newBlob()
-	if stored, found := c.known.find(blob.digest); found { // an equal one was in flight
-		*blob = stored
-		return nil
-	}
-	*blob, err = packs.add(blob.digest, b.sealed)
-	c.known.add(*blob)
-	return err
 }
 
 // commit writes the manifest, unless a prune has given up on this backup.

@@ -27,6 +27,15 @@ func (p patch) apply(block, data []byte) bool {
 	return true
 }
 
+// extract returns the pages of a block that the patch replaces.
+func (p patch) extract(block []byte) []byte {
+	data := make([]byte, 0, p.pages.count()*pageSize)
+	for first, length := range p.pages.runs() {
+		data = append(data, block[first*pageSize:][:length*pageSize]...)
+	}
+	return data
+}
+
 // content locates a node or a block. Only a block can have a patch.
 type content struct {
 	ref
@@ -51,5 +60,6 @@ func (c content) key() string {
 // loses its entry.
 func (c content) patchAfter(changed bitSet) (pages bitSet, worthwhile bool) {
 	pages = c.patch.pages.union(changed)
-	return pages, pages.count() <= min(maxPatchPages, int(c.length)/2/pageSize)
+	count := pages.count()
+	return pages, count > 0 && count <= min(maxPatchPages, int(c.length)/2/pageSize)
 }

@@ -86,6 +86,29 @@ func TestEqualBlocksKeepTheirOwnPatches(t *testing.T) {
 	}
 }
 
+func TestABackupWithoutABaseReusesPatchedBlocks(t *testing.T) {
+	f := newFixture(t)
+	f.packSize = page // so that each block has a pack of its own
+	first := f.save("vm", newImage(2*BlockSize).filled(8, 0, 1), saved{})
+	patched := f.save("vm", first.image.with(9, 9).with(pagesPerBlock+9, 10), first).image
+	for _, c := range []struct {
+		what, volume string
+		image        image
+		pages        int64
+	}{
+		{"a lost base", "vm", patched, 0},
+		{"another change", "vm", patched.with(1, 11), 2},
+		{"a restored copy", "copy", patched.with(1, 11), 0},
+	} {
+		s := f.save(c.volume, c.image, saved{})
+		if f.restores(s); s.Stats.Uploaded/page != c.pages {
+			t.Errorf("%s: uploaded %d bytes, want %d pages", c.what, s.Stats.Uploaded, c.pages)
+		}
+	}
+	f.alter(packID{upload: first.ID}.key(), flipFirst)
+	f.restores(f.save("vm", patched, saved{}))
+}
+
 func TestABlockThatIsZeroedPageByPageTakesNoSpace(t *testing.T) {
 	f := newFixture(t)
 	s := f.save("vm", newImage(BlockSize).filled(4, 0), saved{})
