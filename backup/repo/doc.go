@@ -6,8 +6,8 @@
 //
 // A backup is a manifest that names the root of a tree. The tree maps each non-zero block to a blob
 // in a pack, and to at most one patch. A reference contains the blob's location, so there is no
-// index of the whole repository to load, and an incremental backup reuses unchanged subtrees without
-// reading them.
+// index of the whole repository to load, and an incremental backup reuses unchanged subtrees
+// without reading them.
 //
 // Invariants:
 //

@@ -22,7 +22,8 @@ var (
 		Metadata: json.RawMessage(`{"a":1}`)}
 )
 
-// writeGolden stores a repository with a patch, a rewritten pack, a running pin and a pin in the trash.
+// writeGolden stores a repository with a patch, a rewritten pack, a running pin and a pin in the
+// trash.
 func writeGolden(t *testing.T) {
 	f := newFixture(t)
 	old := f.save("dir/vm", newImage(goldenImage.size, 0, 1, 2).filled(2, 3), saved{})

@@ -61,8 +61,8 @@ func Fill(ctx context.Context, client *nbd.Client, bytes int64) error {
 	return nil
 }
 
-// Scatter writes one incompressible block at each of many random offsets within the first bytes of a
-// volume, and flushes.
+// Scatter writes one incompressible block at each of many random offsets within the first bytes of
+// a volume, and flushes.
 func Scatter(uri string, bytes int64, writes int, seed uint64) error {
 	client, err := nbd.Connect(uri)
 	if err != nil {
