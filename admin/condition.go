@@ -48,11 +48,11 @@ func conditionID(text string) []byte {
 	return make([]byte, fsm.SnapshotIDSize)
 }
 
-// checkUUID fails if the context's condition requires another volume under the name of f.
-func checkUUID(ctx context.Context, f *metapb.FileInfo) error {
+// checkUUID fails if the context's condition requires another volume at a path than f.
+func checkUUID(ctx context.Context, path string, f *metapb.FileInfo) error {
 	p := requestid.TermsOf(ctx).GetPrecondition()
-	if len(p.GetUuid()) > 0 && p.GetPath() == f.GetPath() && !bytes.Equal(p.GetUuid(), f.GetUuid()) {
-		return Errorf(Changed, "%s does not have the UUID that was specified", f.GetPath()[1:])
+	if len(p.GetUuid()) > 0 && p.GetPath() == path && !bytes.Equal(p.GetUuid(), f.GetUuid()) {
+		return Errorf(Changed, "%s does not have the UUID that was specified", path[1:])
 	}
 	return nil
 }

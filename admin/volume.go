@@ -191,7 +191,7 @@ func (c *Client) PlanRemoveVolume(ctx context.Context, name string) (*RemoveVolu
 	}
 	file, err := c.lookup(unconditional(ctx), path)
 	if err == nil {
-		err = checkUUID(ctx, file)
+		err = checkUUID(ctx, path, file)
 	}
 	if err != nil {
 		return nil, c.Explain(path[1:], err)
