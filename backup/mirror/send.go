@@ -26,6 +26,9 @@ const (
 	window = 1 << 20
 	// reportInterval is how often a transfer records its bytes and rereads the bandwidth limit.
 	reportInterval = 5 * time.Second
+	// A transfer clears the last error once it has sent recoveryBytes and lasted for reportInterval.
+	// Until then it may only have filled buffers, and the error may recur.
+	recoveryBytes = 1 << 20
 )
 
 // meter counts and paces the bytes that one run sends.
@@ -140,6 +143,7 @@ type frameWriter struct {
 	r      *replication
 	call   grpc.BidiStreamingClient[peerpb.TransferRequest, mirrorpb.Incoming_Progress]
 	began  time.Time
+	sent   int
 	closed bool // the call has ended, and Recv has the reason
 }
 
@@ -153,12 +157,12 @@ func (w *frameWriter) Write(p []byte) (n int, err error) {
 			w.closed = errors.Is(err, io.EOF)
 			return n, err
 		}
-		n, m.bytes = n+len(frame), m.bytes+uint64(len(frame))
+		n, w.sent, m.bytes = n+len(frame), w.sent+len(frame), m.bytes+uint64(len(frame))
 	}
 	if time.Since(m.reported) >= reportInterval {
 		m.reported = time.Now()
-		lasted := time.Since(w.began) >= reportInterval            // until then, the last error may recur
-		if st, err := w.r.report(w.ctx, nil, lasted); err == nil { // the next report makes up for a lost one
+		recovered := w.sent >= recoveryBytes && time.Since(w.began) >= reportInterval
+		if st, err := w.r.report(w.ctx, nil, recovered); err == nil { // the next report makes up for a lost one
 			m.limit(st.Mirror.Settings)
 		}
 	}

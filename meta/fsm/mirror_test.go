@@ -193,6 +193,19 @@ func TestAPointIsCommittedForAllVolumesOrNone(t *testing.T) {
 	b.check(t)
 }
 
+func TestProgressClearsTheErrorOfASecondary(t *testing.T) {
+	b, _ := secondaryBench(t)
+	revision := must[*mirrorpb.Mirror](t, b, offering(1, 1, 2)).Revision
+	mustDo(t, b, mirrorCommand(&mirrorpb.Change{Revision: revision, Step: &mirrorpb.Change_Report_{Report: &mirrorpb.Change_Report{Error: "full"}}}))
+	if m := must[*mirrorpb.Mirror](t, b, offering(1, 1, 2)); m.Error != "full" {
+		t.Errorf("a repeated offer has changed the error to %q", m.Error)
+	}
+	b.receive(t, 2, 0)
+	if m := must[*mirrorpb.Mirror](t, b, offering(1, 1, 2)); m.Error != "" {
+		t.Errorf("the error %q has outlasted a transfer", m.Error)
+	}
+}
+
 func TestGrowthRespectsASharedQuota(t *testing.T) {
 	b, _ := secondaryBench(t)
 	mustDo(t, b, &fsmpb.Command{Command: &fsmpb.Command_SetQuota{SetQuota: &fsmpb.SetQuota{Path: "/west", Limit: 3 << 20}}})
