@@ -94,6 +94,7 @@ var trials = []trial{
 	{"backup-faults", (*runner).backupFaults},
 	{"backup-schedules", (*runner).backupSchedules},
 	{"mirror", (*runner).mirror},
+	{"mirror-faults", (*runner).mirrorFaults},
 	{"clone-guests", (*runner).cloneGuests},
 	{"lists", (*runner).lists},
 	{"api-creations", (*runner).apiCreate},
@@ -168,7 +169,7 @@ func run() int {
 	flag.IntVar(&j.mds, "mds", 3, "metadata servers of the cluster that faults are done to")
 	flag.DurationVar(&j.faultTime, "faults", 2*time.Minute, "how long faults are done, one every 10 s")
 	flag.DurationVar(&j.faultHold, "hold", 6500*time.Millisecond, "how long each fault lasts (a chunk server may be silent for some 5 s)")
-	flag.StringVar(&j.kinds, "kinds", "", "`REGEX` that selects the faults, events or scenarios of faults, alarms, failover, proxmox and backup-*")
+	flag.StringVar(&j.kinds, "kinds", "", "`REGEX` that selects the faults, events or scenarios of faults, alarms, failover, proxmox, mirror-faults and backup-*")
 	flag.BoolVar(&j.plain, "plain", false, "do faults to a cluster in which nobody has to prove who they are, and nothing is encrypted")
 	flag.IntVar(&j.moves, "moves", 100, "planned moves in the trial failover")
 	flag.IntVar(&j.rounds, "rounds", 3, "how often each event of the trial failover happens")

@@ -59,13 +59,8 @@ func (j *runner) mirror(ctx context.Context) (_ string, err error) {
 }
 
 func (t *mirrorTrial) firstCopy(ctx context.Context) (err error) {
-	if err := errors.Join(t.a.host.Slow(mirrorLinkRate), t.a.pair(ctx, t.b)); err != nil {
+	if err := errors.Join(t.a.host.Slow(mirrorLinkRate), t.a.pair(ctx, t.b), t.a.createVolumes(ctx)); err != nil {
 		return err
-	}
-	for _, volume := range mirrorVolumes {
-		if err := t.a.do(ctx, []string{"create", volume, "-s", size.Format(mirrorVolumeSize)}); err != nil {
-			return err
-		}
 	}
 	const data = 48 << 20
 	if t.current, err = t.a.write(nil, t.random, data); err != nil {

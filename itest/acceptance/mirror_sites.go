@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"time"
 
 	"pstorage/admin/views"
@@ -44,13 +45,17 @@ type mirrorPieceID struct {
 // mirrorContents maps each written piece of the group to the seed of its data.
 type mirrorContents map[mirrorPieceID]uint64
 
-// mirrorSite is a cluster whose daemons share one network namespace.
+// mirrorSite is a cluster at one end of a mirror.
 type mirrorSite struct {
 	*cluster.Cluster
-	host *hosts.Host
-	name string
+	host       *hosts.Host // runs the commands
+	name       string
+	addresses  []string // of the front ends
+	volumeSize int64
+	poll       time.Duration // between two status commands, each of which starts a process
 }
 
+// newMirrorSite creates a site whose daemons all run on one host.
 func (j *runner) newMirrorSite(ctx context.Context, name string, host *hosts.Host) (*mirrorSite, error) {
 	dir := filepath.Join(j.dir, name)
 	if err := os.Mkdir(dir, 0o755); err != nil {
@@ -58,7 +63,7 @@ func (j *runner) newMirrorSite(ctx context.Context, name string, host *hosts.Hos
 	}
 	c, err := cluster.New(ctx, j.binary, dir, cluster.Options{Closed: true, Servers: 1,
 		Place: func(string) cluster.Place { return cluster.Place{IP: host.Address(), Enter: host.Enter()} }})
-	return &mirrorSite{c, host, name}, err
+	return &mirrorSite{c, host, name, []string{host.Address()}, mirrorVolumeSize, 250 * time.Millisecond}, err
 }
 
 // do runs commands until one fails.
@@ -78,7 +83,7 @@ func mirrorCommand(command string, args ...string) []string {
 	return append([]string{"mirror", command, mirrorName}, args...)
 }
 
-func (s *mirrorSite) address() string { return s.host.Address() + ":2560" }
+func (s *mirrorSite) address() string { return strings.Join(s.addresses, ",") }
 
 // pair pairs two sites with a token, as an administrator would.
 func (s *mirrorSite) pair(ctx context.Context, peer *mirrorSite) error {
@@ -87,6 +92,13 @@ func (s *mirrorSite) pair(ctx context.Context, peer *mirrorSite) error {
 		return err
 	}
 	_, err = peer.RunWith(ctx, mirrorToken.FindString(out), "mirror", "join", s.name, "--token-file", "-", "--address", peer.address())
+	return err
+}
+
+func (s *mirrorSite) createVolumes(ctx context.Context) (err error) {
+	for _, volume := range mirrorVolumes {
+		err = errors.Join(err, s.do(ctx, []string{"create", volume, "-s", fmt.Sprint(s.volumeSize)}))
+	}
 	return err
 }
 
@@ -103,13 +115,15 @@ func (s *mirrorSite) status(ctx context.Context) (m views.Mirror, err error) {
 func (s *mirrorSite) await(ctx context.Context, what string, reached func(views.Mirror) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
 	defer cancel()
-	for {
+	for last := (views.Mirror{}); ; {
 		m, err := s.status(ctx)
-		if err == nil && reached(m) {
-			return nil
+		if err == nil {
+			if last = m; reached(m) {
+				return nil
+			}
 		}
-		if retry.Sleep(ctx, 250*time.Millisecond) != nil {
-			return errors.Join(fmt.Errorf("site %s did not reach %s: %+v", s.name, what, m), err)
+		if retry.Sleep(ctx, s.poll) != nil {
+			return errors.Join(fmt.Errorf("site %s did not reach %s: %+v", s.name, what, last), err)
 		}
 	}
 }
@@ -123,7 +137,7 @@ func (s *mirrorSite) write(before mirrorContents, random *rand.Rand, total int64
 		if err != nil {
 			return nil, err
 		}
-		pieces := random.Perm(mirrorVolumeSize / mirrorPiece)[:total/mirrorPiece/int64(len(mirrorVolumes))]
+		pieces := random.Perm(int(s.volumeSize / mirrorPiece))[:total/mirrorPiece/int64(len(mirrorVolumes))]
 		for i := 0; i < len(pieces) && err == nil; i++ {
 			id, seed := mirrorPieceID{volume, int64(pieces[i]) * mirrorPiece}, random.Uint64()
 			after[id], err = seed, client.Write(blocktest.Bytes(seed, mirrorPiece), id.offset)
@@ -151,7 +165,7 @@ func (s *mirrorSite) volumeHolds(export, volume string, want mirrorContents) err
 		return fmt.Errorf("%s at site %s: %w", export, s.name, err)
 	}
 	got, zeros := make([]byte, mirrorPiece), make([]byte, mirrorPiece)
-	for offset := int64(0); offset < mirrorVolumeSize && err == nil; offset += mirrorPiece {
+	for offset := int64(0); offset < s.volumeSize && err == nil; offset += mirrorPiece {
 		expected := zeros
 		if seed, written := want[mirrorPieceID{volume, offset}]; written {
 			expected = blocktest.Bytes(seed, mirrorPiece)
