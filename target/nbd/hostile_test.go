@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -207,6 +208,33 @@ func TestClientThatNeverReadsIsNotReadFrom(t *testing.T) {
 		other.Close()
 		p.Close()
 		await(t, "the connections end", func() bool { return heldBy(server) == 0 })
+	}
+}
+
+// countingDevice counts its requests.
+type countingDevice struct {
+	block.Device
+	requests atomic.Int64
+}
+
+func (d *countingDevice) Submit(batch []*block.Request) {
+	d.requests.Add(int64(len(batch)))
+	d.Device.Submit(batch)
+}
+
+func TestReadsOfAClientThatHasLeftAreDropped(t *testing.T) {
+	const reads = 1000
+	d := &countingDevice{Device: block.NewMemory(1 << 20)}
+	server, path := start(t, newShelf().add("demo", d, false), Limits{})
+	p := connect(t, path, "demo", false)
+	if _, err := p.Write(bytes.Repeat(encodeRequest(header{cmd: cmdRead, length: 128 << 10}, nil), reads)); err != nil {
+		t.Fatal(err)
+	}
+	await(t, "the connection stops being read from", func() bool { return waiting(server) })
+	p.Close()
+	await(t, "the connection ends", func() bool { return heldBy(server) == 0 })
+	if done := d.requests.Load(); done > reads/4 {
+		t.Errorf("%d of %d reads were executed", done, reads)
 	}
 }
 

@@ -243,10 +243,11 @@ func (c *conn) flushAhead() error {
 	} else {
 		c.flushBehind()
 	}
-	if c.awaitSender() && c.overdue() {
+	waited, err := c.awaitSender()
+	if err == nil && waited && c.overdue() {
 		return errGivenUp
 	}
-	return nil
+	return err
 }
 
 // flushBehind is flush, but another goroutine sends the replies meanwhile.
@@ -259,14 +260,17 @@ func (c *conn) flushBehind() {
 }
 
 // awaitSender waits until at most readAhead bytes wait to be sent. It reports whether it had to
-// wait.
-func (c *conn) awaitSender() (waited bool) {
+// wait. It fails if the link is closed, since the receive buffer can hold gigabytes of reads.
+func (c *conn) awaitSender() (waited bool, _ error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for ; c.queued > readAhead && !c.broken; waited = true {
 		c.changed.Wait()
 	}
-	return waited
+	if c.broken {
+		return waited, errDisconnect
+	}
+	return waited, nil
 }
 
 // awaitRefusals waits while too many replies are unread for another refusal. It reports whether it
