@@ -41,12 +41,7 @@ func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
 		return record.GetResponse(), err == nil, err
 	}
 	if response, err = create(requestid.WithClaim(ctx, claim.Key, record.Nonce)); err != nil {
-		if CodeOf(err) != Unavailable { // a concurrent attempt may have completed the request
-			if now, _ := c.claimKey(ctx, claim); now.GetComplete() {
-				return now.Response, true, nil
-			}
-		}
-		return nil, false, err
+		return c.afterFailure(ctx, claim, err)
 	}
 	if len(response) > fsm.MaxResponse { // the results of its operations stay recorded instead
 		return response, false, nil
@@ -54,6 +49,22 @@ func (c *Client) Idempotent(ctx context.Context, key string, request []byte,
 	record, err = callAutomation(ctx, c, "idempotency keys", metapb.AutomationClient.CompleteKey,
 		&metapb.CompleteKeyRequest{Key: claim.Key, Nonce: record.Nonce, Response: response})
 	return record.GetResponse(), err == nil && !bytes.Equal(record.Response, response), c.Explain("store the response", err)
+}
+
+// afterFailure returns the outcome of a request whose attempt has failed. A concurrent attempt may
+// have completed the request, so the failure is final only if the record shows that none has.
+func (c *Client) afterFailure(ctx context.Context, claim *metapb.ClaimKeyRequest, failure error) (response []byte, replayed bool, err error) {
+	if CodeOf(failure) == Unavailable {
+		return nil, false, failure
+	}
+	record, err := c.claimKey(ctx, claim)
+	switch {
+	case err != nil:
+		return nil, false, err
+	case record.Complete:
+		return record.Response, true, nil
+	}
+	return nil, false, failure
 }
 
 // Once returns what find returns. Within Idempotent, every attempt gets the first successful result

@@ -114,6 +114,37 @@ func TestConcurrentAttemptsGetTheSameResponse(t *testing.T) {
 	wantCreatedOnce(t, c)
 }
 
+// timingOut is a context whose cancellation counts as a timeout.
+type timingOut struct{ context.Context }
+
+func (c timingOut) Err() error {
+	if c.Context.Err() != nil {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+func TestAnOvertakenAttemptThatTimesOutCanBeRetried(t *testing.T) {
+	cluster, c := withVolume(t, 0)
+	create := creation(func(ctx context.Context, c *admin.Client) (any, error) {
+		return c.CreateVolume(ctx, "v", smallVolume)
+	})
+	ctx, timeOut := context.WithCancel(t.Context())
+	defer timeOut()
+	var first string
+	overtaken := creation(func(ctx context.Context, c *admin.Client) (any, error) {
+		first = ok(create.attempt(t.Context(), cluster.NewClient(nil), "k", false))
+		defer timeOut()
+		v, err := create(ctx, c)
+		wantError(t, err, admin.Refused, "no longer in progress")
+		return v, err
+	})
+	wantError(t, errorOnly(overtaken.attempt(timingOut{ctx}, c, "k", false)), admin.Unavailable, "idempotency key")
+	if got := ok(create.attempt(t.Context(), c, "k", false)); got != first {
+		t.Errorf("the retry has returned\n%s, and the first attempt\n%s", got, first)
+	}
+}
+
 func TestAKeyBelongsToOneRequestOfOneToken(t *testing.T) {
 	_, c := withVolume(t, 0)
 	ctx := t.Context()
