@@ -175,6 +175,14 @@ func TestAClusterMovesToAnotherNetworkUnderLoad(t *testing.T) {
 	if out := command(t, c, "stat"); strings.Count(out, "an address outside the back network") != 2 {
 		t.Errorf("stat does not warn of servers that have to move:\n%s", out)
 	}
+	for i := range c.MDS { // each stores the setting for its next start within a second
+		eventually.Succeeds(t, time.Minute, func() error {
+			if stored, err := meta.NetworksOf(c.MDSDir(i)); err != nil || stored.Back == "" {
+				return errors.Join(fmt.Errorf("metadata server %d has not stored the back network", i+1), err)
+			}
+			return nil
+		})
+	}
 	for _, p := range c.MDS { // a power cut: none can ask another whether it may move
 		p.Kill()
 	}
