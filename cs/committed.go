@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"google.golang.org/grpc/metadata"
-
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
 	"pstorage/meta/retry"
@@ -54,7 +52,7 @@ func (s *Server) openCommitted() (err error) {
 // sendCommitted adds the committed position to the header of a call, so every metadata server that
 // the call reaches on its way to the leader gets it.
 func (s *Server) sendCommitted(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, position.Header, claimOf(s.id, s.committed.Get()).Encode())
+	return position.Report(ctx, func() position.Claim { return claimOf(s.id, s.committed.Get()) })
 }
 
 // checkCommitted records the committed position that the leader reports. In the first message of an

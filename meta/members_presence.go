@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc/metadata"
 
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
@@ -103,7 +102,7 @@ func (s *Server) present(ctx context.Context, c *client.Client) {
 		UnheardMs: uint32(min(s.silence(), time.Hour).Milliseconds()), Receivers: s.receivers(), Disk: s.disk.Load(),
 	}
 	s.key.offer(in)
-	reply, err := c.PresentMds(metadata.AppendToOutgoingContext(ctx, position.Header, s.saysSeen()), in)
+	reply, err := c.PresentMds(position.Report(ctx, s.ownClaim), in)
 	switch {
 	case err != nil:
 		s.log.Debug("leader is not responding", "error", err)

@@ -42,8 +42,8 @@ const (
 	sameLeap = 60
 )
 
-// saysSeen is a header of every call to other metadata servers: what this one has seen committed.
-func (s *Server) saysSeen() string { return s.claim(s.seen.Get()).Encode() }
+// ownClaim tells other metadata servers what this one has seen committed.
+func (s *Server) ownClaim() position.Claim { return s.claim(s.seen.Get()) }
 
 func (s *Server) claim(p position.Position) position.Claim {
 	return position.Claim{Cluster: s.clusterID(), Who: memberName(string(serverID(s.identity.Node))), Position: p}

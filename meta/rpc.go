@@ -118,7 +118,7 @@ func (s *Server) leaderAddress() (address string) {
 func (s *Server) members() (*metapb.MembersReply, error) {
 	out := &metapb.MembersReply{Term: s.node.raft.CurrentTerm(), Leader: s.leaderAddress(),
 		ClusterId: s.identity.ClusterID[:], Authorities: s.protection.now.Load().Generation,
-		Id: s.identity.Node, Seen: append(s.floor.claims(), s.saysSeen())}
+		Id: s.identity.Node, Seen: append(s.floor.claims(), s.ownClaim().Encode())}
 	end, err := s.node.history.end()
 	if err != nil {
 		return nil, leader.Status(err)

@@ -49,7 +49,7 @@ var allowed = map[string][]string{
 	"meta/trust":            {"meta/discovery"},
 	"meta/trust/spake2plus": nil,
 	"meta/requestid":        {"meta/metapb", "meta/targetpb", "meta/hapb"},
-	"meta/client":           {"meta/metapb", "meta/requestid", "meta/targetpb", "meta/discovery", "meta/trust"},
+	"meta/client":           {"meta/metapb", "meta/position", "meta/requestid", "meta/targetpb", "meta/discovery", "meta/trust"},
 	"meta":                  nil,
 	"blockstore/block":      {"cs/wire/handoff"},
 	"blockstore/cache":      {"blockstore/block", "cs/disk", "meta/rules"},

@@ -147,7 +147,8 @@ func TestChunkServersKnowWhatRecoveredMetadataLack(t *testing.T) {
 // and again (R14).
 func TestMetadataServersThatForgetWaitForOthers(t *testing.T) {
 	faults := slices.Concat(ForgetFaults, ForgetFaults, ServerFaults, NetworkFaults, ClientFaults)
-	for _, seed := range seeds(t, 3) {
+	const hiddenDeath = 191740545294 // a partition hides the leader's death from the chunk servers
+	for _, seed := range append(seeds(t, 3), hiddenDeath) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults}))
 	}
 }

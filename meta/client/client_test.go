@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,11 +12,13 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/position"
 )
 
 // fake is a metadata server whose answers are scripted.
@@ -31,12 +34,14 @@ type fake struct {
 
 	members *metapb.MembersReply // nil: it does not answer
 	hang    chan struct{}        // not nil: calls wait for it
+	claims  []string             // the positions that the last caller of Members reported
 }
 
 // Members is answered without being counted.
-func (f *fake) Members(context.Context, *metapb.MembersRequest) (*metapb.MembersReply, error) {
+func (f *fake) Members(ctx context.Context, _ *metapb.MembersRequest) (*metapb.MembersReply, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.claims = metadata.ValueFromIncomingContext(ctx, position.Header)
 	if f.members == nil {
 		return nil, status.Error(codes.Unavailable, "scripted")
 	}
@@ -368,6 +373,32 @@ func TestAStreamToADeposedLeaderEnds(t *testing.T) {
 	}
 	if c.Leader() != leader.address {
 		t.Errorf("the next stream goes to %s", c.Leader())
+	}
+}
+
+// A chunk server's stream can outlive its leader. A restored metadata server that is probed in the
+// meantime must get the chunk server's current position, not the one from when the stream began.
+func TestTheProbesOfAStreamReportTheCurrentPosition(t *testing.T) {
+	old, probed := stopped(t), serve(t, always(nil))
+	probed.tell(2, probed.address)
+	c, ctx := newClient(t, old.address, probed.address)
+	claim := func(index uint64) position.Claim {
+		return position.Claim{Cluster: "ab", Who: "chunk server 1025", Position: position.Position{Term: 1, Index: index}}
+	}
+	var index atomic.Uint64
+	ctx = position.Report(ctx, func() position.Claim { return claim(index.Load()) })
+	index.Store(7)
+	s, err := c.Attach(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
+		t.Fatalf("%v, want Unavailable", err)
+	}
+	probed.mu.Lock()
+	defer probed.mu.Unlock()
+	if want := []string{claim(7).Encode()}; !slices.Equal(probed.claims, want) {
+		t.Errorf("the probe reported %q, want %q", probed.claims, want)
 	}
 }
 

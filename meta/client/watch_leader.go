@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/position"
 	"pstorage/meta/retry"
 )
 
@@ -138,7 +139,7 @@ func (c *Client) membersAt(ctx context.Context, address string) (*metapb.Members
 	if err != nil {
 		return nil, err
 	}
-	return metapb.NewMetaClient(conn).Members(ctx, &metapb.MembersRequest{})
+	return metapb.NewMetaClient(conn).Members(position.Refresh(ctx), &metapb.MembersRequest{})
 }
 
 // refresh asks the server that has just answered as leader for the list of metadata servers, unless
