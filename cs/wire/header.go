@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"pstorage/cs/chunk"
 )
@@ -125,7 +126,7 @@ func appendSums(b []byte, sums []uint32) []byte {
 
 // getSums decodes n sums from the start of b into list, whose capacity it uses.
 func getSums(list []uint32, b []byte, n int) []uint32 {
-	list = list[:0]
+	list = slices.Grow(list[:0], n)
 	for i := range n {
 		list = append(list, binary.LittleEndian.Uint32(b[4*i:]))
 	}
