@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 
+	"golang.org/x/sync/errgroup"
+
 	"pstorage/backup"
 	"pstorage/blockstore/block"
 )
@@ -27,12 +29,13 @@ func (b *encodedBlock) newBlob() *ref {
 	return &b.ref
 }
 
-// readPadded fills data from a device, and with zeros beyond its end.
-func (b *encodedBlock) readPadded(d block.Device, data []byte, offset int64) error {
+// prepareRead zeroes the part of data that lies beyond the end of a device. It returns a function
+// that reads the rest, and that may run concurrently with others.
+func (b *encodedBlock) prepareRead(d block.Device, data []byte, offset int64) func() error {
 	length := min(int64(len(data)), d.Size()-offset)
 	clear(data[length:])
 	b.read += length
-	return backup.ReadAt(d, data[:length], offset)
+	return func() error { return backup.ReadAt(d, data[:length], offset) }
 }
 
 // encode reads what has changed in a block. old is the block at the same offset in the previous
@@ -46,7 +49,8 @@ func (c *creation) encode(ctx context.Context, number int64, old content) (encod
 		}
 	}
 	b, data := encodedBlock{number: number}, buffer[:BlockSize]
-	if err := b.readPadded(c.source.Device, data, number*BlockSize); err != nil || block.IsZero(data) {
+	read := b.prepareRead(c.source.Device, data, number*BlockSize)
+	if err := read(); err != nil || block.IsZero(data) {
 		return b, err
 	}
 	pages, worthwhile, err := c.recoverPatch(ctx, old, data)
@@ -85,12 +89,14 @@ func (c *creation) recoverPatch(ctx context.Context, old content, data []byte) (
 // encodePatch reads all pages of a patch from the device, so it needs no earlier patch.
 func (c *creation) encodePatch(number int64, patched content, data []byte) (encodedBlock, error) {
 	b := encodedBlock{number: number, content: patched}
+	var reads errgroup.Group // so that each run does not cost a round trip of its own
 	for first, length := range patched.patch.pages.runs() {
 		run := data[len(data):][:length*pageSize]
-		if err := b.readPadded(c.source.Device, run, number*BlockSize+int64(first)*pageSize); err != nil {
-			return b, err
-		}
+		reads.Go(b.prepareRead(c.source.Device, run, number*BlockSize+int64(first)*pageSize))
 		data = data[:len(data)+len(run)]
+	}
+	if err := reads.Wait(); err != nil {
+		return b, err
 	}
 	c.seal(&b, data, ref{})
 	return b, nil
