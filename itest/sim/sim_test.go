@@ -14,15 +14,15 @@ var fresh = 1e6 + rand.Uint64N(1e12)
 
 // seeds returns the seeds to run. In the environment, SEED=N selects one seed, SEEDS=N the first N,
 // and SKIP=M leaves out the first M of them, so that several processes can share a large number. By
-// default there are usual seeds, and one that differs each time.
-func seeds(t *testing.T, usual int) (list []uint64) {
+// default there are usual seeds, one that differs each time, and the pinned ones of past failures.
+func seeds(t *testing.T, usual int, pinned ...uint64) (list []uint64) {
 	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
 		return []uint64{n}
 	}
 	if n, err := strconv.Atoi(os.Getenv("SEEDS")); err == nil {
 		usual = n
 	} else {
-		list = append(list, fresh)
+		list = append([]uint64{fresh}, pinned...)
 	}
 	skipped, _ := strconv.Atoi(os.Getenv("SKIP"))
 	for i := skipped; i < usual; i++ {
@@ -148,7 +148,7 @@ func TestChunkServersKnowWhatRecoveredMetadataLack(t *testing.T) {
 func TestMetadataServersThatForgetWaitForOthers(t *testing.T) {
 	faults := slices.Concat(ForgetFaults, ForgetFaults, ServerFaults, NetworkFaults, ClientFaults)
 	const hiddenDeath = 191740545294 // a partition hides the leader's death from the chunk servers
-	for _, seed := range append(seeds(t, 3), hiddenDeath) {
+	for _, seed := range seeds(t, 3, hiddenDeath) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults}))
 	}
 }
