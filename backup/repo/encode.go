@@ -32,6 +32,10 @@ func (b *encodedBlock) newBlob() *ref {
 // prepareRead zeroes the part of data that lies beyond the end of a device. It returns a function
 // that reads the rest, and that may run concurrently with others.
 func (b *encodedBlock) prepareRead(d block.Device, data []byte, offset int64) func() error {
+	if offset >= d.Size() { // the patch of a volume that has shrunk
+		clear(data)
+		return func() error { return nil }
+	}
 	length := min(int64(len(data)), d.Size()-offset)
 	clear(data[length:])
 	b.read += length

@@ -109,6 +109,24 @@ func TestABackupWithoutABaseReusesPatchedBlocks(t *testing.T) {
 	f.restores(f.save("vm", patched, saved{}))
 }
 
+// After a volume has shrunk, the patch of its last block replaces the cut-off data with zeros.
+func TestAPatchCanCoverPagesBeyondTheEnd(t *testing.T) {
+	const end, beyond = 100, 200 // page numbers
+	f := newFixture(t)
+	s := f.save("vm", newImage(BlockSize).filled(denseBlock, 0).with(beyond, 7), saved{})
+	s = f.save("vm", s.image.with(9, 9), s)
+	next := s.image.with(beyond, 0)
+	next.size = end * page
+	s = f.save("vm", next, saved{})
+	if s = f.save("vm", next.with(11, 11), s); s.Stats.Read != 2*page {
+		t.Errorf("%+v, want to read the two patched pages before the end", s.Stats)
+	}
+	f.restores(s)
+	next = s.image.with(13, 13)
+	next.size = BlockSize
+	f.restores(f.save("vm", next, s))
+}
+
 func TestABlockThatIsZeroedPageByPageTakesNoSpace(t *testing.T) {
 	f := newFixture(t)
 	s := f.save("vm", newImage(BlockSize).filled(4, 0), saved{})
