@@ -43,6 +43,8 @@ type layer struct {
 
 	blank       atomic.Bool   // valid with a complete table: no block has a code
 	strayWrites atomic.Uint64 // counts writes and punches that may have changed data of blocks that are absent and stayed so
+
+	watch atomic.Pointer[writeWatch] // set while a lower layer is being merged with this one
 }
 
 // ready reports whether the file is open and its whole table in memory.

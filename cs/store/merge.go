@@ -6,6 +6,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
+	"pstorage/meta/rules"
 )
 
 const (
@@ -22,6 +23,9 @@ const (
 // errBusy: clients write the upper layer faster than it can be merged.
 var errBusy = errors.New("the layer is changing too quickly to be merged")
 
+// errMerging: another call of Merge has not returned yet.
+var errMerging = errors.New("the layer is already being merged")
+
 // merging merges two layers of a replica, the lower of which is gone. It moves the blocks of one
 // file into the other, which then becomes the upper layer. If the upper layer has few blocks, they
 // are moved into the lower layer's file, otherwise the other way round.
@@ -34,8 +38,9 @@ type merging struct {
 	alone        bool // the locks are held already
 
 	data        [mergeStep * chunk.BlockSize]byte
-	moved       []move // blocks moved in this round
-	strayWrites uint64 // strayWrites of the target when this round moved its first block
+	copied      *writeWatch // blocks of the upper layer that this merge has read to move them down
+	moved       []move      // blocks moved in this round
+	strayWrites uint64      // strayWrites of the target when this round moved its first block
 }
 
 // move is a block whose data were written to the target file, but not its code.
@@ -135,13 +140,28 @@ func (f *merging) from() *layer {
 func (f *merging) wants(block uint32) bool {
 	lower, upper := f.lower.code(block), f.upper.code(block)
 	if f.down {
-		return upper != chunk.Absent && upper != lower
+		return upper != chunk.Absent && f.outdated(block, lower)
 	}
 	return lower != chunk.Absent && upper == chunk.Absent
 }
 
+// outdated reports whether a copy of a block, with this code, may differ from the source layer.
+// Equal checksums prove nothing (R21): the copy is current only if this merge has read the block,
+// and no client has written it since. The lower layer takes no writes.
+func (f *merging) outdated(block, code uint32) bool {
+	if f.from().code(block) != code {
+		return true
+	}
+	return f.down && chunk.HasData(code) && !f.copied.unchanged(block) && !f.s.options.LeftOut.Has(rules.R21merge)
+}
+
 // merge moves blocks while clients use the replica until few are left, and then the rest.
 func (f *merging) merge() error {
+	f.copied = newWriteWatch(f.r.blocks)
+	if !f.upper.watch.CompareAndSwap(nil, f.copied) {
+		return errMerging
+	}
+	defer f.upper.watch.Store(nil)
 	if err := f.choose(); err != nil {
 		return err
 	}
@@ -212,8 +232,8 @@ func (f *merging) todo() (blocks []uint32, err error) {
 // block of the files matches its code, durably. So a merge needs no entry in the activity log, and
 // leaves nothing to clean up. Each step is durable before the next:
 //
-//  1. If the target has another code than the block is to get, the upper layer, which hides the
-//     block, is synced. This happens only if the target is the lower layer.
+//  1. If the target has an older version of the block, the upper layer, which hides the block, is
+//     synced. This happens only if the target is the lower layer.
 //  2. The block is made absent.
 //  3. Its data are written.
 //  4. Its code is written.
@@ -288,8 +308,8 @@ func (f *merging) move(blocks []uint32) error {
 			f.strayWrites = f.into().strayWrites.Load()
 		}
 		for i, block := range blocks {
-			code := f.from().code(block)
-			if f.into().code(block) != chunk.Absent || code != codes[i] || code == chunk.Absent {
+			code := codes[i]
+			if f.into().code(block) != chunk.Absent || f.outdated(block, code) || code == chunk.Absent {
 				continue // written meanwhile: the next round handles it
 			}
 			if err := f.put(block, code, f.data[i*chunk.BlockSize:(i+1)*chunk.BlockSize]); err != nil {
@@ -320,8 +340,7 @@ func (f *merging) takeBack() error {
 	})
 }
 
-// read reads blocks while clients may write them. If data do not match their code, put reads them
-// again.
+// read reads blocks while clients may write them, which move detects.
 func (f *merging) read(blocks []uint32) (codes []uint32, err error) {
 	if !f.alone {
 		if err := f.pace(len(blocks) * chunk.BlockSize); err != nil {
@@ -330,6 +349,9 @@ func (f *merging) read(blocks []uint32) (codes []uint32, err error) {
 	}
 	err = f.shared(func() error {
 		for i, block := range blocks {
+			if f.down && f.lower.code(block) == chunk.Absent {
+				f.copied.add(block)
+			}
 			code := f.from().code(block)
 			if codes = append(codes, code); !chunk.HasData(code) {
 				continue
@@ -383,7 +405,7 @@ func (f *merging) reveal() error {
 			whole := f.into().strayWrites.Load() == f.strayWrites
 			blocks := make([]uint32, 0, mergeStep)
 			for i, m := range moved {
-				if !whole || f.into().code(m.block) != chunk.Absent || f.from().code(m.block) != m.code {
+				if !whole || f.into().code(m.block) != chunk.Absent || f.outdated(m.block, m.code) {
 					if chunk.HasData(m.code) {
 						f.s.space.give(chunk.BlockSize)
 					}

@@ -146,6 +146,9 @@ func (l *layer) setCode(block, code uint32) {
 		l.blank.Store(false)
 	}
 	l.table.own(block / tablePage).word(block).Store(littleEndian(code))
+	if w := l.watch.Load(); w != nil {
+		w.written(block)
+	}
 }
 
 func (l *layer) setCodes(first uint32, codes []uint32) {
