@@ -1,12 +1,14 @@
 package blockstore
 
 import (
+	"slices"
 	"sync"
 	"time"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
+	"pstorage/meta/rules"
 )
 
 const unitBlocks = wire.MaxData / block.Size // blocks of a unit
@@ -136,22 +138,63 @@ func (j *reconcile) equalize(first, n uint32) bool {
 	return true
 }
 
-// compare marks the blocks whose codes differ between replicas. Absent and zeros count as
-// different, since in a clone they read differently.
+// compare marks the blocks that differ between replicas. Absent and zeros count as different, since
+// in a clone they read differently. Equal checksums suffice only where every server knows that no
+// write has left a checksum as it was. Other blocks are compared by their content (R23).
 func (j *reconcile) compare(first uint32, differ []bool) bool {
-	var x exchange
-	for _, vs := range j.insync {
-		x.add(j.v, vs, j.call(wire.OpTable, first, uint32(len(differ))))
-	}
-	if x.run(j.v); !j.checkCalls(&x) {
+	x := j.askAll(wire.OpTable, first, len(differ))
+	if !j.checkCalls(x) {
 		return false
 	}
-	for _, c := range x.calls[1:] {
-		for i := range differ {
-			differ[i] = differ[i] || c.Codes[i] != x.calls[0].Codes[i]
+	unsure := make([]bool, len(differ))
+	for _, c := range x.calls {
+		for i, code := range c.Codes {
+			differ[i] = differ[i] || code != x.calls[0].Codes[i]
+			if chunk.HasData(code) && !c.Conclusive(i) {
+				unsure[i] = !j.v.opt.leftOut.Has(rules.R23reconcile)
+			}
+		}
+	}
+	for from := 0; from < len(differ); from += unitBlocks {
+		to := min(from+unitBlocks, len(differ))
+		if slices.Contains(unsure[from:to], true) && !j.compareContent(first+uint32(from), differ[from:to]) {
+			return false
 		}
 	}
 	return true
+}
+
+// compareContent marks the blocks whose digests differ between replicas. If a server is too old to
+// compute digests, the client reads the data and computes them.
+func (j *reconcile) compareContent(first uint32, differ []bool) bool {
+	x := j.askAll(wire.OpDigest, first, len(differ))
+	if slices.ContainsFunc(x.calls, (*call).LacksDigests) {
+		x = j.askAll(wire.OpRead, first, len(differ))
+		for _, c := range x.calls {
+			c.DigestRead()
+		}
+	}
+	if !j.checkCalls(x) {
+		return false
+	}
+	for _, c := range x.calls[1:] {
+		for i, digest := range c.Digests {
+			differ[i] = differ[i] || digest != x.calls[0].Digests[i]
+		}
+	}
+	return true
+}
+
+// askAll sends the same request to all replicas in sync, and waits for the replies.
+func (j *reconcile) askAll(op wire.Op, first uint32, n int) *exchange {
+	x := new(exchange)
+	for _, vs := range j.insync {
+		if c := x.add(j.v, vs, j.call(op, first, uint32(n))); op == wire.OpRead {
+			c.Dst = make([]byte, c.Length)
+		}
+	}
+	x.run(j.v)
+	return x
 }
 
 // copy copies n blocks from the source to all other members.

@@ -60,6 +60,8 @@ type puller struct {
 	torn    int           // reads repeated since the last good one
 	busy    bool          // clients use the source heavily
 
+	oldSource bool // the source cannot compute digests
+
 	idle  []*wire.Call    // calls not in flight
 	out   int             // calls in flight
 	back  chan *wire.Call // answered calls; has room for all, so that completing a call never blocks
@@ -201,37 +203,6 @@ func (p *puller) pullRange(ctx context.Context, first, n uint32) error {
 	return nil
 }
 
-// compare returns which blocks to pull: those whose code differs from the source's. If the rebuild
-// began with unverified data, the engine first marks as absent the blocks that do not match their
-// codes. It does so for this kind of call (Peer, one layer alone).
-func (p *puller) compare(ctx context.Context, first, n uint32) ([]bool, error) {
-	theirs, err := p.table(ctx, first, n)
-	if err != nil {
-		return nil, err
-	}
-	ours := make([]uint32, n)
-	access := storeapi.Access{Version: p.version, Layer: p.layer, Below: p.below, Peer: true}
-	if err := p.a.s.engine.Table(p.id, access, first*chunk.BlockSize, n*chunk.BlockSize, ours, true); err != nil {
-		return nil, err
-	}
-	need := make([]bool, n)
-	for i := range need {
-		need[i] = ours[i] != theirs[i]
-	}
-	return need, nil
-}
-
-// table reads the codes of a range from the source.
-func (p *puller) table(ctx context.Context, first, n uint32) ([]uint32, error) {
-	c := p.call(wire.OpTableLayer, first, n)
-	p.conn.Send([]*wire.Call{c})
-	if err := p.await(ctx, &c); err != nil {
-		return nil, err
-	}
-	p.idle = append(p.idle, c)
-	return c.Codes, p.outcome(c)
-}
-
 // call prepares an idle call for blocks of the layer at the source.
 func (p *puller) call(op wire.Op, first, n uint32) *wire.Call {
 	c := p.idle[len(p.idle)-1]
@@ -250,7 +221,7 @@ func (p *puller) fetch(ctx context.Context, first, n uint32) error {
 			return err
 		}
 	}
-	if err := p.pause(ctx, int(n)*chunk.BlockSize); err != nil {
+	if err := p.pause(ctx, int(n)*chunk.BlockSize, p.limit); err != nil {
 		return err
 	}
 	c := p.call(wire.OpReadLayer, first, n)
@@ -262,11 +233,11 @@ func (p *puller) fetch(ctx context.Context, first, n uint32) error {
 }
 
 // pause waits until the rate limits allow to move this many bytes.
-func (p *puller) pause(ctx context.Context, bytes int) error {
+func (p *puller) pause(ctx context.Context, bytes int, limit *limiter) error {
 	if p.urgent {
-		return p.limit.wait(ctx, bytes)
+		return limit.wait(ctx, bytes)
 	}
-	return p.a.s.throttle.wait(ctx, bytes, p.busy, p.limit)
+	return p.a.s.throttle.wait(ctx, bytes, p.busy, limit)
 }
 
 // receive waits for one answer and writes its blocks to the replica.

@@ -156,7 +156,7 @@
 //     records of the lower file's own layer do not count any more. Records of the upper layer find
 //     the file by the replica's record, and are newer than the moved blocks, or the same.
 //   - A block is moved only if it was not written since it was read (writeWatch). Its checksum does
-//     not show that, nor whether the lower file has the block already (R21). Writes to the
+//     not show that, nor whether the lower file has the block already (R23). Writes to the
 //     target may be partial, or fail half way (layer.strayWrites).
 //   - Rebuilds and repairs read single layers. They say how many layers were merged into each
 //     (Access.Below), and so see the same on every server. A rebuild that does not know that a

@@ -146,13 +146,13 @@ func (f *merging) wants(block uint32) bool {
 }
 
 // outdated reports whether a copy of a block, with this code, may differ from the source layer.
-// Equal checksums prove nothing (R21): the copy is current only if this merge has read the block,
+// Equal checksums prove nothing (R23): the copy is current only if this merge has read the block,
 // and no client has written it since. The lower layer takes no writes.
 func (f *merging) outdated(block, code uint32) bool {
 	if f.from().code(block) != code {
 		return true
 	}
-	return f.down && chunk.HasData(code) && !f.copied.unchanged(block) && !f.s.options.LeftOut.Has(rules.R21merge)
+	return f.down && chunk.HasData(code) && !f.copied.unchanged(block) && !f.s.options.LeftOut.Has(rules.R23merge)
 }
 
 // merge moves blocks while clients use the replica until few are left, and then the rest.

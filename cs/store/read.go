@@ -34,13 +34,14 @@ func (s *Store) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes 
 
 // mode is the kind of a read.
 type mode struct {
-	alone bool // only the layer itself, not the chain
-	data  bool
-	now   *disk.Reads // collects the reads from files, and the read must not wait; nil: it may wait
+	alone   bool // only the layer itself, not the chain
+	data    bool
+	compare bool        // the data is only compared, which is also allowed during a rebuild
+	now     *disk.Reads // collects the reads from files, and the read must not wait; nil: it may wait
 }
 
 func (m mode) use() use {
-	if m.data {
+	if m.data && !m.compare {
 		return useRead
 	}
 	return useTable

@@ -302,6 +302,7 @@ func (s *Store) prepared(w *preparing) {
 		r.log.open.Store(true)
 	}
 	r.log.unused.Store(w.empty())
+	r.log.ambiguous.reset(w.rec.state == Syncing)
 	r.mu.Lock()
 	r.rebuild.end()
 	r.rebuild = nil

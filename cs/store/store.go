@@ -220,6 +220,7 @@ func (s *Store) fill(was *saved) {
 			r.file.mayBeUnverified.Store(true)
 		}
 		r.log.open.Store(open)
+		r.log.ambiguous.reset(open)
 		r.log.unused.Store(was.unused[id])
 		r.verified.Store(was.verified[id])
 	}

@@ -296,6 +296,7 @@ func (s *Store) endClean(r *replica, epoch, version uint64) *batch {
 	if !r.log.open.Swap(false) {
 		return nil
 	}
+	r.log.ambiguous.reset(false)
 	return s.db.submit(nil, disk.Change{Key: idKey(kindActivity, r.id)})
 }
 

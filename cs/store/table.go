@@ -151,9 +151,14 @@ func (l *layer) setCode(block, code uint32) {
 	}
 }
 
-func (l *layer) setCodes(first uint32, codes []uint32) {
-	for i, code := range codes {
-		l.setCode(first+uint32(i), code)
+// setCodes sets the checksums of blocks whose data was just written.
+func (l *layer) setCodes(first uint32, sums []uint32) {
+	for i, sum := range sums {
+		block := first + uint32(i)
+		if l.mayShow(block, sum) {
+			l.r.log.ambiguous.add(block)
+		}
+		l.setCode(block, sum)
 	}
 }
 

@@ -3,7 +3,7 @@ package store
 import "sync/atomic"
 
 // writeWatch records which blocks of a layer have not been written since they were read. Comparing
-// their codes cannot show that, because a write may leave the checksum as it was (R21).
+// their codes cannot show that, because a write may leave the checksum as it was (R23).
 //
 // A writer calls written after it has changed the data, and before it releases the replica's mu. So
 // unchanged is reliable while that lock is held exclusively.

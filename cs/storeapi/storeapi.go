@@ -64,6 +64,12 @@ type DataPath interface {
 	// layers that were merged into it. With a.Frozen as well, it shows what was written since the
 	// layer below those was frozen, and fails with ErrNoLayer if that layer is gone.
 	Table(id chunk.ID, a Access, off, length uint32, codes []uint32, alone bool) error
+	// Digests is Table, but it also reads the data and fills digests, one for each block.
+	Digests(id chunk.ID, a Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) error
+	// Conclusive reports whether every write to the range, since the chunk was last clean, is known to
+	// have changed the codes of its blocks. Replicas in sync differ by at most one write to a block
+	// (R3). So if all of them say yes, their codes show every difference (R23).
+	Conclusive(id chunk.ID, off, length uint32) bool
 
 	// Flush makes all writes durable that the file got before the call. epoch must be the file's. If
 	// it fails because written data may be lost (R8), every later Flush fails too, until the replica

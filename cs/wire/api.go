@@ -12,7 +12,7 @@ type Call struct {
 	Flags   uint8
 	Chunk   chunk.ID // File alone for OpFlush, OpFence, OpBump, OpMarkClean, OpBegin
 	Layer   uint32
-	Epoch   uint64 // OpReadLayer, OpTableLayer: how many layers right below were merged into this one
+	Epoch   uint64 // OpReadLayer, OpTableLayer, OpDigestLayer: how many layers right below were merged into this one
 	Version uint64
 	Offset  uint32        // in the chunk, bytes
 	Length  uint32        // bytes
@@ -30,7 +30,8 @@ type Call struct {
 	Err        error
 	Status     Status
 	Aux0, Aux1 uint64
-	Codes      []uint32 // OpRead, OpTable and their Layer variants: one per block; existing capacity is reused
+	Codes      []uint32       // OpRead, OpTable, OpDigest and their Layer variants: one per block; existing capacity is reused
+	Digests    []chunk.Digest // OpDigest, OpDigestLayer: likewise
 	// Dst receives the verified data of OpRead, Length bytes, with zeros for blocks without data. The
 	// caller provides it. Reads with FlagPeer and OpReadLayer use it too.
 	Dst   []byte

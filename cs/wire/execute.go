@@ -28,6 +28,8 @@ func replySpace(r *request) int {
 		return ReplySize + min(blocks*(4+chunk.BlockSize), MaxPayload)
 	case OpTable, OpTableLayer:
 		return ReplySize + min(4*blocks, MaxPayload)
+	case OpDigest, OpDigestLayer:
+		return ReplySize + min(digestEntry*blocks, MaxPayload)
 	}
 	return ReplySize
 }
@@ -87,7 +89,7 @@ func (s *Stats) count(r *request, status Status) {
 
 // refusal returns OK if the request may go to the engine, or else the status to refuse it with.
 func (sc *serverConn) refusal(r *request) Status {
-	peer := sc.hello.Peer
+	peer, frozen := sc.hello.Peer, r.flags&FlagFrozen != 0
 	switch {
 	case r.op == OpPing:
 		return OK
@@ -95,21 +97,12 @@ func (sc *serverConn) refusal(r *request) Status {
 		return NotAdmitted
 	case !r.fits():
 		return BadRequest
-	case r.flags&FlagFrozen != 0 && (peer || r.op != OpRead && r.op != OpTable && r.op != OpTableLayer):
+	case frozen && (peer || !r.op.reads() || r.op == OpReadLayer):
 		return BadRequest
-	case !peer && (r.flags&(FlagPeer|FlagUnverified|FlagFormer) != 0 || r.epoch == 0 && r.flags&FlagFrozen == 0): // only metadata servers may use epoch 0
+	case !peer && (r.flags&(FlagPeer|FlagUnverified|FlagFormer) != 0 || r.epoch == 0 && !frozen): // only metadata servers may use epoch 0
 		return BadRequest
-	}
-	switch r.op {
-	case OpReadLayer, OpTableLayer:
-		if !peer && r.flags&FlagFrozen == 0 {
-			return BadRequest
-		}
-	case OpRead, OpTable:
-	default:
-		if peer {
-			return BadRequest
-		}
+	case peer && !r.op.reads(), !peer && !frozen && r.op.alone():
+		return BadRequest
 	}
 	return OK
 }
@@ -124,7 +117,7 @@ func (r *request) fits() bool {
 		return data == int(r.length) && data > 0 && data <= MaxData && int(r.sums) == blocksTouched(r.offset, r.length)
 	case OpAtomic:
 		return aligned && data <= MaxData && int(r.sums) == blocks
-	case OpRead, OpReadLayer:
+	case OpRead, OpReadLayer, OpDigest, OpDigestLayer:
 		return payload == 0 && aligned && r.length <= MaxData
 	case OpTable, OpTableLayer:
 		return payload == 0 && aligned && blocks <= MaxSums
@@ -142,7 +135,7 @@ func (r *request) fits() bool {
 func (r *request) access() storeapi.Access {
 	a := storeapi.Access{Epoch: r.epoch, Version: r.version, Layer: r.layer, Peer: r.flags&FlagPeer != 0, Unverified: r.flags&FlagUnverified != 0,
 		Former: r.flags&FlagFormer != 0, Frozen: r.flags&FlagFrozen != 0, Clone: r.flags&FlagClone != 0, Summed: r.summed}
-	if r.op == OpReadLayer || r.op == OpTableLayer {
+	if r.op.alone() {
 		a.Epoch, a.Below = 0, uint32(min(r.epoch, uint64(r.layer)))
 	}
 	return a
@@ -172,6 +165,8 @@ func (w *work) apply(sc *serverConn, r *request, payload []byte, rep *reply) (er
 		return w.writeAtomic(e, r, a, payload)
 	case OpTable, OpTableLayer:
 		return w.table(e, r, a, rep)
+	case OpDigest, OpDigestLayer:
+		return w.digest(sc, r, a, rep)
 	case OpFlush:
 		err = e.Flush(r.chunk.File, r.epoch)
 		rep.aux1 = failedChunk(err)
@@ -203,13 +198,19 @@ func (w *work) read(sc *serverConn, r *request, a storeapi.Access, rep *reply) (
 	if err != nil {
 		return err
 	}
-	if r.op == OpReadLayer && sc.srv.cfg.Busy != nil && sc.srv.cfg.Busy() {
-		rep.aux0 = Busy
-	}
+	rep.aux0 = sc.load(r)
 	w.out = out
 	appendSums(w.out[:at], w.codes)
 	rep.sums = uint16(blocks)
 	return nil
+}
+
+// load returns Busy if the peer that sent this read should slow down, and otherwise 0.
+func (sc *serverConn) load(r *request) uint64 {
+	if r.op.alone() && sc.srv.cfg.Busy != nil && sc.srv.cfg.Busy() {
+		return Busy
+	}
+	return 0
 }
 
 func (w *work) writeAtomic(e storeapi.DataPath, r *request, a storeapi.Access, payload []byte) error {
@@ -230,6 +231,9 @@ func (w *work) table(e storeapi.DataPath, r *request, a storeapi.Access, rep *re
 	at := len(w.out)
 	w.out = appendSums(w.out, w.codes)
 	rep.sums, rep.aux0 = uint16(blocks), uint64(crc(w.out[at:]))
+	if r.op == OpTable && !a.Frozen {
+		rep.aux1 = conclusiveParts(e, r)
+	}
 	return nil
 }
 

@@ -18,7 +18,7 @@ type laneKey struct {
 
 func (r *request) lane() laneKey {
 	switch r.op {
-	case OpRead, OpReadLayer, OpTable, OpTableLayer:
+	case OpRead, OpReadLayer, OpTable, OpTableLayer, OpDigest, OpDigestLayer:
 		return laneKey{r.chunk.File, classRead}
 	case OpWrite, OpZero, OpAtomic:
 		return laneKey{r.chunk.File, classWrite}
@@ -30,7 +30,13 @@ func (r *request) lane() laneKey {
 const minCost = 16 << 10
 
 // cost returns how many bytes of the server's memory a request and its reply count for.
-func (r *request) cost() int { return max(int(r.payload)+replySpace(r), minCost) }
+func (r *request) cost() int {
+	bytes := int(r.payload) + replySpace(r)
+	if r.op == OpDigest || r.op == OpDigestLayer { // the data is read, though not sent
+		bytes += int(min(r.length, MaxData))
+	}
+	return max(bytes, minCost)
+}
 
 // fifo is a queue. The zero value is empty.
 type fifo[T any] struct {

@@ -131,6 +131,8 @@ func (c *Conn) take(r *reply, call *Call, payload []byte) error {
 		scatter(call, payload[4*len(call.Codes):])
 	case OpTable, OpTableLayer:
 		return takeTable(r, call, payload)
+	case OpDigest, OpDigestLayer:
+		return takeDigests(r, call, payload)
 	default:
 		call.Reply = append(call.Reply[:0], payload...)
 	}

@@ -141,6 +141,8 @@ func (call *Call) valid() bool {
 		return aligned && call.Length <= MaxData && len(call.Dst) >= int(call.Length)
 	case OpTable, OpTableLayer:
 		return aligned && blocks <= MaxSums
+	case OpDigest, OpDigestLayer:
+		return aligned && call.Length <= MaxData
 	}
 	return true
 }

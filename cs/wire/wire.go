@@ -47,7 +47,14 @@
 //   - OpFence: how many more open chunks there are than the list holds. The list starts at the
 //     chunk index in `offset`; the client asks for the rest with another OpFence of the same epoch,
 //     from the index after the last one.
-//   - OpReadLayer: Busy when clients use the server much. The peer is to read slower.
+//   - OpReadLayer and OpDigestLayer: Busy when clients use the server heavily, so that the peer
+//     slows down.
+//
+// Some use aux1:
+//
+//   - OpTable: bit i is set if the codes of the range's i-th MiB are conclusive (Call.Conclusive).
+//   - OpDigest and OpDigestLayer: the CRC32C of the payload, which is n × u32 code, then n × 32
+//     bytes digest.
 //
 // # The client
 //
@@ -209,6 +216,11 @@ const (
 	// before it takes writes. A server that does not know OpBegin answers BadRequest, and creates the
 	// layer when it is written.
 	OpBegin
+	// OpDigest is OpTable of at most MaxData, and also returns a chunk.Digest of each block, so that
+	// replicas can be compared without sending their data (R23). Older servers answer BadRequest.
+	OpDigest
+	// OpDigestLayer is OpDigest of one layer alone, like OpTableLayer.
+	OpDigestLayer
 )
 
 // Flags of a request.
@@ -263,7 +275,7 @@ const (
 	Full      // the server has as many connections as it can take
 )
 
-// Busy in aux0 of a good reply to OpReadLayer: clients use the server heavily.
+// Busy in aux0 of a good reply to OpReadLayer or OpDigestLayer: clients use the server heavily.
 const Busy = 1
 
 // Cached in aux1 of a good reply to OpRead: the read did not need the disk, so the reply does not

@@ -67,9 +67,9 @@ const (
 	R20session                   // a new forwarding session waits until the old one has stopped and drained
 	CopyZeros                    // a copy of a snapshot records zeros where its base has data
 	CopyHolders                  // no levels are replaced below a holder that cannot follow
-	R21merge                     // a merge moves a block even if both layers have the same checksum for it
-	R21resync                    // a rebuild compares blocks with equal checksums by their content
-	R21reconcile                 // and so does a client that reconciles replicas
+	R23merge                     // a merge moves a block even if both layers have the same checksum for it
+	R23resync                    // a rebuild compares blocks with equal checksums by their content
+	R23reconcile                 // and so does a client that reconciles replicas
 	end
 )
 
@@ -78,7 +78,7 @@ var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
 	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare", "Jbypass", "Jflush",
 	"R19admit", "R19fence", "R19confirm", "R20session", "CopyZeros", "CopyHolders",
-	"R21merge", "R21resync", "R21reconcile"}
+	"R23merge", "R23resync", "R23reconcile"}
 
 // Has tells whether a rule is switched off.
 func (s Set) Has(rule Set) bool { return CanLeaveOut && s&rule != 0 }

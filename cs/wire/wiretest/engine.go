@@ -8,6 +8,7 @@ package wiretest
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/store"
@@ -29,6 +30,9 @@ type replica struct {
 
 // Engine is a store.Engine in memory.
 type Engine struct {
+	// NoDigests makes the engine refuse digests, as old servers do.
+	NoDigests atomic.Bool
+
 	mu     sync.Mutex
 	epochs map[uint64]uint64
 	chunks map[chunk.ID]*replica
@@ -262,3 +266,19 @@ func (e *Engine) Table(id chunk.ID, a storeapi.Access, off, length uint32, codes
 	}
 	return nil
 }
+
+// Digests implements storeapi.DataPath.
+func (e *Engine) Digests(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) error {
+	e.slow("Digests")
+	if e.NoDigests.Load() {
+		return fail(id, storeapi.ErrInvalid)
+	}
+	packed, err := e.read(id, a, off, length, codes, nil, alone)
+	if err == nil {
+		chunk.Digests(digests, id, off/chunk.BlockSize, codes, packed)
+	}
+	return err
+}
+
+// Conclusive implements storeapi.DataPath. This engine keeps no record of its writes.
+func (e *Engine) Conclusive(chunk.ID, uint32, uint32) bool { return false }

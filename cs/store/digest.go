@@ -1,0 +1,78 @@
+package store
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
+)
+
+var digestBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// Digests implements Engine.
+func (s *Store) Digests(id chunk.ID, a storeapi.Access, off, length uint32, codes []uint32, digests []chunk.Digest, alone bool) (err error) {
+	p := span{off, length}
+	buf := digestBuffers.Get().(*[]byte)
+	defer digestBuffers.Put(buf)
+	if *buf, err = s.read(id, a, p, codes, (*buf)[:0], mode{alone: alone, data: true, compare: true}); err != nil {
+		return err
+	}
+	chunk.Digests(digests, id, p.first(), codes[:p.count()], *buf)
+	return nil
+}
+
+// Conclusive implements Engine.
+func (s *Store) Conclusive(id chunk.ID, off, length uint32) bool {
+	r, p := s.lookup(id), span{off, length}
+	return r != nil && p.in(chunk.MaxBlocks) && !r.log.ambiguous.overlaps(p)
+}
+
+// regionBlocks is the granularity of regions.
+const regionBlocks = 1 << 20 / chunk.BlockSize
+
+// regions is a coarse set of a chunk's blocks, safe for concurrent use.
+type regions [chunk.MaxBlocks / regionBlocks / 64]atomic.Uint64
+
+func (g *regions) add(block uint32) {
+	i := block / regionBlocks
+	g[i/64].Or(1 << (i % 64))
+}
+
+// reset makes the set full or empty.
+func (g *regions) reset(full bool) {
+	var word uint64
+	if full {
+		word = ^word
+	}
+	for i := range g {
+		g[i].Store(word)
+	}
+}
+
+func (g *regions) overlaps(p span) bool {
+	end := p.first() + uint32(p.count())
+	for i := p.first() / regionBlocks; i*regionBlocks < end; i++ {
+		if g[i/64].Load()&(1<<(i%64)) != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// mayShow reports whether a read through the layer may return this code for the block. It may if a
+// table that decides is not in memory.
+func (l *layer) mayShow(block, code uint32) bool {
+	shown := l.code(block)
+	if shown != chunk.Absent {
+		return shown == code
+	}
+	for lower := l.r.chain(l.num - 1); len(lower) > 0 && shown == chunk.Absent; lower = lower[:len(lower)-1] {
+		next := lower[len(lower)-1]
+		if !next.table.has(block) {
+			return true
+		}
+		shown = next.code(block)
+	}
+	return shown == code
+}
