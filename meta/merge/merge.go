@@ -16,6 +16,8 @@
 // into it, is discarded, since no client reads or writes it. The layer of a deleted snapshot stays
 // while the snapshot has children.
 //
+// No layer is merged while a chunk server is attached that would do so by checksums (R23).
+//
 // Of each file one layer is merged at a time, the lowest first. While that waits, the layers of
 // deleted snapshots right above it join it. The number of files is limited, except for those that
 // only wait for servers which are down: there may be many, for days. The servers schedule the work
@@ -287,16 +289,18 @@ func (j *job) reach(v *fsm.View) {
 // all have answered. Called with mu held.
 func (e *Engine) order(ctx context.Context, j *job) (all bool) {
 	left, away := 0, 0
+	allowed := j.emptying || e.sessions.MayMerge()
 	for id, o := range j.servers {
 		if o.answered {
 			continue
 		}
 		left++
 		s := e.sessions.Get(id)
-		if s == nil && !o.underway {
+		usable := allowed && s != nil && (j.emptying || s.ComparesContent())
+		if !usable && !o.underway {
 			away++
 		}
-		if s == nil || o.underway || time.Now().Before(o.again) {
+		if !usable || o.underway || time.Now().Before(o.again) {
 			continue
 		}
 		o.underway = true

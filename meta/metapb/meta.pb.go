@@ -10208,19 +10208,20 @@ func (x *Question) GetNumber() uint64 {
 }
 
 type Register struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	ClusterId     []byte                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
-	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
-	BootId        []byte                 `protobuf:"bytes,5,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // of the operating system
-	Incarnation   uint64                 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`    // of the process
-	Version       string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
-	Location      *string                `protobuf:"bytes,40,opt,name=location,proto3,oneof" json:"location,omitempty"` // room.row.rack, empty: 0.0.0; absent: unchanged
-	Generation    *Generation            `protobuf:"bytes,41,opt,name=generation,proto3" json:"generation,omitempty"`   // absent in older versions
-	Protects      bool                   `protobuf:"varint,70,opt,name=protects,proto3" json:"protects,omitempty"`      // it goes by ToServer.protection
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	ClusterId       []byte                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Address         string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	Host            string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`
+	BootId          []byte                 `protobuf:"bytes,5,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"` // of the operating system
+	Incarnation     uint64                 `protobuf:"varint,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`    // of the process
+	Version         string                 `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
+	Location        *string                `protobuf:"bytes,40,opt,name=location,proto3,oneof" json:"location,omitempty"`                                  // room.row.rack, empty: 0.0.0; absent: unchanged
+	Generation      *Generation            `protobuf:"bytes,41,opt,name=generation,proto3" json:"generation,omitempty"`                                    // absent in older versions
+	Protects        bool                   `protobuf:"varint,70,opt,name=protects,proto3" json:"protects,omitempty"`                                       // it goes by ToServer.protection
+	ComparesContent bool                   `protobuf:"varint,100,opt,name=compares_content,json=comparesContent,proto3" json:"compares_content,omitempty"` // it serves digests, and neither merges nor rebuilds by checksums (R23)
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Register) Reset() {
@@ -10319,6 +10320,13 @@ func (x *Register) GetGeneration() *Generation {
 func (x *Register) GetProtects() bool {
 	if x != nil {
 		return x.Protects
+	}
+	return false
+}
+
+func (x *Register) GetComparesContent() bool {
+	if x != nil {
+		return x.ComparesContent
 	}
 	return false
 }
@@ -13527,7 +13535,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bquestion\x18* \x01(\v2\x1a.pstorage.meta.v1.QuestionH\x00R\bquestionB\t\n" +
 	"\amessage\"\"\n" +
 	"\bQuestion\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"\xc4\x02\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"\xef\x02\n" +
 	"\bRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1d\n" +
 	"\n" +
@@ -13541,7 +13549,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18) \x01(\v2\x1c.pstorage.meta.v1.GenerationR\n" +
 	"generation\x12\x1a\n" +
-	"\bprotects\x18F \x01(\bR\bprotectsB\v\n" +
+	"\bprotects\x18F \x01(\bR\bprotects\x12)\n" +
+	"\x10compares_content\x18d \x01(\bR\x0fcomparesContentB\v\n" +
 	"\t_location\"\x96\x02\n" +
 	"\n" +
 	"Generation\x12\x14\n" +

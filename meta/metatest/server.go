@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"pstorage/meta/fsm"
@@ -35,6 +36,9 @@ type Server struct {
 	ID   uint32
 	Host string
 	c    *Cluster
+
+	// TrustsChecksums makes the server register as an old one, without rule R23.
+	TrustsChecksums atomic.Bool
 
 	mu          sync.Mutex
 	hook        func(*metapb.Command) error
