@@ -40,6 +40,10 @@ func (j *Journal) Append(r Record) error {
 
 // append adds one record to the pending ones. The caller holds mu.
 func (j *Journal) append(r *Record) error {
+	if r.Sums != nil {
+		j.tags = j.tagger.appendTags(j.tags[:0], r.Data)
+		r.tags = j.tags
+	}
 	n, used := r.length(), int64(j.head.Off-j.tail)
 	if used+int64(n) > j.capacity() {
 		return fmt.Errorf("no space for %d unreserved bytes", n)
@@ -47,7 +51,7 @@ func (j *Journal) append(r *Record) error {
 	r.Seq, r.Synced = j.head.Seq, j.durable.Load()
 	at := len(j.pending)
 	j.pending = slices.Grow(j.pending, n+page)[:at+n] // with room for the padding
-	clear(j.pending[at : at+headLength(len(r.Sums))])
+	clear(j.pending[at : at+r.shape().head()])
 	r.encode(j.pending[at:], j.seed)
 	j.head = Position{j.head.Off + uint64(n), j.head.Seq + 1}
 	j.taken.Add(int64(n))

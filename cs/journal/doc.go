@@ -2,7 +2,7 @@
 // record holds new content of some blocks. One sync of the journal makes writes to any number of
 // chunk files durable.
 //
-// # Format (version 1, little endian)
+// # Format (version 2, little endian)
 //
 // The file "journal" in the journal's folder:
 //
@@ -26,7 +26,7 @@
 // A record begins at a multiple of 512 and may go on at the ring's beginning:
 //
 //	 0  u32 magic "PSJR"
-//	 4  u32 CRC32C of bytes 8 to 63 and the sums, seeded with the journal's id
+//	 4  u32 CRC32C of bytes 8 to 63, the sums and the tags, seeded with the journal's id
 //	 8  u64 number
 //	16  u64 records with lower numbers than this were durable when it was written
 //	24  u64 file id
@@ -34,11 +34,13 @@
 //	36  u32 layer
 //	40  u32 first block
 //	44  u32 blocks
-//	48  u32 code: 0 or 1 of package chunk, of all blocks, and that is all; 2: each block has a sum and data; 3: all are lost (chunk.Lost)
+//	48  u32 code: 0 or 1 of package chunk, of all blocks, and that is all; 3: all are lost (chunk.Lost);
+//	        4: each block has a sum, a tag and data; 2 (version 1): the same without tags
 //	52      zeros
 //	64  u32 per block: its sum
+//	   [16] per block: its tag, the AES-GMAC of its data with the id as the key and a nonce of zeros
 //	        zeros, to a multiple of 512
-//	        data of the blocks, each of which must match its sum
+//	        data of the blocks, each of which must match its sum and its tag
 //
 // The upper 20 bits of a record's number are its run, the lower 44 count the records of the run.
 // Each time the journal is opened, a new run begins with an empty ring. Old data in the ring never

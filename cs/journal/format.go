@@ -12,8 +12,8 @@ import (
 const (
 	// FileName of the journal in its folder. Part of the format.
 	FileName = "journal"
-	// Version of the format.
-	Version = 1
+	// Version of the format that is written. Version 1 is still read.
+	Version = 2
 
 	page       = 4096
 	unit       = 512 // records begin at multiples of it
@@ -28,10 +28,12 @@ const (
 
 	// maxBlocks bounds the blocks with data of one record.
 	maxBlocks = 256
-	// withData in the code field says that each block has a sum and data.
+	// withData in the code field says that each block has a sum and data. Only version 1 writes it.
 	withData = 2
 	// lostCode in the code field stands for chunk.Lost.
 	lostCode = 3
+	// withTags in the code field says that each block has a sum, a tag and data.
+	withTags = 4
 )
 
 // ID is a journal's random id.
@@ -69,13 +71,14 @@ func (h header) encode() []byte {
 }
 
 func decodeHeader(p []byte) (h header, err error) {
-	switch {
-	case len(p) < page || string(p[:8]) != headerMagic:
+	if len(p) < page || string(p[:8]) != headerMagic {
 		return h, fmt.Errorf("%w: header not found", ErrFormat)
+	}
+	switch version := binary.LittleEndian.Uint32(p[8:]); {
 	case crc32.Checksum(p[:64], castagnoli) != binary.LittleEndian.Uint32(p[64:]):
 		return h, fmt.Errorf("%w: header checksum mismatch", ErrFormat)
-	case binary.LittleEndian.Uint32(p[8:]) != Version:
-		return h, fmt.Errorf("%w: unsupported version %d", ErrFormat, binary.LittleEndian.Uint32(p[8:]))
+	case version < 1 || version > Version:
+		return h, fmt.Errorf("%w: unsupported version %d", ErrFormat, version)
 	case binary.LittleEndian.Uint32(p[12:]) != 0 || !allZero(p[headerUsed:page]):
 		return h, fmt.Errorf("%w: reserved header bytes are not zero", ErrFormat)
 	}
@@ -106,6 +109,8 @@ type Record struct {
 	At     uint64 // where the record begins, in bytes since the beginning of the run; set by Replay
 	Seq    uint64 // set by Append
 	Synced uint64 // records with lower numbers were durable; set by Append
+
+	tags []byte // one for each sum; nil in version 1
 }
 
 // Part returns a record for n of the blocks, beginning with the one at index from. It shares its
@@ -113,16 +118,42 @@ type Record struct {
 func (r Record) Part(from, n uint32) Record {
 	r.First, r.Blocks = r.First+from, n
 	if r.Sums != nil {
-		r.Sums, r.Data = r.Sums[from:from+n], r.Data[from*chunk.BlockSize:(from+n)*chunk.BlockSize]
+		r.Sums = r.Sums[from : from+n]
+	}
+	if len(r.Data) > 0 {
+		r.Data = r.Data[from*chunk.BlockSize : (from+n)*chunk.BlockSize]
+	}
+	if r.tags != nil {
+		r.tags = r.tags[from*tagSize : (from+n)*tagSize]
 	}
 	return r
 }
 
-// headLength returns the length of a record without its data.
-func headLength(sums int) int { return (recordFixed + sums*chunk.CodeSize + unit - 1) / unit * unit }
+// shape determines where the parts of an encoded record lie.
+type shape struct {
+	sums   int
+	tagged bool
+}
+
+func (r *Record) shape() shape { return shape{len(r.Sums), r.tags != nil} }
+
+func (s shape) tagsAt() int { return recordFixed + s.sums*chunk.CodeSize }
+
+// used returns the length of the head without its padding.
+func (s shape) used() int {
+	if s.tagged {
+		return s.tagsAt() + s.sums*tagSize
+	}
+	return s.tagsAt()
+}
+
+// head returns the length of a record without its data.
+func (s shape) head() int { return (s.used() + unit - 1) / unit * unit }
+
+func (s shape) length() int { return s.head() + s.sums*chunk.BlockSize }
 
 // length of the encoded record.
-func (r *Record) length() int { return headLength(len(r.Sums)) + len(r.Data) }
+func (r *Record) length() int { return r.shape().length() }
 
 // encode writes the record into p, which has its length and is zero before the data.
 func (r *Record) encode(p []byte, seed uint32) {
@@ -136,6 +167,8 @@ func (r *Record) encode(p []byte, seed uint32) {
 	le.PutUint32(p[40:], r.First)
 	le.PutUint32(p[44:], r.Blocks)
 	switch {
+	case r.tags != nil:
+		le.PutUint32(p[48:], withTags)
 	case r.Sums != nil:
 		le.PutUint32(p[48:], withData)
 	case r.Code == chunk.Lost:
@@ -144,53 +177,58 @@ func (r *Record) encode(p []byte, seed uint32) {
 		le.PutUint32(p[48:], r.Code)
 	}
 	chunk.EncodeCodes(p[recordFixed:], r.Sums)
-	le.PutUint32(p[4:], headSum(seed, p, len(r.Sums)))
-	copy(p[headLength(len(r.Sums)):], r.Data)
+	s := r.shape()
+	copy(p[s.tagsAt():], r.tags)
+	le.PutUint32(p[4:], headSum(seed, p, s))
+	copy(p[s.head():], r.Data)
 }
 
 // seed of the checksums of a journal's records.
 func (id ID) seed() uint32 { return crc32.Checksum(id[:], castagnoli) }
 
 // headSum is the checksum of a record without its data.
-func headSum(seed uint32, p []byte, sums int) uint32 {
-	return crc32.Update(seed, castagnoli, p[8:recordFixed+sums*chunk.CodeSize])
+func headSum(seed uint32, p []byte, s shape) uint32 {
+	return crc32.Update(seed, castagnoli, p[8:s.used()])
 }
 
 // decodeFixed decodes the part of a record that always has the same length, from at least unit
-// bytes. It returns how many sums follow. The fields are within their limits, but no checksum was
-// verified.
-func decodeFixed(p []byte) (r Record, sums int, err error) {
+// bytes. The fields are within their limits, but no checksum was verified.
+func decodeFixed(p []byte) (r Record, s shape, err error) {
 	le := binary.LittleEndian
 	if len(p) < unit || le.Uint32(p) != recordMagic || !allZero(p[recordUnused:recordFixed]) {
-		return r, 0, errNoRecord
+		return r, s, errNoRecord
 	}
 	r = Record{Seq: le.Uint64(p[8:]), Synced: le.Uint64(p[16:]), Layer: le.Uint32(p[36:]), First: le.Uint32(p[40:]),
 		Blocks: le.Uint32(p[44:]), Code: le.Uint32(p[48:])}
 	r.ID = chunk.ID{File: le.Uint64(p[24:]), Index: le.Uint32(p[32:])}
 	end := uint64(r.First) + uint64(r.Blocks)
+	hasData := r.Code == withData || r.Code == withTags
 	switch {
-	case r.Blocks == 0 || end > chunk.MaxBlocks || r.Code > lostCode || r.Code == withData && r.Blocks > maxBlocks:
-		return r, 0, fmt.Errorf("%w: invalid record for blocks %d+%d with code %d", ErrFormat, r.First, r.Blocks, r.Code)
-	case r.Code == withData:
-		return r, int(r.Blocks), nil
+	case r.Blocks == 0, end > chunk.MaxBlocks, r.Code > withTags, hasData && r.Blocks > maxBlocks:
+		return r, s, fmt.Errorf("%w: invalid record for blocks %d+%d with code %d", ErrFormat, r.First, r.Blocks, r.Code)
+	case hasData:
+		s = shape{int(r.Blocks), r.Code == withTags}
 	case r.Code == lostCode:
 		r.Code = chunk.Lost
 	}
-	return r, 0, nil
+	return r, s, nil
 }
 
-// decodeHead decodes and verifies a record without its data. p has at least headLength bytes.
+// decodeHead decodes and verifies a record without its data.
 func decodeHead(p []byte, seed uint32) (r Record, err error) {
-	r, sums, err := decodeFixed(p)
+	r, s, err := decodeFixed(p)
 	if err != nil {
 		return r, err
 	}
-	n := headLength(sums)
-	if len(p) < n || headSum(seed, p, sums) != binary.LittleEndian.Uint32(p[4:]) || !allZero(p[recordFixed+sums*chunk.CodeSize:n]) {
+	n := s.head()
+	if len(p) < n || headSum(seed, p, s) != binary.LittleEndian.Uint32(p[4:]) || !allZero(p[s.used():n]) {
 		return r, fmt.Errorf("%w: record checksum mismatch", ErrFormat)
 	}
-	if sums > 0 {
-		r.Code, r.Sums = 0, make([]uint32, sums)
+	if s.tagged {
+		r.tags = p[s.tagsAt():s.used()]
+	}
+	if s.sums > 0 {
+		r.Code, r.Sums = 0, make([]uint32, s.sums)
 		chunk.DecodeCodes(r.Sums, p[recordFixed:])
 	}
 	for _, sum := range r.Sums {

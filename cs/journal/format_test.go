@@ -10,6 +10,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
+	"pstorage/itest/harness/blockdata"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -28,29 +29,50 @@ func sampleFile(t *testing.T) []byte {
 	return file
 }
 
-func TestFormatOfVersion1NeverChanges(t *testing.T) {
+func TestTheFormatNeverChanges(t *testing.T) {
 	got := sampleFile(t)
-	golden := filepath.Join("testdata", "v1.journal")
+	golden := filepath.Join("testdata", "v2.journal")
 	if *update {
 		must(t, os.WriteFile(golden, got, 0o644))
 	}
 	want, err := os.ReadFile(golden)
 	must(t, err)
 	if !bytes.Equal(got, want) {
-		t.Fatal("journals written now differ from the golden file of version 1")
+		t.Fatal("journals written now differ from the golden file of version 2")
 	}
-	h, err := decodeHeader(want)
-	if err != nil || h != (header{testID, testRing, 2, Position{0, 2 << runShift}}) {
-		t.Fatalf("the golden file's header is %+v, %v", h, err)
+}
+
+func TestEveryVersionIsReplayed(t *testing.T) {
+	for _, name := range []string{"v1.journal", "v2.journal"} {
+		file, err := os.ReadFile(filepath.Join("testdata", name))
+		must(t, err)
+		m := disktest.NewMem(1)
+		_, err = begun(t, m, Options{}).f.WriteAt(file, 0)
+		must(t, err)
+		j := opened(t, m, 2, Options{})
+		if want := (header{testID, testRing, 2, Position{0, 2 << runShift}}); j.header != want {
+			t.Errorf("%s: header %+v, want %+v", name, j.header, want)
+		}
+		if got := replayed(t, j, map[int]Record{1: sample(1, 2), 2: sample(2, 0)}); len(got) != 2 {
+			t.Errorf("%s: replayed records %v, want two", name, got)
+		}
+		if r, err := decodeHead(file[ringOffset+unit+2*chunk.BlockSize:], testID.seed()); err != nil || r.Synced != 2<<runShift+1 {
+			t.Errorf("%s: the second record is %+v, %v; want the first to be durable", name, r, err)
+		}
 	}
-	r, err := decodeHead(want[ringOffset:], testID.seed())
-	r.Data = want[ringOffset+unit : ringOffset+unit+2*chunk.BlockSize]
-	if err != nil || !same(r, sample(1, 2)) || !r.verify() || r.Seq != 2<<runShift {
-		t.Fatalf("the golden file's first record is %+v, %v", r, err)
-	}
-	r, err = decodeHead(want[ringOffset+unit+2*chunk.BlockSize:], testID.seed())
-	if err != nil || !same(r, sample(2, 0)) || r.Synced != 2<<runShift+1 {
-		t.Fatalf("the golden file's second record is %+v, %v", r, err)
+}
+
+func TestATornRecordIsNotReplayedEvenIfItsChecksumsMatch(t *testing.T) {
+	m := disktest.NewMem(1)
+	j := begun(t, m, Options{})
+	r := sample(1, 1)
+	r.Data = blockdata.Colliding(1, chunk.BlockSize)
+	r.Sums[0] = chunk.BlockSum(r.ID, r.First, r.Data)
+	must(t, j.Append(r))
+	must(t, j.Sync())
+	must(t, j.put(blockdata.Colliding(2, chunk.BlockSize), unit)) // what an earlier lap has left there
+	if got := replayed(t, opened(t, m, 2, Options{}), nil); len(got) != 0 {
+		t.Errorf("replayed records %v, want none", got)
 	}
 }
 
@@ -64,6 +86,7 @@ func TestDamagedBytesAreRefused(t *testing.T) {
 		head[bit/8] ^= 1 << (bit % 8)
 	}
 	r := sample(1, 2)
+	r.tags = make([]byte, 2*tagSize)
 	p := make([]byte, r.length())
 	r.encode(p, testID.seed())
 	for bit := range unit * 8 {
@@ -92,7 +115,7 @@ func FuzzHeader(f *testing.F) {
 			}
 			return
 		}
-		if !bytes.Equal(h.encode(), p[:page]) {
+		if p[8] == Version && !bytes.Equal(h.encode(), p[:page]) {
 			t.Fatal("a header that decodes is not what encoding gives")
 		}
 	})
@@ -123,6 +146,9 @@ func TestACodeIsNoSum(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	for n := range 3 {
 		r := sample(n, n)
+		if n == 2 {
+			r.tags = make([]byte, n*tagSize)
+		}
 		p := make([]byte, r.length())
 		r.encode(p, testID.seed())
 		f.Add(p)
@@ -133,8 +159,8 @@ func FuzzRecord(f *testing.F) {
 	f.Add(p)
 	f.Fuzz(func(t *testing.T, p []byte) {
 		if len(p) >= recordFixed { // let the fuzzer get behind the checksum
-			if _, sums, err := decodeFixed(p); err == nil && len(p) >= headLength(sums) {
-				sum := headSum(testID.seed(), p, sums)
+			if _, s, err := decodeFixed(p); err == nil && len(p) >= s.head() {
+				sum := headSum(testID.seed(), p, s)
 				p[4], p[5], p[6], p[7] = byte(sum), byte(sum>>8), byte(sum>>16), byte(sum>>24)
 			}
 		}
@@ -145,7 +171,7 @@ func FuzzRecord(f *testing.F) {
 			}
 			return
 		}
-		again := make([]byte, headLength(len(r.Sums)))
+		again := make([]byte, r.shape().head())
 		r.encode(again, testID.seed())
 		if !bytes.Equal(again, p[:len(again)]) {
 			t.Fatal("a record that decodes is not what encoding gives")

@@ -43,11 +43,12 @@ type Stats struct {
 // Journal is an open journal. Once Begin has returned, any goroutine may call any method. Before
 // that, only Replay, Read, Replayed and Extent may be called.
 type Journal struct {
-	dir  string
-	f    disk.File
-	size uint64 // of the ring
-	seed uint32
-	opts Options
+	dir    string
+	f      disk.File
+	size   uint64 // of the ring
+	seed   uint32
+	tagger tagger
+	opts   Options
 
 	remnants []Record // found by Replay
 
@@ -69,6 +70,7 @@ type Journal struct {
 	head       Position // of the next record
 	tail       uint64   // where the space in use begins
 	pending    []byte   // the ring up to head, from the beginning of the first page that is not written completely
+	tags       []byte   // of the record that is being appended
 	live       liveBlocks
 	base       int64     // bytes in use when the checkpoint under way began
 	done       int       // files that this checkpoint has made durable, ...
@@ -229,7 +231,8 @@ func (j *Journal) open(id ID, run uint64) error {
 		return fmt.Errorf("%w: the file size %d does not match the ring size %d", ErrFormat, size, h.size)
 	}
 	j.header, j.size, j.seed = h, h.size, id.seed()
-	return nil
+	j.tagger, err = id.tagger()
+	return err
 }
 
 // readHeader returns the valid header of the highest generation.

@@ -1,10 +1,6 @@
 package journal
 
-import (
-	"fmt"
-
-	"pstorage/cs/chunk"
-)
+import "fmt"
 
 // scanStep is the size of the reads that look for records behind the end.
 const scanStep = 256 << 10
@@ -52,7 +48,7 @@ func (r *Record) Next() Position { return Position{r.At + uint64(r.length()), r.
 
 // Buffer returns a buffer for Read, large enough for any record.
 func (j *Journal) Buffer() []byte {
-	return make([]byte, min(headLength(maxBlocks)+maxBlocks<<12, int(j.size)))
+	return make([]byte, min(shape{maxBlocks, true}.length(), int(j.size)))
 }
 
 // Read reads a record again that Replay has shown. buf is a Buffer.
@@ -81,12 +77,11 @@ func (j *Journal) record(at Position, end uint64, buf []byte) (*Record, error) {
 	if err := j.get(buf[:unit], at.Off); err != nil {
 		return nil, err
 	}
-	r, sums, err := decodeFixed(buf)
+	r, s, err := decodeFixed(buf)
 	if err != nil || r.Seq != at.Seq {
 		return nil, nil
 	}
-	head := headLength(sums)
-	length := head + sums<<12
+	head, length := s.head(), s.length()
 	if at.Off+uint64(length) > end {
 		return nil, nil
 	}
@@ -97,7 +92,7 @@ func (j *Journal) record(at Position, end uint64, buf []byte) (*Record, error) {
 		return nil, nil
 	}
 	r.At, r.Data = at.Off, buf[head:length]
-	if !r.verify() {
+	if torn := r.tags != nil && !j.Wrote(&r, r.Data); torn || !r.verify() {
 		return nil, nil
 	}
 	return &r, nil
@@ -139,11 +134,11 @@ func (j *Journal) liveAt(from, to uint64) (bool, error) {
 			return false, err
 		}
 		for i := 0; i < len(part); i += unit {
-			r, sums, err := decodeFixed(part[i:])
+			r, s, err := decodeFixed(part[i:])
 			if err != nil {
 				continue
 			}
-			if head, err := j.headAt(off+uint64(i), sums); err != nil || head != nil {
+			if head, err := j.headAt(off+uint64(i), s); err != nil || head != nil {
 				return r.Seq > j.header.start.Seq && r.Seq>>runShift == j.header.start.Seq>>runShift, err
 			}
 		}
@@ -167,11 +162,11 @@ func (j *Journal) checkEnd(at Position, end uint64) error {
 			return err
 		}
 		for i := 0; i < len(part); i += unit {
-			r, sums, err := decodeFixed(part[i:])
+			r, s, err := decodeFixed(part[i:])
 			if err != nil || r.Seq < at.Seq || r.Seq>>runShift != at.Seq>>runShift {
 				continue
 			}
-			switch head, err := j.headAt(off+uint64(i), sums); {
+			switch head, err := j.headAt(off+uint64(i), s); {
 			case err != nil:
 				return err
 			case head == nil:
@@ -187,9 +182,9 @@ func (j *Journal) checkEnd(at Position, end uint64) error {
 
 // headAt returns the record at off without its data, or nil if there is no valid one. It ignores
 // the padding.
-func (j *Journal) headAt(off uint64, sums int) (*Record, error) {
-	head := make([]byte, headLength(sums))
-	if err := j.get(head[:recordFixed+sums*chunk.CodeSize], off); err != nil {
+func (j *Journal) headAt(off uint64, s shape) (*Record, error) {
+	head := make([]byte, s.head())
+	if err := j.get(head[:s.used()], off); err != nil {
 		return nil, err
 	}
 	if r, err := decodeHead(head, j.seed); err == nil {

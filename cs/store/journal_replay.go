@@ -143,7 +143,7 @@ type replayer struct {
 	failed  int // replicas
 	applied atomic.Uint64
 
-	remnants map[journaled][]uint32 // see journal_replay_remnants.go
+	remnants map[journaled][]journal.Record // see journal_replay_remnants.go
 
 	batch   int       // records
 	buffers sync.Pool // *[]byte for records

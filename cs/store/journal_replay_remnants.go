@@ -11,24 +11,22 @@ import (
 //
 // A replay ends at the first incomplete record. If the disk has damaged one of the last records
 // after it was flushed, older records would overwrite the newer blocks in the chunk files. So the
-// store first collects the checksums of the records from there on. Where a chunk file has a block
-// with such a checksum, the replay writes that block again in place of the older one.
+// store first collects the heads of the records from there on. Where a chunk file has a block that
+// such a record wrote, the replay writes that block again in place of the older one. The record's
+// tag decides, since a block from before all records may have the same checksum (R23).
 //
 // This takes one more pass over the journal, so it is done only for internal ones, which are small.
 
-// findRemnants collects the codes that the remnants of the journal give to blocks.
+// findRemnants collects the remnants of the journal by block.
 func (p *replayer) findRemnants() error {
 	if _, err := p.s.journal.Replay(func(*journal.Record) error { return nil }); err != nil {
 		return err
 	}
-	p.remnants = map[journaled][]uint32{}
+	p.remnants = map[journaled][]journal.Record{}
 	for _, r := range p.s.journal.Remnants() {
 		for i := range r.Blocks {
-			at, code := journaled{layerKey{r.ID, r.Layer}, r.First + i}, r.Code
-			if r.Sums != nil {
-				code = r.Sums[i]
-			}
-			p.remnants[at] = append(p.remnants[at], code)
+			at := journaled{layerKey{r.ID, r.Layer}, r.First + i}
+			p.remnants[at] = append(p.remnants[at], r.Part(i, 1))
 		}
 	}
 	return nil
@@ -38,7 +36,7 @@ func (p *replayer) findRemnants() error {
 func (p *replayer) apply(f *replayFile, r *journal.Record) error {
 	from := uint32(0)
 	for i := uint32(0); i < r.Blocks && len(p.remnants) > 0; i++ {
-		newer := f.blockWith(r.First+i, p.remnants[journaled{layerKey{r.ID, r.Layer}, r.First + i}])
+		newer := p.newerBlock(f, journaled{layerKey{r.ID, r.Layer}, r.First + i})
 		if newer == nil {
 			continue
 		}
@@ -62,24 +60,27 @@ func (f *replayFile) applyPart(r *journal.Record, from, to uint32) error {
 	return f.apply(&part)
 }
 
-// blockWith returns a block of the file as a record, if it is readable and has one of these codes.
-func (f *replayFile) blockWith(block uint32, codes []uint32) *journal.Record {
-	if len(codes) == 0 || block >= f.h.Blocks {
+// newerBlock returns a block of the file as a record, if it is what one of its remnants wrote.
+func (p *replayer) newerBlock(f *replayFile, at journaled) *journal.Record {
+	if len(p.remnants[at]) == 0 || at.block >= f.h.Blocks {
 		return nil
 	}
 	raw, code := make([]byte, chunk.CodeSize), make([]uint32, 1)
-	if _, err := f.f.ReadAt(raw, chunk.CodeOffset(block)); err != nil {
+	if _, err := f.f.ReadAt(raw, chunk.CodeOffset(at.block)); err != nil {
 		return nil
 	}
-	if f.h.DecodeCodes(code, raw); !slices.Contains(codes, code[0]) {
-		return nil
+	f.h.DecodeCodes(code, raw)
+	for _, r := range p.remnants[at] {
+		if r.Sums == nil && r.Code == code[0] {
+			return &r
+		}
+		if !slices.Equal(r.Sums, code) {
+			continue
+		}
+		r.Data = make([]byte, chunk.BlockSize)
+		if _, err := f.f.ReadAt(r.Data, f.h.DataOffset(at.block)); err == nil && p.s.journal.Wrote(&r, r.Data) {
+			return &r
+		}
 	}
-	if !chunk.HasData(code[0]) {
-		return &journal.Record{First: block, Blocks: 1, Code: code[0]}
-	}
-	data := make([]byte, chunk.BlockSize)
-	if _, err := f.f.ReadAt(data, f.h.DataOffset(block)); err != nil || !chunk.Verify(f.h.ID, block, code[0], data) {
-		return nil
-	}
-	return &journal.Record{First: block, Blocks: 1, Sums: code, Data: data}
+	return nil
 }
