@@ -39,14 +39,14 @@
 //
 // # Format
 //
-// Numbers are little endian; checksums are CRC32C.
+// Numbers are little endian. A block's checksum is the low half of its XXH64; others are CRC32C.
 //
 //	| header, 64 KiB | slots of 64 KiB: boot area, main area | index |
 //
 // The header lies within one sector, and the rest of its space is not used:
 //
 //	 0  8  magic "PSTCACHE"
-//	 8  4  version: 1
+//	 8  4  version: 2
 //	12  4  flags: 1 clean, 2 blocks have checksums
 //	16  4  slots; an eighth of them, rounded down, is the boot area
 //	20  4  volumes in the index

@@ -14,7 +14,7 @@ import (
 // Parts of the format.
 const (
 	magic   = "PSTCACHE"
-	version = 1
+	version = 2
 
 	flagClean     = 1
 	flagChecksums = 2

@@ -6,6 +6,8 @@ import (
 	"math/bits"
 	"sync"
 
+	"github.com/cespare/xxhash/v2"
+
 	"pstorage/blockstore/block"
 	"pstorage/cs/disk"
 )
@@ -84,9 +86,10 @@ func (e *extent) transfer(buffer []byte, do func([]byte, int64) (int, error)) er
 	return nil
 }
 
-// checksum returns the checksum of the i-th block of a buffer.
+// checksum returns the checksum of the i-th block of a buffer. It is no CRC, because the block that
+// was in the slot before may have the same one (R23).
 func checksum(buffer []byte, i int) uint32 {
-	return crc32.Checksum(buffer[i*block.Size:][:block.Size], castagnoli)
+	return uint32(xxhash.Sum64(buffer[i*block.Size:][:block.Size]))
 }
 
 // verify compares a buffer with the checksums, if there are any.
