@@ -18,7 +18,7 @@ type LayerSum struct {
 	State      string `json:"state"`
 	Unverified bool   `json:"suspect"` // not cleared since a crash, or will be unverified at the next start
 	Layer      uint32 `json:"layer"`
-	Sum        string `json:"sum"` // of the table; Check verifies that the data match the table
+	Sum        string `json:"sum"` // the beginning of a SHA-256 of the table and the data
 }
 
 func (l LayerSum) String() string {
@@ -63,7 +63,16 @@ func layerSum(fsys disk.FS, name string, h chunk.Header) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	table := chunk.EncodeCodes(make([]byte, len(codes)*chunk.CodeSize), codes)
-	sum := sha256.Sum256(table)
-	return hex.EncodeToString(sum[:8]), nil
+	sum, data := sha256.New(), make([]byte, chunk.BlockSize)
+	sum.Write(chunk.EncodeCodes(make([]byte, len(codes)*chunk.CodeSize), codes))
+	for block, code := range codes {
+		if !chunk.HasData(code) {
+			continue
+		}
+		if _, err := f.ReadAt(data, h.DataOffset(uint32(block))); err != nil {
+			return "", fmt.Errorf("block %d: %w", block, err)
+		}
+		sum.Write(data)
+	}
+	return hex.EncodeToString(sum.Sum(nil)[:8]), nil
 }

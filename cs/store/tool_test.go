@@ -13,6 +13,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
@@ -151,7 +152,7 @@ func TestEqualReplicasHaveEqualSums(t *testing.T) {
 	sums := func(last uint64) []LayerSum {
 		s, m := memStore(t, idA)
 		must(t, write(s, idA, access, 0, pattern(1, bs)))
-		must(t, write(s, idA, access, bs, pattern(last, bs)))
+		must(t, write(s, idA, access, bs, blockdata.Colliding(last, bs)))
 		must(t, s.Close())
 		found, err := Sums(m, "cs")
 		must(t, err)

@@ -42,7 +42,7 @@ checksum on every server.`,
 		},
 		RunE: env.RunE(o.run),
 	}
-	cmd.Flags().BoolVar(&o.sums, "sums", false, "print a checksum of each replica's table, for comparison across servers")
+	cmd.Flags().BoolVar(&o.sums, "sums", false, "print a checksum of each replica's data, for comparison across servers")
 	return cmd
 }
 
