@@ -167,14 +167,14 @@ func (o *others) read(ctx context.Context, conn *wire.Conn, layer uint32, c *wir
 	}
 }
 
-// former looks for the block, identified by its code, on replicas that are not members any more. If
-// none has it, answered tells whether all of them have replied.
+// former looks for a block with this code on replicas that are not members any more. answered
+// reports whether all that were asked have replied.
 func (o *others) former(layer, block, code uint32) (data []byte, answered bool) {
 	for i := 0; i < len(o.addrs); {
 		data, ok := o.askFormer(o.addrs[i], layer, block, code)
 		switch {
 		case data != nil:
-			return data, true
+			return data, !o.silent
 		case ok:
 			i++
 		default:

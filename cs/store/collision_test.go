@@ -1,8 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"testing"
 
+	"pstorage/cs/chunk"
+	"pstorage/cs/disk"
+	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/blockdata"
 )
@@ -41,4 +45,103 @@ func TestAMergeKeepsConcurrentWritesWithEqualChecksums(t *testing.T) {
 		}
 		wantBytes(t, s, idA, upperAccess, 0, want)
 	})
+}
+
+func TestCodesAreConclusiveUnlessAWriteKeptAChecksum(t *testing.T) {
+	s, m := memStore(t, idA)
+	expect := func(want bool, after string) {
+		t.Helper()
+		if got := s.Conclusive(idA, 0, bs); got != want {
+			t.Errorf("after %s: conclusive %v, want %v", after, got, want)
+		}
+	}
+	clean := func() { must(t, s.MarkClean(idA.File, 1, []storeapi.ChunkVersion{{Version: 1}})) }
+	must(t, write(s, idA, access, 0, zeros[:]))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(1, bs)))
+	expect(true, "writes that changed the checksum")
+	must(t, write(s, idA, access, 0, blockdata.Colliding(2, bs)))
+	expect(false, "a colliding overwrite")
+	clean()
+	expect(true, "the chunk became clean")
+	must(t, write(s, idA, upperAccess, 0, blockdata.Colliding(3, bs)))
+	expect(false, "a write that collides with the layer below")
+	must(t, s.Close())
+	s = opened(t, m, "cs", Options{})
+	defer s.Close()
+	expect(false, "a restart")
+}
+
+func TestARepairKeepsAConcurrentWriteWithAnEqualChecksum(t *testing.T) {
+	s, m := memStore(t, idA)
+	older, newer := blockdata.Colliding(1, bs), blockdata.Colliding(2, bs)
+	must(t, write(s, idA, access, 0, older))
+	flip(t, m, s.layerName(idA, 1), dataAt(0))
+	_, err := s.Verify(idA, atOnce, &Mending{Member: func(_, _ uint32) []byte {
+		must(t, write(s, idA, access, 0, newer))
+		return older
+	}})
+	must(t, err)
+	wantBytes(t, s, idA, access, 0, newer)
+}
+
+func TestAStaleReplicasBlockIsSavedButNotServedForItsChecksum(t *testing.T) {
+	s, m := memStore(t, idA)
+	stale := blockdata.Colliding(1, bs)
+	must(t, write(s, idA, access, 3*bs, blockdata.Colliding(2, bs)))
+	flip(t, m, s.layerName(idA, 1), dataAt(3))
+	_, err := s.Verify(idA, atOnce, &Mending{Member: nobody, Lose: true, Version: 1, Former: func(_, _, _ uint32) ([]byte, bool) { return stale, true }})
+	must(t, err)
+	if code := codeOf(t, s, 3); code != chunk.Lost {
+		t.Errorf("code %#x, want the block to be lost", code)
+	}
+	f, err := m.Open("cs/unconfirmed/7.1.12288")
+	must(t, err)
+	saved := make([]byte, bs)
+	if _, err := f.ReadAt(saved, 0); err != nil || !bytes.Equal(saved, stale) {
+		t.Errorf("the saved file lacks the stale replica's block: %v", err)
+	}
+}
+
+func TestABlockThatAFailedSyncRevertedIsNotServed(t *testing.T) {
+	older, newer := blockdata.Colliding(1, bs), blockdata.Colliding(2, bs)
+	for name, writes := range map[string][][]byte{"same checksum": {newer}, "checksum changes back": {zeros[:], newer}} {
+		t.Run(name, func(t *testing.T) {
+			s, m := memStore(t, idA)
+			must(t, write(s, idA, access, 0, older))
+			must(t, s.Flush(idA.File, 1))
+			for _, data := range writes {
+				must(t, write(s, idA, access, 0, data))
+			}
+			failing(m, disktest.OpSync, "00000000.", disk.ErrIO)
+			wantErr(t, s.Flush(idA.File, 1), storeapi.ErrIO)
+			m.Fails(nil)
+			l := s.lookup(idA).top()
+			_, err := l.f.WriteAt(older, l.offset(0)) // the kernel evicts the page, and reads it again
+			must(t, err)
+			_, err = repaired(s)
+			must(t, err)
+			_, err = readAll(s, idA, access, 0, bs)
+			wantErr(t, err, storeapi.ErrCorrupt{Block: 0})
+		})
+	}
+}
+
+func TestAHoleDoesNotPassForDataWithTheChecksumOfZeros(t *testing.T) {
+	older, newer := blockdata.Colliding(1, bs), blockdata.Colliding(2, bs)
+	blockdata.SealAsZeros(newer)
+	for seed := range uint64(40) {
+		m := crashDisk(seed)
+		created(t, m, "cs")
+		s := opened(t, m, "cs", Options{})
+		prepared(t, s, idA)
+		must(t, write(s, idA, access, 0, older))
+		must(t, s.Flush(idA.File, 1))
+		must(t, write(s, idA, upperAccess, 0, newer))
+		s = cut(t, m, s, 1)
+		got, err := readAll(s, idA, upperAccess, 0, bs)
+		must(t, err)
+		if !bytes.Equal(got, older) && !bytes.Equal(got, newer) {
+			t.Fatalf("seed %d: the block begins with %x, want the old or the new data", seed, got[:8])
+		}
+	}
 }

@@ -38,8 +38,9 @@ type layer struct {
 	queued  bool // in the queue of writeback; guarded by its mu
 	bypass  bypassed
 
-	syncing  sync.Mutex  // held during each sync of the file
-	unsynced atomic.Bool // the last sync has failed; the table is as it was then
+	syncing    sync.Mutex  // held during each sync of the file
+	unsynced   atomic.Bool // the last sync has failed; the table is as it was then
+	overwrites overwrites
 
 	blank       atomic.Bool   // valid with a complete table: no block has a code
 	strayWrites atomic.Uint64 // counts writes and punches that may have changed data of blocks that are absent and stayed so
@@ -149,6 +150,7 @@ func (s *Store) store(l *layer, first uint32, data []byte, sums []uint32) error 
 	if err != nil {
 		return err
 	}
+	ahead = ahead || l.mimicsHole(first, sums[:n], data)
 	if err = s.storeAllocated(l, first, data, sums[:n], ahead); err != nil {
 		s.deallocate(l, first, n)
 	}
@@ -269,7 +271,7 @@ func (l *layer) lacking(first, n uint32) (bytes int64) {
 // storeSums stores the codes of blocks whose data are in the file, and appends the blocks to the
 // journal.
 func (s *Store) storeSums(l *layer, first uint32, data []byte, sums []uint32, direct bool) error {
-	l.setCodes(first, sums)
+	l.setCodes(first, sums, data)
 	err := s.writeTable(l, first, uint32(len(sums)))
 	s.markDirty(l)
 	if err != nil {

@@ -62,6 +62,7 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 		s.markDirty(l) // perhaps another layer has failed, and this one still has to be synced
 		return storeapi.ErrIO
 	}
+	l.overwrites.beginSync()
 	err := f.Sync()
 	if s.options.LeftOut.Has(rules.R8) && err != nil {
 		err = f.Sync()
@@ -69,6 +70,7 @@ func (s *Store) syncFile(l *layer, f disk.File, fail func(error) error) error {
 	if err != nil {
 		return fail(err)
 	}
+	l.overwrites.endSync()
 	return nil
 }
 

@@ -152,7 +152,8 @@ func (l *layer) setCode(block, code uint32) {
 }
 
 // setCodes sets the checksums of blocks whose data was just written.
-func (l *layer) setCodes(first uint32, sums []uint32) {
+func (l *layer) setCodes(first uint32, sums []uint32, data []byte) {
+	l.overwrites.add(l, first, sums, data)
 	for i, sum := range sums {
 		block := first + uint32(i)
 		if l.mayShow(block, sum) {

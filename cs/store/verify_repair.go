@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 
 	"pstorage/cs/chunk"
@@ -13,8 +14,8 @@ type Other func(layer, block uint32) []byte
 // Mending has the sources for the repair of bad blocks.
 type Mending struct {
 	Member Other
-	// Former returns a block that matches the code from a replica that is no longer a member. If there
-	// is none, answered tells whether all such replicas have replied. Nil: there are no such replicas.
+	// Former returns a block that matches the code from a replica that is no longer a member, or nil.
+	// answered is false if a replica that was asked has not replied. Nil: there are no such replicas.
 	Former func(layer, block, code uint32) (data []byte, answered bool)
 	// Lose has blocks marked as lost (chunk.Lost) of which no replica has a good copy. The caller must
 	// know that no other replica can come back (R10lost), and that this one is the only one in sync,
@@ -27,10 +28,8 @@ type Mending struct {
 //
 // This does not change the content of the replica, so versions and epochs do not matter. Either the
 // block's data are replaced by data that match its code here. Or its code is replaced by that of
-// another replica, if the data here match that one. So even if all replicas are bad, but in
+// another replica, if the data here equal its data. So even if all replicas are bad, but in
 // different places, all of them can be repaired.
-//
-// Former members may have missed writes. Their blocks are used only if they match the code here.
 func (v *verifying) repair() error {
 	var left []badPart
 	touched := map[*layer]bool{}
@@ -76,39 +75,7 @@ func (v *verifying) repairPart(b badPart) error {
 	if !errors.Is(err, errNotRepaired) {
 		return err
 	}
-	good, answered, err := v.former(b)
-	switch {
-	case err != nil:
-		return err
-	case len(good) == chunk.BlockSize:
-		return v.alone(b.l, func() error { return v.restore(b.l, b.block, good) })
-	case answered && v.how.Lose:
-		return v.giveUp(b)
-	}
-	return errNotRepaired
-}
-
-// former asks former members for a bad block.
-func (v *verifying) former(b badPart) (good []byte, answered bool, err error) {
-	if v.how.Former == nil {
-		return nil, true, nil
-	}
-	var code uint32
-	if err := v.with(b.l, v.r.mu.RLock, v.r.mu.RUnlock, func() error { code = b.l.code(b.block); return nil }); err != nil {
-		return nil, false, err
-	}
-	good, answered = v.how.Former(b.l.num, b.block, code)
-	return good, answered, nil
-}
-
-// restore replaces a bad block by a former member's copy, if that matches the code here. The caller
-// holds r.mu exclusively.
-func (v *verifying) restore(l *layer, block uint32, good []byte) error {
-	if !chunk.Verify(v.r.id, block, l.code(block), good) {
-		return errNotRepaired
-	}
-	_, err := l.f.WriteAt(good, l.offset(block))
-	return v.written(l, err)
+	return v.repairFromFormer(b)
 }
 
 // repairPage rewrites a page of the table from memory.
@@ -123,20 +90,19 @@ func (v *verifying) repairPage(b badPart) error {
 // repairBlock repairs a bad block by another member's copy. The caller holds r.mu exclusively.
 func (v *verifying) repairBlock(l *layer, block uint32, good []byte) error {
 	code, sum := l.code(block), chunk.BlockSum(v.r.id, block, good)
-	if code == sum {
-		_, err := l.f.WriteAt(good, l.offset(block))
-		return v.written(l, err)
-	}
 	if !chunk.HasData(code) {
 		return nil // discarded meanwhile
 	}
-	if _, err := l.f.ReadAt(v.block, l.offset(block)); err != nil {
-		return errNotRepaired
-	}
-	switch chunk.BlockSum(v.r.id, block, v.block) {
-	case code:
-		return nil // written meanwhile
-	case sum:
+	_, err := l.f.ReadAt(v.block, l.offset(block))
+	switch readable := err == nil; {
+	case readable && chunk.Verify(v.r.id, block, code, v.block):
+		// It is good in the page cache, or was written meanwhile, perhaps with the same checksum (R23).
+		_, err := l.f.WriteAt(v.block, l.offset(block))
+		return v.written(l, err)
+	case code == sum:
+		_, err := l.f.WriteAt(good, l.offset(block))
+		return v.written(l, err)
+	case readable && bytes.Equal(v.block, good):
 		part := chunk.EncodeCodes(make([]byte, chunk.CodeSize), []uint32{sum})
 		_, err := l.f.WriteAt(part, chunk.CodeOffset(block))
 		if err == nil {

@@ -100,6 +100,9 @@ func (s *Store) storeBatch(l *layer, p span, batch []storeapi.Part) (stored int)
 	if err != nil {
 		return 0
 	}
+	for i := range batch {
+		ahead = ahead || l.mimicsHole(batch[i].Off/chunk.BlockSize, batch[i].Sums, batch[i].Data)
+	}
 	if !ahead {
 		stored = s.storeParts(l, first, n, batch)
 	}
@@ -122,7 +125,7 @@ func (s *Store) storeParts(l *layer, first, n uint32, batch []storeapi.Part) (st
 		return stored
 	}
 	for i := range batch {
-		l.setCodes(batch[i].Off/chunk.BlockSize, batch[i].Sums)
+		l.setCodes(batch[i].Off/chunk.BlockSize, batch[i].Sums, batch[i].Data)
 	}
 	err = s.writeTable(l, first, n)
 	s.markDirty(l)

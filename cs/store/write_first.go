@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"fmt"
 
 	"pstorage/cs/chunk"
@@ -52,6 +53,21 @@ func (l *layer) isFirstWrite(first, n uint32) bool {
 	lower := l.r.chain(l.num - 1)
 	for block := first; block < first+n; block++ {
 		if code := l.code(block); !chunk.HasData(code) && (code != chunk.Absent || l.hides(lower, block)) {
+			return true
+		}
+	}
+	return false
+}
+
+// mimicsHole reports whether a write hides a lower block with data that has the checksum of zeros.
+// Such data must be durable before its checksum, or the hole would pass for it after a crash (R23).
+func (l *layer) mimicsHole(first uint32, sums []uint32, data []byte) bool {
+	for i, sum := range sums {
+		block := first + uint32(i)
+		if l.code(block) != chunk.Absent || !l.hides(l.r.chain(l.num-1), block) {
+			continue
+		}
+		if chunk.Verify(l.r.id, block, sum, zeros[:]) && !bytes.HasPrefix(data[i*chunk.BlockSize:], zeros[:]) {
 			return true
 		}
 	}

@@ -1,0 +1,99 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"pstorage/cs/chunk"
+)
+
+// maxBurst is the length in bytes up to which a CRC32C detects every change. So two blocks with the
+// same checksum differ over a longer stretch.
+const maxBurst = 4
+
+// repairFromFormer repairs a bad block that no member has, or else gives it up.
+//
+// A former member may have missed a write that left the checksum as it was (R23). So its block is
+// accepted only if the damaged bytes here confirm it. Otherwise it is saved for the administrator,
+// who can tell from the guest's data whether it is current.
+func (v *verifying) repairFromFormer(b badPart) error {
+	candidate, answered, err := v.former(b)
+	if err != nil {
+		return err
+	}
+	found := len(candidate) == chunk.BlockSize
+	if found {
+		if err := v.alone(b.l, func() error { return v.restore(b.l, b.block, candidate) }); !errors.Is(err, errNotRepaired) {
+			return err
+		}
+	}
+	if !answered || !v.how.Lose {
+		return errNotRepaired
+	}
+	if found {
+		if err := v.s.saveUnconfirmed(b, candidate); err != nil {
+			return v.written(b.l, err)
+		}
+	}
+	return v.giveUp(b)
+}
+
+// former asks former members for a block with the checksum of a bad one.
+func (v *verifying) former(b badPart) (candidate []byte, answered bool, err error) {
+	if v.how.Former == nil {
+		return nil, true, nil
+	}
+	var code uint32
+	if err := v.with(b.l, v.r.mu.RLock, v.r.mu.RUnlock, func() error { code = b.l.code(b.block); return nil }); err != nil {
+		return nil, false, err
+	}
+	candidate, answered = v.how.Former(b.l.num, b.block, code)
+	return candidate, answered, nil
+}
+
+// restore replaces a bad block by a former member's, if that matches the code here, and the data
+// here except for one short burst. The caller holds r.mu exclusively.
+func (v *verifying) restore(l *layer, block uint32, candidate []byte) error {
+	_, err := l.f.ReadAt(v.block, l.offset(block))
+	if err != nil || !chunk.Verify(v.r.id, block, l.code(block), candidate) || burst(v.block, candidate) > maxBurst {
+		return errNotRepaired
+	}
+	_, err = l.f.WriteAt(candidate, l.offset(block))
+	return v.written(l, err)
+}
+
+// burst returns the length of the stretch from the first to the last byte in which a and b differ.
+func burst(a, b []byte) int {
+	from, to := 0, len(a)
+	for from < to && a[from] == b[from] {
+		from++
+	}
+	for from < to && a[to-1] == b[to-1] {
+		to--
+	}
+	return to - from
+}
+
+// saveUnconfirmed durably saves a former member's version of a block that is about to be lost.
+func (s *Store) saveUnconfirmed(b badPart, data []byte) error {
+	id, dir := b.l.r.id, s.dir+"/unconfirmed"
+	offset := (int64(id.Index)*int64(b.l.r.blocks) + int64(b.block)) * chunk.BlockSize
+	name := fmt.Sprintf("%s/%d.%d.%d", dir, id.File, b.l.num, offset)
+	if err := s.fs.MkdirAll(dir); err != nil {
+		return err
+	}
+	f, err := s.fs.Create(name)
+	if errors.Is(err, fs.ErrExist) {
+		f, err = s.fs.Open(name)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(data, 0)
+	if err = errors.Join(err, f.Sync(), f.Close(), s.fs.SyncDir(dir), s.fs.SyncDir(s.dir)); err != nil {
+		return err
+	}
+	s.logger.Warn("saved a stale replica's version of a lost block; it may be outdated", "chunk", id.String(), "offset", offset, "file", name)
+	return nil
+}
