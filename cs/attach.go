@@ -62,6 +62,11 @@ func (s *Server) attach(ctx context.Context) {
 			close(s.failed)
 			return
 		}
+		if s.health.fault() != nil { // logged when it was found
+			_ = retry.Sleep(ctx, lastBackoff)
+			continue
+		}
+		s.health.suspect(err)
 		if admitted {
 			backoff.Reset()
 			said = ""
@@ -84,6 +89,9 @@ func (s *Server) attach(ctx context.Context) {
 func (s *Server) attachOnce(ctx context.Context) (admitted bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if err := s.health.guard(cancel); err != nil {
+		return false, err
+	}
 	st, err := s.meta.Attach(s.sendCommitted(ctx))
 	if err != nil {
 		return false, err

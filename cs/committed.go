@@ -77,7 +77,7 @@ func (s *Server) checkCommitted(m *metapb.ToServer, first bool) error {
 // syncCommitted makes the recorded position durable from time to time, until ctx ends.
 func (s *Server) syncCommitted(ctx context.Context) {
 	retry.Every(ctx.Done(), syncCommittedInterval, nil, func() {
-		if err := s.committed.Sync(); err != nil {
+		if err := s.committed.Sync(); err != nil && s.health.fault() == nil {
 			s.log.Warn("cannot save the metadata log position", "error", err)
 		}
 	})

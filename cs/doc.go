@@ -44,6 +44,7 @@
 //   - Each time a client begins to use the server, the server first asks the leader to confirm that
 //     it is current (confirm.go, R6revert).
 //   - The server sends the result of a command when its effect is durable.
+//   - The server stays detached while one of its disks fails or hangs (disk_health.go).
 //
 // # Goroutines
 //
@@ -57,6 +58,7 @@
 //     time.
 //   - One goroutine merges layers, one replica at a time, whether the server is attached or not
 //     (merge.go). A Merge command has a goroutine that waits for the outcome.
+//   - One goroutine probes the disks, and another reports their faults to the leader.
 //   - The data path has the goroutines of package wire.
 //
 // OnBadReplica is called from any of them.

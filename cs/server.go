@@ -121,6 +121,7 @@ type Server struct {
 	ownJournal     bool // the store has a journal other than an internal one
 	generation     generation
 	covered        covered
+	health         diskHealth
 	questions      questions
 	reportedDomain atomic.Pointer[FailureDomain] // last reported to the metadata servers
 	domainError    string                        // last error of cfg.FailureDomain, "" after success
@@ -187,6 +188,7 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	s.wg.Go(func() { s.merge(run) })
 	s.wg.Go(func() { s.syncCommitted(run) })
 	s.wg.Go(func() { s.reclaim(run) })
+	s.wg.Go(func() { s.reportDiskFaults(run) })
 	return s, nil
 }
 
@@ -217,6 +219,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	s.pulls = newPulls(s.cfg.PullStreams)
 	s.merger.init()
 	if err = s.openListeners(); err != nil {
+		return err
+	}
+	if err = s.monitorDisks(); err != nil {
 		return err
 	}
 	return s.register()
@@ -263,7 +268,7 @@ func (s *Server) openEngine(ctx context.Context) error {
 	if err := s.generation.open(st, s.cfg.Dir, boot); err != nil {
 		return fmt.Errorf("chunk store in %s: %w", s.cfg.Dir, err)
 	}
-	s.engine, s.ownJournal = st, st.JournalDir() != ""
+	s.engine, s.health.store, s.ownJournal = st, st, st.JournalDir() != ""
 	if s.cfg.Wrap != nil {
 		s.engine = s.cfg.Wrap(st)
 	}
@@ -342,6 +347,7 @@ func (s *Server) Close() error {
 func (s *Server) shut() error {
 	var errs []error
 	s.unregister()
+	s.health.close()
 	for _, l := range s.listen {
 		if err := l.Close(); !errors.Is(err, net.ErrClosed) {
 			errs = append(errs, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
+	"pstorage/internal/diskprobe"
 	"pstorage/meta/backups"
 	"pstorage/meta/client"
 	"pstorage/meta/events"
@@ -95,6 +96,7 @@ type Server struct {
 	log      *slog.Logger
 	lock     *lockfile.Lock
 	node     *node
+	probe    *diskprobe.Monitor // nil with a test's transport
 	listener net.Listener
 	grpc     *grpc.Server
 	metrics  *metrics
@@ -286,6 +288,9 @@ func awaitClose(done <-chan error, failed <-chan struct{}) error {
 func (s *Server) closeParts() error {
 	var errs []error
 	s.asking.Wait()
+	if s.probe != nil {
+		s.probe.Close()
+	}
 	if s.node != nil {
 		errs = append(errs, s.node.close())
 	}

@@ -1,13 +1,11 @@
 package meta
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"strconv"
 
 	"pstorage/meta/raftlog"
-	"pstorage/meta/raftstore"
 	"pstorage/meta/trust/transport"
 )
 
@@ -27,6 +25,9 @@ func (s *Server) listen() error {
 	}
 	var err error
 	if s.node, err = startNode(s.config.Dir, s.identity, &rerouted{members, s.routes}, log, s.config.disk, s.floor, s.prepare, s.diskFailed); err != nil {
+		return err
+	}
+	if err := s.monitorDisk(); err != nil {
 		return err
 	}
 	if s.listener = s.config.Listener; s.listener != nil {
@@ -89,16 +90,4 @@ func (s *Server) checkAddress(address string) error {
 	}
 	s.protection.strict.Store(true)
 	return nil
-}
-
-// diskFailed is what the watch on the log's disk calls. A server that is alone goes on with a slow
-// disk, as nobody could take over; with a disk that fails nobody can go on.
-func (s *Server) diskFailed(n *node, err error) {
-	err = fmt.Errorf("metadata server %d in %s: %w", s.identity.Node, s.config.Dir, err)
-	if errors.Is(err, raftstore.ErrHangs) && n.alone() {
-		s.log.Error("disk is slow", "error", err)
-		return
-	}
-	n.transport.shut()
-	s.fail(err)
 }

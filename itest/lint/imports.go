@@ -20,6 +20,7 @@ const module = "pstorage"
 // allowed says which packages of the module a part of the code may import, besides its own and
 // those below it. The longest prefix of a package's path counts.
 var allowed = map[string][]string{
+	"internal":              nil,
 	"cs/chunk":              nil,
 	"cs/disk":               nil,
 	"blockstore/clock":      nil,
@@ -85,7 +86,7 @@ var allowed = map[string][]string{
 }
 
 // allMayUse lists what every part may import.
-var allMayUse = []string{"meta/english", "meta/lockfile", "meta/retry", "meta/smallfile"}
+var allMayUse = []string{"internal", "meta/english", "meta/lockfile", "meta/retry", "meta/smallfile"}
 
 // testsMayUse lists what tests of every part may import as well.
 var testsMayUse = []string{"cs/disk/disktest", "cs/store", "itest", "blockstore/blocktest", "blockstore/block", "backup"}

@@ -22,7 +22,7 @@ const healthInterval = time.Second
 
 // sources lists the checks that make up the cluster's health.
 func (l *Leader) sources() []health.Source {
-	return []health.Source{l.unreachableServers, l.recoveredMetadata, l.stoppedRecovery, l.chunkServers, l.copies,
+	return []health.Source{l.unreachableServers, l.recoveredMetadata, l.stoppedRecovery, l.diskFaults, l.chunkServers, l.copies,
 		l.metadataServers, l.volumes, l.licenseConditions, l.scarceRoom, l.fullServers, l.awaitedBlocks, l.outsideNetworks, l.disks.Conditions}
 }
 
@@ -168,6 +168,9 @@ func (l *Leader) chunkServers(v *fsm.View, add func(health.Condition)) {
 			c.Advice = "check the log for the failed device, replace the device, and restart the chunk server{|s}"
 		default:
 			continue
+		}
+		if l.sessions.DiskFault(s.Id) != nil {
+			c.Advice = "" // diskFaults has the right one
 		}
 		add(c)
 	}

@@ -9893,6 +9893,7 @@ type StartingRequest struct {
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	ClusterId     []byte                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Replay        *Replay                `protobuf:"bytes,3,opt,name=replay,proto3" json:"replay,omitempty"`
+	DiskFault     *DiskFault             `protobuf:"bytes,4,opt,name=disk_fault,json=diskFault,proto3" json:"disk_fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9948,6 +9949,13 @@ func (x *StartingRequest) GetReplay() *Replay {
 	return nil
 }
 
+func (x *StartingRequest) GetDiskFault() *DiskFault {
+	if x != nil {
+		return x.DiskFault
+	}
+	return nil
+}
+
 type StartingReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -9984,6 +9992,59 @@ func (*StartingReply) Descriptor() ([]byte, []int) {
 	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
 }
 
+// DiskFault is why a chunk server stays detached.
+type DiskFault struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Hangs         bool                   `protobuf:"varint,2,opt,name=hangs,proto3" json:"hangs,omitempty"` // the disk has returned no error, and may recover
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskFault) Reset() {
+	*x = DiskFault{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskFault) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskFault) ProtoMessage() {}
+
+func (x *DiskFault) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskFault.ProtoReflect.Descriptor instead.
+func (*DiskFault) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+}
+
+func (x *DiskFault) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DiskFault) GetHangs() bool {
+	if x != nil {
+		return x.Hangs
+	}
+	return false
+}
+
 type FromServer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Message:
@@ -10003,7 +10064,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +10076,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +10089,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -10172,7 +10233,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10184,7 +10245,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10197,7 +10258,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -10226,7 +10287,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10238,7 +10299,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10251,7 +10312,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Register) GetId() uint32 {
@@ -10351,7 +10412,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10363,7 +10424,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10376,7 +10437,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -10466,7 +10527,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10478,7 +10539,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10491,7 +10552,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -10526,7 +10587,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10538,7 +10599,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10551,7 +10612,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -10653,7 +10714,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10665,7 +10726,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10678,7 +10739,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -10839,7 +10900,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10851,7 +10912,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10864,7 +10925,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -10892,7 +10953,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10904,7 +10965,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10917,7 +10978,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -10955,7 +11016,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10967,7 +11028,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10980,7 +11041,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -11037,7 +11098,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11049,7 +11110,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11062,7 +11123,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -11164,7 +11225,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11176,7 +11237,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11189,7 +11250,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -11247,7 +11308,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11259,7 +11320,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11272,7 +11333,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -11321,7 +11382,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11333,7 +11394,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11346,7 +11407,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -11417,7 +11478,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11429,7 +11490,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11442,7 +11503,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -11497,7 +11558,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11509,7 +11570,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11522,7 +11583,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Command) GetId() uint64 {
@@ -11732,7 +11793,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11744,7 +11805,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11757,7 +11818,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -11782,7 +11843,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11794,7 +11855,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11807,7 +11868,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -11868,7 +11929,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11880,7 +11941,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11893,7 +11954,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -11912,7 +11973,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11924,7 +11985,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11937,7 +11998,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -11956,7 +12017,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11968,7 +12029,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11981,7 +12042,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -12008,7 +12069,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12020,7 +12081,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12033,7 +12094,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -12094,7 +12155,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12106,7 +12167,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12119,7 +12180,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -12138,7 +12199,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12150,7 +12211,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12163,7 +12224,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -12188,7 +12249,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12200,7 +12261,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12213,7 +12274,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -12257,7 +12318,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12269,7 +12330,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12282,7 +12343,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -12322,7 +12383,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12334,7 +12395,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12347,7 +12408,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -12401,7 +12462,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12413,7 +12474,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12426,7 +12487,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -12480,7 +12541,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12492,7 +12553,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12505,7 +12566,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Result) GetId() uint64 {
@@ -12569,7 +12630,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12581,7 +12642,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12594,7 +12655,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -13516,13 +13577,18 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\breplicas\x18\x02 \x01(\x04R\breplicas\x12\x1a\n" +
 	"\bdegraded\x18\x03 \x01(\x04R\bdegraded\x12\x12\n" +
 	"\x04lost\x18\x04 \x01(\x04R\x04lost\x124\n" +
-	"\x05state\x18\x05 \x01(\x0e2\x1e.pstorage.meta.v1.Server.StateR\x05state\"r\n" +
+	"\x05state\x18\x05 \x01(\x0e2\x1e.pstorage.meta.v1.Server.StateR\x05state\"\xae\x01\n" +
 	"\x0fStartingRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\fR\tclusterId\x120\n" +
-	"\x06replay\x18\x03 \x01(\v2\x18.pstorage.meta.v1.ReplayR\x06replay\"\x0f\n" +
-	"\rStartingReply\"\xf5\x03\n" +
+	"\x06replay\x18\x03 \x01(\v2\x18.pstorage.meta.v1.ReplayR\x06replay\x12:\n" +
+	"\n" +
+	"disk_fault\x18\x04 \x01(\v2\x1b.pstorage.meta.v1.DiskFaultR\tdiskFault\"\x0f\n" +
+	"\rStartingReply\"9\n" +
+	"\tDiskFault\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x14\n" +
+	"\x05hangs\x18\x02 \x01(\bR\x05hangs\"\xf5\x03\n" +
 	"\n" +
 	"FromServer\x128\n" +
 	"\bregister\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.RegisterH\x00R\bregister\x12?\n" +
@@ -13820,7 +13886,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 174)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 175)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(Server_State)(0),                // 0: pstorage.meta.v1.Server.State
 	(Condition_Severity)(0),          // 1: pstorage.meta.v1.Condition.Severity
@@ -13960,50 +14026,51 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*Removal)(nil),                  // 135: pstorage.meta.v1.Removal
 	(*StartingRequest)(nil),          // 136: pstorage.meta.v1.StartingRequest
 	(*StartingReply)(nil),            // 137: pstorage.meta.v1.StartingReply
-	(*FromServer)(nil),               // 138: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 139: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 140: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 141: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 142: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 143: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 144: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 145: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 146: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 147: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 148: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 149: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 150: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 151: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 152: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 153: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 154: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 155: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 156: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 157: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 158: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 159: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 160: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 161: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 162: pstorage.meta.v1.ClearUnverified
-	(*Verify)(nil),                   // 163: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 164: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 165: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 166: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 167: pstorage.meta.v1.Progress
-	nil,                              // 168: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 169: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 170: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 171: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 172: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 173: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 174: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 175: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 176: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 177: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 178: pstorage.meta.v1.Sharing
-	(*Disk)(nil),                     // 179: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 180: pstorage.meta.v1.Event
-	(*License)(nil),                  // 181: pstorage.meta.v1.License
+	(*DiskFault)(nil),                // 138: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 139: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 140: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 141: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 142: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 143: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 144: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 145: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 146: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 147: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 148: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 149: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 150: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 151: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 152: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 153: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 154: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 155: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 156: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 157: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 158: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 159: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 160: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 161: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 162: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 163: pstorage.meta.v1.ClearUnverified
+	(*Verify)(nil),                   // 164: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 165: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 166: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 167: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 168: pstorage.meta.v1.Progress
+	nil,                              // 169: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 170: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 171: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 172: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 173: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 174: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 175: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 176: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 177: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 178: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 179: pstorage.meta.v1.Sharing
+	(*Disk)(nil),                     // 180: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 181: pstorage.meta.v1.Event
+	(*License)(nil),                  // 182: pstorage.meta.v1.License
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -14014,16 +14081,16 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	12,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
 	83,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
 	94,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	168, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	178, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	169, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	179, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	7,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
 	10,  // 11: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	26,  // 12: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	9,   // 13: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	5,   // 14: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	9,   // 15: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	169, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	170, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	170, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	171, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	6,   // 18: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
 	54,  // 19: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	18,  // 20: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
@@ -14036,7 +14103,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	31,  // 27: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	0,   // 28: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
 	33,  // 29: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	149, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	150, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
 	32,  // 31: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
 	84,  // 32: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
 	83,  // 33: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
@@ -14059,8 +14126,8 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	44,  // 50: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
 	44,  // 51: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
 	53,  // 52: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	171, // 53: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	172, // 54: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	172, // 53: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	173, // 54: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
 	54,  // 55: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
 	18,  // 56: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	60,  // 57: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
@@ -14071,7 +14138,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	6,   // 62: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
 	31,  // 63: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
 	5,   // 64: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	173, // 65: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	174, // 65: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
 	26,  // 66: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
 	74,  // 67: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
 	75,  // 68: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
@@ -14082,7 +14149,7 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	85,  // 73: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
 	31,  // 74: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
 	96,  // 75: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	174, // 76: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	175, // 76: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
 	33,  // 77: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
 	95,  // 78: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
 	94,  // 79: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
@@ -14094,17 +14161,17 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	88,  // 85: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
 	92,  // 86: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
 	90,  // 87: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	179, // 88: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	180, // 88: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
 	91,  // 89: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	180, // 90: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	181, // 91: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	181, // 90: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	182, // 91: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
 	83,  // 92: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
 	89,  // 93: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
 	83,  // 94: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
 	1,   // 95: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
 	2,   // 96: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
 	97,  // 97: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	150, // 98: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	151, // 98: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
 	97,  // 99: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
 	103, // 100: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
 	107, // 101: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
@@ -14112,170 +14179,171 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	114, // 103: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
 	123, // 104: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
 	123, // 105: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	175, // 106: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	176, // 107: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	177, // 108: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	176, // 106: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	177, // 107: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	178, // 108: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
 	30,  // 109: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
 	3,   // 110: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
 	135, // 111: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
 	0,   // 112: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
 	32,  // 113: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	140, // 114: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	142, // 115: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	144, // 116: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	166, // 117: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	167, // 118: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	147, // 119: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	145, // 120: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	139, // 121: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	141, // 122: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	143, // 123: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	84,  // 124: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	33,  // 125: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	146, // 126: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	151, // 127: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	153, // 128: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	149, // 129: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	30,  // 130: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	150, // 131: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	152, // 132: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 133: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 134: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 135: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	156, // 136: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	157, // 137: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	158, // 138: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	159, // 139: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	162, // 140: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	160, // 141: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	161, // 142: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	163, // 143: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	164, // 144: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	165, // 145: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	154, // 146: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	155, // 147: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	152, // 148: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 149: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 150: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 151: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 152: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 153: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 154: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 155: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	152, // 156: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	15,  // 157: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 158: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 159: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 160: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 161: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 162: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 163: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 164: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	35,  // 165: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	37,  // 166: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	39,  // 167: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	41,  // 168: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	42,  // 169: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	45,  // 170: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	47,  // 171: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	49,  // 172: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	51,  // 173: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	55,  // 174: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	58,  // 175: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	61,  // 176: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	63,  // 177: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	65,  // 178: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	67,  // 179: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	67,  // 180: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	68,  // 181: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	69,  // 182: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	70,  // 183: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	72,  // 184: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 185: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 186: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 187: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	77,  // 188: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	79,  // 189: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	81,  // 190: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	86,  // 191: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	124, // 192: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	125, // 193: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	127, // 194: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	129, // 195: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	131, // 196: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	98,  // 197: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	100, // 198: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	102, // 199: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	121, // 200: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	105, // 201: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	108, // 202: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	110, // 203: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	112, // 204: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	115, // 205: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	119, // 206: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	117, // 207: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	133, // 208: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	138, // 209: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	136, // 210: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 211: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 212: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 213: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 214: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 215: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 216: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 217: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	29,  // 218: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	36,  // 219: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	38,  // 220: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	40,  // 221: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 222: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	43,  // 223: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	46,  // 224: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	48,  // 225: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	50,  // 226: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	52,  // 227: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	57,  // 228: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	59,  // 229: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	62,  // 230: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	64,  // 231: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	66,  // 232: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 233: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 234: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 235: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 236: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	71,  // 237: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	73,  // 238: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 239: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 240: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 241: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	78,  // 242: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	80,  // 243: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	82,  // 244: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	87,  // 245: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	123, // 246: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	126, // 247: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	128, // 248: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	130, // 249: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	132, // 250: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	99,  // 251: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	101, // 252: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	104, // 253: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	122, // 254: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	106, // 255: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	109, // 256: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	111, // 257: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	113, // 258: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	116, // 259: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	120, // 260: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	118, // 261: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	134, // 262: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	148, // 263: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	137, // 264: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	211, // [211:265] is the sub-list for method output_type
-	157, // [157:211] is the sub-list for method input_type
-	157, // [157:157] is the sub-list for extension type_name
-	157, // [157:157] is the sub-list for extension extendee
-	0,   // [0:157] is the sub-list for field type_name
+	138, // 114: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	141, // 115: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	143, // 116: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	145, // 117: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	167, // 118: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	168, // 119: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	148, // 120: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	146, // 121: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	140, // 122: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	142, // 123: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	144, // 124: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	84,  // 125: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	33,  // 126: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	147, // 127: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	152, // 128: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	154, // 129: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	150, // 130: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	30,  // 131: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	151, // 132: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	153, // 133: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 134: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 135: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	155, // 136: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	157, // 137: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	158, // 138: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	159, // 139: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	160, // 140: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	163, // 141: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	161, // 142: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	162, // 143: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	164, // 144: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	165, // 145: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	166, // 146: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	155, // 147: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	156, // 148: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	153, // 149: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 150: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 151: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 152: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 153: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 154: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 155: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 156: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	153, // 157: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	15,  // 158: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 159: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 160: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 161: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 162: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 163: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 164: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 165: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	35,  // 166: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	37,  // 167: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	39,  // 168: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	41,  // 169: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	42,  // 170: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	45,  // 171: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	47,  // 172: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	49,  // 173: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	51,  // 174: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	55,  // 175: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	58,  // 176: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	61,  // 177: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	63,  // 178: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	65,  // 179: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	67,  // 180: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	67,  // 181: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	68,  // 182: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	69,  // 183: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	70,  // 184: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	72,  // 185: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 186: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 187: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 188: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	77,  // 189: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	79,  // 190: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	81,  // 191: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	86,  // 192: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	124, // 193: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	125, // 194: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	127, // 195: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	129, // 196: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	131, // 197: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	98,  // 198: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	100, // 199: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	102, // 200: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	121, // 201: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	105, // 202: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	108, // 203: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	110, // 204: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	112, // 205: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	115, // 206: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	119, // 207: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	117, // 208: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	133, // 209: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	139, // 210: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	136, // 211: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 212: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 213: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 214: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 215: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 216: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 217: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 218: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	29,  // 219: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	36,  // 220: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	38,  // 221: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	40,  // 222: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 223: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	43,  // 224: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	46,  // 225: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	48,  // 226: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	50,  // 227: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	52,  // 228: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	57,  // 229: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	59,  // 230: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	62,  // 231: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	64,  // 232: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	66,  // 233: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 234: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 235: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 236: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 237: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	71,  // 238: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	73,  // 239: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 240: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 241: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 242: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	78,  // 243: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	80,  // 244: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	82,  // 245: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	87,  // 246: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	123, // 247: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	126, // 248: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	128, // 249: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	130, // 250: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	132, // 251: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	99,  // 252: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	101, // 253: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	104, // 254: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	122, // 255: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	106, // 256: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	109, // 257: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	111, // 258: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	113, // 259: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	116, // 260: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	120, // 261: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	118, // 262: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	134, // 263: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	149, // 264: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	137, // 265: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	212, // [212:266] is the sub-list for method output_type
+	158, // [158:212] is the sub-list for method input_type
+	158, // [158:158] is the sub-list for extension type_name
+	158, // [158:158] is the sub-list for extension extendee
+	0,   // [0:158] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -14294,7 +14362,7 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_meta_proto_msgTypes[75].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[87].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[113].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[134].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[135].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -14304,13 +14372,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[136].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[144].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[137].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[145].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[149].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[150].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),
@@ -14330,7 +14398,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   174,
+			NumMessages:   175,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -38,7 +38,8 @@ func (r *Registry) Fleet(v *fsm.View, settings config.Settings) balance.Fleet {
 		if session == nil {
 			continue
 		}
-		s.Active, s.Held, s.Free = !session.Failing(), r.Held(known.Id), unknownFree
+		s.Active, s.Free = !session.Failing(), unknownFree
+		s.Held = r.Held(known.Id) || r.Flapping(known.Id, settings.OfflineAfter)
 		beat, rate := session.Load()
 		s.Load, s.Steady = rate/loadUnit, session.Steady()/loadUnit
 		if beat != nil {

@@ -87,6 +87,7 @@ type Registry struct {
 	mu       sync.Mutex
 	sessions map[uint32]*Session
 	left     map[uint32]time.Time // when a server was last up
+	outages  map[uint32]outage
 	holds    holdDowns
 	starting map[uint32]starting
 	closed   bool
@@ -103,7 +104,7 @@ func NewRegistry(state State, log *slog.Logger, changed func()) *Registry {
 	return &Registry{state: state, log: log, started: time.Now(), changed: changed, pendingReplicas: newPendingReplicas(),
 		sessions: map[uint32]*Session{}, left: map[uint32]time.Time{}, starting: map[uint32]starting{},
 		holds:   holdDowns{map[uint32]*HoldDown{}, map[string]map[uint32]time.Time{}},
-		folders: map[uint32]*folder{}, duplicates: map[uint32][]*Duplicate{}}
+		folders: map[uint32]*folder{}, duplicates: map[uint32][]*Duplicate{}, outages: map[uint32]outage{}}
 }
 
 // Get returns a server's session if it is up, else nil.
@@ -188,7 +189,7 @@ func (r *Registry) StateOf(server uint32, offlineAfter time.Duration) metapb.Ser
 	switch {
 	case since.IsZero():
 		return metapb.Server_ACTIVE
-	case time.Since(since) > offlineAfter:
+	case time.Since(since) > offlineAfter, r.DiskFailed(server), r.Flapping(server, offlineAfter):
 		return metapb.Server_OFFLINE
 	}
 	return metapb.Server_INACTIVE
@@ -229,6 +230,7 @@ func (r *Registry) enter(s *Session, recorded *fsmpb.Generation) error {
 			return ErrNewer
 		}
 		r.left[s.ID] = old.lastContact()
+		r.noteDisconnect(old)
 		old.End(ErrReplaced)
 	}
 	r.sessions[s.ID] = s
@@ -250,6 +252,7 @@ func (r *Registry) leave(s *Session) {
 	r.mu.Lock()
 	if r.sessions[s.ID] == s {
 		delete(r.sessions, s.ID)
+		r.noteDisconnect(s)
 		if s.admitted.Load() {
 			r.left[s.ID] = time.Now()
 		}

@@ -15,7 +15,7 @@ type starting struct {
 	lastSeen time.Time
 }
 
-// Starting notes that a server is starting, and its progress.
+// Starting notes why a server cannot attach: it is replaying its journal, or its disk has a fault.
 func (r *Registry) Starting(in *metapb.StartingRequest) error {
 	err := r.state.View(func(v *fsm.View) error {
 		if _, id := v.Cluster(); !bytes.Equal(id, in.ClusterId) || v.Server(in.Id) == nil {
@@ -29,6 +29,7 @@ func (r *Registry) Starting(in *metapb.StartingRequest) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.starting[in.Id] = starting{in.Replay, time.Now()}
+	r.noteDiskFault(in.Id, in.DiskFault)
 	return nil
 }
 
