@@ -68,31 +68,56 @@ func (e *Engine) countOffline(context.Context) error {
 	return err
 }
 
-// isDisaster tells whether so many servers are offline, or hosts with all of their servers, that
-// copies are no answer to it. A server counts only while some chunk misses its replica, but then
-// until the last such chunk is whole again. Otherwise servers that fail one after another would
-// never be too many.
+// isDisaster reports whether an outage is so large that the servers should be brought back rather
+// than replaced. A server counts only while some chunk misses its replica, but then until the last
+// such chunk is whole again. Otherwise servers that fail one after another would never be too many.
+// A server with a failed disk does not count, because waiting for it cannot help.
 func (e *Engine) isDisaster(v *fsm.View, set config.Settings) bool {
-	servers, hosts := 0, 0
-	up, missed := map[string]bool{}, map[string]bool{}
+	hosts := map[string]hostOutage{}
 	for _, s := range v.Servers() {
-		host := cmp.Or(s.Host, s.Address)
+		name := cmp.Or(s.Host, s.Address)
+		host := hosts[name]
 		switch {
 		case s.Dropped:
+			continue
 		case e.sessions.StateOf(s.Id, set.OfflineAfter) != metapb.Server_OFFLINE:
-			up[host] = true
-		case !e.unmissed[s.Id]:
-			missed[host] = true
-			servers++
+			host.up = true
+		case e.unmissed[s.Id]:
+		case set.ManualRecovery:
+			return true
+		case !e.sessions.DiskFailed(s.Id):
+			host.missed++
 		}
+		hosts[name] = host
 	}
-	for host := range missed {
-		if !up[host] {
-			hosts++
-		}
-	}
-	return set.ManualRecovery && servers > 0 || set.MaxOffline > 0 && servers > set.MaxOffline || set.MaxOfflineHosts > 0 && hosts > set.MaxOfflineHosts
+	servers, wholeHosts := countFailures(hosts)
+	return exceeds(servers, set.MaxOffline) || exceeds(wholeHosts, set.MaxOfflineHosts)
 }
+
+// hostOutage is the state of one host's chunk servers.
+type hostOutage struct {
+	missed int  // offline servers whose replicas are not rebuilt yet
+	up     bool // some server is not offline
+}
+
+// countFailures counts independent failures. The servers of a host count as one, since they share
+// its power, controller and journal SSD. In a cluster of one host, each server counts.
+func countFailures(hosts map[string]hostOutage) (servers, wholeHosts int) {
+	for _, host := range hosts {
+		if len(hosts) == 1 {
+			servers += host.missed
+		} else {
+			servers += min(host.missed, 1)
+		}
+		if host.missed > 0 && !host.up {
+			wholeHosts++
+		}
+	}
+	return servers, wholeHosts
+}
+
+// exceeds compares a count with a limit, where 0 means unlimited.
+func exceeds(count, limit int) bool { return limit > 0 && count > limit }
 
 // findUnmissed finds offline servers that no chunk has as a member, or, except for corrupt
 // replicas, as a former member: when a chunk is whole, sweeping removes those records. That holds

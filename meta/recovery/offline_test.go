@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 )
@@ -126,4 +127,28 @@ func TestACorruptReplicaIsReplacedWhileRecoveryIsStopped(t *testing.T) {
 		c.add(1)
 		c.Never(time.Minute, "what is offline is copied", func() bool { return !c.whole(0, 1, 2) })
 	})
+}
+
+func TestTheServersOfOneHostCountAsOneFailure(t *testing.T) {
+	for _, failed := range []int{6, 12} { // those that share a journal SSD, and the whole host
+		play(t, func(t *testing.T, c *scene) {
+			const count = 16
+			c.Config("mds.wd.offline_tout", "10s")
+			for range 11 {
+				c.s = append(c.s, c.Add("c"))
+			}
+			c.add(0)
+			c.v.Allocate(count)
+			c.add(1)
+			lost := c.s[2 : 2+failed]
+			for _, s := range lost {
+				s.Stop()
+			}
+			degraded := func(k fsm.ChunkKey) bool {
+				chunk := c.Chunk(k.File, k.Index)
+				return len(chunk.Insync) < 3 || slices.ContainsFunc(lost, func(s *metatest.Server) bool { return chunk.Member(s.ID) })
+			}
+			c.Within(time.Minute, "all replicas are rebuilt", func() bool { return !slices.ContainsFunc(metatest.Keys(c.v.File, count), degraded) })
+		})
+	}
 }

@@ -16,7 +16,7 @@ var descriptions = map[string]string{
 	"ha.moves_period":                 "Period over which the failovers of a resource are counted.",
 	"mds.alloc.fill_margin":           "Percentage of each disk that is kept free. Values below 5 have no effect.",
 	"mds.alloc.strict_failure_domain": "Set to 0 to let replicas share a failure domain when there are too few domains.",
-	"mds.wd.max_offline_cs":           "Rebuilding stops if more than this number of chunk servers are offline. 0 means no limit.",
+	"mds.wd.max_offline_cs":           "Rebuilding stops if more chunk servers are offline, counting one per host. 0 means no limit.",
 	"mds.wd.max_offline_cs_hosts":     "Rebuilding stops if more than this number of hosts are offline. 0 means no limit.",
 	"mds.wd.offline_tout":             "How long a chunk server can be unreachable before its replicas are rebuilt elsewhere.",
 	"mds.wd.rebalance":                "Set to 0 to disable automatic rebalancing.",
