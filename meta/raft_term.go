@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/fsm"
@@ -16,6 +17,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
+	"pstorage/meta/sessions"
 )
 
 const (
@@ -37,6 +39,13 @@ type term struct {
 
 // View reads the state machine.
 func (t *term) View(read func(*fsm.View) error) error { return t.node.machine.View(read) }
+
+var _ sessions.Term = (*term)(nil)
+
+// Ended implements sessions.Term.
+func (t *term) Ended() bool {
+	return t.node.raft.State() != raft.Leader || t.node.raft.CurrentTerm() != t.number
+}
 
 // LeftOut returns the safety rules that a test switches off.
 func (t *term) LeftOut() rules.Set { return t.config.LeftOut }

@@ -125,6 +125,9 @@ func (a *allocation) run(ctx context.Context, client []byte) (err error) {
 		}
 		a.prepare(ctx, picks)
 	}
+	if a.leader.sessions.Deposed() { // not a shortage: the servers have moved to the next leader
+		return ErrDeposed
+	}
 	for i, have := range a.missing {
 		if len(have) < int(a.file.Policy.Min) {
 			return a.shortage(i, len(have))

@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -152,13 +153,26 @@ func (s *Session) prepare(k kind, chunks []*metapb.PrepareChunk, urgent bool) *P
 		s.preparing[keyOf(c.File, c.Index)]++
 	}
 	call := &queuedCall{kind: k, urgent: urgent, prepares: chunks}
-	if err := s.noMember(chunks); err != nil {
-		s.log.Error("assertion failed", "error", err)
+	if err := s.assertNoMember(chunks); err != nil {
 		call.done = make(chan struct{})
 		call.fail(err)
 		return &Preparation{Pending: Pending{call}, session: s, fresh: fresh}
 	}
 	return &Preparation{Pending: s.enqueue(call), session: s, fresh: fresh}
+}
+
+// assertNoMember fails if one of the replicas is a member. That is a bug only while this server
+// leads: a deposed leader's state includes the chunks that its successor has allocated or rebuilt.
+func (s *Session) assertNoMember(chunks []*metapb.PrepareChunk) error {
+	err := s.noMember(chunks)
+	if !errors.Is(err, ErrMember) {
+		return err
+	}
+	if s.registry.Deposed() {
+		return ErrClosed
+	}
+	s.log.Error("assertion failed", "error", err)
+	return err
 }
 
 func (s *Session) noMember(chunks []*metapb.PrepareChunk) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -242,6 +243,28 @@ func TestAMembersReplicaIsNotPreparedAgain(t *testing.T) {
 		}
 		none(t, s)
 	})
+}
+
+type fixedTerm struct {
+	State
+	ended bool
+}
+
+func (t fixedTerm) Ended() bool { return t.ended }
+
+func TestPreparingAMemberIsABugOnlyWhileTheServerLeads(t *testing.T) {
+	for ended, want := range map[bool]error{false: ErrMember, true: ErrClosed} {
+		var log strings.Builder
+		r := NewRegistry(fixedTerm{table(t), ended}, slog.New(slog.NewTextHandler(&log, nil)), func() {})
+		s := newSession(r, &metapb.Register{Id: 1025})
+		err := s.Prepare([]*metapb.PrepareChunk{{File: 16, Index: 0, Version: 1}}, true).Errs()[0]
+		if !errors.Is(err, want) || len(s.queue) > 0 {
+			t.Errorf("term ended %v: got %v and %d commands, want %v and none", ended, err, len(s.queue), want)
+		}
+		if asserted := strings.Contains(log.String(), "assertion failed"); asserted == ended {
+			t.Errorf("term ended %v: logged %q", ended, log.String())
+		}
+	}
 }
 
 func TestACommandIsWaitedForAsLongAsTheServerSaysThatItGoesOn(t *testing.T) {

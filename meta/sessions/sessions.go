@@ -75,6 +75,13 @@ type State interface {
 	View(func(*fsm.View) error) error
 }
 
+// Term is a State that another leader may come to change.
+type Term interface {
+	State
+	// Ended reports whether leadership was lost. It is true before View shows a successor's change.
+	Ended() bool
+}
+
 // Registry holds the sessions of the servers attached.
 type Registry struct {
 	state           State
@@ -105,6 +112,12 @@ func NewRegistry(state State, log *slog.Logger, changed func()) *Registry {
 		sessions: map[uint32]*Session{}, left: map[uint32]time.Time{}, starting: map[uint32]starting{},
 		holds:   holdDowns{map[uint32]*HoldDown{}, map[string]map[uint32]time.Time{}},
 		folders: map[uint32]*folder{}, duplicates: map[uint32][]*Duplicate{}, outages: map[uint32]outage{}}
+}
+
+// Deposed reports whether the leader's term has ended, which precedes Close. It takes no lock.
+func (r *Registry) Deposed() bool {
+	term, ok := r.state.(Term)
+	return ok && term.Ended()
 }
 
 // Get returns a server's session if it is up, else nil.
