@@ -25,7 +25,7 @@ type trace struct {
 	wrong func(format string, args ...any) // called when a server's assertion has failed
 }
 
-// assertion is the message that servers log when an assertion has failed.
+// assertion begins the messages that servers log for failed assertions and recovered panics.
 const assertion = "assertion failed"
 
 type event struct {
@@ -116,7 +116,7 @@ func (h *handler) Handle(_ context.Context, r slog.Record) error {
 	note := r.Clone()
 	e := event{at: time.Now(), who: h.who, note: &note, more: h.more}
 	h.t.add(e)
-	if r.Message == assertion && h.t.wrong != nil {
+	if strings.HasPrefix(r.Message, assertion) && h.t.wrong != nil {
 		var line strings.Builder
 		e.write(&line, h.t.begin)
 		h.t.wrong("%s", strings.TrimSpace(line.String()))
