@@ -65,6 +65,11 @@ func (c *Client) dial(options ...client.Option) (*Conn, error) {
 		c.Certificate(context.Background(), c.config.Cluster, slog.New(slog.DiscardHandler)).Renew(context.Background())
 	}
 	options = append(options, client.WithNode(c.layout()), client.WithCluster(c.config.Cluster), client.WithResolver(c.Follow()))
+	if discovery.OnRecord(c.config.Servers, c.layout()) {
+		options = append(options, client.WithLearned(func(addresses []string) {
+			_ = discovery.Learn(c.layout(), addresses) // an unprivileged user cannot update the list
+		}))
+	}
 	return NewConn(client.New(addresses, options...))
 }
 

@@ -26,12 +26,12 @@ func Answers(ctx context.Context, address string) bool {
 
 // SaveAddresses returns a function that saves the metadata servers' addresses for the next start,
 // when a daemon has learned new ones.
-func (env *Env) SaveAddresses(log *slog.Logger) func([]string) {
+func (env *Env) SaveAddresses(cluster string, log *slog.Logger) func([]string) {
 	return func(addresses []string) {
-		if env.Cluster == "" {
+		if cluster == "" {
 			return
 		}
-		if err := discovery.Learn(env.Layout(), addresses); err != nil {
+		if err := discovery.Learn(discovery.Paths(env.Root(), cluster), addresses); err != nil {
 			log.Warn("cannot save the metadata server addresses", "error", err)
 		}
 	}

@@ -90,7 +90,7 @@ func (o *csOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error 
 
 func startCS(ctx context.Context, env *cmdutil.Env, h Runtime, config cs.Config) (*Service, error) {
 	config.Networks = (&admin.FollowNetworks{Client: env.Admin(), Log: h.Logger}).Learn
-	config.Learned, config.Resolve = env.SaveAddresses(h.Logger), env.Admin().Follow()
+	config.Learned, config.Resolve = env.SaveAddresses(env.Cluster, h.Logger), env.Admin().Follow()
 	config.Logger, config.Registry, config.InsecureNetwork, config.Version = h.Logger, h.Registry, env.Insecure, cmdutil.Version
 	config.Connected = h.attend
 	if id, err := cs.LoadIdentity(config.Dir); err == nil { // else Start says what is wrong

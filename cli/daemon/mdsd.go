@@ -97,7 +97,8 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 			return nil, fmt.Errorf("metadata server in %s: %w", dir, host.ExplainMDS(dir, err))
 		}
 		h.self.State = func() (any, error) { return server.Describe() }
-		leader, err := client.New([]string{server.ClientAddr()}, client.WithCluster(host.ClusterName(dir)))
+		leader, err := client.New([]string{server.ClientAddr()}, client.WithCluster(host.ClusterName(dir)),
+			client.WithLearned(env.SaveAddresses(host.ClusterName(dir), h.Logger)))
 		if err != nil {
 			return nil, errors.Join(err, server.Close())
 		}

@@ -21,7 +21,8 @@ type ClusterStore struct {
 // ConnectStore makes a client of the cluster whose identity is kept in a directory. It adds to c
 // what has to be closed, also if it fails.
 func ConnectStore(ctx context.Context, env *cmdutil.Env, h Runtime, c *cmdutil.Closers, state string, mds []string, o CacheOptions) (*ClusterStore, error) {
-	meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Admin().Follow()))
+	meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithLearned(env.SaveAddresses(env.Cluster, h.Logger)),
+		client.WithResolver(env.Admin().Follow()))
 	if err != nil {
 		return nil, err
 	}

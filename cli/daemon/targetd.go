@@ -108,7 +108,7 @@ func (o *targetOptions) run(cmd *cobra.Command, env *cmdutil.Env) error {
 		follow.Now.Store(&here)
 		registered.Allowed = follow.Allowed
 		meta, err := client.New(mds, client.WithCluster(env.Cluster), client.WithNetworks(follow.Learn),
-			client.WithLearned(env.SaveAddresses(h.Logger)), client.WithResolver(env.Admin().Follow()))
+			client.WithLearned(env.SaveAddresses(env.Cluster, h.Logger)), client.WithResolver(env.Admin().Follow()))
 		if err != nil {
 			return nil, err
 		}

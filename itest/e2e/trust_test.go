@@ -46,7 +46,10 @@ func TestOnlyMachinesThatHaveJoinedAreAnswered(t *testing.T) {
 
 	token := all[0].paste(t, ctx, "pstorage -c pcs1 make-token --roles client")
 	all[2].paste(t, ctx, "echo "+strings.TrimSpace(token)+
-		" >/run/token; pstorage -c pcs1 -b 10.30.100.101 auth-node --token-file /run/token; pstorage -c pcs1 stat")
+		" >/run/token; pstorage -c pcs1 -b 10.30.100.101 auth-node --token-file /run/token")
+	const learned = "/var/lib/pstorage/pcs1/mds.learned"
+	all[2].paste(t, ctx, "grep 10.30.100.102 "+learned) // both joining and commands record every server
+	all[2].paste(t, ctx, "rm "+learned+" && pstorage -c pcs1 stat && grep 10.30.100.102 "+learned)
 	refused(2, "pstorage -c pcs1 auth-node --token-file /run/token", "the token is unknown, already used or expired")
 	refused(2, "pstorage -c pcs1 rm-cs -f 1025", "the roles client")
 	all[0].paste(t, ctx, "pstorage -c pcs1 revoke-node host3")

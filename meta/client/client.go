@@ -108,6 +108,8 @@ type Client struct {
 	closed bool
 
 	fetching    sync.WaitGroup // fetch
+	closing     bool           // no further fetch starts
+	named       []string       // last passed to learned; used only by fetch
 	refreshing  bool
 	refreshed   time.Time // when the list was asked for
 	refreshedAt string    // and from which server
@@ -122,8 +124,9 @@ func WithDialOptions(options ...grpc.DialOption) Option {
 	return func(c *Client) { c.dial = append(c.dial, options...) }
 }
 
-// WithLearned makes the client call f with the servers' addresses whenever they change. f must not
-// call the client.
+// WithLearned makes the client call f with the servers' addresses after its first call, and
+// whenever they change. Close waits up to a second for them, so that a short-lived client learns
+// them too. f must not call the client.
 func WithLearned(f func(addresses []string)) Option {
 	return func(c *Client) { c.learned = f }
 }
@@ -204,6 +207,12 @@ func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 
 // Close ends all connections and the calls on them.
 func (c *Client) Close() error {
+	c.mu.Lock()
+	c.closing = true
+	c.mu.Unlock()
+	if c.learned != nil {
+		c.fetching.Wait()
+	}
 	err := c.shut()
 	c.fetching.Wait()
 	return err

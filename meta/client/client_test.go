@@ -427,6 +427,25 @@ func TestTheServersThatTheLeaderNamesAreLearned(t *testing.T) {
 	}
 }
 
+func TestAShortLivedClientLearnsOfAddedAndRemovedServers(t *testing.T) {
+	leader, other := serve(t, always(nil)), serve(t, always(nil))
+	one, both := []string{leader.address}, []string{leader.address, other.address}
+	for _, test := range []struct{ given, members []string }{{one, both}, {both, one}} {
+		leader.tell(1, leader.address, test.members...)
+		var learned []string
+		c, err := New(test.given, WithLearned(func(a []string) { learned = a }))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := c.Status(t.Context(), &metapb.StatusRequest{}); err != nil {
+			t.Error(err)
+		}
+		if err := c.Close(); err != nil || !slices.Equal(learned, test.members) {
+			t.Errorf("learned %v, %v; want %v", learned, err, test.members)
+		}
+	}
+}
+
 // A chunk server makes no calls except its stream.
 func TestTheServersAreLearnedByAStreamToo(t *testing.T) {
 	leader, next := serve(t, always(nil)), serve(t, always(nil))

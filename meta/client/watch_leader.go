@@ -147,7 +147,7 @@ func (c *Client) membersAt(ctx context.Context, address string) (*metapb.Members
 func (c *Client) refresh(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || c.refreshing || address == c.refreshedAt && time.Since(c.refreshed) < refreshInterval {
+	if c.closing || c.refreshing || address == c.refreshedAt && time.Since(c.refreshed) < refreshInterval {
 		return
 	}
 	c.refreshing = true
@@ -161,6 +161,9 @@ func (c *Client) fetch(address string) {
 	if err == nil && c.node != nil {
 		c.node.follow(r)
 	}
+	if err == nil && r.Leader == address {
+		c.notifyLearned(r.ClientAddresses)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.refreshing, c.refreshed, c.refreshedAt = false, time.Now(), address
@@ -173,6 +176,14 @@ func (c *Client) fetch(address string) {
 	}
 }
 
+// notifyLearned passes a changed list on. c.mu is not held, since the receiver may wait for a disk.
+func (c *Client) notifyLearned(addresses []string) {
+	if c.learned != nil && !slices.Equal(addresses, c.named) {
+		c.named = addresses
+		c.learned(slices.Clone(addresses))
+	}
+}
+
 // adopt takes over the leader's list of servers. The addresses that the client was given stay at
 // the end of the list: if all servers have moved, they are the only ones that an administrator can
 // have updated. c.mu is held.
@@ -182,9 +193,6 @@ func (c *Client) adopt(addresses []string) {
 		if a != "" && !slices.Contains(list, a) && len(list) < maxLearned {
 			list = append(list, a)
 		}
-	}
-	if !slices.Equal(list, c.list) && c.learned != nil {
-		c.learned(slices.Clone(addresses))
 	}
 	c.list = list
 }

@@ -10,7 +10,8 @@
 //
 // The package looks for a cluster's metadata servers in this order (Resolve):
 //
-//  1. the addresses given on the command line; if there are any, no others count
+//  1. the addresses given on the command line, and the learned ones of the same cluster; if there are
+//     any, no others count
 //  2. the cluster's bs.list, and the addresses that the cluster itself named last (Learn)
 //  3. DNS records (package nameserver)
 //  4. announcements of servers on the network (package zeroconf)
@@ -29,6 +30,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -84,17 +87,44 @@ func Resolve(ctx context.Context, explicit []string, paths Layout) ([]string, er
 // loopback, but only as a last resort, so that a configured cluster of that name takes precedence.
 const LocalCluster = "local"
 
-// Known returns the client addresses of the cluster's metadata servers that this machine has on
-// record: those in explicit (each element may be a list), or else those in the cluster's bs.list,
-// followed by those that the cluster itself named last (Learn).
+// Known returns the client addresses of the cluster's metadata servers: those in explicit (each
+// element may be a list), or else those in the cluster's bs.list. The addresses that the cluster
+// itself named last (Learn) follow, unless explicit may name another cluster (OnRecord).
 func Known(explicit []string, paths Layout) ([]string, error) {
-	var given []string
-	for _, e := range explicit {
-		given = append(given, Entries(e)...)
+	given, err := explicitAddresses(explicit)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(given) == 0:
+		return recorded(paths)
+	case OnRecord(explicit, paths):
+		return with(given, learned(paths)), nil
 	}
-	if len(given) > 0 {
-		return clientAddresses(given)
+	return given, nil
+}
+
+// OnRecord reports whether this host is configured for the cluster, and explicit is empty or names
+// one of the servers that it has on record. Other addresses may belong to another cluster of the
+// same name, and the servers of the two must not be mixed.
+func OnRecord(explicit []string, paths Layout) bool {
+	given, err := explicitAddresses(explicit)
+	if err != nil || paths.Cluster == "" {
+		return false
 	}
+	if len(given) == 0 {
+		_, err := os.Stat(paths.Etc)
+		return err == nil
+	}
+	known, _ := recorded(paths) // an unreadable list matches nothing
+	return slices.ContainsFunc(given, func(address string) bool { return slices.Contains(known, address) })
+}
+
+func explicitAddresses(explicit []string) ([]string, error) {
+	return clientAddresses(Entries(strings.Join(explicit, "\n")))
+}
+
+// recorded returns the addresses in bs.list, followed by the learned ones.
+func recorded(paths Layout) ([]string, error) {
 	out, err := listed(paths)
 	if err != nil {
 		return nil, err

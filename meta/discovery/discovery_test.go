@@ -39,7 +39,7 @@ func TestServersComeFromTheCommandLineOrTheList(t *testing.T) {
 }
 
 // Programs that are restarted know servers which were added after bs.list was written, unless
-// servers are given explicitly.
+// they are given a server that is not on record.
 func TestWhatTheClusterNamedIsKnownAtTheNextStart(t *testing.T) {
 	paths := Paths(t.TempDir(), "pcs1")
 	if err := os.MkdirAll(paths.Etc, 0o755); err != nil {
@@ -55,6 +55,8 @@ func TestWhatTheClusterNamedIsKnownAtTheNextStart(t *testing.T) {
 	}
 	check(t, nil, paths, "10.30.100.101:2511", "10.30.100.102:2511")
 	check(t, []string{"a:1"}, paths, "a:2")
+	check(t, []string{"10.30.100.101"}, paths, "10.30.100.101:2511", "10.30.100.102:2511")
+	check(t, []string{"10.30.100.102"}, paths, "10.30.100.102:2511", "10.30.100.101:2511")
 	if err := Learn(paths, nil); err != nil { // nothing is no news
 		t.Fatal(err)
 	}

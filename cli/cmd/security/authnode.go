@@ -18,6 +18,9 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/meta/client"
+	"pstorage/meta/discovery"
+	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
 	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
@@ -102,11 +105,29 @@ func authNode(ctx context.Context, env *cmdutil.Env, n authNodeOptions) error {
 	if err := host.ListBootstrap(env, env.Servers); err != nil { // so that further commands need no -b
 		return err
 	}
+	if err := learnServers(ctx, env, servers); err != nil {
+		env.Warn([]string{fmt.Sprintf("cannot save the addresses of the other metadata servers: %v; the next command will try again", err)})
+	}
 	if err := showJoined(env, got.Identity, "has joined"); err != nil || former == nil {
 		return err
 	}
 	fmt.Fprintf(env.Err, "this host's previous certificate remains valid until you revoke it: pstorage -c %s revoke-node %v\n", env.Cluster, former.Node)
 	return nil
+}
+
+// learnServers saves the addresses of all metadata servers, so that this host does not depend on
+// the one through which it has joined. It connects anew, to present the new certificate.
+func learnServers(ctx context.Context, env *cmdutil.Env, servers []string) error {
+	c, err := client.New(servers, client.WithNode(env.Layout()))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	members, err := c.Members(ctx, &metapb.MembersRequest{})
+	if err != nil {
+		return err
+	}
+	return discovery.Learn(env.Layout(), members.ClientAddresses)
 }
 
 // electionTimeout is how long auth-node waits for metadata servers that run, but have no leader.

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	// dialTimeout is how long a metadata server may take to be reached.
-	dialTimeout = 5 * time.Second
+	// dialTimeout is how long a metadata server may take to be reached. A renewal at startup has
+	// five seconds, which must suffice to get past two hosts that are powered off.
+	dialTimeout = 2 * time.Second
 	// maxAsked bounds how many are asked: each may name another.
 	maxAsked = 64
 )
