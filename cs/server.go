@@ -50,9 +50,6 @@ type Engine interface {
 	Dates() map[uint64]store.Dates
 }
 
-// otherFiles is how many files a server needs besides those of connections and replicas.
-const otherFiles = 512
-
 // Config of a Server.
 type Config struct {
 	Dir     string
@@ -82,6 +79,8 @@ type Config struct {
 	// so far and an estimate of the total. It is not called while the replay makes no progress. May be
 	// nil.
 	Replaying func(done, total int64)
+	// ServersInProcess is how many chunk servers share the limit on open files; 0: one.
+	ServersInProcess int
 
 	// Meta and Engine replace the client of the metadata servers and the store in Dir, for tests. The
 	// server does not close a given Engine.
@@ -118,6 +117,7 @@ type Server struct {
 	fs     uint64 // fileSystem
 	born   uint64 // incarnation
 
+	chunkFiles     int  // how many the store keeps open
 	ownJournal     bool // the store has a journal other than an internal one
 	generation     generation
 	covered        covered
@@ -201,6 +201,9 @@ func (s *Server) open(ctx context.Context) (err error) {
 	if s.lock, err = lockfile.Take(filepath.Join(s.cfg.Dir, lockName)); err != nil {
 		return err
 	}
+	if err = s.fitOpenFiles(); err != nil {
+		return err
+	}
 	s.openGuard()
 	if err = s.openCommitted(); err != nil {
 		return err
@@ -213,7 +216,7 @@ func (s *Server) open(ctx context.Context) (err error) {
 	}
 	s.data = wire.NewServer(wire.ServerConfig{Engine: s.engine, ClusterID: s.id.ClusterID, Server: s.id.Server,
 		Logger: s.log, LeftOut: s.cfg.LeftOut, Busy: func() bool { return s.throttle.busy() }, Ask: s.questions.ask, Permit: s.guard.Permit,
-		MaxConns: transport.Fitting(wire.DefaultMaxConns, wire.FilesPerConn, store.MostFiles+otherFiles, s.log)})
+		MaxConns: transport.Fitting(wire.DefaultMaxConns, wire.FilesPerConn, s.chunkFiles+otherFiles, s.log)})
 	s.throttle = newThrottle(func() (uint64, uint64) { return clientLoad(s.data.Stats()) })
 	s.peers = newPeers(wire.Hello{ClusterID: s.id.ClusterID, Incarnation: s.born, Peer: true}, s.dial)
 	s.pulls = newPulls(s.cfg.PullStreams)
@@ -242,7 +245,8 @@ func (s *Server) openEngine(ctx context.Context) error {
 	}
 	folder := filepath.Join(s.cfg.Dir, storeName)
 	reporter := s.reportReplay(ctx)
-	o := store.Options{Logger: s.log, OnBadReplica: s.onBadReplica, Replaying: reporter.progress(ctx), LeftOut: s.cfg.LeftOut}
+	o := store.Options{Logger: s.log, OnBadReplica: s.onBadReplica, Replaying: reporter.progress(ctx),
+		MaxFiles: s.chunkFiles, LeftOut: s.cfg.LeftOut}
 	if s.cfg.Disk == nil && disk.OverwritesInPlace(folder) { // elsewhere a journal needs new space all the time, or a sync is free
 		o.InternalJournal = store.InternalJournal
 	}

@@ -165,7 +165,7 @@ func (s *Store) loadParts(r *replica, which func() []*layer, part func(*layer) s
 		s.loaded(l)
 	}
 	if err != nil {
-		s.reportBad(r, err.Error(), false)
+		s.reportUnreadable(r, err)
 	}
 	return err
 }

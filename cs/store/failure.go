@@ -7,6 +7,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/internal/openfiles"
 	"pstorage/meta/retry"
 )
 
@@ -100,6 +101,16 @@ func (s *Store) reportBad(r *replica, what string, corrupt bool) {
 	if !r.reported.Swap(true) {
 		s.reporter.add(report{r: r, removed: r.removed.Load(), what: what, corrupt: corrupt})
 	}
+}
+
+// reportUnreadable reports a replica whose file could not be opened or read, unless the process
+// merely ran out of file descriptors.
+func (s *Store) reportUnreadable(r *replica, err error) {
+	if openfiles.Exhausted(err) {
+		s.logger.Warn("cannot open a chunk file", "chunk", r.id.String(), "error", err, "advice", openfiles.Advice)
+		return
+	}
+	s.reportBad(r, err.Error(), false)
 }
 
 // corrupt reports a block that does not match its sum and returns the error for the caller.

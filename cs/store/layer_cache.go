@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// MostFiles is the most layers whose files are open.
+	// MostFiles is the default limit on layers whose files are open.
 	MostFiles = 2048
 	// maxTableBytes bounds the tables in memory.
 	maxTableBytes = 32 << 20
 	// dirtyTables is the factor by which tables in memory may exceed maxTableBytes, as long as those
 	// that could be dropped belong to dirty layers (evict).
 	dirtyTables = 4
-	// dirtyFiles says by which fraction, one in so many, open files may exceed MostFiles for the
+	// dirtyFiles says by which fraction, one in so many, open files may exceed the limit for the
 	// same reason.
 	dirtyFiles = 8
 	// evictTries bounds how many entries the hand looks at for each layer that is loaded.

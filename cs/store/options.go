@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"log/slog"
 
 	"pstorage/cs/chunk"
@@ -28,6 +29,8 @@ type Options struct {
 	// InternalJournal is the size in bytes of the journal that a store without one of its own keeps
 	// on its disk while it is open. 0: none.
 	InternalJournal int64
+	// MaxFiles is how many chunk files the store keeps open. 0: MostFiles.
+	MaxFiles int
 	// Bypass, if set by a test, decides whether a write would rather bypass the internal journal.
 	Bypass func() bool
 	// LeftOut are safety rules that a test leaves out.
@@ -35,3 +38,5 @@ type Options struct {
 
 	replayBatch int // records in each batch of a replay; 0: the store chooses
 }
+
+func (o *Options) maxFiles() int { return cmp.Or(o.MaxFiles, MostFiles) }

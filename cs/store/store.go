@@ -182,7 +182,7 @@ func (w *saved) begin(boot string, left rules.Set) []disk.Change {
 
 func newStore(fsys disk.FS, dir string, o Options) *Store {
 	s := &Store{fs: fsys, dir: dir, options: o, logger: o.Logger, reporter: newReporter(),
-		cache:   cache{maxFiles: MostFiles, maxTables: maxTableBytes},
+		cache:   cache{maxFiles: o.maxFiles(), maxTables: maxTableBytes},
 		folders: folders{known: map[string]bool{}},
 		syncs:   make(chan struct{}, parallelSyncs),
 		intents: make(chan struct{}, atomicWrites), mergeLast: mergeLast,

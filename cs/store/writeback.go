@@ -112,7 +112,9 @@ func (s *Store) journaledPressure() float64 {
 }
 
 // filePressure keeps enough files clean, since only those can be closed without a wait.
-func (s *Store) filePressure() float64 { return float64(s.writeback.files.Load()) / MostFiles }
+func (s *Store) filePressure() float64 {
+	return float64(s.writeback.files.Load()) / float64(s.options.maxFiles())
+}
 
 // account adds a change of n blocks to the layer's backlog, and reports whether it bypasses the
 // journal. cached says that it has data in the page cache. The caller holds the replica's mu.

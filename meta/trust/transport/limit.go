@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"sync"
 
-	"golang.org/x/sys/unix"
+	"pstorage/internal/openfiles"
 )
 
 // ErrFull: a server has as many connections as it can take.
@@ -17,14 +17,11 @@ const least = 64
 // Fitting returns how many connections a server can take, if each needs some files, and it opens
 // others besides: the most that are given, or fewer if the process may not open so many files.
 func Fitting(limit, each, others int, log *slog.Logger) int {
-	var files unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil {
-		return limit
-	}
-	fit := fitting(limit, each, others, files.Cur)
+	files := uint64(openfiles.Limit())
+	fit := fitting(limit, each, others, files)
 	if fit < limit {
 		log.Info("connection limit lowered to fit the open file limit", "connections", fit, "usual", limit,
-			"files", files.Cur, "needed", limit*each+others)
+			"files", files, "needed", limit*each+others)
 	}
 	return fit
 }
