@@ -7,7 +7,7 @@
 // Invariant: every fault is reversible, and is cleared when the disk works again. A shortage of
 // space, memory or file descriptors is not a fault.
 //
-// Goroutines: one per Monitor, and one for the probe in progress, which may block forever. No locks.
+// Goroutines: one per Monitor, and one for the current probe, which may block forever. No locks.
 package diskprobe
 
 import (

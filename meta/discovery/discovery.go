@@ -10,8 +10,8 @@
 //
 // The package looks for a cluster's metadata servers in this order (Resolve):
 //
-//  1. the addresses given on the command line, and the learned ones of the same cluster; if there are
-//     any, no others count
+//  1. the addresses given on the command line, and the learned ones of the same cluster; if there
+//     are any, no others count
 //  2. the cluster's bs.list, and the addresses that the cluster itself named last (Learn)
 //  3. DNS records (package nameserver)
 //  4. announcements of servers on the network (package zeroconf)
