@@ -12,6 +12,7 @@ import (
 	"pstorage/itest/model/attach"
 	"pstorage/itest/model/copies"
 	"pstorage/itest/model/failover"
+	"pstorage/itest/model/identity"
 	"pstorage/itest/model/length"
 	"pstorage/itest/model/members"
 	"pstorage/itest/model/mirror"
@@ -34,6 +35,7 @@ func run(args []string, out, errors io.Writer) int {
 	forget := flags.Bool("members", false, "explore metadata servers of which one was restored from an older copy, in bounds of their own; rules R14")
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
+	colliding := flags.Bool("identity", false, "explore replicas whose values have equal checksums; rules R23")
 	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
 	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
 	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
@@ -62,6 +64,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := resume.RuleOf(*without); err == nil && (*resuming || rule != resume.None) {
 		return tell(out, rule, search.Run(&resume.Model{Without: rule}, o))
+	}
+	if rule, err := identity.RuleOf(*without); err == nil && (*colliding || rule != identity.None) {
+		return tell(out, rule, search.Run(&identity.Model{Without: rule}, o))
 	}
 	if rule, err := attach.RuleOf(*without); err == nil && (*sharing || rule != attach.None) {
 		return tell(out, rule, search.Run(&attach.Model{Without: rule}, o))
@@ -121,6 +126,7 @@ func listRules(out io.Writer) {
 	list(out, length.Rules())
 	list(out, failover.Rules())
 	list(out, resume.Rules())
+	list(out, identity.Rules())
 	list(out, attach.Rules())
 	list(out, copies.Rules())
 	list(out, prune.Rules())
