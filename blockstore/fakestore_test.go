@@ -128,7 +128,7 @@ func (s *fakeServer) check(w *wire.Call, r *fakeReplica) wire.Status {
 }
 
 func readsOnly(w *wire.Call) bool {
-	return w.Op == wire.OpRead || w.Op == wire.OpTable || w.Op == wire.OpTableLayer
+	return w.Op == wire.OpRead || w.Op == wire.OpTable || w.Op == wire.OpTableLayer || w.Op == wire.OpDigest
 }
 
 func (s *fakeServer) doChunk(w *wire.Call, r *fakeReplica) wire.Status {
@@ -142,6 +142,8 @@ func (s *fakeServer) doChunk(w *wire.Call, r *fakeReplica) wire.Status {
 		return r.read(w)
 	case wire.OpTableLayer:
 		return r.differences(w)
+	case wire.OpDigest: // like an old server; the simulator runs current ones
+		return wire.BadRequest
 	case wire.OpWrite:
 		return s.write(w, r)
 	case wire.OpZero:

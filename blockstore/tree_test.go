@@ -13,6 +13,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/blockdata"
 )
 
 // treeModel compares the volumes and snapshots of a cluster with plain bytes.
@@ -191,11 +192,11 @@ func (m *treeModel) request(v *modelVolume, at, n int64) *block.Request {
 		return &block.Request{Op: block.WriteZeroes, Offset: at, Length: n, Flags: block.FUA}
 	case 2:
 		n = min(n, block.MaxCompare)
-		r := &block.Request{Op: block.CompareAndWrite, Offset: at, Length: n, Compare: slices.Clone(data[:n]), Data: blocktest.Bytes(m.rand.Uint64(), int(n))}
+		r := &block.Request{Op: block.CompareAndWrite, Offset: at, Length: n, Compare: slices.Clone(data[:n]), Data: blockdata.Mixed(m.rand.Uint64(), int(n))}
 		copy(data, r.Data)
 		return r
 	}
-	copy(data, blocktest.Bytes(m.rand.Uint64(), int(n)))
+	copy(data, blockdata.Mixed(m.rand.Uint64(), int(n)))
 	return blocktest.Write(at, slices.Clone(data))
 }
 

@@ -2,11 +2,11 @@ package blocktest
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"sync"
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/blockdata"
 )
 
 // waiter counts the completions of one batch.
@@ -79,15 +79,8 @@ func Compare(offset int64, compare, data []byte) *block.Request {
 	return &block.Request{Op: block.CompareAndWrite, Offset: offset, Length: int64(len(data)), Data: data, Compare: compare}
 }
 
-// Bytes returns n bytes that depend on the seed.
-func Bytes(seed uint64, n int) []byte {
-	var key [32]byte
-	for i := range 8 {
-		key[i] = byte(seed >> (8 * i))
-	}
-	out := make([]byte, n)
-	rand.NewChaCha8(key).Read(out)
-	return out
-}
+// Bytes returns n bytes that depend on the seed. All of its whole blocks have the same CRC32C, so a
+// test notices code that takes equal checksums for equal data.
+func Bytes(seed uint64, n int) []byte { return blockdata.Colliding(seed, n) }
 
 func fill(b byte, n int) []byte { return bytes.Repeat([]byte{b}, n) }

@@ -12,6 +12,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 )
 
 // lives simulates one chunk on several stores. It is written, frozen, merged, rebuilt on other
@@ -116,7 +117,7 @@ func (l *lives) write(t *rapid.T) {
 
 func (l *lives) writeTo(t *rapid.T, homes []*home) {
 	off, n := drawRange(t, rapid.SampledFrom([]int{bs, bs, 512}).Draw(t, "unit"))
-	data, zero := pattern(rapid.Uint64().Draw(t, "seed"), int(n)), rapid.IntRange(0, 4).Draw(t, "zero") == 0
+	data, zero := blockdata.Mixed(rapid.Uint64().Draw(t, "seed"), int(n)), rapid.IntRange(0, 4).Draw(t, "zero") == 0
 	if zero {
 		clear(data)
 	}
@@ -339,8 +340,8 @@ func (l *lives) moveOn(t *rapid.T) {
 		}
 		m.layers, m.compared = m.layers[1:], false
 	case len(m.layers) > 0:
-		have, want := make([]uint32, modelBlocks), make([]uint32, modelBlocks)
-		if m.follows(t, m.from.s.Table(idA, l.peer(), 0, modelBlocks*bs, want, true)) || m.follows(t, m.to.s.Table(idA, l.peer(), 0, modelBlocks*bs, have, true)) {
+		have, want := make([]identity, modelBlocks), make([]identity, modelBlocks)
+		if m.follows(t, identify(m.from.s, l.peer(), want)) || m.follows(t, identify(m.to.s, l.peer(), have)) {
 			return
 		}
 		for b := range uint32(modelBlocks) {

@@ -145,3 +145,39 @@ func TestAHoleDoesNotPassForDataWithTheChecksumOfZeros(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOldBlockDoesNotPassForWhatATornRecordWrote(t *testing.T) {
+	s, m := internalStore(t, idA)
+	old, flushed, torn := blockdata.Colliding(1, bs), blockdata.Colliding(2, bs), blockdata.Colliding(3, bs)
+	must(t, write(s, idA, access, 0, flushed))
+	must(t, s.Flush(idA.File, 1))
+	record, l := s.journal.Head().Off, s.lookup(idA).top()
+	must(t, write(s, idA, access, 0, torn))
+	_, err := l.f.WriteAt(old, l.offset(0)) // neither write has reached the chunk file's disk blocks
+	must(t, err)
+	m.Restart(false)
+	flip(t, m, internalFile, 2*bs+int64(record)+1000) // behind the two headers, in the record's data
+	s = opened(t, m, "cs", internalOptions)
+	defer s.Close()
+	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
+	wantBytes(t, s, idA, access, 0, flushed)
+}
+
+// identity is what a rebuild compares of a block.
+type identity struct {
+	code   uint32
+	digest chunk.Digest
+}
+
+// identify reads the identities of a layer's first blocks with the calls that a rebuild makes.
+func identify(s *Store, a storeapi.Access, into []identity) error {
+	codes, digests := make([]uint32, len(into)), make([]chunk.Digest, len(into))
+	if err := s.Table(idA, a, 0, uint32(len(into))*bs, codes, true); err != nil {
+		return err
+	}
+	err := s.Digests(idA, a, 0, uint32(len(into))*bs, codes, digests, true)
+	for i := range into {
+		into[i] = identity{codes[i], digests[i]}
+	}
+	return err
+}

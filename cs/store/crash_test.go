@@ -13,6 +13,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 )
 
 // crashBlocks is how many blocks of each chunk the crash tests use. It is small, so that operations
@@ -131,7 +132,7 @@ func (c *chunkHistory) writing(first, n int) {
 func writeOp(id chunk.ID, rnd *rand.Rand, seed uint64, sync bool) crashOp {
 	first := rnd.IntN(crashBlocks)
 	n := 1 + rnd.IntN(crashBlocks-first)
-	data := pattern(seed*100+id.File+uint64(id.Index), n*bs)
+	data := blockdata.Mixed(seed*100+id.File+uint64(id.Index), n*bs)
 	batch := !sync && rnd.IntN(2) == 0
 	return crashOp{name: fmt.Sprintf("write %s %d+%d sync=%t batch=%t", id, first, n, sync, batch),
 		before: func(h *history) { h.chunks[id].writing(first, n) },
@@ -153,7 +154,7 @@ func writeOp(id chunk.ID, rnd *rand.Rand, seed uint64, sync bool) crashOp {
 
 func partOp(id chunk.ID, rnd *rand.Rand, seed uint64) crashOp {
 	block, at := rnd.IntN(crashBlocks), rnd.IntN(7)*512
-	data := pattern(seed*100+77, 512)
+	data := blockdata.Mixed(seed*100+77, 512)
 	var was []byte
 	return crashOp{name: fmt.Sprintf("write %s %d at %d", id, block, at),
 		before: func(h *history) {
@@ -401,7 +402,7 @@ func (h *history) checkChunk(t *testing.T, s *Store, id chunk.ID, r Replica, whe
 	if r.Unverified != Sound {
 		_, err := readAll(s, id, h.access(id), 0, bs)
 		wantErr(t, err, storeapi.ErrUnverified)
-		wantErr(t, write(s, id, h.access(id), 0, pattern(1, bs)), storeapi.ErrUnverified)
+		wantErr(t, write(s, id, h.access(id), 0, blockdata.Mixed(1, bs)), storeapi.ErrUnverified)
 		must(t, s.ClearUnverified(id, c.version, h.oldest(), false, nobody))
 	}
 	got, err := readAll(s, id, h.access(id), 0, crashBlocks*bs)
@@ -425,7 +426,7 @@ func (h *history) checkChunk(t *testing.T, s *Store, id chunk.ID, r Replica, whe
 	must(t, s.Merge(id, freely))
 	wantBytes(t, s, id, h.access(id), 0, got)
 	h.checkFrozen(t, s, id, when+", then merged")
-	must(t, write(s, id, h.access(id), 0, pattern(1, bs)))
+	must(t, write(s, id, h.access(id), 0, blockdata.Mixed(1, bs)))
 }
 
 func TestTheWorstCauseIsKept(t *testing.T) { bothWays(t, testTheWorstCauseIsKept) }
@@ -436,7 +437,7 @@ func testTheWorstCauseIsKept(t *testing.T) {
 		want          UnverifiedCause
 	}{{false, false, ProcessDied}, {false, true, MachineDied}, {true, false, MachineDied}, {true, true, MachineDied}} {
 		s, m := memStore(t, idA)
-		must(t, write(s, idA, access, 0, pattern(1, bs)))
+		must(t, write(s, idA, access, 0, blockdata.Mixed(1, bs)))
 		m.Restart(c.first)
 		opened(t, m, "cs", Options{})
 		m.Restart(c.second)

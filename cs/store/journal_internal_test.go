@@ -11,6 +11,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/journal"
+	"pstorage/itest/harness/blockdata"
 )
 
 var internalOptions = Options{InternalJournal: 1 << 20}
@@ -62,8 +63,8 @@ func TestAFlushSyncsTheInternalJournalAndWhatBypassedIt(t *testing.T) {
 		{"small writes again", bs, bs, 50 * bs, "journal"},
 		{"only large writes", largeWrite, largeWrite, 100 * bs, "00000000.00000001 " + fileB},
 	} {
-		must(t, write(s, idA, access, c.at, pattern(1, c.inA)))
-		must(t, write(s, idB, access, c.at, pattern(2, c.inB)))
+		must(t, write(s, idA, access, c.at, blockdata.Colliding(1, c.inA)))
+		must(t, write(s, idB, access, c.at, blockdata.Colliding(2, c.inB)))
 		if got := flushSyncs(t, s, m); got != c.wantSyncs {
 			t.Errorf("after %s, a flush syncs %q, want %q", c.what, got, c.wantSyncs)
 		}
@@ -73,10 +74,10 @@ func TestAFlushSyncsTheInternalJournalAndWhatBypassedIt(t *testing.T) {
 func TestAReplayDoesNotUndoAWriteThatBypassedTheJournal(t *testing.T) {
 	for _, power := range []bool{false, true} {
 		s, m := internalStore(t, idA)
-		must(t, write(s, idA, access, 3*bs, pattern(1, 2*bs)))
+		must(t, write(s, idA, access, 3*bs, blockdata.Colliding(1, 2*bs)))
 		must(t, s.Flush(7, 1))
 		before, _ := s.JournalStats()
-		must(t, write(s, idA, access, 0, pattern(2, largeWrite)))
+		must(t, write(s, idA, access, 0, blockdata.Colliding(2, largeWrite)))
 		if after, _ := s.JournalStats(); after.Used-before.Used > journal.RoomFor(2) {
 			t.Errorf("%d bytes were journaled for two blocks", after.Used-before.Used)
 		}
@@ -86,7 +87,7 @@ func TestAReplayDoesNotUndoAWriteThatBypassedTheJournal(t *testing.T) {
 		m.Restart(power)
 		s = opened(t, m, "cs", internalOptions)
 		must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
-		wantBytes(t, s, idA, access, 0, pattern(2, largeWrite))
+		wantBytes(t, s, idA, access, 0, blockdata.Colliding(2, largeWrite))
 		must(t, s.Close())
 	}
 }
@@ -116,41 +117,41 @@ func TestSmallWritesBypassTheJournalOnlyOnAFastDiskWithRareFlushes(t *testing.T)
 func TestAStoreGoesOnWhenItsInternalJournalFails(t *testing.T) {
 	for _, op := range []disktest.Op{disktest.OpWrite, disktest.OpSync} {
 		s, m := internalStore(t, idA, idB)
-		must(t, write(s, idA, access, 0, pattern(1, bs)))
+		must(t, write(s, idA, access, 0, blockdata.Colliding(1, bs)))
 		must(t, s.Flush(7, 1))
 		failing(m, op, internalName, disk.ErrIO)
-		must(t, write(s, idB, access, 0, pattern(2, bs)))
+		must(t, write(s, idB, access, 0, blockdata.Colliding(2, bs)))
 		must(t, s.Flush(7, 1))
 		if _, has := s.JournalStats(); has {
 			t.Errorf("the journal is in use after a failed %s", op)
 		}
-		must(t, write(s, idA, access, 0, pattern(3, bs))) // the journal has an older record of this block
+		must(t, write(s, idA, access, 0, blockdata.Colliding(3, bs))) // the journal has an older record of this block
 		must(t, s.Flush(7, 1))
 		s = cut(t, m, s, 1)
-		wantBytes(t, s, idA, access, 0, pattern(3, bs))
-		wantBytes(t, s, idB, access, 0, pattern(2, bs))
+		wantBytes(t, s, idA, access, 0, blockdata.Colliding(3, bs))
+		wantBytes(t, s, idB, access, 0, blockdata.Colliding(2, bs))
 	}
 }
 
 func TestAWriteThatFindsTheInternalJournalFailedSurvivesAKill(t *testing.T) {
 	s, m := internalStore(t, idA)
-	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(1, bs)))
 	must(t, s.Flush(7, 1))
 	failing(m, disktest.OpWrite, internalName, disk.ErrIO)
-	must(t, write(s, idA, access, 0, pattern(2, bs)))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(2, bs)))
 	m.Restart(false)
 	s = opened(t, m, "cs", internalOptions)
 	defer s.Close()
 	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
-	wantBytes(t, s, idA, access, 0, pattern(2, bs))
+	wantBytes(t, s, idA, access, 0, blockdata.Colliding(2, bs))
 }
 
 func TestDamageOfTheLastRecordsDoesNotBringOlderOnesBack(t *testing.T) {
 	s, m := internalStore(t, idA)
-	must(t, write(s, idA, access, 0, pattern(1, 4*bs)))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(1, 4*bs)))
 	must(t, s.Flush(7, 1))
 	last := s.journal.Head().Off
-	must(t, write(s, idA, access, bs, pattern(2, bs)))
+	must(t, write(s, idA, access, bs, blockdata.Colliding(2, bs)))
 	must(t, s.Zero(idA, access, 2*bs, bs, true))
 	m.Restart(false)
 	f, err := m.Open(internalFile)
@@ -160,23 +161,23 @@ func TestDamageOfTheLastRecordsDoesNotBringOlderOnesBack(t *testing.T) {
 	s = opened(t, m, "cs", internalOptions)
 	defer s.Close()
 	must(t, s.ClearUnverified(idA, 1, 0, false, nobody))
-	wantBytes(t, s, idA, access, 0, slices.Concat(pattern(1, bs), pattern(2, bs), make([]byte, bs), pattern(1, 4*bs)[3*bs:]))
+	wantBytes(t, s, idA, access, 0, slices.Concat(blockdata.Colliding(1, bs), blockdata.Colliding(2, bs), make([]byte, bs), blockdata.Colliding(1, 4*bs)[3*bs:]))
 }
 
 // That lets an administrator add a journal, and go back to a version without internal journals.
 func TestAClosedStoreDoesNotNeedItsInternalJournal(t *testing.T) {
 	s, m := internalStore(t, idA)
-	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(1, bs)))
 	must(t, s.Flush(7, 1))
 	must(t, s.Close())
 	if was, err := readState(m, "cs"); err != nil || was.journal != nil {
 		t.Fatalf("a closed store has the journal %+v: %v", was.journal, err)
 	}
 	s = opened(t, m, "cs", Options{})
-	must(t, write(s, idA, access, 0, pattern(2, bs)))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(2, bs)))
 	must(t, s.Close())
 	s = cut(t, m, opened(t, m, "cs", internalOptions), 1) // it reuses the file, with the old record
-	wantBytes(t, s, idA, access, 0, pattern(2, bs))
+	wantBytes(t, s, idA, access, 0, blockdata.Colliding(2, bs))
 	must(t, s.Close())
 	must(t, AddJournal(m, "cs", "ssd", journalSize))
 	if _, err := m.Open(internalFile); err == nil {
@@ -186,7 +187,7 @@ func TestAClosedStoreDoesNotNeedItsInternalJournal(t *testing.T) {
 
 func TestAMissingInternalJournalHasToBeGivenUpAfterACrash(t *testing.T) {
 	s, m := internalStore(t, idA)
-	must(t, write(s, idA, access, 0, pattern(1, bs)))
+	must(t, write(s, idA, access, 0, blockdata.Colliding(1, bs)))
 	must(t, s.Flush(7, 1))
 	m.Restart(true)
 	if info, err := Journal(m, "cs"); info != nil || err != nil {

@@ -8,6 +8,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/effort"
 )
 
@@ -48,7 +49,7 @@ func (c cutMerge) cut(t *testing.T, step int) bool {
 	prepared(t, s, idA)
 	top := access
 	top.Layer = 2
-	below, above := pattern(1, int(c.lower)*bs), pattern(2, int(c.upper)*bs)
+	below, above := blockdata.Colliding(1, int(c.lower)*bs), blockdata.Colliding(2, int(c.upper)*bs)
 	must(t, write(s, idA, access, 0, below))
 	must(t, s.Flush(7, 1))
 	if c.upper > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 )
 
 // mergePull is a rebuild of a replica while a layer of its file is merged, here and there.
@@ -85,7 +86,7 @@ func (p *mergePull) history() {
 // change writes or zeroes a few blocks in all of these.
 func (p *mergePull) change(a storeapi.Access, stores ...*Store) {
 	first, n := uint32(p.rnd.IntN(20)), uint32(1+p.rnd.IntN(8))
-	data, zero := pattern(p.rnd.Uint64(), int(n)*bs-512), p.rnd.IntN(4) == 0
+	data, zero := blockdata.Mixed(p.rnd.Uint64(), int(n)*bs-512), p.rnd.IntN(4) == 0
 	for _, s := range stores {
 		if zero {
 			must(p.t, s.Zero(idA, a, first*bs, n*bs, false))
@@ -149,13 +150,13 @@ func (p *mergePull) pullAll(listed []uint32) bool {
 
 // pull pulls one layer like a puller, while clients write.
 func (p *mergePull) pull(layer, below uint32) error {
-	have, want := make([]uint32, testBlocks), make([]uint32, testBlocks)
+	have, want := make([]identity, testBlocks), make([]identity, testBlocks)
 	peer := storeapi.Access{Version: 3, Layer: layer, Below: below, Peer: true}
-	if err := p.from.Table(idA, peer, 0, testBlocks*bs, want, true); err != nil {
+	if err := identify(p.from, peer, want); err != nil {
 		return err
 	}
 	p.sometimes()
-	if err := p.to.Table(idA, peer, 0, testBlocks*bs, have, true); err != nil {
+	if err := identify(p.to, peer, have); err != nil {
 		return err
 	}
 	for b := range uint32(testBlocks) {

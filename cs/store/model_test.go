@@ -11,6 +11,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 )
 
 // modelBlocks is how much of each chunk the model test uses.
@@ -104,7 +105,7 @@ func drawRange(t *rapid.T, unit int) (off, n uint32) {
 func (d *model) write(t *rapid.T) {
 	id, c, a := d.pick(t)
 	off, n := drawRange(t, rapid.SampledFrom([]int{bs, 512, 8}).Draw(t, "unit"))
-	data := pattern(rapid.Uint64().Draw(t, "seed"), int(n))
+	data := blockdata.Mixed(rapid.Uint64().Draw(t, "seed"), int(n))
 	must(t, d.s.Write(id, a, off, data, sumsOf(id, off, data), rapid.Bool().Draw(t, "sync")))
 	copy(c.change(d.layer, off, n), data)
 	c.open = true
@@ -113,7 +114,7 @@ func (d *model) write(t *rapid.T) {
 func (d *model) writeBatch(t *rapid.T) {
 	id, c, a := d.pick(t)
 	off, n := drawRange(t, bs)
-	batch, data := batchOf(id, off, pattern(rapid.Uint64().Draw(t, "seed"), int(n)), func(left int) int { return rapid.IntRange(1, left).Draw(t, "part") })
+	batch, data := batchOf(id, off, blockdata.Mixed(rapid.Uint64().Draw(t, "seed"), int(n)), func(left int) int { return rapid.IntRange(1, left).Draw(t, "part") })
 	a.Summed = rapid.Bool().Draw(t, "summed")
 	d.s.WriteBatch(id, a, batch)
 	for i := range batch {
@@ -138,7 +139,7 @@ func (d *model) copy(t *rapid.T) {
 	for i := range codes {
 		codes[i] = chunk.Zeros
 		if rapid.Bool().Draw(t, "data") {
-			block := pattern(rapid.Uint64().Draw(t, "seed"), bs)
+			block := blockdata.Mixed(rapid.Uint64().Draw(t, "seed"), bs)
 			codes[i] = chunk.BlockSum(id, off/bs+uint32(i), block)
 			data = append(data, block...)
 		}

@@ -11,6 +11,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 )
 
 // Clients write to the same chunks, each to its own blocks, beside flushes, marks as clean, bumps
@@ -57,7 +58,7 @@ func parallelWriter(t *testing.T, s *Store, ids []chunk.ID, w uint32) {
 		id := ids[rnd.IntN(len(ids))]
 		off := w * 4 * bs
 		a := storeapi.Access{Version: 1, Layer: 1, Peer: true} // fences do not concern a peer
-		data := pattern(uint64(i)<<8|uint64(w), 4*bs)
+		data := blockdata.Mixed(uint64(i)<<8|uint64(w), 4*bs)
 		if err := s.Write(id, a, off, data, sumsOf(id, off, data), i%16 == 0); err != nil {
 			t.Error(err)
 			return
@@ -83,7 +84,7 @@ func parallelControl(t *testing.T, s *Store, ids []chunk.ID) {
 		other := chunk.ID{File: 8, Index: uint32(i)}
 		p := preparation(other)
 		err = errors.Join(err, s.Flush(7, i+1), s.MarkClean(7, i+1, all), s.BumpVersions(7, i+1, all),
-			errors.Join(s.Prepare([]Preparation{p})...), write(s, other, access, 0, pattern(i, bs)), s.Remove([]chunk.ID{other}))
+			errors.Join(s.Prepare([]Preparation{p})...), write(s, other, access, 0, blockdata.Mixed(i, bs)), s.Remove([]chunk.ID{other}))
 		if err != nil {
 			t.Error(fmt.Errorf("round %d: %w", i, err))
 			return
@@ -104,7 +105,7 @@ func testCloseEndsWhatIsUnderWay(t *testing.T) {
 	for w := range uint32(4) {
 		wg.Go(func() {
 			for i := uint64(0); ; i++ {
-				data := pattern(i<<8|uint64(w), bs)
+				data := blockdata.Mixed(i<<8|uint64(w), bs)
 				err := write(s, idA, access, w*bs, data)
 				if errors.Is(err, storeapi.ErrClosed) {
 					return

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"pstorage/cs/storeapi"
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/effort"
 )
 
@@ -72,10 +73,10 @@ func (a *again) change() {
 	case kind < 2:
 		err = a.s.Zero(idA, a.at, uint32(from), uint32(to-from), false)
 	case kind == 2 && from%bs == 0:
-		data = pattern(a.rnd.Uint64(), to-from)
+		data = blockdata.Mixed(a.rnd.Uint64(), to-from)
 		err = a.s.WriteAtomic(idA, a.at, uint32(from), sumsOf(idA, uint32(from), data), data)
 	default:
-		data = pattern(a.rnd.Uint64(), to-from)
+		data = blockdata.Mixed(a.rnd.Uint64(), to-from)
 		err = write(a.s, idA, a.at, uint32(from), data)
 	}
 	for at := from; at < to; at += sector {

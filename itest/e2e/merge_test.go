@@ -5,11 +5,11 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
@@ -65,9 +65,7 @@ func TestDeletedSnapshotsGiveSpaceBack(t *testing.T) {
 	command(t, c, "create", "v", "-s", "32M", "--chunk-size", "4M")
 	client := connect(t, c.NBD("v"))
 	defer client.Close()
-	random := rand.NewChaCha8([32]byte{1})
-	data := make([]byte, 24*mib)
-	_, _ = random.Read(data)
+	data := blockdata.Colliding(0, 24*mib)
 	write := func(from, to int) {
 		for at := from; at < to; at += mib {
 			must(t, client.Write(data[at:at+mib], int64(at)))
@@ -79,7 +77,7 @@ func TestDeletedSnapshotsGiveSpaceBack(t *testing.T) {
 	for i := range 3 {
 		command(t, c, "snapshot", "create", "v", "--name", fmt.Sprint("s", i))
 		part := data[i*4*mib : (i+2)*4*mib]
-		_, _ = random.Read(part)
+		copy(part, blockdata.Colliding(uint64(i+1), len(part)))
 		write(i*4*mib, (i+2)*4*mib)
 	}
 	if more := diskUse(t, c) - before; more < 3*3*8*mib {

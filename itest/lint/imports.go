@@ -82,7 +82,7 @@ var allowed = map[string][]string{
 	module:                 {"cli"},
 	"itest/model":          nil,
 	"itest":                {"admin", "cli", "meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
-	"blockstore/blocktest": {"blockstore/block"},
+	"blockstore/blocktest": {"blockstore/block", "itest/harness/blockdata"},
 }
 
 // allMayUse lists what every part may import.

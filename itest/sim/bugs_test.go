@@ -45,6 +45,9 @@ var bugs = []planted{
 	{rules.R7bump, "nobody is bumped before the target pulls", unaware},             // no source serves it then (R2version): it never becomes whole
 	{rules.R7fresh, "a pull overwrites what the writer wrote", overtaken},
 	{rules.R7open, "a rebuilt replica is not in the activity log", unfinished},
+	{rules.R23merge, "a merge drops a block that has the checksum of the one below", mergedCollision},
+	{rules.R23resync, "a resync skips blocks that have the source's checksum", missedCollision},
+	{rules.R23reconcile, "a new holder compares only checksums", halfWrittenCollision},
 	{rules.R8, "a sync that failed is repeated and believed", failedSync},
 	{rules.R9, "a flush reaches nobody", flushed},
 	{rules.R9loss, "a flush succeeds whose writes are lost", unreported},

@@ -403,6 +403,10 @@ func (u *user) read(first, count int64) {
 
 func (u *user) write(r *rand.Rand, durable bool) {
 	first, count := place(r, u.dev.Size())
+	if !durable && r.IntN(8) == 0 {
+		u.putValue(recurringValues[r.IntN(len(recurringValues))], first, count)
+		return
+	}
 	u.put(first, count, durable)
 }
 
@@ -414,10 +418,10 @@ func (u *user) put(first, count int64, durable bool) {
 	}
 }
 
-// begin prepares the write of a new value.
-func (u *user) begin(first, count int64, durable bool) (*op, *block.Request) {
+// begin prepares the write of a value, by default a new one.
+func (u *user) begin(first, count int64, durable bool, value ...uint64) (*op, *block.Request) {
 	o := u.op(write, first, count)
-	o.durable = durable
+	o.durable, o.ids = durable, value
 	u.p.host.s.history.begin(o)
 	data := make([]byte, count*block.SectorSize)
 	fillSectors(data, o.ids[0], first)

@@ -1,10 +1,13 @@
 package sim
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/blockdata"
 )
 
 const (
@@ -14,38 +17,54 @@ const (
 )
 
 // Every word of a written sector has the sector's value, combined with its place. So torn and
-// misplaced sectors can be recognized. Value 0 means zeros.
+// misplaced sectors can be recognized. Value 0 means zeros. The sectors of three values in four end
+// with their own CRC32C, so most overwrites leave a block's checksum as it was.
 
-func word(id uint64, sector int64, i int) uint64 {
-	return id<<32 | uint64(sector)<<8&0xffffff00 | uint64(i)
+// recurringValues are written more than once, and have the same bytes in every place. Each other
+// value belongs to one write.
+var recurringValues = []uint64{0, 1<<16 + 1, 1<<16 + 2}
+
+func recurs(id uint64) bool { return slices.Contains(recurringValues, id) }
+
+// putValue writes one of recurringValues.
+func (u *user) putValue(id uint64, first, count int64) {
+	if o, req := u.begin(first, count, false, id); u.do(req) {
+		u.p.host.s.history.end(o)
+	}
 }
 
-func fillSectors(data []byte, id uint64, first int64) {
+func fillSector(data []byte, id uint64, sector int64) {
 	if id == 0 {
 		clear(data)
 		return
 	}
-	for at := 0; at < len(data); at += 8 {
-		binary.LittleEndian.PutUint64(data[at:], word(id, first+int64(at/block.SectorSize), at%block.SectorSize/8))
+	if recurs(id) {
+		sector = 0
+	}
+	for i := range block.SectorSize / 8 {
+		binary.LittleEndian.PutUint64(data[8*i:], id<<32|uint64(sector)<<8&0xffffff00|uint64(i))
+	}
+	if id%4 != 0 {
+		blockdata.Seal(data)
+	}
+}
+
+func fillSectors(data []byte, id uint64, first int64) {
+	for sector := range slices.Chunk(data, block.SectorSize) {
+		fillSector(sector, id, first)
+		first++
 	}
 }
 
 // readSectors returns the value of each sector.
 func readSectors(data []byte, first int64) ([]uint64, error) {
-	ids := make([]uint64, len(data)/block.SectorSize)
+	ids, want := make([]uint64, len(data)/block.SectorSize), make([]byte, block.SectorSize)
 	for n := range ids {
-		s := data[n*block.SectorSize:][:block.SectorSize]
-		id := binary.LittleEndian.Uint64(s) >> 32
-		for i := range block.SectorSize / 8 {
-			want := word(id, first+int64(n), i)
-			if id == 0 {
-				want = 0
-			}
-			if got := binary.LittleEndian.Uint64(s[8*i:]); got != want {
-				return nil, fmt.Errorf("sector %d is none that was ever written: word %d is %x, the first %x", first+int64(n), i, got, id)
-			}
+		got := data[n*block.SectorSize:][:block.SectorSize]
+		ids[n] = binary.LittleEndian.Uint64(got) >> 32
+		if fillSector(want, ids[n], first+int64(n)); !bytes.Equal(got, want) {
+			return nil, fmt.Errorf("sector %d has bytes that were never written there: %x...%x", first+int64(n), got[:16], got[len(got)-16:])
 		}
-		ids[n] = id
 	}
 	return ids, nil
 }

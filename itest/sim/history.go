@@ -276,7 +276,7 @@ func (h *history) narrow() {
 	}
 	begun := map[written]int64{}
 	for _, o := range h.ops {
-		if o.kind == write && len(o.ids) == 1 && o.ids[0] != 0 {
+		if o.kind == write && len(o.ids) == 1 && !recurs(o.ids[0]) {
 			begun[written{o.volume, o.ids[0]}] = o.call
 		}
 	}
@@ -326,7 +326,7 @@ func operations(s sector, ops []*op) (out []porcupine.Operation) {
 			id := o.id(s.number)
 			if o.ret == 0 {
 				p.Return = math.MaxInt64
-				if o.fenced != 0 && id != 0 { // zeros that were read need not be this write's
+				if o.fenced != 0 && !recurs(id) { // a recurring value that was read need not be this write's
 					p.Return = o.fenced
 				}
 				if !seen[id] || p.Return < p.Call {

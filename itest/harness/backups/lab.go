@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"pstorage/admin/views"
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/s3"
 	"pstorage/itest/harness/workload"
@@ -67,14 +68,9 @@ func writeBlocks(uri string, blocks []int, random *rand.Rand, buffer func(block 
 		return err
 	}
 	defer client.Close()
-	var seed [32]byte
-	for i := range seed {
-		seed[i] = byte(random.Uint32())
-	}
-	source := rand.NewChaCha8(seed)
 	for _, block := range blocks {
 		data := buffer(block)
-		_, _ = source.Read(data)
+		copy(data, blockdata.Colliding(random.Uint64(), len(data)))
 		if err := client.Write(data, int64(block)*mib); err != nil {
 			return err
 		}

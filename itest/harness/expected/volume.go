@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/nbd"
 )
 
@@ -81,11 +82,14 @@ func (v *Volume) Clone(seed uint64) *Volume {
 // cloned is more than the number of writes to one volume.
 const cloned = 1 << 24
 
-// fill writes the contents of a sector.
+// fill writes the contents of a sector. Most writes leave the checksum of a block as it was.
 func fill(sector []byte, index int64, write uint32) {
 	if write == zero {
 		clear(sector)
 		return
+	}
+	if write%8 == 7 { // content that repeats across sectors, and that they change back to
+		index, write = 0, 7
 	}
 	x := uint64(index)*0x9e3779b97f4a7c15 ^ uint64(write)
 	binary.LittleEndian.PutUint64(sector, uint64(index))
@@ -95,6 +99,9 @@ func fill(sector []byte, index int64, write uint32) {
 		x ^= x >> 7
 		x ^= x << 17
 		binary.LittleEndian.PutUint64(sector[i:], x)
+	}
+	if write%4 != 0 {
+		blockdata.Seal(sector)
 	}
 }
 

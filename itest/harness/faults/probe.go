@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/nbd"
 	"pstorage/meta/retry"
 )
@@ -114,7 +115,9 @@ func content(block int64, n uint64) []byte {
 	var unit [16]byte
 	binary.LittleEndian.PutUint64(unit[:], uint64(block))
 	binary.LittleEndian.PutUint64(unit[8:], n)
-	return bytes.Repeat(unit[:], probeBlock/len(unit))
+	data := bytes.Repeat(unit[:], probeBlock/len(unit))
+	blockdata.Collide(data)
+	return data
 }
 
 func (p *Probe) write(block int64) error {

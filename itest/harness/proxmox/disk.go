@@ -2,13 +2,13 @@ package proxmox
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
+
+	"pstorage/itest/harness/blockdata"
 )
 
 // diskSize is the size of an EFI disk, which is not a multiple of any chunk or block size.
@@ -17,11 +17,7 @@ const diskSize = 528 << 10
 // random returns data that differs with each call.
 func (s *site) random(size int) []byte {
 	s.seed++
-	var seed [32]byte
-	binary.LittleEndian.PutUint64(seed[:], s.seed)
-	data := make([]byte, size)
-	_, _ = rand.NewChaCha8(seed).Read(data) // it never fails
-	return data
+	return blockdata.Colliding(s.seed, size)
 }
 
 // alloc creates a disk with the next free name, and assigns its guest to the host.

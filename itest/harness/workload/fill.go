@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/nbd"
 )
 
@@ -44,6 +45,7 @@ func Fill(ctx context.Context, client *nbd.Client, bytes int64) error {
 			for i := 0; i < len(data); i += 8 {
 				binary.LittleEndian.PutUint64(data[i:], random.Uint64())
 			}
+			blockdata.Collide(data)
 			client.Submit(&nbd.Op{Command: nbd.CmdWrite, Offset: at, Length: fillSize, Data: data}, func(op *nbd.Op) { done <- op })
 			at, inFlight = at+fillSize, inFlight+1
 			continue
