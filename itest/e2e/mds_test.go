@@ -289,7 +289,7 @@ func recoverBehind(t *testing.T, late, first bool) {
 	command(t, c, "create", "v", "-s", "8M", "--chunk-size", "1M")
 	client := connect(t, c.NBD("v"))
 	data := bytes.Repeat([]byte("old"), 1<<20)
-	must(t, client.Write(data, 0))
+	must(t, errors.Join(client.Write(data, 0), client.Flush()))
 	client.Close()
 	for _, p := range []*cluster.Process{c.Targets, c.CS[0]} { // in this order: only the lost metadata changes say that this replica lacks something
 		_, err := p.Stop()
@@ -315,7 +315,7 @@ func recoverBehind(t *testing.T, late, first bool) {
 		c.Targets.Kill()
 		must(t, c.StartTargets(ctx))
 		client = connect(t, c.NBD("v"))
-		must(t, client.Write(data, 0))
+		must(t, errors.Join(client.Write(data, 0), client.Flush()))
 		client.Close()
 	}
 	c.Targets.Kill()

@@ -132,7 +132,8 @@ func TestRunbookAllCopiesLost(t *testing.T) {
 	for at := int64(0); at < 64*mib; at += mib { // so many chunks that each server has some
 		must(t, single.Write(bytes.Repeat([]byte{7}, 4096), at))
 	}
-	_ = single.Close()
+	must(t, errors.Join(single.Flush(), single.Close()))
+	awaitClosed(t, b.Cluster, "single")
 	id := b.id(0)
 	b.lose(0)
 	b.stat("failure")

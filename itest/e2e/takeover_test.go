@@ -30,6 +30,18 @@ func volumeOf(t *testing.T, c *cluster.Cluster, name string) views.Volume {
 	return views.Volume{}
 }
 
+// awaitClosed waits until the front end has released a volume, which it does some time after its
+// last client has disconnected. A fault before that would hit an open volume.
+func awaitClosed(t *testing.T, c *cluster.Cluster, name string) {
+	t.Helper()
+	eventually.Succeeds(t, time.Minute, func() error {
+		if v := volumeOf(t, c, name); !v.Clean || v.Holder != "" {
+			return fmt.Errorf("the volume is still open: %+v", v)
+		}
+		return nil
+	})
+}
+
 // A front end and a chunk server die and never come back, and no client opens the volume again. The
 // cluster still reconciles and rebuilds the replicas of its chunks, and a server with copies of it
 // can be emptied.
