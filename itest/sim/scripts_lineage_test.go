@@ -115,11 +115,6 @@ func randomSteps(steps int, faults bool) func(*stage) {
 	})
 }
 
-// fixedSeeds returns a single seed unless the environment asks for others, since each run is long.
-func fixedSeeds(t *testing.T) []uint64 {
-	return slices.DeleteFunc(seeds(t, 1), func(seed uint64) bool { return seed == fresh })
-}
-
 func playLineage(t *testing.T, seed uint64, script func(*stage)) Result {
 	t.Helper()
 	r, err := perform(t, seed, 0, script)
@@ -133,7 +128,7 @@ func playLineage(t *testing.T, seed uint64, script func(*stage)) Result {
 // TestAThousandRandomStepsKeepAllDataAndFreeAllSpace creates, writes, rolls back and deletes
 // volumes, snapshots and clones in random order.
 func TestAThousandRandomStepsKeepAllDataAndFreeAllSpace(t *testing.T) {
-	for _, seed := range fixedSeeds(t) {
+	for _, seed := range seeds(t, 1) {
 		r := playLineage(t, seed, randomSteps(1000, false))
 		for _, kind := range []string{"write", "snapshot", "roll back", "clone", "delete snapshot", "remove", "check", "copies"} {
 			if r.Done[kind] == 0 {
@@ -144,7 +139,7 @@ func TestAThousandRandomStepsKeepAllDataAndFreeAllSpace(t *testing.T) {
 }
 
 func TestLevelsAreMergedThroughFaults(t *testing.T) {
-	for _, seed := range fixedSeeds(t) {
+	for _, seed := range seeds(t, 1) {
 		playLineage(t, seed, func(s *stage) {
 			s.copyAt(64 << 10)
 			randomSteps(250, true)(s)

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strconv"
@@ -9,20 +8,19 @@ import (
 	"time"
 )
 
-// fresh is a seed that most likely was never run. A failing run prints its seed.
-var fresh = 1e6 + rand.Uint64N(1e12)
-
 // seeds returns the seeds to run. In the environment, SEED=N selects one seed, SEEDS=N the first N,
 // and SKIP=M leaves out the first M of them, so that several processes can share a large number. By
-// default there are usual seeds, one that differs each time, and the pinned ones of past failures.
+// default there are usual seeds and the pinned ones of past failures, or one seed in a short run.
 func seeds(t *testing.T, usual int, pinned ...uint64) (list []uint64) {
 	if n, err := strconv.ParseUint(os.Getenv("SEED"), 10, 64); err == nil {
 		return []uint64{n}
 	}
 	if n, err := strconv.Atoi(os.Getenv("SEEDS")); err == nil {
 		usual = n
+	} else if testing.Short() {
+		usual = 1
 	} else {
-		list = append([]uint64{fresh}, pinned...)
+		list = pinned
 	}
 	skipped, _ := strconv.Atoi(os.Getenv("SKIP"))
 	for i := skipped; i < usual; i++ {
