@@ -1,7 +1,7 @@
-# make run     Run a complete cluster in one process, with its data in ./.data (or DATA=DIR).
-# make quick   Run the linters and short unit tests, without root, apt or network access.
-# make test    Run the same tests as CI. This installs the required tools with apt.
-# make help    List all targets.
+# make run       Run a complete cluster in one process, with its data in ./.data (or DATA=DIR).
+# make test      Run the short tests. They need only Go, and no root.
+# make test-all  Run the same tests as CI. This installs the required tools with apt.
+# make help      List all targets.
 
 GO         ?= go
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
@@ -10,7 +10,6 @@ DATA       ?= .data
 SEEDS      ?= 20
 FUZZTIME   ?= 10s
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
-GOTESTSUM  ?= gotest.tools/gotestsum@v1.13.0
 NFPM       ?= v2.48.0
 PACKAGES   ?= bin
 PROGRAM    := bin/pstorage
@@ -19,17 +18,27 @@ export CGO_ENABLED ?= 0
 # With the same flags, the program, the tests and the linters share their compiled packages.
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 
-PRODUCT = $$($(GO) list ./... | grep -v /itest)
-# In Go 1.26, the race detector crashes when two processors fire timers of one synctest bubble at
-# once, since they share its context. With one processor it still sees unsynchronized accesses.
-RACE = -race -short -cpu 1 -parallel 4
+# A user without a home directory, such as nobody, gets Go's caches in this tree.
+ifeq ($(shell test -w "$$HOME" && echo writable),)
+export GOCACHE ?= $(CURDIR)/.cache/go-build
+export GOPATH ?= $(CURDIR)/.cache/go
+GOFLAGS += -modcacherw
+endif
+
+KEEP_GOING = $(findstring k,$(firstword -$(MAKEFLAGS)))
+RUN_TIER = PATH="$$PATH:/usr/sbin:/sbin:$(CURDIR)/.cache/seaweedfs/bin" $(GO) run ./itest/runner \
+	$(if $(KEEP_GOING),-keep-going) $(if $(STRICT),-strict) -packages '$(value ONLY)'
 
 LDFLAGS = -s -w -X main.version=$(VERSION)
 # The program installs its own files. One that is built for another processor cannot run here.
 INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)' .,$(PROGRAM)) install-files
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
-.PHONY: help build run quick test race fuzz sim sim-bugs model bench judge interop lint proto docs install uninstall packages image clean
+.PHONY: help build run proto docs install uninstall packages image clean
+.PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race
+.PHONY: race seeds fuzz sim sim-bugs model bench judge interop
+# Tests in real time must not share the machine with another tier.
+.NOTPARALLEL:
 
 help:
 	@sed -n '/^##/s/^## //p' Makefile
@@ -42,21 +51,32 @@ build:
 run: build
 	@$(PROGRAM) up --data $(DATA) $(ARGS)
 
-## quick      Run the linters and short unit tests, without root, apt or network access.
-quick:
-	@GOPROXY=file://$$($(GO) env GOMODCACHE)/cache/download GOSUMDB=off $(MAKE) -s .cache/staticcheck 2>/dev/null || \
-		echo "staticcheck is skipped: make lint downloads it"
-	@itest/run-lint $$(ls .cache/staticcheck 2>/dev/null) & lint=$$!; \
-		out=$$($(GO) test -short -vet=off -p 4 $(PRODUCT) 2>&1); unit=$$?; \
-		echo "$$out" | grep -v '^ok \|no test files'; wait $$lint && [ $$unit = 0 ] && echo "lint and unit tests passed"
+## test       Run the short tests, without root or other tools. ONLY=REGEXP selects packages.
+test quick:
+	@$(RUN_TIER) short
 
-## test       Run the linters, unit tests, race detector, simulator and end-to-end tests.
-test:
-	itest/run-tests '$(RACE)'
+## test-all   Run all tiers in sequence, as CI does. make -k continues after a failure.
+test-all: test test-deps lint test-unit test-sim test-e2e test-race
 
-## race       Run the short unit tests with the race detector (requires a C compiler).
+## test-deps  Install the tools that the other tiers need (uses apt and sudo).
+test-deps:
+	@itest/install-tools
+
+## test-unit  Run all unit tests at full size.
+## test-sim   Run the simulations, the models and the planted bugs, with fixed seeds.
+## test-e2e   Test real daemons with real clients, a browser and old releases (as root).
+## test-race  Test the data path, metadata and HA with the race detector (requires a C compiler).
+test-unit test-sim test-e2e test-race: test-%:
+	@$(RUN_TIER) $*
+
+## race       Test all packages of the product with the race detector.
 race:
-	CGO_ENABLED=1 $(GO) test $(RACE) $(PRODUCT)
+	@$(RUN_TIER) race-all
+
+## seeds      Run the property tests and simulations with a new random seed, or with SEED.
+seeds:
+	@seed=$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')) && echo "make seeds SEED=$$seed" && \
+		SEED=$$seed RAPID_SEED=$$seed $(RUN_TIER) unit sim
 
 ## fuzz       Run every fuzz target for FUZZTIME (10s).
 fuzz:
@@ -92,9 +112,6 @@ lint: .cache/staticcheck
 
 .cache/staticcheck:
 	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install $(STATICCHECK)
-
-.cache/gotestsum:
-	GOARCH= GOBIN="$(abspath $(@D))" $(GO) install $(GOTESTSUM)
 
 ## proto      Regenerate code from *.proto (requires protoc, protoc-gen-go, protoc-gen-go-grpc).
 proto:

@@ -28,9 +28,15 @@ func startCSI(t *testing.T, c *cluster.Cluster, name, token string, args ...stri
 	return host, driver
 }
 
+// The runner starts this test before all others, so that no compiler runs beside a cluster.
+func TestBuildCSISanity(t *testing.T) {
+	_, err := csi.BuildSanity(t.Context(), filepath.Dir(binary))
+	must(t, err)
+}
+
 func TestTheCSIControllerPassesCSISanity(t *testing.T) {
 	dir := t.TempDir()
-	program, err := csi.BuildSanity(t.Context(), dir)
+	program, err := csi.BuildSanity(t.Context(), filepath.Dir(binary))
 	must(t, err)
 	_, driver := startCSI(t, newCluster(t, cluster.Options{Servers: 1}), "node1", "")
 	eventually.Succeeds(t, time.Minute, func() error { // it is unknown until the chunk server has reported

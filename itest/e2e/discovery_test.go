@@ -12,7 +12,7 @@ import (
 	"pstorage/itest/harness/hosts"
 )
 
-// unpacked is where run-tests unpacks server programs that must not be started on this machine
+// unpacked is where test-deps unpacks server programs that must not be started on this machine
 // itself.
 const unpacked = "../../.cache/daemons/usr/sbin"
 

@@ -2,9 +2,9 @@ package lint
 
 import (
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -92,16 +92,30 @@ var (
 	mentionedPage = regexp.MustCompile(`(?:^|[^\w/.-])(?:\.\./)*(docs/[\w/-]+\.md)\b`)
 )
 
-// trackedFiles returns the files under version control that match the patterns, or all of them.
-func trackedFiles(t *testing.T, patterns ...string) []string {
-	list := exec.Command("git", append([]string{"ls-files"}, patterns...)...)
-	list.Dir = moduleDir
-	names, err := list.Output()
+// sourceFiles returns the files with one of the extensions, or all files. It omits build output and
+// hidden files, and also works in a tree without git.
+func sourceFiles(t *testing.T, extensions ...string) (names []string) {
+	err := fs.WalkDir(os.DirFS(moduleDir), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		ignored := notSource.MatchString(name)
+		if ignored && entry.IsDir() {
+			return fs.SkipDir
+		}
+		wanted := len(extensions) == 0 || slices.Contains(extensions, filepath.Ext(name))
+		if wanted && !ignored && entry.Type().IsRegular() {
+			names = append(names, name)
+		}
+		return nil
+	})
 	if err != nil || len(names) == 0 {
-		t.Fatalf("cannot list the tracked files: %v", err)
+		t.Fatalf("cannot list the source files: %v", err)
 	}
-	return strings.Split(strings.TrimSpace(string(names)), "\n")
+	return names
 }
+
+var notSource = regexp.MustCompile(`^(bin|pstorage|[.].+|.*[.](test|prof|state))$`)
 
 // relativeLinks returns the targets of a page's inline links and images, except for URLs.
 func relativeLinks(page string) (targets []string) {
@@ -129,7 +143,7 @@ func anchors(page string) map[string]bool {
 }
 
 func TestRelativeLinksResolve(t *testing.T) {
-	for _, name := range trackedFiles(t, "*.md") {
+	for _, name := range sourceFiles(t, ".md") {
 		page := filepath.Join(moduleDir, name)
 		for _, link := range relativeLinks(readPage(t, page)) {
 			file, anchor, _ := strings.Cut(link, "#")
@@ -147,7 +161,7 @@ func TestRelativeLinksResolve(t *testing.T) {
 }
 
 func TestMentionedPagesExist(t *testing.T) {
-	for _, name := range trackedFiles(t) {
+	for _, name := range sourceFiles(t) {
 		text := readPage(t, filepath.Join(moduleDir, name))
 		if !strings.Contains(text, "docs/") {
 			continue

@@ -123,7 +123,7 @@ type Package struct {
 
 // Packages returns the module's packages. dir is the module's folder.
 func Packages(dir string) ([]Package, error) {
-	list := exec.Command("go", "list", "-e", "-json=ImportPath,Imports,Deps,TestImports,XTestImports", "./...")
+	list := exec.Command("go", "list", "-buildvcs=false", "-tags=e2e", "-e", "-json=ImportPath,Imports,Deps,TestImports,XTestImports", "./...")
 	list.Dir = dir
 	text, err := list.Output()
 	if err != nil {

@@ -27,7 +27,7 @@ var (
 )
 
 func TestLinesAreWrapped(t *testing.T) {
-	for _, name := range trackedFiles(t, "*.go", "*.md") {
+	for _, name := range sourceFiles(t, ".go", ".md") {
 		if generated.MatchString(name) {
 			continue
 		}

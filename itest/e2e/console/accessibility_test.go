@@ -12,14 +12,14 @@ import (
 	"pstorage/itest/harness/ports"
 )
 
-// axePath is where itest/run-tests installs axe-core.
+// axePath is where make test-deps installs axe-core.
 const axePath = "../../../.cache/axe/axe.min.js"
 
 // auditPages runs axe-core on each kind of page in both themes. The browser is signed in by link.
 func auditPages(t *testing.T, s *site, b *browser.Browser, base string) {
 	axe, err := os.ReadFile(axePath)
 	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("axe-core is not installed; make test installs it with npm")
+		t.Skip("axe-core is not installed; make test-deps installs it with npm")
 	}
 	must(t, err)
 	audit := func(name string) {

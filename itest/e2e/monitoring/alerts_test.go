@@ -34,7 +34,7 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// program returns the path of a program of Prometheus, or skips the test. run-tests unpacks them,
+// program returns the path of a program of Prometheus, or skips the test. test-deps unpacks them,
 // since their package would start a server.
 func program(t *testing.T, name string) string {
 	t.Helper()

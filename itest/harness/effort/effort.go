@@ -1,8 +1,7 @@
 // Package effort scales tests down for short runs (go test -short).
 //
-// "make test" runs each unit test twice: at full size, and then short under the race detector,
-// which makes it many times as expensive. A data race shows in the first few seeds, so the
-// second run needs no more.
+// CI runs each unit test at full size. Short runs serve "make test", which must be quick, and the
+// race detector, which makes a test many times as expensive and finds a race in the first seeds.
 package effort
 
 import (
@@ -34,5 +33,14 @@ func Sequential(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("an exhaustive sequential test, which runs without -short")
+	}
+}
+
+// Slow skips a test that takes about a second or more in a short run. Unlike a Sequential test, it
+// still runs under the race detector.
+func Slow(t testing.TB) {
+	t.Helper()
+	if testing.Short() && !raceEnabled {
+		t.Skip("a slow test, which runs without -short")
 	}
 }

@@ -21,7 +21,7 @@ import (
 const wholeTimeout = 2 * time.Minute
 
 // ErrTool: a program that the workload needs is not installed.
-var ErrTool = errors.New("not installed (make test installs it)")
+var ErrTool = errors.New("not installed (make test-deps installs it)")
 
 // Need returns an error that names the missing programs.
 func Need(programs ...string) error {

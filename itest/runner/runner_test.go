@@ -1,0 +1,66 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestOutputIsCountedAndFailuresAreShown(t *testing.T) {
+	const (
+		pass = "^=== RUN   TestA\n    a_test.go:1: noise\n^--- PASS: TestA (0.00s)\n^=== NAME  \n"
+		fail = "^=== CONT  TestB\nwrong\n^--- FAIL: TestB (0.00s)\n"
+		skip = "^=== RUN   TestS\n    s_test.go:1: %s\n^--- SKIP: TestS (0.00s)\n"
+	)
+	exit := errors.New("exit status 1")
+	for name, c := range map[string]struct {
+		output string
+		exit   error
+		want   counts
+		shown  string
+	}{
+		"success":      {pass + "^PASS\n", nil, counts{1, 0, 0}, "ok   title"},
+		"interleaved":  {"^=== RUN   TestB\n^=== PAUSE TestB\n" + pass + fail, exit, counts{1, 1, 0}, "TestB\nwrong"},
+		"crash":        {pass + "^=== RUN   TestB\nnoise\npanic: test timed out\n", exit, counts{1, 1, 0}, "panic: test timed out"},
+		"failed exit":  {pass + "^PASS\nFound 1 data race(s)\n", exit, counts{1, 1, 0}, "data race"},
+		"no output":    {"", exit, counts{0, 1, 0}, "exit status 1"},
+		"missing tool": {fmt.Sprintf(skip, "fio is not installed"), nil, counts{0, 1, 0}, "fio is not installed"},
+		"host limit":   {fmt.Sprintf(skip, "mounting needs root:\n        details"), nil, counts{0, 0, 1}, "needs root: details"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := result{outcomes: parseOutput(strings.ReplaceAll(c.output, "^", "\x16"), c.exit)}
+			r.failAvoidableSkips()
+			if got := r.counts(); got != c.want {
+				t.Errorf("got %v, want %v", got, c.want)
+			}
+			var out strings.Builder
+			r.print(&out, "title", true)
+			if got := out.String(); !strings.Contains(got, c.shown) || strings.Contains(got, "noise") {
+				t.Errorf("printed %q, want %q and no noise", got, c.shown)
+			}
+		})
+	}
+}
+
+func TestNewPackagesRunInFullExactlyOnce(t *testing.T) {
+	for _, dir := range []string{"", "new", "itest/new", "itest/simple", "itest/sim/new", "itest/model/new", "itest/e2e/new"} {
+		var jobs []job
+		for _, s := range slices.Concat(tiers["unit"], tiers["sim"], tiers["e2e"]) {
+			jobs = append(jobs, s.jobs([]testPackage{{dir: dir, tests: []test{{name: "TestNew"}}}})...)
+		}
+		if len(jobs) != 1 {
+			t.Errorf("package %q has the jobs %v, want one", dir, jobs)
+		}
+	}
+}
+
+func TestPlantedTestsAreFoundByTheirBuildTag(t *testing.T) {
+	const source = "package p\nfunc TestMain(m *testing.M) {}\nfunc TestA(t *testing.T) {}\nfunc helper() {}\nfunc FuzzB(f *testing.F) {}\n"
+	for header, planted := range map[string]bool{"": false, "//go:build plantedbugs\n\n": true} {
+		if got, want := testsIn(header+source), []test{{"TestA", planted}, {"FuzzB", planted}}; !slices.Equal(got, want) {
+			t.Errorf("with the header %q: got %v, want %v", header, got, want)
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// jobTimeout only ends tests that hang.
+	jobTimeout = 30 * time.Minute
+	// maxJobs bounds the memory and the scratch space that a stage needs on a large machine.
+	maxJobs = 8
+)
+
+// A job is one run of a test program.
+type job struct {
+	testPackage
+	only string // the test to run; empty: all
+}
+
+func (j job) String() string { return strings.TrimSpace(j.dir + " " + j.only) }
+
+// jobs returns the work of a stage. Large packages come first, so that none runs alone at the end.
+func (s stage) jobs(packages []testPackage) (jobs []job) {
+	for _, p := range packages {
+		switch {
+		case !s.packages(p.dir):
+		case s.tests == nil:
+			jobs = append(jobs, job{testPackage: p})
+		default:
+			for _, t := range p.tests {
+				if s.tests(t) {
+					jobs = append(jobs, job{p, t.name})
+				}
+			}
+		}
+	}
+	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(len(b.tests), len(a.tests)) })
+	return jobs
+}
+
+func (r *runner) runStage(ctx context.Context, s stage) error {
+	start := time.Now()
+	packages, err := s.build.list(ctx)
+	jobs := slices.DeleteFunc(s.jobs(packages), func(j job) bool { return !r.packages.MatchString(j.dir) })
+	if err != nil || len(jobs) == 0 {
+		return err
+	}
+	fmt.Printf("== %s: compiling\n", s.name)
+	env, err := s.prepare(ctx, jobs)
+	if err != nil {
+		return err
+	}
+	scratch, err := newScratch(s.short)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	fmt.Printf("== %s: compiled in %v, testing in %s\n", s.name, since(start), scratch)
+	total, err := r.runJobs(ctx, s, jobs, append(env, "TMPDIR="+scratch, "GOTMPDIR="))
+	fmt.Printf("== %s: %v in %v\n", s.name, total, since(start))
+	r.total.add(total)
+	return err
+}
+
+func (s stage) logDir() string { return filepath.Join(cacheDir, "logs", s.name) }
+
+// prepare compiles what the jobs need and deletes their old logs. It returns their environment.
+func (s stage) prepare(ctx context.Context, jobs []job) ([]string, error) {
+	if err := errors.Join(os.RemoveAll(s.logDir()), os.MkdirAll(s.logDir(), 0o755), s.build.compile(ctx, jobs)); err != nil {
+		return nil, err
+	}
+	// Property tests get a fixed seed, and the race detector does not sleep for a second at exit.
+	env := append([]string{"RAPID_SEED=1", "GORACE=atexit_sleep_ms=0"}, os.Environ()...)
+	if !s.daemons {
+		return slices.Concat(lazyCollector, env), nil
+	}
+	program, err := s.build.compileProduct(ctx)
+	return append(env, "PSTORAGE_TEST_PROGRAM="+program), err
+}
+
+// runJobs runs one job per processor at a time, and prints each result.
+func (r *runner) runJobs(ctx context.Context, s stage, jobs []job, env []string) (total counts, _ error) {
+	var (
+		group  errgroup.Group
+		mu     sync.Mutex
+		done   int
+		failed []string
+	)
+	group.SetLimit(min(runtime.GOMAXPROCS(0), maxJobs))
+	for _, j := range jobs {
+		group.Go(func() error {
+			result, err := s.runJob(ctx, j, env)
+			if err != nil {
+				return err
+			}
+			if r.strict && !s.short {
+				result.failAvoidableSkips()
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			done++
+			result.print(os.Stdout, fmt.Sprintf("%3d/%d  %v", done, len(jobs), j), !s.short)
+			total.add(result.counts())
+			if result.counts().failed > 0 {
+				failed = append(failed, j.String())
+			}
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil || len(failed) == 0 {
+		return total, err
+	}
+	return total, fmt.Errorf("tests failed in %s; the logs are in %s", strings.Join(failed, ", "), s.logDir())
+}
+
+// runJob returns an error only if it cannot tell how the tests ended.
+func (s stage) runJob(ctx context.Context, j job, env []string) (result, error) {
+	log, err := os.Create(filepath.Join(s.logDir(), strings.NewReplacer("/", "-", " ", "-").Replace(j.String())+".log"))
+	if err != nil {
+		return result{}, err
+	}
+	defer log.Close()
+	args := []string{"-test.v=test2json", "-test.paniconexit0", "-test.count=1", fmt.Sprint("-test.timeout=", jobTimeout), fmt.Sprint("-test.short=", s.short)}
+	if j.only != "" {
+		args = append(args, "-test.run=^"+j.only+"$")
+	}
+	command := exec.CommandContext(ctx, j.program, append(args, s.flags...)...)
+	// Unlike a pipe, a file does not make us wait for processes that a crashed test leaves behind.
+	command.Dir, command.Env, command.Stdout, command.Stderr = j.dir, env, log, log
+	start := time.Now()
+	exit := command.Run()
+	output, err := os.ReadFile(log.Name())
+	return result{parseOutput(string(output), exit), since(start)}, cmp.Or(ctx.Err(), err)
+}

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"slices"
+	"strings"
+)
+
+// A stage is a set of tests that may share the machine.
+type stage struct {
+	name     string
+	packages func(dir string) bool
+	// tests selects tests, each of which gets its own process. If it is nil, each package has one.
+	tests func(test) bool
+	build build
+	flags []string // for the test programs
+	// short stages pass -test.short, and keep their files in memory if possible.
+	short bool
+	// daemons is set if the tests start the pstorage binary.
+	daemons bool
+}
+
+var (
+	// With two processors, a simulation spends a third of its time waking threads.
+	oneProcessor = []string{"-test.cpu=1"}
+	// In Go 1.26, the race detector crashes when two processors fire timers of one synctest bubble at
+	// once. With one processor it still sees unsynchronized accesses.
+	raceFlags = []string{"-test.cpu=1", "-test.parallel=4"}
+)
+
+var tiers = map[string][]stage{
+	"short": {
+		{name: "short-unit", packages: isUnit, short: true},
+		{name: "short-sim", packages: under("itest/sim"), tests: everyTest, flags: oneProcessor, short: true},
+		{name: "smoke", packages: under("itest/smoke"), short: true, daemons: true},
+	},
+	"unit": {{name: "unit", packages: isUnit}},
+	"sim": {
+		{name: "sim", packages: isSimulation, tests: everyTest, flags: oneProcessor},
+		{name: "planted-bugs", packages: not(under("itest/model")), tests: plantsBugs, build: plantedBuild, flags: oneProcessor},
+	},
+	"e2e": {
+		{name: "e2e-programs", packages: isEndToEnd, tests: buildsProgram, daemons: true},
+		{name: "e2e", packages: isEndToEnd, flags: []string{"-test.parallel=3"}, daemons: true},
+	},
+	"race":     {{name: "race", packages: under("blockstore", "cs", "ha", "internal", "meta", "target"), build: raceBuild, flags: raceFlags, short: true}},
+	"race-all": {{name: "race-all", packages: not(under("itest")), build: raceBuild, flags: raceFlags, short: true}},
+}
+
+var (
+	isSimulation = under("itest/sim", "itest/model")
+	isEndToEnd   = under("itest/e2e", "itest/harness", "itest/smoke")
+)
+
+// isUnit takes all remaining packages, so that a new one cannot be left out.
+func isUnit(dir string) bool { return !isSimulation(dir) && !isEndToEnd(dir) }
+
+func everyTest(test) bool { return true }
+
+// plantsBugs also selects the untagged tests that check more in a build with planted bugs.
+func plantsBugs(t test) bool {
+	return t.planted || t.name == "TestEachRuleIsNeeded" || t.name == "TestEachRuleHasAName"
+}
+
+// buildsProgram selects the tests that compile what other tests run, such as old releases.
+func buildsProgram(t test) bool { return strings.HasPrefix(t.name, "TestBuild") }
+
+func under(roots ...string) func(string) bool {
+	return func(dir string) bool {
+		return slices.ContainsFunc(roots, func(root string) bool { return strings.HasPrefix(dir+"/", root+"/") })
+	}
+}
+
+func not(selects func(string) bool) func(string) bool {
+	return func(dir string) bool { return !selects(dir) }
+}
