@@ -4,7 +4,8 @@
 # make help      List all targets.
 
 GO         ?= go
-VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+RELEASE    := $(shell sed -n 's/^const Release = "\(.*\)"/\1/p' cli/cmdutil/version.go)
+VERSION    ?= $(RELEASE)$(addprefix +,$(shell git describe --always --dirty --abbrev=8 --exclude='*' 2>/dev/null))
 PREFIX     ?= /usr/local
 DATA       ?= .data
 SEEDS      ?= 20

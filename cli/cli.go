@@ -50,7 +50,7 @@ func Main(linked string) int {
 	return Run(context.Background(), env, Arguments(os.Args))
 }
 
-// recordedVersion returns the abbreviated commit that the program was built from, or nothing.
+// recordedVersion returns the release with the commit that the program was built from, or nothing.
 func recordedVersion() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
@@ -58,7 +58,7 @@ func recordedVersion() string {
 	}
 	for _, setting := range info.Settings {
 		if setting.Key == "vcs.revision" {
-			return setting.Value[:min(8, len(setting.Value))]
+			return cmdutil.Release + "+" + setting.Value[:min(8, len(setting.Value))]
 		}
 	}
 	return ""

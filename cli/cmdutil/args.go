@@ -13,9 +13,6 @@ import (
 	"pstorage/target/fuse"
 )
 
-// Version is what the program calls itself. Main sets it.
-var Version = "dev"
-
 // WithPort adds a default port to HOST.
 func WithPort(address string, port int) (string, error) {
 	if _, _, err := net.SplitHostPort(address); err == nil {

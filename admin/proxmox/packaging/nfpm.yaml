@@ -14,7 +14,7 @@ description: |-
   The plugin stores the disks of Proxmox VE virtual machines and containers as
   volumes in a pstorage cluster.
 depends:
-  - pstorage (>= ${PACKAGE_VERSION})
+  - pstorage (>= ${PACKAGE_EPOCH}:${PACKAGE_VERSION})
   - libpve-storage-perl (>= 8)
   - libjson-perl
   - lvm2
