@@ -14,8 +14,11 @@ import (
 	"testing"
 )
 
-// library lists the packages for other programs.
-var library = []string{"backup", "backup/stream", "blockstore", "blockstore/block", "meta/client"}
+// The packages that docs/reference/library.md promises to other programs.
+var (
+	dataLibrary = []string{"backup", "backup/stream", "blockstore", "blockstore/block", "meta/client"}
+	library     = slices.Concat(dataLibrary, []string{"admin", "admin/attr", "admin/views", "meta/metapb"})
+)
 
 // internal is a part of the type of a field that other programs leave nil, as it is for the
 // server's own goroutines.
@@ -23,9 +26,9 @@ const internal = ".Team *"
 
 // Programs that use these packages of the release still compile.
 func TestExportedNamesOfTheReleaseAreThere(t *testing.T) {
-	has := exportedIn(t, repository)
+	has := exportedIn(t, repository, library)
 	eachRelease(t, func(t *testing.T, r *release) {
-		for _, name := range golden(t, r.testdata("library.txt"), func() []string { return exportedIn(t, r.librarySource(t)) }) {
+		for _, name := range golden(t, r.testdata("library.txt"), func() []string { return r.exportedNames(t) }) {
 			if !slices.Contains(has, name) && !strings.Contains(name, internal) {
 				t.Errorf("%s is not there any more", name)
 			}
@@ -33,21 +36,25 @@ func TestExportedNamesOfTheReleaseAreThere(t *testing.T) {
 	})
 }
 
-// librarySource unpacks the release's library packages, and returns their directory.
-func (r *release) librarySource(t *testing.T) string {
+// exportedNames lists the names in the packages that the release promised.
+func (r *release) exportedNames(t *testing.T) []string {
+	packages := library
+	if r == first || r == second {
+		packages = dataLibrary
+	}
 	dir := t.TempDir()
-	script := "git -C ../../.. archive " + r.commit + " " + strings.Join(library, " ") + " | tar -x -C " + dir
+	script := "git -C ../../.. archive " + r.commit + " " + strings.Join(packages, " ") + " | tar -x -C " + dir
 	if out, err := exec.Command("sh", "-c", script).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	return dir
+	return exportedIn(t, dir, packages)
 }
 
-// exportedIn lists the exported names of the library's packages below a folder. Functions, methods
+// exportedIn lists the exported names of the packages below a directory. Functions, methods
 // and struct fields have their types, too.
-func exportedIn(t *testing.T, dir string) (names []string) {
+func exportedIn(t *testing.T, dir string, packages []string) (names []string) {
 	t.Helper()
-	for _, pkg := range library {
+	for _, pkg := range packages {
 		files, err := filepath.Glob(filepath.Join(dir, pkg, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: no files: %v", pkg, err)
