@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/rules"
 )
 
@@ -112,6 +113,7 @@ func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 
 // TestScriptsFindNothingWithAllRules runs each script with all rules in force.
 func TestScriptsFindNothingWithAllRules(t *testing.T) {
+	effort.Slow(t)
 	scripts := map[string]func(*stage){}
 	for _, b := range bugs {
 		scripts[b.rule.String()] = b.script
@@ -144,6 +146,7 @@ func playWithoutFindings(t *testing.T, seed uint64, script func(*stage)) {
 
 // perform runs a script, perhaps with a rule left out. err says which step did not come about.
 func perform(t *testing.T, seed uint64, left rules.Set, script func(*stage)) (r Result, err error) {
+	effort.Slow(t)
 	r = Run(t, Options{Seed: seed, LeftOut: left, Brief: true, Script: directed(script, &err)})
 	return r, err
 }

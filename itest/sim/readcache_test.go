@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"pstorage/cs/disk/disktest"
+	"pstorage/itest/harness/effort"
 )
 
 // TestCachesNeverShowAnOldBlock has hosts with read caches take volumes from each other and write
 // them, while processes, machines and networks fail, and volumes are cloned and switched.
 func TestCachesNeverShowAnOldBlock(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(ServerFaults, PowerFaults, NetworkFaults, MetaFaults, ClientFaults, ClientFaults)
 	for name, o := range map[string]Options{
 		"without faults": {},

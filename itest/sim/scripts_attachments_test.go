@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/target/forward"
 )
 
 // A guest migrates from host to host, in order or after its host was fenced.
 func TestMigratingGuestsHoldThroughFaults(t *testing.T) {
+	effort.Slow(t)
 	done := map[string]int{}
 	for _, faults := range [][]Fault{nil, slices.Concat(NetworkFaults, MetaFaults, ClientFaults), slices.Concat(Faults, FullFaults)} {
 		for _, seed := range seeds(t, 2) {

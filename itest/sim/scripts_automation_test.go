@@ -111,10 +111,7 @@ func TestRetriedSnapshotsAndClonesAreCreatedOnce(t *testing.T) {
 }
 
 func TestRetriedCreationsCreateEachVolumeOnce(t *testing.T) {
-	count := 1000
-	if testing.Short() {
-		count = 150
-	}
+	const count = 1000
 	playLineage(t, 1, withAPIs(func(l *lineage, apis []*admin.Client) {
 		ctx, c := context.Background(), apis[0]
 		_, err := c.CreateDirectory(ctx, "many", nil)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -202,6 +203,7 @@ func lostWithPower(s *stage, a, _ *mount, id files.ID) {
 }
 
 func TestMountsInScriptedSituations(t *testing.T) {
+	effort.Slow(t)
 	for _, length := range []int{smallLength, volumeLength} {
 		for name, script := range map[string]func(*stage, *mount, *mount, files.ID){
 			"lost append": lostAppend, "unsynced append": unsyncedAppend, "second writer": secondWriter,

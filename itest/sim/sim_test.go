@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"pstorage/itest/harness/effort"
 )
 
 // seeds returns the seeds to run. In the environment, SEED=N selects one seed, SEEDS=N the first N,
@@ -42,6 +44,7 @@ func report(t *testing.T, seed uint64, r Result) {
 }
 
 func TestWithoutFaultsNothingIsLost(t *testing.T) {
+	effort.Slow(t)
 	reads, writes, runs := 0, 0, seeds(t, 3)
 	for _, seed := range runs {
 		r := Run(t, Options{Seed: seed, Snapshots: true})
@@ -68,6 +71,7 @@ func TestEveryPromiseHoldsThroughFaults(t *testing.T) {
 }
 
 func TestSnapshotsHoldThroughFaults(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(ServerFaults, PowerFaults, NetworkFaults, MetaFaults, ClientFaults)
 	for _, seed := range seeds(t, 4) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults, Snapshots: true}))
@@ -76,6 +80,7 @@ func TestSnapshotsHoldThroughFaults(t *testing.T) {
 
 // Writes wait for space while snapshots are taken, and clients and servers come and go.
 func TestEveryPromiseHoldsWhileDisksAreFull(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(FullFaults, FullFaults, ServerFaults, ClientFaults)
 	for _, seed := range seeds(t, 3) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults, Snapshots: true}))
@@ -111,6 +116,7 @@ func TestTreesOfVolumesEqualTheirModel(t *testing.T) {
 // TestTreesOfVolumesHoldThroughFaults does the same with faults. Most seeds have fewer faults than
 // other runs, so that more of the operations come about.
 func TestTreesOfVolumesHoldThroughFaults(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(ServerFaults, PowerFaults, NetworkFaults, MetaFaults, ClientFaults)
 	for _, seed := range seeds(t, 2) {
 		o := Options{Seed: seed, Operations: 200, Faults: faults, Journals: seed%2 == 0}
@@ -126,6 +132,7 @@ func TestTreesOfVolumesHoldThroughFaults(t *testing.T) {
 // TestEveryPromiseHoldsWhileServersAreReplaced releases chunk servers, changes journals, removes
 // metadata servers, and recovers the cluster from the last one.
 func TestEveryPromiseHoldsWhileServersAreReplaced(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(FleetFaults, LostMetaFaults, JournalFaults, ServerFaults, PowerFaults, NetworkFaults, ClientFaults)
 	for _, seed := range seeds(t, 2) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults, Snapshots: true, Clones: true, Journals: true}))
@@ -135,6 +142,7 @@ func TestEveryPromiseHoldsWhileServersAreReplaced(t *testing.T) {
 // TestChunkServersKnowWhatRecoveredMetadataLack recovers the cluster from a metadata server that
 // was behind (R13).
 func TestChunkServersKnowWhatRecoveredMetadataLack(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(BehindFaults, BehindFaults, ServerFaults, NetworkFaults, ClientFaults)
 	for _, seed := range seeds(t, 3) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults}))
@@ -144,6 +152,7 @@ func TestChunkServersKnowWhatRecoveredMetadataLack(t *testing.T) {
 // TestMetadataServersThatForgetWaitForOthers restores a metadata server from an older copy, time
 // and again (R14).
 func TestMetadataServersThatForgetWaitForOthers(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(ForgetFaults, ForgetFaults, ServerFaults, NetworkFaults, ClientFaults)
 	const hiddenDeath = 191740545294 // a partition hides the leader's death from the chunk servers
 	for _, seed := range seeds(t, 3, hiddenDeath) {
@@ -154,6 +163,7 @@ func TestMetadataServersThatForgetWaitForOthers(t *testing.T) {
 // TestWhatClientsLeaveIsTakenOver lets no client come back: recovery has to reconcile the replicas,
 // and rebuild missing ones (R7).
 func TestWhatClientsLeaveIsTakenOver(t *testing.T) {
+	effort.Slow(t)
 	faults := slices.Concat(ServerFaults, PowerFaults, NetworkFaults, MetaFaults, ClientFaults) // no disk faults, as no client would read damaged blocks
 	for _, seed := range seeds(t, 4) {
 		report(t, seed, Run(t, Options{Seed: seed, Faults: faults, Time: 30 * time.Second, Abandoned: true}))
@@ -161,6 +171,7 @@ func TestWhatClientsLeaveIsTakenOver(t *testing.T) {
 }
 
 func TestEveryPromiseHoldsThroughFaultsOfOneKind(t *testing.T) {
+	effort.Slow(t)
 	for name, faults := range map[string][]Fault{"servers": ServerFaults, "power": PowerFaults, "network": NetworkFaults, "disks": DiskFaults,
 		"metadata": MetaFaults, "clients": ClientFaults} {
 		t.Run(name, func(t *testing.T) {
