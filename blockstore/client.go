@@ -62,7 +62,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, meta: cfg.Meta, log: cfg.Logger, clock: clock.New(), cluster: cfg.ClusterID,
 		links: map[uint32]*link{}, known: map[uint32]*metapb.Server{}, volumes: map[*Volume]struct{}{},
 		renewNow: make(chan struct{}, 1),
-		orders:   map[volumeOrder]bool{}, parents: parents{opening: newChanMutex(), open: map[[16]byte]*sharedSnapshot{}}}
+		orders:   map[volumeOrder]bool{}, parents: parents{open: map[[16]byte]*sharedSnapshot{}}}
 	c.guard = newGuard(&c.cfg)
 	c.me = &metapb.Client{Id: cfg.Identity.ID[:], Incarnation: cfg.Identity.Incarnation, Host: cfg.Host, HostId: cfg.HostID}
 	c.node.init(c)

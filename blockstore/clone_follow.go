@@ -38,12 +38,10 @@ func (u *parent) with(ctx context.Context, use func(*Snapshot) error) error {
 // follow opens the parent that the file has now, unless that is still old, or another goroutine has
 // replaced old already.
 func (u *parent) follow(ctx context.Context, old *Snapshot) error {
-	select {
-	case u.following <- struct{}{}:
-		defer u.following.Unlock()
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := u.following.LockContext(ctx); err != nil {
+		return err
 	}
+	defer u.following.Unlock()
 	if u.snapshot() != old || u.hasLeft() {
 		return nil
 	}

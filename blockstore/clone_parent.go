@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/chanmutex"
 	"pstorage/meta/metapb"
 )
 
@@ -30,13 +31,13 @@ type parent struct {
 	size  int64
 	child uint64 // the clone's file
 
-	following chanMutex  // held while the snapshot is replaced
-	mu        sync.Mutex // for left, and for changes of s
+	following chanmutex.Mutex // held while the snapshot is replaced
+	mu        sync.Mutex      // for left, and for changes of s
 	left      bool
 }
 
 func newParent(child uint64, s *Snapshot, size int64) *parent {
-	u := &parent{size: min(size, s.size), child: child, following: newChanMutex()}
+	u := &parent{size: min(size, s.size), child: child}
 	u.s.Store(s)
 	return u
 }
@@ -46,7 +47,7 @@ func (u *parent) snapshot() *Snapshot { return u.s.Load() }
 // parents are the open snapshots that this client's clones read from. Each is opened once and
 // shared.
 type parents struct {
-	opening chanMutex // held while parents are opened, from the first to the last
+	opening chanmutex.Mutex // held while parents are opened, from the first to the last
 	mu      sync.Mutex
 	open    map[[16]byte]*sharedSnapshot
 }
@@ -85,12 +86,10 @@ func (c *Client) openDescribedParent(ctx context.Context, file *metapb.FileInfo,
 		return nil, fmt.Errorf("the metadata servers returned an invalid description of the parent: %v", over)
 	}
 	if depth == 0 {
-		select {
-		case c.parents.opening <- struct{}{}:
-			defer c.parents.opening.Unlock()
-		case <-ctx.Done():
-			return nil, ctx.Err()
+		if err := c.parents.opening.LockContext(ctx); err != nil {
+			return nil, err
 		}
+		defer c.parents.opening.Unlock()
 	}
 	p := c.use([16]byte(over.Snapshot))
 	if p == nil {

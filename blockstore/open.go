@@ -95,8 +95,7 @@ func (c *Client) newVolume(rep *metapb.OpenReply, opt OpenOptions) (*Volume, err
 	v.requests.New = func() any { return &request{v: v} }
 	v.fragments.New = func() any { return new(fragment) }
 	v.layer.Store(info.Layers[len(info.Layers)-1])
-	v.gate.progress, v.gate.layerMu = make(chan struct{}, 1), newChanMutex()
-	v.closing = newChanMutex()
+	v.gate.progress = make(chan struct{}, 1)
 	v.flusher.v, v.flusher.since = v, c.ends.Load()
 	v.flatten.v, v.flatten.wanted = v, info.Flattening
 	v.alloc.v, v.alloc.wake = v, make(chan struct{}, 1)

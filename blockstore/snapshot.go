@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/chanmutex"
 	"pstorage/meta/metapb"
 )
 
@@ -54,7 +55,7 @@ type Snapshot struct {
 	chunks  map[uint32]*snapshotChunk
 	known   map[uint32]*volumeServer
 
-	mapMu chanMutex // held while a map is asked for
+	mapMu chanmutex.Mutex // held while a map is asked for
 }
 
 // snapshotChunk says where a chunk's replicas are. A change replaces it as a whole.
@@ -105,7 +106,7 @@ func (c *Client) describedSnapshot(name string, f *metapb.FileInfo, of *metapb.S
 		return nil, fmt.Errorf("open %s: the metadata servers returned an invalid description: %v of %v", name, of, f)
 	}
 	s := &Snapshot{c: c, name: name, path: f.Path, id: of.Id, file: f.Id, layer: of.Layer, size: wholeSectors(int64(of.Size)), length: int64(of.Size),
-		shift: shiftOf(chunk), chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}, mapMu: newChanMutex()}
+		shift: shiftOf(chunk), chunks: map[uint32]*snapshotChunk{}, known: map[uint32]*volumeServer{}}
 	s.idle = sync.NewCond(&s.mu)
 	return s, nil
 }

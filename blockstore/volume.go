@@ -11,6 +11,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/cache"
 	"pstorage/cs/wire"
+	"pstorage/internal/chanmutex"
 	"pstorage/meta/activity"
 	"pstorage/meta/retry"
 )
@@ -76,8 +77,8 @@ type Volume struct {
 
 	unreconciled atomic.Pointer[[]uint32] // chunks that were not reconciled (R5) after the last round; nil: none, or not known yet
 
-	reconciled atomic.Bool // all chunks are (R5), and the metadata servers know; set by the repair goroutine
-	closing    chanMutex   // held by Close: a second call waits for the first
+	reconciled atomic.Bool     // all chunks are (R5), and the metadata servers know; set by the repair goroutine
+	closing    chanmutex.Mutex // held by Close: a second call waits for the first
 	ended      bool
 	closeErr   error
 	ctx        context.Context

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/chanmutex"
 	"pstorage/meta/retry"
 )
 
@@ -19,7 +20,7 @@ type writeGate struct {
 	holds   int   // snapshots that keep it shut
 	since   int64 // when it was shut, on the client's clock
 	waiting []*block.Request
-	layerMu chanMutex // held to change the layer, and to reconcile replicas, which writes to it
+	layerMu chanmutex.Mutex // held to change the layer, and to reconcile replicas, which writes to it
 }
 
 const shutBit = int64(1) << 62

@@ -7,6 +7,7 @@ import (
 
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
+	"pstorage/internal/chanmutex"
 	"pstorage/meta/rules"
 )
 
@@ -38,8 +39,8 @@ type replica struct {
 	id   chunk.ID
 	file *file
 
-	ctl chanMutex    // held while the durable state changes, also during the transaction
-	mu  sync.RWMutex // shared: reads and writes of blocks; exclusive: operations that must not see a write half done
+	ctl chanmutex.Mutex // held while the durable state changes, also during the transaction
+	mu  sync.RWMutex    // shared: reads and writes of blocks; exclusive: operations that must not see a write half done
 
 	state      State           // 0: not created yet, or removed
 	unverified UnverifiedCause // during a rebuild, of its base
