@@ -69,7 +69,7 @@ func (p *Process) attend(ctx context.Context, daemons metapb.DaemonsClient, log 
 			wait = olderPause
 		}
 		_ = retry.Sleep(ctx, wait) // the loop ends with ctx
-		wait = min(2*wait, lastPause)
+		wait = retry.NextDelay(wait, firstPause, lastPause)
 	}
 }
 

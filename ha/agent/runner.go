@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -164,7 +165,7 @@ func (r *runner) report(ctx context.Context, state hapb.Serving_State, why error
 // fail reports a failure, and returns after what time to try again.
 func (r *runner) fail(ctx context.Context, state hapb.Serving_State, err error) time.Duration {
 	r.report(ctx, state, err)
-	r.retry = min(max(2*r.retry, firstRetry), lastRetry)
+	r.retry = retry.NextDelay(r.retry, firstRetry, lastRetry)
 	return r.retry
 }
 

@@ -241,7 +241,7 @@ func (e *Engine) start(ctx context.Context, c *fsm.Copy, j *job, step func(conte
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if err != nil && ctx.Err() == nil {
-			if j.pause = min(max(2*j.pause, firstRetry), lastRetry); errors.Is(err, ErrNoSpace) {
+			if j.pause = retry.NextDelay(j.pause, firstRetry, lastRetry); errors.Is(err, ErrNoSpace) {
 				j.pause = lastRetry
 			}
 			j.blocked, j.again = err, time.Now().Add(j.pause)

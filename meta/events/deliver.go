@@ -114,7 +114,7 @@ func (d *Delivery) round(ctx context.Context, r Receiver) {
 		c.pause = 0
 		return
 	}
-	c.pause = min(max(2*c.pause, firstRetry), lastRetry)
+	c.pause = retry.NextDelay(c.pause, firstRetry, lastRetry)
 	c.next = time.Now().Add(c.pause)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -72,7 +73,7 @@ func identity(e *fsmpb.Event) string {
 
 // pause is how long the next repetition waits.
 func pause(count uint64) time.Duration {
-	return min(firstPause<<min(cmp.Or(count, 1)-1, 20), lastPause)
+	return retry.Delay(int(count)-1, firstPause, lastPause)
 }
 
 // waits tells whether an event repeats too soon.

@@ -9,6 +9,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -179,7 +180,7 @@ func (s *Service) retry(name string, m *move, failure string) {
 		return
 	}
 	m.enter(preparing)
-	m.notBefore = time.Now().Add(min(firstRest<<min(m.tries-1, 10), lastRest))
+	m.notBefore = time.Now().Add(retry.Delay(m.tries-1, firstRest, lastRest))
 }
 
 // placed is told that the entry for a resource was committed, or refused. s.mu is held.

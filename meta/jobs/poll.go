@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/meta/metapb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -189,7 +190,7 @@ func (a *attempts) finish(failure string) {
 		return
 	}
 	if a.retryAt = a.ended; !a.outdated {
-		a.retryAt = a.ended.Add(min(cmp.Or(a.maxRetry, maxRetry), firstRetry<<min(a.Failures, 10)))
+		a.retryAt = a.ended.Add(retry.Delay(int(a.Failures), firstRetry, cmp.Or(a.maxRetry, maxRetry)))
 	}
 	a.Failures, a.Error = a.Failures+1, shorten(failure)
 	if !slices.Contains(a.failedOn, a.Host) {

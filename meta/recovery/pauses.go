@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"pstorage/meta/fsm"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -41,7 +42,7 @@ func (p pauses) on(k fsm.ChunkKey, server uint32) bool {
 
 // failed pauses a server as the target of a chunk, longer each time.
 func (p pauses) failed(k fsm.ChunkKey, server uint32) {
-	wait := min(max(2*p[pauseKey{k, server}].wait, firstPause), lastPause)
+	wait := retry.NextDelay(p[pauseKey{k, server}].wait, firstPause, lastPause)
 	p.note(pauseKey{k, server}, wait, wait)
 }
 

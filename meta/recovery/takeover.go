@@ -7,6 +7,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/retry"
 )
 
 const (
@@ -35,7 +36,7 @@ type abandoned struct {
 }
 
 func (a *abandoned) retry(limit time.Duration) {
-	a.wait = min(max(2*a.wait, firstRetry), limit)
+	a.wait = retry.NextDelay(a.wait, firstRetry, limit)
 	a.next = time.Now().Add(a.wait)
 }
 

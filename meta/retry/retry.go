@@ -5,15 +5,37 @@ package retry
 import (
 	"context"
 	"time"
-
-	"github.com/cenkalti/backoff/v5"
 )
 
-// NewBackoff returns delays that start at first and double up to limit. They have no jitter, which
-// would come from a source that the simulator cannot seed.
-func NewBackoff(first, limit time.Duration) *backoff.ExponentialBackOff {
-	return &backoff.ExponentialBackOff{InitialInterval: first, Multiplier: 2, MaxInterval: limit}
+// NextDelay returns the delay that follows previous, which is 0 before the first failure. Delays
+// start at first and double up to limit. They have no jitter.
+func NextDelay(previous, first, limit time.Duration) time.Duration {
+	return min(max(2*previous, first), limit)
 }
+
+// Delay returns first, doubled n times but at most limit.
+func Delay(n int, first, limit time.Duration) time.Duration {
+	delay := min(first, limit)
+	for ; n > 0 && delay < limit; n-- {
+		delay = NextDelay(delay, first, limit)
+	}
+	return delay
+}
+
+// Backoff remembers the previous delay of a loop.
+type Backoff struct{ previous, first, limit time.Duration }
+
+// NewBackoff returns delays that start at first and double up to limit.
+func NewBackoff(first, limit time.Duration) *Backoff { return &Backoff{first: first, limit: limit} }
+
+// NextBackOff returns the next delay.
+func (b *Backoff) NextBackOff() time.Duration {
+	b.previous = NextDelay(b.previous, b.first, b.limit)
+	return b.previous
+}
+
+// Reset starts again with the first delay.
+func (b *Backoff) Reset() { b.previous = 0 }
 
 // Sleep waits for d or until ctx ends, and returns ctx.Err().
 func Sleep(ctx context.Context, d time.Duration) error {

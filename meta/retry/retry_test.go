@@ -21,6 +21,14 @@ func TestBackoffDoublesWithoutJitter(t *testing.T) {
 	}
 }
 
+func TestDelayStopsAtItsLimit(t *testing.T) {
+	for n, want := range map[int]time.Duration{-1: 10, 0: 10, 2: 40, 3: 50, 1 << 30: 50} {
+		if got := Delay(n, 10, 50); got != want {
+			t.Errorf("Delay(%d) = %v, want %v", n, got, want)
+		}
+	}
+}
+
 func TestSleepEndsWithTheContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)

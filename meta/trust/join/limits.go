@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"pstorage/meta/retry"
 )
 
 // allowance is how often somebody may be wrong.
@@ -58,11 +60,7 @@ func (a allowance) pause(wrong int) time.Duration {
 	if wrong <= a.free {
 		return 0
 	}
-	pause := a.first
-	for ; wrong > a.free+1 && pause < a.limit; wrong-- {
-		pause *= 2
-	}
-	return min(pause, a.limit)
+	return retry.Delay(wrong-a.free-1, a.first, a.limit)
 }
 
 // Take counts an attempt as wrong, and returns 0; or how long the address has to wait for one.
