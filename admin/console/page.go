@@ -122,7 +122,7 @@ func (p *page) unknown(section string) bool {
 
 // functions are those that templates may call.
 var functions = template.FuncMap{
-	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "iops": view.IOPS, "span": view.Span,
+	"bytes": view.Bytes, "speed": view.Speed, "latency": view.Latency, "iops": view.IOPS, "span": english.LongDuration,
 	"capital": english.Capital, "sentence": english.Sentence, "tone": view.Tone, "filled": view.Filled, "rack": view.RackName, "initiators": view.Initiators,
 	"editTarget": action.EditTargetPage,
 	"number":     func(n any) string { return view.Number(whole(n)) },
@@ -130,7 +130,7 @@ var functions = template.FuncMap{
 	"amount":     func(n int64) string { return view.Bytes(uint64(n)) },
 	"percent":    func(part, all uint64) string { return fmt.Sprintf("%.1f%%", view.Percent(part, all)) },
 	"share":      view.Share,
-	"seconds":    func(n int64) string { return view.Span(time.Duration(n) * time.Second) },
+	"seconds":    func(n int64) string { return english.LongDuration(time.Duration(n) * time.Second) },
 	"join":       func(texts []string) string { return strings.Join(texts, ", ") },
 	"list":       func(items ...any) []any { return items },
 	"asset":      func(name string) string { return "/assets/" + assetVersion() + "/" + name },

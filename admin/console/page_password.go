@@ -10,7 +10,6 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/console/signin"
-	"pstorage/admin/console/view"
 	"pstorage/meta/english"
 	"pstorage/meta/retry"
 )
@@ -67,7 +66,7 @@ func (c *Console) changePassword(p *page) {
 }
 
 func tooManyAttempts(e *signin.WaitError) string {
-	return "Too many failed attempts. Try again in " + view.Span(e.Wait) + "."
+	return "Too many failed attempts. Try again in " + english.LongDuration(e.Wait) + "."
 }
 
 // storePassword sets a password and waits briefly for this server, which may be a follower, to

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -55,19 +54,6 @@ func Names[N Number](kind string, objects []string, total N) string {
 		text += fmt.Sprintf(" and %d more", total-N(len(named)))
 	}
 	return text
-}
-
-// Duration returns d in one unit, rounded to the nearest: "45 s", "4 min", "3 h", "2 days".
-func Duration(d time.Duration) string {
-	switch {
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%d s", max(d.Round(time.Second)/time.Second, 1))
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", d.Round(time.Minute)/time.Minute)
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", d.Round(time.Hour)/time.Hour)
-	}
-	return fmt.Sprintf("%d days", d.Round(24*time.Hour)/(24*time.Hour))
 }
 
 // Capital returns text with its first letter in upper case.

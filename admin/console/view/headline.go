@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 )
 
 // Headline summarizes the cluster's health.
@@ -109,6 +110,6 @@ func Forecast(h *views.History, c Clock) string {
 		return fmt.Sprintf("At %s per day, the free space will last more than ten years.", Bytes(uint64(f.PerDay)))
 	default:
 		return fmt.Sprintf("At %s per day, the cluster will be full in %s (%s).",
-			Bytes(uint64(f.PerDay)), Span(f.Full.Sub(c.Now)), f.Full.In(c.Now.Location()).Format("January 2, 2006"))
+			Bytes(uint64(f.PerDay)), english.LongDuration(f.Full.Sub(c.Now)), f.Full.In(c.Now.Location()).Format("January 2, 2006"))
 	}
 }

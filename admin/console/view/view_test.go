@@ -10,6 +10,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/meta/config"
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 )
 
@@ -24,8 +25,9 @@ func expect(t *testing.T, got, want string) {
 
 func TestUnitsAndTimesAreAsPeopleWriteThem(t *testing.T) {
 	expect(t, strings.Join([]string{Bytes(0), Bytes(3 << 39), Count(1, "replica"), Count(1234567, "replica"),
-		Latency(0.00031), Latency(1.5), Span(time.Second), Span(12 * time.Minute),
-		Span(100 * time.Hour), clock.When(clock.Now.UTC()), clock.When(clock.Now.Add(-15 * time.Hour)), clock.When(clock.Now.AddDate(-1, 0, 0))}, "|"),
+		Latency(0.00031), Latency(1.5), english.LongDuration(time.Second), english.LongDuration(12 * time.Minute),
+		english.LongDuration(100 * time.Hour),
+		clock.When(clock.Now.UTC()), clock.When(clock.Now.Add(-15 * time.Hour)), clock.When(clock.Now.AddDate(-1, 0, 0))}, "|"),
 		"0 B|1.5 TiB|1 replica|1,234,567 replicas|0.31 ms|1,500 ms|1 second|12 minutes|4 days|14:05|yesterday, 23:05|May 4, 2025, 14:05")
 }
 

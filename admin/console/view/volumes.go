@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )
@@ -42,12 +43,12 @@ func (v Volume) Growth(c Clock) string {
 	case v.Chunks == 0:
 		return "No data has been written to this volume."
 	case age < 24*time.Hour:
-		return "The volume was created " + Span(age) + " ago."
+		return "The volume was created " + english.LongDuration(age) + " ago."
 	}
 	perDay := float64(v.Taken()) / age.Hours() * 24
 	text := "Usage has grown by " + Bytes(uint64(perDay)) + " per day on average."
 	if days := float64(v.Size-v.Taken()) / perDay; days >= 1 && days < 3650 {
-		text += " At this rate, the volume will be fully allocated in " + Span(time.Duration(days*24)*time.Hour) + "."
+		text += " At this rate, the volume will be fully allocated in " + english.LongDuration(time.Duration(days*24)*time.Hour) + "."
 	}
 	return text
 }

@@ -72,25 +72,6 @@ func Share(done, total int64) string {
 	return fmt.Sprintf("%.0f%%", Percent(uint64(done), uint64(total)))
 }
 
-// Span formats a time in its largest unit: "12 minutes".
-func Span(d time.Duration) string {
-	const day = 24 * time.Hour
-	in := func(unit time.Duration, noun string) string { return Count(int((max(d, 0)+unit/2)/unit), noun) }
-	switch {
-	case d < time.Minute:
-		return in(time.Second, "second")
-	case d < 90*time.Minute:
-		return in(time.Minute, "minute")
-	case d < 2*day:
-		return in(time.Hour, "hour")
-	case d < 90*day:
-		return in(day, "day")
-	case d < 730*day:
-		return in(30*day, "month")
-	}
-	return in(365*day, "year")
-}
-
 // Percent returns a share between 0 and 100.
 func Percent(part, whole uint64) float64 {
 	if whole == 0 {
