@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
 )
 
@@ -203,12 +204,12 @@ func (g *lunChange) restart(ctx context.Context) error {
 // until waits until the guest's session is in a state.
 func (g *lunChange) until(state string) func(context.Context) error {
 	return func(ctx context.Context) error {
-		for {
+		return eventually.Poll(ctx, 200*time.Millisecond, func() error {
 			out, err := g.guest.Do(ctx, "session")
 			if err != nil || strings.Contains(out, state) {
-				return err
+				return eventually.Abort(err)
 			}
-			time.Sleep(200 * time.Millisecond)
-		}
+			return fmt.Errorf("the session is %q, want %s", out, state)
+		})
 	}
 }

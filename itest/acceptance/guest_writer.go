@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 )
 
 const (
@@ -46,16 +47,15 @@ func (w *writer) more(ctx context.Context) error {
 
 // wait waits until a command in the guest prints the wanted number, and returns how long that took.
 func (w *writer) wait(ctx context.Context, command string, want int) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, pathTimeout)
-	defer cancel()
 	began := time.Now()
-	for {
+	err := eventually.Within(ctx, pathTimeout, time.Second, func(ctx context.Context) error {
 		switch n, err := w.number(ctx, command); {
 		case err != nil:
-			return 0, fmt.Errorf("waiting for %s to be %d: %w", command, want, err)
-		case n == want:
-			return time.Since(began), nil
+			return eventually.Abort(fmt.Errorf("waiting for %s to be %d: %w", command, want, err))
+		case n != want:
+			return fmt.Errorf("%s is %d, want %d", command, n, want)
 		}
-		time.Sleep(time.Second)
-	}
+		return nil
+	})
+	return time.Since(began), err
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -10,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/itest/harness/eventually"
 )
 
 // hypervisor runs a guest on two hosts, which it names by their indexes.
@@ -87,14 +88,10 @@ func (g *guestFiles) endLine() error {
 
 // poll waits until something is done, or has failed: for as long as a guest may take to boot.
 func poll(ctx context.Context, look func() (done bool, err error)) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
-	defer cancel()
-	for {
+	return eventually.Within(ctx, 5*time.Minute, 100*time.Millisecond, func(context.Context) error {
 		if done, err := look(); done || err != nil {
-			return err
+			return eventually.Abort(err)
 		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return errors.New("still waiting")
+	})
 }

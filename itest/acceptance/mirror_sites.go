@@ -17,9 +17,9 @@ import (
 	"pstorage/admin/views"
 	"pstorage/blockstore/blocktest"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
 	"pstorage/itest/harness/nbd"
-	"pstorage/meta/retry"
 )
 
 const (
@@ -113,19 +113,13 @@ func (s *mirrorSite) status(ctx context.Context) (m views.Mirror, err error) {
 
 // await waits until the mirror's status satisfies a condition.
 func (s *mirrorSite) await(ctx context.Context, what string, reached func(views.Mirror) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
-	defer cancel()
-	for last := (views.Mirror{}); ; {
+	return eventually.Within(ctx, mirrorTimeout, s.poll, func(ctx context.Context) error {
 		m, err := s.status(ctx)
-		if err == nil {
-			if last = m; reached(m) {
-				return nil
-			}
+		if err == nil && reached(m) {
+			return nil
 		}
-		if retry.Sleep(ctx, s.poll) != nil {
-			return errors.Join(fmt.Errorf("site %s did not reach %s: %+v", s.name, what, last), err)
-		}
-	}
+		return errors.Join(fmt.Errorf("site %s did not reach %s: %+v", s.name, what, m), err)
+	})
 }
 
 // write writes random data to as many different pieces, spread over the volumes.

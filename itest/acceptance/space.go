@@ -9,6 +9,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
 	"pstorage/meta/retry"
@@ -84,27 +85,23 @@ func (s *spaceTrial) run(ctx context.Context) (err error) {
 // plus the tolerance.
 func (s *spaceTrial) await(ctx context.Context, step spaceStep) error {
 	began, replicas := time.Now(), int64(len(s.CS))
-	for {
+	return eventually.Within(ctx, giveBack, 200*time.Millisecond, func(context.Context) error {
 		n, err := s.DiskUsage("")
 		if err != nil {
-			return err
+			return eventually.Abort(err)
 		}
 		n -= s.empty
 		over := float64(n-step.left*replicas) / float64(s.bytes*replicas)
 		switch {
 		case over < -step.within:
-			return fmt.Errorf("%s: %d bytes are taken, too few for %d on %d replicas", step.name, n, step.left, replicas)
-		case over <= step.within:
-			s.said = append(s.said, fmt.Sprintf("%s: %s (%+.2f %%) after %v", step.name, size.Format(uint64(max(n, 0))),
-				100*over, time.Since(began).Round(100*time.Millisecond)))
-			return nil
-		case time.Since(began) > giveBack:
-			return fmt.Errorf("%s: %d bytes are taken after %v, %.1f %% of all that was written too much", step.name, n, giveBack, 100*over)
+			return eventually.Abort(fmt.Errorf("%s: %d bytes are used, too few for %d on %d replicas", step.name, n, step.left, replicas))
+		case over > step.within:
+			return fmt.Errorf("%s: %d bytes are used, an excess of %.1f %% of the written data", step.name, n, 100*over)
 		}
-		if retry.Sleep(ctx, 200*time.Millisecond) != nil {
-			return ctx.Err()
-		}
-	}
+		s.said = append(s.said, fmt.Sprintf("%s: %s (%+.2f %%) after %v", step.name, size.Format(uint64(max(n, 0))),
+			100*over, time.Since(began).Round(100*time.Millisecond)))
+		return nil
+	})
 }
 
 func (s *spaceTrial) each(all ...func(context.Context) error) func(context.Context) error {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/ports"
 	"pstorage/itest/harness/workload"
 )
@@ -138,19 +139,17 @@ func (s *ceph) serve(name string, args ...string) error {
 }
 
 func (s *ceph) awaitClean(ctx context.Context) error {
-	for deadline := time.Now().Add(cephTimeout); ; time.Sleep(time.Second) {
+	return eventually.Within(ctx, cephTimeout, time.Second, func(context.Context) error {
 		out, err := s.output(ctx, "ceph", "pg", "dump", "pgs_brief", "-f", "json")
 		if err != nil {
-			return err
+			return eventually.Abort(err)
 		}
 		all, clean := strings.Count(out, `"state"`), strings.Count(out, `"state":"active+clean"`)
 		if all > placementGroups && clean == all { // the manager's own pool has one, too
 			return nil
 		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the placement groups are not clean after %v: %s", cephTimeout, out)
-		}
-	}
+		return fmt.Errorf("the placement groups are not clean: %s", out)
+	})
 }
 
 // image creates an image and serves it over NBD. Only the OSDs cache its writes, and they write

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/ports"
 )
@@ -162,17 +163,17 @@ func (c config) peer(name string, local bool, command func(port int, socket stri
 
 // await waits until the server answers.
 func (c *contender) await() error {
-	deadline := time.Now().Add(10 * time.Second)
-	for {
+	err := eventually.Within(context.Background(), 10*time.Second, 20*time.Millisecond, func(context.Context) error {
 		conn, _, err := nbd.Dial(c.uri)
-		if err == nil {
-			return conn.Close()
+		if err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			return errors.Join(err, c.stop())
-		}
-		time.Sleep(20 * time.Millisecond)
+		return conn.Close()
+	})
+	if err != nil {
+		return errors.Join(err, c.stop())
 	}
+	return nil
 }
 
 // fill writes the whole volume once, so that reads find data and writes need no new space.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/itest/harness/eventually"
 )
 
 // watchInterval is long enough for the polling not to disturb the measurement.
@@ -52,17 +52,15 @@ func (s *site) watch(ctx context.Context) (stop func() (observed, error)) {
 
 // awaitUnblocked waits until the cluster no longer reports a stall of the previous run.
 func (s *site) awaitUnblocked(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	for s.cluster != nil {
-		if o, err := s.observe(ctx); err != nil || !o.blocked {
-			return err
-		}
-		if err := retry.Sleep(ctx, watchInterval); err != nil {
-			return fmt.Errorf("the cluster remains blocked: %w", err)
-		}
+	if s.cluster == nil {
+		return nil
 	}
-	return nil
+	return eventually.Within(ctx, settleTimeout, watchInterval, func(ctx context.Context) error {
+		if o, err := s.observe(ctx); err != nil || !o.blocked {
+			return eventually.Abort(err)
+		}
+		return errors.New("the cluster remains blocked")
+	})
 }
 
 func (o observed) worse(other observed) observed {

@@ -357,17 +357,10 @@ func TestFullClusterSaysSoAndWorksAgainWithRoom(t *testing.T) {
 func removeWhenUnused(t *testing.T, c *cluster.Cluster, name string) {
 	t.Helper()
 	ctx := newContext(t)
-	for {
+	must(t, eventually.Poll(ctx, eventually.Adaptive, func() error {
 		_, err := c.Run(ctx, "rm", name, "--yes")
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatal(err)
-		case <-time.After(200 * time.Millisecond):
-		}
-	}
+		return err
+	}))
 }
 
 // writeUntilRoom writes until that succeeds: chunk servers free the space of a removed volume a

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
 )
 
@@ -27,19 +27,7 @@ func copyFolder(t *testing.T, from, to string) {
 // awaitCS repeats stat until good accepts the entry of chunk server i, counted from 0.
 func awaitCS(t *testing.T, c *cluster.Cluster, i int, what string, good func(views.CS) bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(newContext(t), 30*time.Second)
-	defer cancel()
-	for {
-		state, err := c.State(ctx)
-		if err == nil && good(state.CS[i]) {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s: not so: %+v, %v", what, state.CS, err)
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
+	eventually.State(t, c, 30*time.Second, what, func(s views.Status) bool { return good(s.CS[i]) })
 }
 
 // The copy that is started first is the chunk server. The metadata servers refuse the other one,

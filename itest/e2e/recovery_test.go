@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/expected"
 )
 
@@ -71,17 +72,14 @@ func (b *runbook) id(i int) string {
 // stat waits until the output of stat has the wanted text, and returns it.
 func (b *runbook) stat(want string) string {
 	b.t.Helper()
-	for {
-		out, err := b.Run(b.ctx, "stat")
-		if err == nil && strings.Contains(out, want) {
-			return out
+	var out string
+	must(b.t, eventually.Poll(b.ctx, eventually.Adaptive, func() (err error) {
+		if out, err = b.Run(b.ctx, "stat"); err == nil && !strings.Contains(out, want) {
+			return fmt.Errorf("stat does not show %q:\n%s", want, out)
 		}
-		select {
-		case <-b.ctx.Done():
-			b.t.Fatalf("stat never says %q: %v\n%s", want, err, out)
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
+		return err
+	}))
+	return out
 }
 
 // lose kills a chunk server and removes its folder.
@@ -110,18 +108,13 @@ func TestRunbookLostDisk(t *testing.T) {
 // awaitWhole waits until every chunk has all of its copies again. Dropped servers may stay listed
 // for a while.
 func (b *runbook) awaitWhole(ctx context.Context) error {
-	for {
+	return eventually.Poll(ctx, eventually.Adaptive, func() error {
 		state, err := b.State(ctx)
-		if err == nil && state.Health == "healthy" {
-			return nil
+		if err == nil && state.Health != "healthy" {
+			return fmt.Errorf("the cluster is not healthy: %+v", state)
 		}
-		select {
-		case <-ctx.Done():
-			out, _ := b.Run(context.Background(), "stat")
-			return errors.Join(ctx.Err(), err, fmt.Errorf("the cluster does not become whole:\n%s", out))
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
+		return err
+	})
 }
 
 func TestRunbookAllCopiesLost(t *testing.T) {

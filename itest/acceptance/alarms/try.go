@@ -10,6 +10,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/cli/print"
+	"pstorage/itest/harness/eventually"
 )
 
 const (
@@ -67,11 +68,7 @@ func (s *Site) Try(ctx context.Context, f Fault) (o Outcome, err error) {
 
 // until calls f until it succeeds, and returns its last error if that takes too long.
 func until(ctx context.Context, f func() error) error {
-	for began := time.Now(); ; time.Sleep(pollInterval) {
-		if err := f(); err == nil || ctx.Err() != nil || time.Since(began) > patience {
-			return err
-		}
-	}
+	return eventually.Within(ctx, patience, pollInterval, func(context.Context) error { return f() })
 }
 
 // calm waits until nothing is wrong, and the log says so. It returns the number of the last event.

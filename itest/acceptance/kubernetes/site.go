@@ -12,7 +12,6 @@ package kubernetes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -22,8 +21,8 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/retry"
 )
 
 // The trials run in the root of the repository.
@@ -134,19 +133,8 @@ func output(ctx context.Context, env []string, input string, line ...string) (st
 }
 
 // await repeats check until it succeeds. If ctx ends first, it returns the last complete error.
-func await(ctx context.Context, check func() error) (last error) {
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		if ctx.Err() == nil {
-			last = err
-		}
-		if retry.Sleep(ctx, time.Second) != nil {
-			return errors.Join(ctx.Err(), last)
-		}
-	}
+func await(ctx context.Context, check func() error) error {
+	return eventually.Poll(ctx, time.Second, check)
 }
 
 // inOrder calls the functions until one fails.

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/retry"
 )
 
 const (
@@ -145,11 +145,5 @@ func (m *machine) path(name string) string { return filepath.Join(m.root, name) 
 
 // await calls f until it succeeds, and returns its last error if it does not in time.
 func await(ctx context.Context, f func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
-	defer cancel()
-	for {
-		if err := f(); err == nil || retry.Sleep(ctx, 500*time.Millisecond) != nil {
-			return err
-		}
-	}
+	return eventually.Within(ctx, commandTimeout, 500*time.Millisecond, func(context.Context) error { return f() })
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/meta/retry"
 )
 
@@ -62,19 +63,14 @@ func same(a, b cluster.Resources) bool {
 // AwaitSteady waits until the process uses no more resources than before. It fails if that takes
 // too long.
 func (l *Lab) AwaitSteady(ctx context.Context, before cluster.Resources) (now cluster.Resources, err error) {
-	for limit := time.Now().Add(steadyTimeout); ; {
+	err = eventually.Within(ctx, steadyTimeout, time.Second, func(context.Context) (err error) {
 		if now, err = l.Resources(ctx); err != nil {
-			return now, err
+			return eventually.Abort(err)
 		}
-		what := l.program.excess(before, now)
-		if what == "" {
-			return now, nil
+		if what := l.program.excess(before, now); what != "" {
+			return fmt.Errorf("%s did not come back: %v before, %v after", what, before, now)
 		}
-		if time.Now().After(limit) {
-			return now, fmt.Errorf("%s did not come back: %v before, %v after", what, before, now)
-		}
-		if err := retry.Sleep(ctx, time.Second); err != nil {
-			return now, err
-		}
-	}
+		return nil
+	})
+	return now, err
 }

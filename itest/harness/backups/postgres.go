@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/mounts"
-	"pstorage/meta/retry"
 )
 
 const (
@@ -122,13 +122,7 @@ func (p *postgres) transactions() (int, error) {
 
 // await repeats check until it succeeds.
 func (p *postgres) await(check func() error) error {
-	ctx, cancel := context.WithTimeout(p.ctx, postgresTimeout)
-	defer cancel()
-	for {
-		if err := check(); err == nil || retry.Sleep(ctx, 200*time.Millisecond) != nil {
-			return err
-		}
-	}
+	return eventually.Within(p.ctx, postgresTimeout, 200*time.Millisecond, func(context.Context) error { return check() })
 }
 
 // start starts the server. A small buffer pool and log make it write tables during the backups.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/s3"
 	"pstorage/meta/retry"
 )
@@ -77,13 +78,7 @@ func query[T any](l *scheduleLab, line string) (result T, _ error) {
 
 // await repeats check until it succeeds.
 func (l *scheduleLab) await(check func() error) error {
-	ctx, cancel := context.WithTimeout(l.ctx, awaitTimeout)
-	defer cancel()
-	for {
-		if err := check(); err == nil || retry.Sleep(ctx, 500*time.Millisecond) != nil {
-			return err
-		}
-	}
+	return eventually.Within(l.ctx, awaitTimeout, 500*time.Millisecond, func(context.Context) error { return check() })
 }
 
 // awaitConditions waits until stat has exactly these conditions about backups.

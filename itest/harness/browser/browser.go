@@ -23,6 +23,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"pstorage/itest/harness/eventually"
 )
 
 const (
@@ -146,14 +148,17 @@ func (b *Browser) do(path string, in, out any) {
 
 // until repeats a step until it succeeds. Its error has the text of the page.
 func (b *Browser) until(what string, step func() error) {
-	for end := time.Now().Add(patience); b.err == nil; time.Sleep(pollInterval) {
-		err := step()
-		if err == nil {
-			return
+	if b.err != nil {
+		return
+	}
+	err := eventually.Within(b.ctx, patience, pollInterval, func(context.Context) error {
+		if err := step(); b.err == nil {
+			return err
 		}
-		if time.Now().After(end) || b.ctx.Err() != nil {
-			b.err = fmt.Errorf("%s: %w; the page says:\n%s", what, err, b.Text("body"))
-		}
+		return nil // the step has recorded its own failure
+	})
+	if err != nil {
+		b.err = fmt.Errorf("%s: %w; the page says:\n%s", what, err, b.Text("body"))
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/itest/harness/eventually"
 )
 
 // lookPause is the interval at which the state of the metadata servers is checked.
@@ -54,7 +54,7 @@ func (c *Cluster) LeadingMDS(ctx context.Context) (int, error) {
 
 // AwaitMDS waits until this many metadata servers are up and have a vote.
 func (c *Cluster) AwaitMDS(ctx context.Context, count int) error {
-	for {
+	return eventually.Poll(ctx, lookPause, func() error {
 		states, err := c.MDSStates(ctx)
 		up := 0
 		for _, s := range states {
@@ -62,11 +62,9 @@ func (c *Cluster) AwaitMDS(ctx context.Context, count int) error {
 				up++
 			}
 		}
-		if err == nil && up == count {
-			return nil
+		if err == nil && up != count {
+			return fmt.Errorf("%d of %d metadata servers are up: %+v", up, count, states)
 		}
-		if retry.Sleep(ctx, lookPause) != nil {
-			return fmt.Errorf("%d of %d metadata servers are up (%+v, %v): %w", up, count, states, err, ctx.Err())
-		}
-	}
+		return err
+	})
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/retry"
+	"pstorage/itest/harness/eventually"
 )
 
 // State returns the output of `stat`.
@@ -71,24 +71,13 @@ func (u *Up) WaitWhole(ctx context.Context, limit time.Duration) error {
 }
 
 func waitWhole(ctx context.Context, limit time.Duration, ask func(context.Context) (views.Status, error)) error {
-	began := time.Now() // the caller's time may be over before the limit
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	lacks := errors.New("the cluster does not answer")
-	for {
+	return eventually.Within(ctx, limit, pollInterval, func(ctx context.Context) error {
 		state, err := ask(ctx)
-		switch {
-		case err == nil && lack(state) == nil:
-			return nil
-		case err == nil:
-			lacks = lack(state)
-		case ctx.Err() == nil:
-			lacks = err
+		if err != nil {
+			return err
 		}
-		if retry.Sleep(ctx, pollInterval) != nil {
-			return fmt.Errorf("not whole after %v: %w", time.Since(began).Round(time.Second), lacks)
-		}
-	}
+		return lack(state)
+	})
 }
 
 // lack returns an error that says why the cluster is not whole, or nil if it is.

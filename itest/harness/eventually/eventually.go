@@ -3,17 +3,21 @@
 package eventually
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"testing"
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/meta/retry"
 )
 
+// Adaptive is the interval for checks that start a process, which costs 25 ms of processor time.
+// The pause between them grows to a tenth of the time waited so far.
+const Adaptive time.Duration = 0
+
 const (
-	// Most attempts start a process, which costs 25 ms of processor time. So the pause between them
-	// grows to a tenth of the time waited so far.
 	minPause = 100 * time.Millisecond
 	maxPause = 500 * time.Millisecond
 
@@ -27,18 +31,44 @@ func Context(t testing.TB) context.Context {
 	return ctx
 }
 
+// Poll repeats check until it returns nil or an error from Abort. If ctx ends first, the result
+// includes the last error that the end of ctx did not cause.
+func Poll(ctx context.Context, interval time.Duration, check func() error) error {
+	var last error
+	for start := time.Now(); ; {
+		err := check()
+		if fatal, ok := err.(aborted); ok || err == nil {
+			return fatal.error
+		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
+		adaptive := min(max(time.Since(start)/10, minPause), maxPause)
+		if retry.Sleep(ctx, cmp.Or(interval, adaptive)) != nil {
+			return fmt.Errorf("%w after %v: %w", ctx.Err(), time.Since(start).Round(time.Second), last)
+		}
+	}
+}
+
+// Within is Poll with a time limit, which also applies to the context that check receives.
+func Within(ctx context.Context, limit, interval time.Duration, check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return Poll(ctx, interval, func() error { return check(ctx) })
+}
+
+// Abort makes Poll return err at once, even if it is nil.
+func Abort(err error) error { return aborted{err} }
+
+type aborted struct{ error }
+
 // Succeeds repeats do until it returns no error. After the limit the test fails with the last
 // error.
 func Succeeds(t testing.TB, limit time.Duration, do func() error) {
 	t.Helper()
-	for start := time.Now(); ; time.Sleep(min(max(time.Since(start)/10, minPause), maxPause)) {
-		err := do()
-		if err == nil {
-			return
-		}
-		if time.Since(start) > limit {
-			t.Fatalf("not within %v: %v", limit, err)
-		}
+	// The test's own context has ended by the time that its cleanup functions call this.
+	if err := Within(context.Background(), limit, Adaptive, func(context.Context) error { return do() }); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/retry"
 )
 
 const (
@@ -177,20 +177,15 @@ const readyTimeout = 2 * time.Minute
 
 // await asks for the state until it is as wanted.
 func (l *Lab) await(ctx context.Context, wanted func(views.HA) (*Node, error)) (*Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	for {
+	var node *Node
+	err := eventually.Within(ctx, readyTimeout, lookPause, func(ctx context.Context) error {
 		state, err := l.haState(ctx)
 		if err == nil {
-			var n *Node
-			if n, err = wanted(state); err == nil {
-				return n, nil
-			}
+			node, err = wanted(state)
 		}
-		if retry.Sleep(ctx, lookPause) != nil {
-			return nil, fmt.Errorf("after %v: %w", readyTimeout, err)
-		}
-	}
+		return err
+	})
+	return node, err
 }
 
 func (l *Lab) haState(ctx context.Context) (state views.HA, err error) {

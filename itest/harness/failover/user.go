@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
 	"pstorage/meta/retry"
 )
@@ -195,18 +196,13 @@ func (l *Lab) Login(o iscsi.Options) (s *iscsi.Session, err error) {
 // Await waits until the user has made some more requests.
 func (u *User) Await(ctx context.Context) error {
 	begun, _ := u.progress()
-	for {
+	return eventually.Poll(ctx, lookPause, func() error {
 		done, err := u.progress()
-		switch {
-		case err != nil:
-			return err
-		case done >= begun+steady:
-			return nil
+		if err != nil || done >= begun+steady {
+			return eventually.Abort(err)
 		}
-		if retry.Sleep(ctx, lookPause) != nil {
-			return fmt.Errorf("%d requests since a while: %w", done-begun, ctx.Err())
-		}
-	}
+		return fmt.Errorf("only %d of %d requests have completed", done-begun, steady)
+	})
 }
 
 func (u *User) progress() (done int64, err error) {
