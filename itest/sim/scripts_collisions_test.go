@@ -37,6 +37,9 @@ func missedCollision(s *stage) {
 	s.need(last.back())
 	s.until("it is in sync", func() bool { return s.isMember(v, 0, last) })
 	a.closes()
+	b := s.open(v, last)
+	b.does(b.reads(0, many...))
+	b.closes()
 }
 
 // halfWrittenCollision: a holder dies when one such write has reached two of three replicas.
