@@ -90,13 +90,23 @@ func (d *Disk) Plug(bay string) *Disk {
 // its device has a size of 0. A loop device that is in use cannot be removed.
 func (d *Disk) Pull() {
 	d.t.Helper()
-	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, which XFS has too
 	for _, dir := range d.Mounts() {
-		root, err := os.Open(dir)
-		d.must(err)
-		d.must(errors.Join(unix.IoctlSetPointerInt(int(root.Fd()), shutdown, noLogFlush), root.Close()))
+		d.must(ShutDown(dir))
 	}
 	d.setOffset(Size)
+}
+
+// ShutDown makes the file system that is mounted at dir fail, without writing its cached data.
+func ShutDown(dir string) error {
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, which XFS has too
+	if mounted, err := mountinfo.Mounted(dir); !mounted {
+		return errors.Join(fmt.Errorf("%s is not a mount point", dir), err)
+	}
+	root, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.IoctlSetPointerInt(int(root.Fd()), shutdown, noLogFlush), root.Close())
 }
 
 // setOffset says where in the file the disk begins.

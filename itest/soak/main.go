@@ -1,0 +1,86 @@
+// Soak runs file systems and databases on a cluster that resembles production, while it operates on
+// their volumes and breaks hosts and disks. It needs root.
+//
+//	go run ./itest/soak -duration 1h
+//	go run ./itest/soak -guests postgres -steps rotate:50,reboot:4
+//
+// # DESIGN
+//
+// Invariant: every transaction that a guest has reported as committed is in its volume, and in
+// every later snapshot, clone and backup. Only a rollback takes transactions back.
+//
+// One goroutine runs the steps (operations.go, faults.go), while the guests write without pause.
+// The test runs in mount and PID namespaces of its own, and leaves no mount or process behind.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// insideVariable is set for the process that runs in the namespaces.
+const insideVariable = "PSTORAGE_SOAK_INSIDE"
+
+type options struct {
+	binary, dir   string
+	guests, steps string
+	duration      time.Duration
+	seed          uint64
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.binary, "binary", "bin/pstorage", "program to test")
+	flag.StringVar(&o.guests, "guests", "postgres,sqlite,qcow2", "comma-separated workloads")
+	flag.StringVar(&o.steps, "steps", "", "comma-separated STEP[:COUNT] to run in place of random ones")
+	flag.DurationVar(&o.duration, "duration", time.Hour, "time after which no round starts, once every step has run")
+	flag.Uint64Var(&o.seed, "seed", rand.Uint64(), "seed of the steps and their victims")
+	flag.Parse()
+	log.SetFlags(log.Ltime)
+	if os.Getenv(insideVariable) == "" {
+		log.Fatal(enterNamespaces())
+	}
+	if err := run(context.Background(), o); err != nil {
+		log.Fatalf("FAIL with -seed %d: %v", o.seed, err)
+	}
+	log.Print("PASS")
+}
+
+// enterNamespaces starts the program again in its namespaces. It returns only if that fails.
+func enterNamespaces() error {
+	if os.Geteuid() != 0 {
+		return errors.New("the soak test needs root for mounts and network namespaces")
+	}
+	unshare, lookErr := exec.LookPath("unshare")
+	self, err := os.Executable()
+	if err := errors.Join(lookErr, err); err != nil {
+		return err
+	}
+	// The shell is the namespace's first process, which reaps orphans.
+	line := []string{unshare, "--mount", "--pid", "--kill-child", "--mount-proc", "sh", "-c", `mount --make-rshared / && "$0" "$@"; exit`, self}
+	return syscall.Exec(unshare, append(line, os.Args[1:]...), append(os.Environ(), insideVariable+"=1"))
+}
+
+func run(ctx context.Context, o options) (err error) {
+	if o.binary, err = filepath.Abs(o.binary); err != nil {
+		return err
+	}
+	if o.dir, err = os.MkdirTemp("", "soak"); err != nil {
+		return err
+	}
+	log.Printf("seed %d, logs in %s", o.seed, o.dir)
+	s := &soak{options: o, rnd: rand.New(rand.NewPCG(o.seed, 0)), done: map[string]int{}}
+	if err := s.run(ctx); err != nil {
+		return fmt.Errorf("%w\n%s\nThe logs are in %s", err, s.site.describe(ctx), o.dir)
+	}
+	return errors.Join(syscall.Unmount(s.site.scratch, syscall.MNT_DETACH), os.RemoveAll(o.dir))
+}
