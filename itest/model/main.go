@@ -69,7 +69,7 @@ func run(args []string, out, errors io.Writer) int {
 		return tell(out, rule, search.Run(&identity.Model{Without: rule}, o))
 	}
 	if rule, err := attach.RuleOf(*without); err == nil && (*sharing || rule != attach.None) {
-		return tell(out, rule, search.Run(&attach.Model{Without: rule}, o))
+		return tell(out, rule, attach.Search(rule, o))
 	}
 	if rule, err := copies.RuleOf(*without); err == nil && (*copying || rule != copies.None) {
 		return tell(out, rule, search.Run(&copies.Model{Without: rule}, o))

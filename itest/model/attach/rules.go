@@ -17,6 +17,9 @@ const (
 	R20session
 	R20drain
 	R20close
+	R20abandon
+	R20replace
+	R20doubt
 	ruleCount
 )
 
@@ -32,6 +35,9 @@ var about = [ruleCount]struct{ name, without string }{
 	R20session: {"R20session", "a holder keeps reading from a session that was replaced"},
 	R20drain:   {"R20drain", "a new session starts while writes of the old one are in flight"},
 	R20close:   {"R20close", "a holder closes the volume while forwarded writes are in flight"},
+	R20abandon: {"R20abandon", "a front end forwards a write although its client has closed the connection"},
+	R20replace: {"R20replace", "a connection is replaced only at the front end that the client names it to"},
+	R20doubt:   {"R20doubt", "a front end that was cut off trusts its clients to be still waiting"},
 }
 
 func (r Rule) String() string { return about[r].name }
@@ -44,3 +50,11 @@ func Rules() []Rule { return search.Rules(ruleCount) }
 
 // RuleOf returns the rule with a name.
 func RuleOf(name string) (Rule, error) { return search.RuleOf(ruleCount, name) }
+
+// Search explores both models without a rule, until one has a violation.
+func Search(without Rule, o search.Options) search.Result {
+	if r := search.Run(&Failover{Without: without}, o); r.Violation != "" || !r.Complete {
+		return r
+	}
+	return search.Run(&Model{Without: without}, o)
+}
