@@ -48,8 +48,9 @@ type losses struct {
 	confirmed  atomic.Bool   // a round that a user waited for has succeeded
 
 	// Guarded by flusher.mu.
-	resumed   bool // a user of an earlier holder continues here
-	inherited bool // when confirmed was set there was a loss that such a user has not been told of
+	resumed   bool   // a user of an earlier holder continues here
+	since     uint64 // the lowest count of losses that such a user knows
+	inherited uint64 // unreported when confirmed was set, until such a user is told
 
 	watchers block.Watchers
 }
@@ -158,18 +159,19 @@ func (v *Volume) hearLosses(n uint64) {
 // it. The first successful round that a user waits for calls it. flusher.mu is held.
 func (v *Volume) inheritLosses(round uint64) {
 	l := &v.losses
-	if l.unreported.Load() == 0 {
+	unreported := l.unreported.Load()
+	if unreported == 0 {
 		return
 	}
 	l.increased.Store(true) // the repair goroutine reads all maps, and can then report
 	v.retryRepairs()
 	switch {
 	case round <= l.lost.Load(): // the round reports a loss anyway
-	case l.resumed:
+	case l.resumed && l.since < unreported:
 		v.log.Error("unflushed writes from a previous client of this volume may have been lost")
 		l.note(round)
 	default:
-		l.inherited = true
+		l.inherited = unreported
 	}
 }
 
@@ -225,13 +227,19 @@ func (v *Volume) Unheard() {
 }
 
 // Resumed implements block.Lossy.
-func (v *Volume) Resumed() {
+func (v *Volume) Resumed() { v.ResumedSince(0) }
+
+// ResumedSince is Resumed for a user that is not affected by the first losses of the file
+// (metapb.FileInfo.Losses), because it began later or has learned of them.
+func (v *Volume) ResumedSince(losses uint64) {
 	v.flusher.mu.Lock()
 	defer v.flusher.mu.Unlock()
 	l := &v.losses
-	l.resumed = true
-	if l.inherited {
-		l.inherited = false
+	if !l.resumed || losses < l.since {
+		l.resumed, l.since = true, losses
+	}
+	if losses < l.inherited {
+		l.inherited = 0
 		l.keep(l.ended.Load())
 	}
 }

@@ -31,6 +31,28 @@ func RouteOf(err error) *metapb.Route {
 	return nil
 }
 
+// ConfirmRoutes tells the leader that this process still forwards along some routes. It returns the
+// files whose routes the leader has confirmed. Open finds out about the others.
+func (c *Client) ConfirmRoutes(ctx context.Context, routes []*metapb.Route) (unchanged map[uint64]bool) {
+	req := &metapb.RenewRequest{Client: c.me}
+	for _, r := range routes {
+		if f := r.File; r.Renewable {
+			req.Forwarded = append(req.Forwarded, &metapb.Forwarded{File: f.Id, Epoch: f.Epoch, Attachments: f.Sharing.GetRevision(), Size: f.Size, Losses: f.Losses})
+		}
+	}
+	if len(req.Forwarded) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	defer cancel()
+	rep, _ := c.meta.Renew(ctx, req) // a failure confirms nothing
+	unchanged = map[uint64]bool{}
+	for _, file := range rep.GetUnchanged() {
+		unchanged[file] = true
+	}
+	return unchanged
+}
+
 // explainRefusal wraps an error of Open. It adds block.ErrDetached if attachments are the reason.
 func explainRefusal(path string, err error) error {
 	refusal := status.Convert(err)

@@ -259,7 +259,7 @@ func (e *sharedVolume) idle() {
 		return
 	}
 	after := idleTimeout
-	if e.closeAtOnce || e.volumes.closed || e.volumes.shared[e.name] != e || isForwarding(e.device) {
+	if e.closeAtOnce || e.volumes.closed || e.volumes.shared[e.name] != e || isUsedElsewhere(e.device) {
 		after = 0
 	}
 	if e.timer == nil {
@@ -352,6 +352,11 @@ func (u *volumeHandle) Unheard() { block.Unheard(u.Device) }
 
 // Resumed implements block.Lossy.
 func (u *volumeHandle) Resumed() { block.Resumed(u.Device) }
+
+// Join implements block.Shared.
+func (u *volumeHandle) Join(ctx context.Context, c block.Connection) (leave func(), err error) {
+	return block.Join(ctx, u.Device, c)
+}
 
 // OnSpace implements block.Thin.
 func (u *volumeHandle) OnSpace(f func(block.Space)) (stop func()) {

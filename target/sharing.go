@@ -32,10 +32,10 @@ func listenBeside(server string, port uint16) (net.Listener, error) {
 	return net.Listen("tcp", (&net.TCPAddr{IP: local.IP, Port: int(port), Zone: local.Zone}).String())
 }
 
-// isForwarding reports whether a device sends its requests to another front end.
-func isForwarding(d block.Device) bool {
+// isUsedElsewhere reports whether another front end has a volume open too.
+func isUsedElsewhere(d block.Device) bool {
 	f, ok := d.(forward.Device)
-	return ok && f.Forwarding()
+	return ok && f.UsedElsewhere()
 }
 
 // isAttachedReadOnly reports whether this host's clients may only read a volume.

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"testing"
+	"time"
 
 	"pstorage/itest/harness/effort"
 	"pstorage/meta/rules"
@@ -73,6 +74,9 @@ var bugs = []planted{
 	{rules.R19fence, "a detachment returns when the holder's lease has expired", pausedHolder},
 	{rules.R19confirm, "a detachment returns before the holder knows of it", unawareHolder},
 	{rules.R20session, "a replaced forwarding session continues", restartedForwarder},
+	{rules.R20abandon, "the write of a closed connection is sent again", pathFailure{closes: true, after: 15 * time.Second}.run},
+	{rules.R20replace, "a replaced connection continues at another front end", pathFailure{replaces: true}.run},
+	{rules.R20doubt, "a front end that was cut off trusts its clients", pathFailure{after: 15 * time.Second}.run},
 	{rules.CopyZeros, "a copy of a snapshot leaves out zeroed blocks", mergeLevels(func(*lineage) {})},
 	{rules.CopyHolders, "levels are replaced below a holder that cannot follow", heldByOldClient},
 }
@@ -94,7 +98,14 @@ var more = map[string]func(*stage){"R7lease": tooEarly, "R14 and all votes": for
 	"a holder with a read cache is cut off": cachedAndCutOff, "nodes fail": failingNodes, "clones": cutClone, "clones are flattened": flattenedClone,
 	"a writer of a small file is overtaken": overtakenWriter(smallLength),
 	"forwarded writes are lost":             lostThroughHolder, "the lease follows a guest": handedOver,
-	"targets share an address": sharedAddress, "nodes fail under a shared address": sharedAddressFails}
+	"failover within a session":               pathFailure{after: 3200 * time.Millisecond}.run,
+	"failover to a forwarder":                 pathFailure{after: 15 * time.Second, viaThird: true}.run,
+	"failover by name to a forwarder":         pathFailure{replaces: true, viaThird: true}.run,
+	"failover, and the holder leaves":         pathFailure{after: 4 * time.Second, holderLeaves: true}.run,
+	"failover by name, and the holder leaves": pathFailure{replaces: true, holderLeaves: true}.run,
+	"no failover":                             patientClient,
+	"failover after an old loss":              migratedAfterLoss,
+	"targets share an address":                sharedAddress, "nodes fail under a shared address": sharedAddressFails}
 
 func TestEachRuleIsPlantedOrCovered(t *testing.T) {
 	count := map[rules.Set]int{}

@@ -180,8 +180,11 @@ func (l *Leader) Renew(ctx context.Context, in *metapb.RenewRequest) (*metapb.Re
 	if err := errors.Join(checkClient(in.Client), l.checkVerified()); err != nil {
 		return nil, Status(err)
 	}
-	if len(in.Held) > maxHeld {
-		return nil, Status(invalid("cannot renew %d files at once; the maximum is %d", len(in.Held), maxHeld))
+	if n := len(in.Held) + len(in.Forwarded); n > maxHeld {
+		return nil, Status(invalid("cannot renew %d files at once; the maximum is %d", n, maxHeld))
+	}
+	if len(in.Forwarded) > 0 {
+		return l.renewForwarding(in)
 	}
 	mine, _, err := l.holds(in)
 	if err != nil {

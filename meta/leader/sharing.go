@@ -20,8 +20,8 @@ import (
 	"pstorage/meta/rules"
 )
 
-// forwarderTimeout is how long a front end counts as forwarding after it last asked for the lease.
-// It asks three times in that period.
+// forwarderTimeout is how long a front end counts as forwarding after it last asked about the
+// lease. It asks three times in that period.
 const forwarderTimeout = 1500 * time.Millisecond
 
 // errBarred means that the attachments do not allow the client's host to open the volume.
@@ -76,8 +76,10 @@ func (l *Leader) route(in *metapb.OpenRequest, refusal error) error {
 		return cmp.Or(err, refusal)
 	}
 	l.sharing.noteForwarder(f.ID, in.Client)
-	l.nudge(f)
-	route := &metapb.Route{File: info(f), Address: l.sharing.reportOf(f).address, Protection: l.Protection()}
+	route := &metapb.Route{File: info(f), Address: l.sharing.reportOf(f).address, Protection: l.Protection(), Renewable: true}
+	if in.Since == nil || route.Address == "" { // a nudge makes the holder renew all its leases
+		l.nudge(f)
+	}
 	return detailed(codes.FailedPrecondition, refusal, route)
 }
 

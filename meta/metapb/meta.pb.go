@@ -76,7 +76,7 @@ func (x Server_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Server_State.Descriptor instead.
 func (Server_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{27, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{28, 0}
 }
 
 // In ascending order. WARNING: no request waits, and no copy is missing; DEGRADED: something is missing, but no request waits yet; BLOCKED: users' requests wait; FAILURE: data cannot
@@ -139,7 +139,7 @@ func (x Condition_Severity) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Severity.Descriptor instead.
 func (Condition_Severity) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91, 0}
 }
 
 type Mds_State int32
@@ -191,7 +191,7 @@ func (x Mds_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Mds_State.Descriptor instead.
 func (Mds_State) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93, 0}
 }
 
 type RemoveServersRequest_Action int32
@@ -243,7 +243,7 @@ func (x RemoveServersRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RemoveServersRequest_Action.Descriptor instead.
 func (RemoveServersRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129, 0}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130, 0}
 }
 
 type NotLeader struct {
@@ -2257,6 +2257,7 @@ type Route struct {
 	File          *FileInfo              `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
 	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	Protection    *Protection            `protobuf:"bytes,3,opt,name=protection,proto3" json:"protection,omitempty"`
+	Renewable     bool                   `protobuf:"varint,4,opt,name=renewable,proto3" json:"renewable,omitempty"` // the leader knows RenewRequest.forwarded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2312,6 +2313,90 @@ func (x *Route) GetProtection() *Protection {
 	return nil
 }
 
+func (x *Route) GetRenewable() bool {
+	if x != nil {
+		return x.Renewable
+	}
+	return false
+}
+
+// Forwarded describes a file as the last Route did.
+type Forwarded struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          uint64                 `protobuf:"varint,1,opt,name=file,proto3" json:"file,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Attachments   uint64                 `protobuf:"varint,3,opt,name=attachments,proto3" json:"attachments,omitempty"`
+	Size          uint64                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	Losses        uint64                 `protobuf:"varint,5,opt,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Forwarded) Reset() {
+	*x = Forwarded{}
+	mi := &file_meta_metapb_meta_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Forwarded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Forwarded) ProtoMessage() {}
+
+func (x *Forwarded) ProtoReflect() protoreflect.Message {
+	mi := &file_meta_metapb_meta_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Forwarded.ProtoReflect.Descriptor instead.
+func (*Forwarded) Descriptor() ([]byte, []int) {
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Forwarded) GetFile() uint64 {
+	if x != nil {
+		return x.File
+	}
+	return 0
+}
+
+func (x *Forwarded) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Forwarded) GetAttachments() uint64 {
+	if x != nil {
+		return x.Attachments
+	}
+	return 0
+}
+
+func (x *Forwarded) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Forwarded) GetLosses() uint64 {
+	if x != nil {
+		return x.Losses
+	}
+	return 0
+}
+
 type OpenReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	File          *FileInfo              `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"` // as it is after the grant: the holder uses its layers until a Hold names others
@@ -2325,7 +2410,7 @@ type OpenReply struct {
 
 func (x *OpenReply) Reset() {
 	*x = OpenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[25]
+	mi := &file_meta_metapb_meta_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2337,7 +2422,7 @@ func (x *OpenReply) String() string {
 func (*OpenReply) ProtoMessage() {}
 
 func (x *OpenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[25]
+	mi := &file_meta_metapb_meta_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2350,7 +2435,7 @@ func (x *OpenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenReply.ProtoReflect.Descriptor instead.
 func (*OpenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{25}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *OpenReply) GetFile() *FileInfo {
@@ -2403,7 +2488,7 @@ type Protection struct {
 
 func (x *Protection) Reset() {
 	*x = Protection{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[26]
+	mi := &file_meta_metapb_meta_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2415,7 +2500,7 @@ func (x *Protection) String() string {
 func (*Protection) ProtoMessage() {}
 
 func (x *Protection) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[26]
+	mi := &file_meta_metapb_meta_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2428,7 +2513,7 @@ func (x *Protection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protection.ProtoReflect.Descriptor instead.
 func (*Protection) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{26}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Protection) GetMode() uint32 {
@@ -2512,7 +2597,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[27]
+	mi := &file_meta_metapb_meta_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2609,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[27]
+	mi := &file_meta_metapb_meta_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2622,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{27}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Server) GetId() uint32 {
@@ -2767,7 +2852,7 @@ type Replay struct {
 
 func (x *Replay) Reset() {
 	*x = Replay{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[28]
+	mi := &file_meta_metapb_meta_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2779,7 +2864,7 @@ func (x *Replay) String() string {
 func (*Replay) ProtoMessage() {}
 
 func (x *Replay) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[28]
+	mi := &file_meta_metapb_meta_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2792,7 +2877,7 @@ func (x *Replay) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replay.ProtoReflect.Descriptor instead.
 func (*Replay) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{28}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Replay) GetDone() uint64 {
@@ -2824,7 +2909,7 @@ type Scrubbing struct {
 
 func (x *Scrubbing) Reset() {
 	*x = Scrubbing{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[29]
+	mi := &file_meta_metapb_meta_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2836,7 +2921,7 @@ func (x *Scrubbing) String() string {
 func (*Scrubbing) ProtoMessage() {}
 
 func (x *Scrubbing) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[29]
+	mi := &file_meta_metapb_meta_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2849,7 +2934,7 @@ func (x *Scrubbing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbing.ProtoReflect.Descriptor instead.
 func (*Scrubbing) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{29}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Scrubbing) GetReplicas() uint64 {
@@ -2912,7 +2997,7 @@ type Held struct {
 
 func (x *Held) Reset() {
 	*x = Held{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[30]
+	mi := &file_meta_metapb_meta_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2924,7 +3009,7 @@ func (x *Held) String() string {
 func (*Held) ProtoMessage() {}
 
 func (x *Held) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[30]
+	mi := &file_meta_metapb_meta_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2937,7 +3022,7 @@ func (x *Held) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Held.ProtoReflect.Descriptor instead.
 func (*Held) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{30}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Held) GetFile() uint64 {
@@ -3010,13 +3095,14 @@ type RenewRequest struct {
 	Protection     *uint64                `protobuf:"varint,70,opt,name=protection,proto3,oneof" json:"protection,omitempty"`                         // the mark of the Protection that the client goes by; 0: none; absent: it knows of none
 	Io             *IO                    `protobuf:"bytes,90,opt,name=io,proto3" json:"io,omitempty"`                                                // of the client as a whole, with what it reads without a lease; absent: it measures nothing
 	ForwardAddress string                 `protobuf:"bytes,320,opt,name=forward_address,json=forwardAddress,proto3" json:"forward_address,omitempty"` // HOST:PORT at which it accepts forwarded requests
+	Forwarded      []*Forwarded           `protobuf:"bytes,321,rep,name=forwarded,proto3" json:"forwarded,omitempty"`                                 // files for which it still forwards requests; such a call renews and reports nothing else
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[31]
+	mi := &file_meta_metapb_meta_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +3114,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[31]
+	mi := &file_meta_metapb_meta_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +3127,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{31}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RenewRequest) GetClient() *Client {
@@ -3079,6 +3165,13 @@ func (x *RenewRequest) GetForwardAddress() string {
 	return ""
 }
 
+func (x *RenewRequest) GetForwarded() []*Forwarded {
+	if x != nil {
+		return x.Forwarded
+	}
+	return nil
+}
+
 type RenewReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LeaseMs       int64                  `protobuf:"varint,1,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
@@ -3087,13 +3180,14 @@ type RenewReply struct {
 	CopyRate      uint64                 `protobuf:"varint,4,opt,name=copy_rate,json=copyRate,proto3" json:"copy_rate,omitempty"` // most bytes per second that a flattening may copy (mds.wd.recovery_rate); 0: no limit
 	Protection    *Protection            `protobuf:"bytes,70,opt,name=protection,proto3" json:"protection,omitempty"`             // if the client goes by another one
 	Revoked       []uint64               `protobuf:"varint,320,rep,packed,name=revoked,proto3" json:"revoked,omitempty"`          // those among lost from which the client's host was detached: CloseFile spares the next holder the wait
+	Unchanged     []uint64               `protobuf:"varint,321,rep,packed,name=unchanged,proto3" json:"unchanged,omitempty"`      // the forwarded files that are as described, under a live lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RenewReply) Reset() {
 	*x = RenewReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[32]
+	mi := &file_meta_metapb_meta_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3105,7 +3199,7 @@ func (x *RenewReply) String() string {
 func (*RenewReply) ProtoMessage() {}
 
 func (x *RenewReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[32]
+	mi := &file_meta_metapb_meta_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3118,7 +3212,7 @@ func (x *RenewReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewReply.ProtoReflect.Descriptor instead.
 func (*RenewReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{32}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RenewReply) GetLeaseMs() int64 {
@@ -3163,6 +3257,13 @@ func (x *RenewReply) GetRevoked() []uint64 {
 	return nil
 }
 
+func (x *RenewReply) GetUnchanged() []uint64 {
+	if x != nil {
+		return x.Unchanged
+	}
+	return nil
+}
+
 type SettledRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        *Client                `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -3175,7 +3276,7 @@ type SettledRequest struct {
 
 func (x *SettledRequest) Reset() {
 	*x = SettledRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[33]
+	mi := &file_meta_metapb_meta_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3187,7 +3288,7 @@ func (x *SettledRequest) String() string {
 func (*SettledRequest) ProtoMessage() {}
 
 func (x *SettledRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[33]
+	mi := &file_meta_metapb_meta_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3200,7 +3301,7 @@ func (x *SettledRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledRequest.ProtoReflect.Descriptor instead.
 func (*SettledRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{33}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SettledRequest) GetClient() *Client {
@@ -3239,7 +3340,7 @@ type SettledReply struct {
 
 func (x *SettledReply) Reset() {
 	*x = SettledReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[34]
+	mi := &file_meta_metapb_meta_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3251,7 +3352,7 @@ func (x *SettledReply) String() string {
 func (*SettledReply) ProtoMessage() {}
 
 func (x *SettledReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[34]
+	mi := &file_meta_metapb_meta_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3264,7 +3365,7 @@ func (x *SettledReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledReply.ProtoReflect.Descriptor instead.
 func (*SettledReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{34}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{35}
 }
 
 type CloseFileRequest struct {
@@ -3280,7 +3381,7 @@ type CloseFileRequest struct {
 
 func (x *CloseFileRequest) Reset() {
 	*x = CloseFileRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[35]
+	mi := &file_meta_metapb_meta_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3292,7 +3393,7 @@ func (x *CloseFileRequest) String() string {
 func (*CloseFileRequest) ProtoMessage() {}
 
 func (x *CloseFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[35]
+	mi := &file_meta_metapb_meta_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3305,7 +3406,7 @@ func (x *CloseFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFileRequest.ProtoReflect.Descriptor instead.
 func (*CloseFileRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{35}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CloseFileRequest) GetClient() *Client {
@@ -3351,7 +3452,7 @@ type CloseFileReply struct {
 
 func (x *CloseFileReply) Reset() {
 	*x = CloseFileReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[36]
+	mi := &file_meta_metapb_meta_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3464,7 @@ func (x *CloseFileReply) String() string {
 func (*CloseFileReply) ProtoMessage() {}
 
 func (x *CloseFileReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[36]
+	mi := &file_meta_metapb_meta_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3477,7 @@ func (x *CloseFileReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseFileReply.ProtoReflect.Descriptor instead.
 func (*CloseFileReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{36}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{37}
 }
 
 // SetLength says how long a file is, and how far the holder may write from now on. moved: the content of a small file is in chunks, on stable storage.
@@ -3395,7 +3496,7 @@ type SetLengthRequest struct {
 
 func (x *SetLengthRequest) Reset() {
 	*x = SetLengthRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[37]
+	mi := &file_meta_metapb_meta_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3407,7 +3508,7 @@ func (x *SetLengthRequest) String() string {
 func (*SetLengthRequest) ProtoMessage() {}
 
 func (x *SetLengthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[37]
+	mi := &file_meta_metapb_meta_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3420,7 +3521,7 @@ func (x *SetLengthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLengthRequest.ProtoReflect.Descriptor instead.
 func (*SetLengthRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{37}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SetLengthRequest) GetClient() *Client {
@@ -3481,7 +3582,7 @@ type ReadContentRequest struct {
 
 func (x *ReadContentRequest) Reset() {
 	*x = ReadContentRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[38]
+	mi := &file_meta_metapb_meta_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3594,7 @@ func (x *ReadContentRequest) String() string {
 func (*ReadContentRequest) ProtoMessage() {}
 
 func (x *ReadContentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[38]
+	mi := &file_meta_metapb_meta_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3607,7 @@ func (x *ReadContentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadContentRequest.ProtoReflect.Descriptor instead.
 func (*ReadContentRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{38}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReadContentRequest) GetFile() uint64 {
@@ -3527,7 +3628,7 @@ type ReadContentReply struct {
 
 func (x *ReadContentReply) Reset() {
 	*x = ReadContentReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[39]
+	mi := &file_meta_metapb_meta_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3539,7 +3640,7 @@ func (x *ReadContentReply) String() string {
 func (*ReadContentReply) ProtoMessage() {}
 
 func (x *ReadContentReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[39]
+	mi := &file_meta_metapb_meta_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3552,7 +3653,7 @@ func (x *ReadContentReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadContentReply.ProtoReflect.Descriptor instead.
 func (*ReadContentReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{39}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadContentReply) GetContent() []byte {
@@ -3589,7 +3690,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[40]
+	mi := &file_meta_metapb_meta_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3702,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[40]
+	mi := &file_meta_metapb_meta_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3715,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{40}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Chunk) GetIndex() uint32 {
@@ -3665,7 +3766,7 @@ type GetChunksRequest struct {
 
 func (x *GetChunksRequest) Reset() {
 	*x = GetChunksRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[41]
+	mi := &file_meta_metapb_meta_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3677,7 +3778,7 @@ func (x *GetChunksRequest) String() string {
 func (*GetChunksRequest) ProtoMessage() {}
 
 func (x *GetChunksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[41]
+	mi := &file_meta_metapb_meta_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3690,7 +3791,7 @@ func (x *GetChunksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetChunksRequest.ProtoReflect.Descriptor instead.
 func (*GetChunksRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{41}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetChunksRequest) GetFile() uint64 {
@@ -3743,7 +3844,7 @@ type GetChunksReply struct {
 
 func (x *GetChunksReply) Reset() {
 	*x = GetChunksReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[42]
+	mi := &file_meta_metapb_meta_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3755,7 +3856,7 @@ func (x *GetChunksReply) String() string {
 func (*GetChunksReply) ProtoMessage() {}
 
 func (x *GetChunksReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[42]
+	mi := &file_meta_metapb_meta_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3768,7 +3869,7 @@ func (x *GetChunksReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetChunksReply.ProtoReflect.Descriptor instead.
 func (*GetChunksReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{42}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetChunksReply) GetChunks() []*Chunk {
@@ -3833,7 +3934,7 @@ type AllocateRequest struct {
 
 func (x *AllocateRequest) Reset() {
 	*x = AllocateRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[43]
+	mi := &file_meta_metapb_meta_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3845,7 +3946,7 @@ func (x *AllocateRequest) String() string {
 func (*AllocateRequest) ProtoMessage() {}
 
 func (x *AllocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[43]
+	mi := &file_meta_metapb_meta_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3858,7 +3959,7 @@ func (x *AllocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateRequest.ProtoReflect.Descriptor instead.
 func (*AllocateRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{43}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AllocateRequest) GetClient() *Client {
@@ -3899,7 +4000,7 @@ type AllocateReply struct {
 
 func (x *AllocateReply) Reset() {
 	*x = AllocateReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[44]
+	mi := &file_meta_metapb_meta_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3911,7 +4012,7 @@ func (x *AllocateReply) String() string {
 func (*AllocateReply) ProtoMessage() {}
 
 func (x *AllocateReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[44]
+	mi := &file_meta_metapb_meta_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3924,7 +4025,7 @@ func (x *AllocateReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateReply.ProtoReflect.Descriptor instead.
 func (*AllocateReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{44}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AllocateReply) GetChunks() []*Chunk {
@@ -3959,7 +4060,7 @@ type DropRequest struct {
 
 func (x *DropRequest) Reset() {
 	*x = DropRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[45]
+	mi := &file_meta_metapb_meta_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4072,7 @@ func (x *DropRequest) String() string {
 func (*DropRequest) ProtoMessage() {}
 
 func (x *DropRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[45]
+	mi := &file_meta_metapb_meta_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4085,7 @@ func (x *DropRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRequest.ProtoReflect.Descriptor instead.
 func (*DropRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{45}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DropRequest) GetClient() *Client {
@@ -4053,7 +4154,7 @@ type DropReply struct {
 
 func (x *DropReply) Reset() {
 	*x = DropReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[46]
+	mi := &file_meta_metapb_meta_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4065,7 +4166,7 @@ func (x *DropReply) String() string {
 func (*DropReply) ProtoMessage() {}
 
 func (x *DropReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[46]
+	mi := &file_meta_metapb_meta_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4078,7 +4179,7 @@ func (x *DropReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReply.ProtoReflect.Descriptor instead.
 func (*DropReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{46}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DropReply) GetDropped() []*Chunk {
@@ -4105,7 +4206,7 @@ type SpaceRequest struct {
 
 func (x *SpaceRequest) Reset() {
 	*x = SpaceRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[47]
+	mi := &file_meta_metapb_meta_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4117,7 +4218,7 @@ func (x *SpaceRequest) String() string {
 func (*SpaceRequest) ProtoMessage() {}
 
 func (x *SpaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[47]
+	mi := &file_meta_metapb_meta_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4130,7 +4231,7 @@ func (x *SpaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceRequest.ProtoReflect.Descriptor instead.
 func (*SpaceRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{47}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *SpaceRequest) GetFiles() []uint64 {
@@ -4149,7 +4250,7 @@ type SpaceReply struct {
 
 func (x *SpaceReply) Reset() {
 	*x = SpaceReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[48]
+	mi := &file_meta_metapb_meta_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4262,7 @@ func (x *SpaceReply) String() string {
 func (*SpaceReply) ProtoMessage() {}
 
 func (x *SpaceReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[48]
+	mi := &file_meta_metapb_meta_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4275,7 @@ func (x *SpaceReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpaceReply.ProtoReflect.Descriptor instead.
 func (*SpaceReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{48}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SpaceReply) GetFiles() []*FileSpace {
@@ -4197,7 +4298,7 @@ type FileSpace struct {
 
 func (x *FileSpace) Reset() {
 	*x = FileSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[49]
+	mi := &file_meta_metapb_meta_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +4310,7 @@ func (x *FileSpace) String() string {
 func (*FileSpace) ProtoMessage() {}
 
 func (x *FileSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[49]
+	mi := &file_meta_metapb_meta_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +4323,7 @@ func (x *FileSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileSpace.ProtoReflect.Descriptor instead.
 func (*FileSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{49}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *FileSpace) GetFile() uint64 {
@@ -4280,7 +4381,7 @@ type Snapshot struct {
 
 func (x *Snapshot) Reset() {
 	*x = Snapshot{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[50]
+	mi := &file_meta_metapb_meta_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4292,7 +4393,7 @@ func (x *Snapshot) String() string {
 func (*Snapshot) ProtoMessage() {}
 
 func (x *Snapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[50]
+	mi := &file_meta_metapb_meta_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4305,7 +4406,7 @@ func (x *Snapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Snapshot.ProtoReflect.Descriptor instead.
 func (*Snapshot) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{50}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Snapshot) GetId() []byte {
@@ -4450,7 +4551,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[51]
+	mi := &file_meta_metapb_meta_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4462,7 +4563,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[51]
+	mi := &file_meta_metapb_meta_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4475,7 +4576,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{51}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SnapshotRequest) GetPaths() []string {
@@ -4537,7 +4638,7 @@ type NoHolder struct {
 
 func (x *NoHolder) Reset() {
 	*x = NoHolder{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[52]
+	mi := &file_meta_metapb_meta_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4549,7 +4650,7 @@ func (x *NoHolder) String() string {
 func (*NoHolder) ProtoMessage() {}
 
 func (x *NoHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[52]
+	mi := &file_meta_metapb_meta_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4562,7 +4663,7 @@ func (x *NoHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoHolder.ProtoReflect.Descriptor instead.
 func (*NoHolder) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{52}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *NoHolder) GetPaths() []string {
@@ -4581,7 +4682,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[53]
+	mi := &file_meta_metapb_meta_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +4694,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[53]
+	mi := &file_meta_metapb_meta_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +4707,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{53}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SnapshotReply) GetSnapshots() []*Snapshot {
@@ -4632,7 +4733,7 @@ type ListSnapshotsRequest struct {
 
 func (x *ListSnapshotsRequest) Reset() {
 	*x = ListSnapshotsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[54]
+	mi := &file_meta_metapb_meta_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4644,7 +4745,7 @@ func (x *ListSnapshotsRequest) String() string {
 func (*ListSnapshotsRequest) ProtoMessage() {}
 
 func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[54]
+	mi := &file_meta_metapb_meta_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4657,7 +4758,7 @@ func (x *ListSnapshotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsRequest.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{54}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ListSnapshotsRequest) GetPath() string {
@@ -4713,7 +4814,7 @@ type ListSnapshotsReply struct {
 
 func (x *ListSnapshotsReply) Reset() {
 	*x = ListSnapshotsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[55]
+	mi := &file_meta_metapb_meta_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4725,7 +4826,7 @@ func (x *ListSnapshotsReply) String() string {
 func (*ListSnapshotsReply) ProtoMessage() {}
 
 func (x *ListSnapshotsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[55]
+	mi := &file_meta_metapb_meta_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4738,7 +4839,7 @@ func (x *ListSnapshotsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSnapshotsReply.ProtoReflect.Descriptor instead.
 func (*ListSnapshotsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{55}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ListSnapshotsReply) GetSnapshots() []*Snapshot {
@@ -4774,7 +4875,7 @@ type SnapshotPosition struct {
 
 func (x *SnapshotPosition) Reset() {
 	*x = SnapshotPosition{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[56]
+	mi := &file_meta_metapb_meta_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4786,7 +4887,7 @@ func (x *SnapshotPosition) String() string {
 func (*SnapshotPosition) ProtoMessage() {}
 
 func (x *SnapshotPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[56]
+	mi := &file_meta_metapb_meta_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4799,7 +4900,7 @@ func (x *SnapshotPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPosition.ProtoReflect.Descriptor instead.
 func (*SnapshotPosition) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{56}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *SnapshotPosition) GetPath() string {
@@ -4833,7 +4934,7 @@ type DeleteSnapshotRequest struct {
 
 func (x *DeleteSnapshotRequest) Reset() {
 	*x = DeleteSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[57]
+	mi := &file_meta_metapb_meta_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +4946,7 @@ func (x *DeleteSnapshotRequest) String() string {
 func (*DeleteSnapshotRequest) ProtoMessage() {}
 
 func (x *DeleteSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[57]
+	mi := &file_meta_metapb_meta_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +4959,7 @@ func (x *DeleteSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{57}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DeleteSnapshotRequest) GetId() []byte {
@@ -4883,7 +4984,7 @@ type DeleteSnapshotReply struct {
 
 func (x *DeleteSnapshotReply) Reset() {
 	*x = DeleteSnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[58]
+	mi := &file_meta_metapb_meta_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4895,7 +4996,7 @@ func (x *DeleteSnapshotReply) String() string {
 func (*DeleteSnapshotReply) ProtoMessage() {}
 
 func (x *DeleteSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[58]
+	mi := &file_meta_metapb_meta_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4908,7 +5009,7 @@ func (x *DeleteSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSnapshotReply.ProtoReflect.Descriptor instead.
 func (*DeleteSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{58}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{59}
 }
 
 type ProtectSnapshotRequest struct {
@@ -4921,7 +5022,7 @@ type ProtectSnapshotRequest struct {
 
 func (x *ProtectSnapshotRequest) Reset() {
 	*x = ProtectSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[59]
+	mi := &file_meta_metapb_meta_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4933,7 +5034,7 @@ func (x *ProtectSnapshotRequest) String() string {
 func (*ProtectSnapshotRequest) ProtoMessage() {}
 
 func (x *ProtectSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[59]
+	mi := &file_meta_metapb_meta_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4946,7 +5047,7 @@ func (x *ProtectSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{59}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ProtectSnapshotRequest) GetId() []byte {
@@ -4972,7 +5073,7 @@ type ProtectSnapshotReply struct {
 
 func (x *ProtectSnapshotReply) Reset() {
 	*x = ProtectSnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[60]
+	mi := &file_meta_metapb_meta_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4984,7 +5085,7 @@ func (x *ProtectSnapshotReply) String() string {
 func (*ProtectSnapshotReply) ProtoMessage() {}
 
 func (x *ProtectSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[60]
+	mi := &file_meta_metapb_meta_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4997,7 +5098,7 @@ func (x *ProtectSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectSnapshotReply.ProtoReflect.Descriptor instead.
 func (*ProtectSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{60}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ProtectSnapshotReply) GetSnapshot() *Snapshot {
@@ -5021,7 +5122,7 @@ type OpenSnapshotRequest struct {
 
 func (x *OpenSnapshotRequest) Reset() {
 	*x = OpenSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[61]
+	mi := &file_meta_metapb_meta_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5033,7 +5134,7 @@ func (x *OpenSnapshotRequest) String() string {
 func (*OpenSnapshotRequest) ProtoMessage() {}
 
 func (x *OpenSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[61]
+	mi := &file_meta_metapb_meta_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5046,7 +5147,7 @@ func (x *OpenSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*OpenSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{61}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenSnapshotRequest) GetPath() string {
@@ -5095,7 +5196,7 @@ type OpenSnapshotReply struct {
 
 func (x *OpenSnapshotReply) Reset() {
 	*x = OpenSnapshotReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[62]
+	mi := &file_meta_metapb_meta_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +5208,7 @@ func (x *OpenSnapshotReply) String() string {
 func (*OpenSnapshotReply) ProtoMessage() {}
 
 func (x *OpenSnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[62]
+	mi := &file_meta_metapb_meta_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +5221,7 @@ func (x *OpenSnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSnapshotReply.ProtoReflect.Descriptor instead.
 func (*OpenSnapshotReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{62}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *OpenSnapshotReply) GetSnapshot() *Snapshot {
@@ -5160,7 +5261,7 @@ type CloneRequest struct {
 
 func (x *CloneRequest) Reset() {
 	*x = CloneRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[63]
+	mi := &file_meta_metapb_meta_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5172,7 +5273,7 @@ func (x *CloneRequest) String() string {
 func (*CloneRequest) ProtoMessage() {}
 
 func (x *CloneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[63]
+	mi := &file_meta_metapb_meta_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5185,7 +5286,7 @@ func (x *CloneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloneRequest.ProtoReflect.Descriptor instead.
 func (*CloneRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{63}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CloneRequest) GetPath() string {
@@ -5248,7 +5349,7 @@ type SwitchSnapshotRequest struct {
 
 func (x *SwitchSnapshotRequest) Reset() {
 	*x = SwitchSnapshotRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[64]
+	mi := &file_meta_metapb_meta_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +5361,7 @@ func (x *SwitchSnapshotRequest) String() string {
 func (*SwitchSnapshotRequest) ProtoMessage() {}
 
 func (x *SwitchSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[64]
+	mi := &file_meta_metapb_meta_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +5374,7 @@ func (x *SwitchSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SwitchSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{64}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SwitchSnapshotRequest) GetId() []byte {
@@ -5300,7 +5401,7 @@ type FlattenRequest struct {
 
 func (x *FlattenRequest) Reset() {
 	*x = FlattenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[65]
+	mi := &file_meta_metapb_meta_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5312,7 +5413,7 @@ func (x *FlattenRequest) String() string {
 func (*FlattenRequest) ProtoMessage() {}
 
 func (x *FlattenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[65]
+	mi := &file_meta_metapb_meta_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5325,7 +5426,7 @@ func (x *FlattenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlattenRequest.ProtoReflect.Descriptor instead.
 func (*FlattenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{65}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *FlattenRequest) GetPath() string {
@@ -5354,7 +5455,7 @@ type FlattenedRequest struct {
 
 func (x *FlattenedRequest) Reset() {
 	*x = FlattenedRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[66]
+	mi := &file_meta_metapb_meta_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5366,7 +5467,7 @@ func (x *FlattenedRequest) String() string {
 func (*FlattenedRequest) ProtoMessage() {}
 
 func (x *FlattenedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[66]
+	mi := &file_meta_metapb_meta_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5379,7 +5480,7 @@ func (x *FlattenedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlattenedRequest.ProtoReflect.Descriptor instead.
 func (*FlattenedRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{66}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *FlattenedRequest) GetClient() *Client {
@@ -5411,7 +5512,7 @@ type FlattenedReply struct {
 
 func (x *FlattenedReply) Reset() {
 	*x = FlattenedReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	mi := &file_meta_metapb_meta_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5524,7 @@ func (x *FlattenedReply) String() string {
 func (*FlattenedReply) ProtoMessage() {}
 
 func (x *FlattenedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[67]
+	mi := &file_meta_metapb_meta_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5537,7 @@ func (x *FlattenedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlattenedReply.ProtoReflect.Descriptor instead.
 func (*FlattenedReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{67}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{68}
 }
 
 type ListPendingRequest struct {
@@ -5448,7 +5549,7 @@ type ListPendingRequest struct {
 
 func (x *ListPendingRequest) Reset() {
 	*x = ListPendingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	mi := &file_meta_metapb_meta_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5460,7 +5561,7 @@ func (x *ListPendingRequest) String() string {
 func (*ListPendingRequest) ProtoMessage() {}
 
 func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[68]
+	mi := &file_meta_metapb_meta_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5473,7 +5574,7 @@ func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPendingRequest.ProtoReflect.Descriptor instead.
 func (*ListPendingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{68}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ListPendingRequest) GetPath() string {
@@ -5493,7 +5594,7 @@ type ListPendingReply struct {
 
 func (x *ListPendingReply) Reset() {
 	*x = ListPendingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	mi := &file_meta_metapb_meta_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5606,7 @@ func (x *ListPendingReply) String() string {
 func (*ListPendingReply) ProtoMessage() {}
 
 func (x *ListPendingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[69]
+	mi := &file_meta_metapb_meta_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5619,7 @@ func (x *ListPendingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPendingReply.ProtoReflect.Descriptor instead.
 func (*ListPendingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{69}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListPendingReply) GetDeletions() []*PendingDeletion {
@@ -5551,7 +5652,7 @@ type PendingDeletion struct {
 
 func (x *PendingDeletion) Reset() {
 	*x = PendingDeletion{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	mi := &file_meta_metapb_meta_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5563,7 +5664,7 @@ func (x *PendingDeletion) String() string {
 func (*PendingDeletion) ProtoMessage() {}
 
 func (x *PendingDeletion) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[70]
+	mi := &file_meta_metapb_meta_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5576,7 +5677,7 @@ func (x *PendingDeletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingDeletion.ProtoReflect.Descriptor instead.
 func (*PendingDeletion) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{70}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *PendingDeletion) GetPath() string {
@@ -5643,7 +5744,7 @@ type Consolidation struct {
 
 func (x *Consolidation) Reset() {
 	*x = Consolidation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	mi := &file_meta_metapb_meta_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5655,7 +5756,7 @@ func (x *Consolidation) String() string {
 func (*Consolidation) ProtoMessage() {}
 
 func (x *Consolidation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[71]
+	mi := &file_meta_metapb_meta_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5668,7 +5769,7 @@ func (x *Consolidation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consolidation.ProtoReflect.Descriptor instead.
 func (*Consolidation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{71}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Consolidation) GetPath() string {
@@ -5722,7 +5823,7 @@ type TooDeep struct {
 
 func (x *TooDeep) Reset() {
 	*x = TooDeep{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[72]
+	mi := &file_meta_metapb_meta_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5734,7 +5835,7 @@ func (x *TooDeep) String() string {
 func (*TooDeep) ProtoMessage() {}
 
 func (x *TooDeep) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[72]
+	mi := &file_meta_metapb_meta_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5747,7 +5848,7 @@ func (x *TooDeep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TooDeep.ProtoReflect.Descriptor instead.
 func (*TooDeep) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{72}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{73}
 }
 
 type OrdersRequest struct {
@@ -5759,7 +5860,7 @@ type OrdersRequest struct {
 
 func (x *OrdersRequest) Reset() {
 	*x = OrdersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[73]
+	mi := &file_meta_metapb_meta_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5771,7 +5872,7 @@ func (x *OrdersRequest) String() string {
 func (*OrdersRequest) ProtoMessage() {}
 
 func (x *OrdersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[73]
+	mi := &file_meta_metapb_meta_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5784,7 +5885,7 @@ func (x *OrdersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrdersRequest.ProtoReflect.Descriptor instead.
 func (*OrdersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{73}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *OrdersRequest) GetClient() *Client {
@@ -5814,7 +5915,7 @@ type Order struct {
 
 func (x *Order) Reset() {
 	*x = Order{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[74]
+	mi := &file_meta_metapb_meta_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5826,7 +5927,7 @@ func (x *Order) String() string {
 func (*Order) ProtoMessage() {}
 
 func (x *Order) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[74]
+	mi := &file_meta_metapb_meta_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5839,7 +5940,7 @@ func (x *Order) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Order.ProtoReflect.Descriptor instead.
 func (*Order) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{74}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Order) GetRequest() []byte {
@@ -5898,7 +5999,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[75]
+	mi := &file_meta_metapb_meta_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6011,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[75]
+	mi := &file_meta_metapb_meta_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6024,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{75}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *HoldRequest) GetClient() *Client {
@@ -5979,7 +6080,7 @@ type HoldReply struct {
 
 func (x *HoldReply) Reset() {
 	*x = HoldReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[76]
+	mi := &file_meta_metapb_meta_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5991,7 +6092,7 @@ func (x *HoldReply) String() string {
 func (*HoldReply) ProtoMessage() {}
 
 func (x *HoldReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[76]
+	mi := &file_meta_metapb_meta_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6004,7 +6105,7 @@ func (x *HoldReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldReply.ProtoReflect.Descriptor instead.
 func (*HoldReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{76}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *HoldReply) GetTaken() bool {
@@ -6034,7 +6135,7 @@ type SnapshotFlushedRequest struct {
 
 func (x *SnapshotFlushedRequest) Reset() {
 	*x = SnapshotFlushedRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[77]
+	mi := &file_meta_metapb_meta_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6046,7 +6147,7 @@ func (x *SnapshotFlushedRequest) String() string {
 func (*SnapshotFlushedRequest) ProtoMessage() {}
 
 func (x *SnapshotFlushedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[77]
+	mi := &file_meta_metapb_meta_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6059,7 +6160,7 @@ func (x *SnapshotFlushedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushedRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushedRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{77}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SnapshotFlushedRequest) GetClient() *Client {
@@ -6098,7 +6199,7 @@ type SnapshotFlushedReply struct {
 
 func (x *SnapshotFlushedReply) Reset() {
 	*x = SnapshotFlushedReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[78]
+	mi := &file_meta_metapb_meta_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6110,7 +6211,7 @@ func (x *SnapshotFlushedReply) String() string {
 func (*SnapshotFlushedReply) ProtoMessage() {}
 
 func (x *SnapshotFlushedReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[78]
+	mi := &file_meta_metapb_meta_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6123,7 +6224,7 @@ func (x *SnapshotFlushedReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFlushedReply.ProtoReflect.Descriptor instead.
 func (*SnapshotFlushedReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{78}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{79}
 }
 
 // IO is what a client, a file or a chunk server did lately: over the last 20 s, or since it began, if that is later. Whoever sends it has computed the averages, so that the
@@ -6143,7 +6244,7 @@ type IO struct {
 
 func (x *IO) Reset() {
 	*x = IO{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[79]
+	mi := &file_meta_metapb_meta_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6256,7 @@ func (x *IO) String() string {
 func (*IO) ProtoMessage() {}
 
 func (x *IO) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[79]
+	mi := &file_meta_metapb_meta_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6168,7 +6269,7 @@ func (x *IO) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IO.ProtoReflect.Descriptor instead.
 func (*IO) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{79}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *IO) GetReadBytes() uint64 {
@@ -6234,7 +6335,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[80]
+	mi := &file_meta_metapb_meta_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6246,7 +6347,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[80]
+	mi := &file_meta_metapb_meta_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6259,7 +6360,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{80}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Activity) GetIo() *IO {
@@ -6305,7 +6406,7 @@ type DiskLoad struct {
 
 func (x *DiskLoad) Reset() {
 	*x = DiskLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[81]
+	mi := &file_meta_metapb_meta_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6317,7 +6418,7 @@ func (x *DiskLoad) String() string {
 func (*DiskLoad) ProtoMessage() {}
 
 func (x *DiskLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[81]
+	mi := &file_meta_metapb_meta_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6330,7 +6431,7 @@ func (x *DiskLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskLoad.ProtoReflect.Descriptor instead.
 func (*DiskLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{81}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DiskLoad) GetBusy() float32 {
@@ -6387,7 +6488,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[82]
+	mi := &file_meta_metapb_meta_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6399,7 +6500,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[82]
+	mi := &file_meta_metapb_meta_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6412,7 +6513,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{82}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *StatusRequest) GetClients() bool {
@@ -6477,7 +6578,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[83]
+	mi := &file_meta_metapb_meta_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6489,7 +6590,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[83]
+	mi := &file_meta_metapb_meta_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6502,7 +6603,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{83}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *StatusReply) GetCluster() string {
@@ -6792,7 +6893,7 @@ type ActiveClient struct {
 
 func (x *ActiveClient) Reset() {
 	*x = ActiveClient{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[84]
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6804,7 +6905,7 @@ func (x *ActiveClient) String() string {
 func (*ActiveClient) ProtoMessage() {}
 
 func (x *ActiveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[84]
+	mi := &file_meta_metapb_meta_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6817,7 +6918,7 @@ func (x *ActiveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveClient.ProtoReflect.Descriptor instead.
 func (*ActiveClient) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{84}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ActiveClient) GetId() string {
@@ -6865,7 +6966,7 @@ type ActiveVolume struct {
 
 func (x *ActiveVolume) Reset() {
 	*x = ActiveVolume{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6877,7 +6978,7 @@ func (x *ActiveVolume) String() string {
 func (*ActiveVolume) ProtoMessage() {}
 
 func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[85]
+	mi := &file_meta_metapb_meta_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6890,7 +6991,7 @@ func (x *ActiveVolume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActiveVolume.ProtoReflect.Descriptor instead.
 func (*ActiveVolume) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{85}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ActiveVolume) GetPath() string {
@@ -6919,7 +7020,7 @@ type Replication struct {
 
 func (x *Replication) Reset() {
 	*x = Replication{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6931,7 +7032,7 @@ func (x *Replication) String() string {
 func (*Replication) ProtoMessage() {}
 
 func (x *Replication) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[86]
+	mi := &file_meta_metapb_meta_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6944,7 +7045,7 @@ func (x *Replication) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replication.ProtoReflect.Descriptor instead.
 func (*Replication) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{86}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Replication) GetNorm() uint32 {
@@ -6981,7 +7082,7 @@ type Room struct {
 
 func (x *Room) Reset() {
 	*x = Room{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6993,7 +7094,7 @@ func (x *Room) String() string {
 func (*Room) ProtoMessage() {}
 
 func (x *Room) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[87]
+	mi := &file_meta_metapb_meta_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7006,7 +7107,7 @@ func (x *Room) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Room.ProtoReflect.Descriptor instead.
 func (*Room) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{87}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Room) GetTier() uint32 {
@@ -7057,7 +7158,7 @@ type ChunkStates struct {
 
 func (x *ChunkStates) Reset() {
 	*x = ChunkStates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7069,7 +7170,7 @@ func (x *ChunkStates) String() string {
 func (*ChunkStates) ProtoMessage() {}
 
 func (x *ChunkStates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[88]
+	mi := &file_meta_metapb_meta_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7082,7 +7183,7 @@ func (x *ChunkStates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkStates.ProtoReflect.Descriptor instead.
 func (*ChunkStates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{88}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ChunkStates) GetOffline() uint64 {
@@ -7174,7 +7275,7 @@ type Network struct {
 
 func (x *Network) Reset() {
 	*x = Network{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7186,7 +7287,7 @@ func (x *Network) String() string {
 func (*Network) ProtoMessage() {}
 
 func (x *Network) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[89]
+	mi := &file_meta_metapb_meta_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7199,7 +7300,7 @@ func (x *Network) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Network.ProtoReflect.Descriptor instead.
 func (*Network) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{89}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Network) GetName() string {
@@ -7242,7 +7343,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7254,7 +7355,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[90]
+	mi := &file_meta_metapb_meta_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7267,7 +7368,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{90}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Condition) GetCode() string {
@@ -7359,7 +7460,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7371,7 +7472,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[91]
+	mi := &file_meta_metapb_meta_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7384,7 +7485,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{91}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Recovery) GetQueued() uint64 {
@@ -7473,7 +7574,7 @@ type Mds struct {
 
 func (x *Mds) Reset() {
 	*x = Mds{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7485,7 +7586,7 @@ func (x *Mds) String() string {
 func (*Mds) ProtoMessage() {}
 
 func (x *Mds) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[92]
+	mi := &file_meta_metapb_meta_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7498,7 +7599,7 @@ func (x *Mds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mds.ProtoReflect.Descriptor instead.
 func (*Mds) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{92}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Mds) GetId() uint64 {
@@ -7571,7 +7672,7 @@ type MdsLoad struct {
 
 func (x *MdsLoad) Reset() {
 	*x = MdsLoad{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7583,7 +7684,7 @@ func (x *MdsLoad) String() string {
 func (*MdsLoad) ProtoMessage() {}
 
 func (x *MdsLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[93]
+	mi := &file_meta_metapb_meta_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7596,7 +7697,7 @@ func (x *MdsLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MdsLoad.ProtoReflect.Descriptor instead.
 func (*MdsLoad) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{93}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *MdsLoad) GetUptimeSeconds() uint64 {
@@ -7642,7 +7743,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7654,7 +7755,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[94]
+	mi := &file_meta_metapb_meta_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7667,7 +7768,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{94}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
 }
 
 type MembersReply struct {
@@ -7690,7 +7791,7 @@ type MembersReply struct {
 
 func (x *MembersReply) Reset() {
 	*x = MembersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7702,7 +7803,7 @@ func (x *MembersReply) String() string {
 func (*MembersReply) ProtoMessage() {}
 
 func (x *MembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[95]
+	mi := &file_meta_metapb_meta_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7715,7 +7816,7 @@ func (x *MembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersReply.ProtoReflect.Descriptor instead.
 func (*MembersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{95}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MembersReply) GetClientAddresses() []string {
@@ -7811,7 +7912,7 @@ type JoinMdsRequest struct {
 
 func (x *JoinMdsRequest) Reset() {
 	*x = JoinMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7823,7 +7924,7 @@ func (x *JoinMdsRequest) String() string {
 func (*JoinMdsRequest) ProtoMessage() {}
 
 func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[96]
+	mi := &file_meta_metapb_meta_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7836,7 +7937,7 @@ func (x *JoinMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsRequest.ProtoReflect.Descriptor instead.
 func (*JoinMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{96}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *JoinMdsRequest) GetCluster() string {
@@ -7901,7 +8002,7 @@ type JoinMdsReply struct {
 
 func (x *JoinMdsReply) Reset() {
 	*x = JoinMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7913,7 +8014,7 @@ func (x *JoinMdsReply) String() string {
 func (*JoinMdsReply) ProtoMessage() {}
 
 func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[97]
+	mi := &file_meta_metapb_meta_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7926,7 +8027,7 @@ func (x *JoinMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinMdsReply.ProtoReflect.Descriptor instead.
 func (*JoinMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{97}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *JoinMdsReply) GetId() uint64 {
@@ -7987,7 +8088,7 @@ type PresentMdsRequest struct {
 
 func (x *PresentMdsRequest) Reset() {
 	*x = PresentMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7999,7 +8100,7 @@ func (x *PresentMdsRequest) String() string {
 func (*PresentMdsRequest) ProtoMessage() {}
 
 func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[98]
+	mi := &file_meta_metapb_meta_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8012,7 +8113,7 @@ func (x *PresentMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsRequest.ProtoReflect.Descriptor instead.
 func (*PresentMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{98}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PresentMdsRequest) GetId() uint64 {
@@ -8130,7 +8231,7 @@ type DiskSpace struct {
 
 func (x *DiskSpace) Reset() {
 	*x = DiskSpace{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8243,7 @@ func (x *DiskSpace) String() string {
 func (*DiskSpace) ProtoMessage() {}
 
 func (x *DiskSpace) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[99]
+	mi := &file_meta_metapb_meta_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8256,7 @@ func (x *DiskSpace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskSpace.ProtoReflect.Descriptor instead.
 func (*DiskSpace) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{99}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DiskSpace) GetFree() uint64 {
@@ -8184,7 +8285,7 @@ type PresentMdsReply struct {
 
 func (x *PresentMdsReply) Reset() {
 	*x = PresentMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8196,7 +8297,7 @@ func (x *PresentMdsReply) String() string {
 func (*PresentMdsReply) ProtoMessage() {}
 
 func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[100]
+	mi := &file_meta_metapb_meta_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8209,7 +8310,7 @@ func (x *PresentMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PresentMdsReply.ProtoReflect.Descriptor instead.
 func (*PresentMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{100}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PresentMdsReply) GetRemoved() bool {
@@ -8248,7 +8349,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8260,7 +8361,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[101]
+	mi := &file_meta_metapb_meta_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8273,7 +8374,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{101}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
 }
 
 type ListNodesReply struct {
@@ -8288,7 +8389,7 @@ type ListNodesReply struct {
 
 func (x *ListNodesReply) Reset() {
 	*x = ListNodesReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8300,7 +8401,7 @@ func (x *ListNodesReply) String() string {
 func (*ListNodesReply) ProtoMessage() {}
 
 func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[102]
+	mi := &file_meta_metapb_meta_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8313,7 +8414,7 @@ func (x *ListNodesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesReply.ProtoReflect.Descriptor instead.
 func (*ListNodesReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{102}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListNodesReply) GetNodes() []*CertifiedNode {
@@ -8358,7 +8459,7 @@ type CertifiedNode struct {
 
 func (x *CertifiedNode) Reset() {
 	*x = CertifiedNode{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8370,7 +8471,7 @@ func (x *CertifiedNode) String() string {
 func (*CertifiedNode) ProtoMessage() {}
 
 func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[103]
+	mi := &file_meta_metapb_meta_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8383,7 +8484,7 @@ func (x *CertifiedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifiedNode.ProtoReflect.Descriptor instead.
 func (*CertifiedNode) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{103}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CertifiedNode) GetId() []byte {
@@ -8438,7 +8539,7 @@ type RevokeNodeRequest struct {
 
 func (x *RevokeNodeRequest) Reset() {
 	*x = RevokeNodeRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8450,7 +8551,7 @@ func (x *RevokeNodeRequest) String() string {
 func (*RevokeNodeRequest) ProtoMessage() {}
 
 func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[104]
+	mi := &file_meta_metapb_meta_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8463,7 +8564,7 @@ func (x *RevokeNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeRequest.ProtoReflect.Descriptor instead.
 func (*RevokeNodeRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{104}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RevokeNodeRequest) GetId() []byte {
@@ -8491,7 +8592,7 @@ type RevokeNodeReply struct {
 
 func (x *RevokeNodeReply) Reset() {
 	*x = RevokeNodeReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8503,7 +8604,7 @@ func (x *RevokeNodeReply) String() string {
 func (*RevokeNodeReply) ProtoMessage() {}
 
 func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[105]
+	mi := &file_meta_metapb_meta_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8516,7 +8617,7 @@ func (x *RevokeNodeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeNodeReply.ProtoReflect.Descriptor instead.
 func (*RevokeNodeReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{105}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RevokeNodeReply) GetServers() []*Removal {
@@ -8553,7 +8654,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8565,7 +8666,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[106]
+	mi := &file_meta_metapb_meta_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8578,7 +8679,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{106}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CreateTokenRequest) GetId() []byte {
@@ -8624,7 +8725,7 @@ type CreateTokenReply struct {
 
 func (x *CreateTokenReply) Reset() {
 	*x = CreateTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8636,7 +8737,7 @@ func (x *CreateTokenReply) String() string {
 func (*CreateTokenReply) ProtoMessage() {}
 
 func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[107]
+	mi := &file_meta_metapb_meta_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8649,7 +8750,7 @@ func (x *CreateTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenReply.ProtoReflect.Descriptor instead.
 func (*CreateTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{107}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
 }
 
 type ListTokensRequest struct {
@@ -8660,7 +8761,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8773,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[108]
+	mi := &file_meta_metapb_meta_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8786,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{108}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
 }
 
 type ListTokensReply struct {
@@ -8697,7 +8798,7 @@ type ListTokensReply struct {
 
 func (x *ListTokensReply) Reset() {
 	*x = ListTokensReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8709,7 +8810,7 @@ func (x *ListTokensReply) String() string {
 func (*ListTokensReply) ProtoMessage() {}
 
 func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[109]
+	mi := &file_meta_metapb_meta_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8722,7 +8823,7 @@ func (x *ListTokensReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensReply.ProtoReflect.Descriptor instead.
 func (*ListTokensReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{109}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListTokensReply) GetTokens() []*JoinToken {
@@ -8748,7 +8849,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8760,7 +8861,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[110]
+	mi := &file_meta_metapb_meta_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8773,7 +8874,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{110}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *JoinToken) GetId() []byte {
@@ -8841,7 +8942,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8853,7 +8954,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[111]
+	mi := &file_meta_metapb_meta_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8866,7 +8967,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{111}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RevokeTokenRequest) GetId() []byte {
@@ -8884,7 +8985,7 @@ type RevokeTokenReply struct {
 
 func (x *RevokeTokenReply) Reset() {
 	*x = RevokeTokenReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8896,7 +8997,7 @@ func (x *RevokeTokenReply) String() string {
 func (*RevokeTokenReply) ProtoMessage() {}
 
 func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[112]
+	mi := &file_meta_metapb_meta_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8909,7 +9010,7 @@ func (x *RevokeTokenReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenReply.ProtoReflect.Descriptor instead.
 func (*RevokeTokenReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{112}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
 }
 
 type SetProtectionRequest struct {
@@ -8923,7 +9024,7 @@ type SetProtectionRequest struct {
 
 func (x *SetProtectionRequest) Reset() {
 	*x = SetProtectionRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8935,7 +9036,7 @@ func (x *SetProtectionRequest) String() string {
 func (*SetProtectionRequest) ProtoMessage() {}
 
 func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[113]
+	mi := &file_meta_metapb_meta_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8948,7 +9049,7 @@ func (x *SetProtectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionRequest.ProtoReflect.Descriptor instead.
 func (*SetProtectionRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{113}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SetProtectionRequest) GetMode() uint32 {
@@ -8980,7 +9081,7 @@ type SetProtectionReply struct {
 
 func (x *SetProtectionReply) Reset() {
 	*x = SetProtectionReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8992,7 +9093,7 @@ func (x *SetProtectionReply) String() string {
 func (*SetProtectionReply) ProtoMessage() {}
 
 func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[114]
+	mi := &file_meta_metapb_meta_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9005,7 +9106,7 @@ func (x *SetProtectionReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtectionReply.ProtoReflect.Descriptor instead.
 func (*SetProtectionReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{114}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
 }
 
 type RotateAuthorityRequest struct {
@@ -9016,7 +9117,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9028,7 +9129,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[115]
+	mi := &file_meta_metapb_meta_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9041,7 +9142,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{115}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
 }
 
 type RotateAuthorityReply struct {
@@ -9052,7 +9153,7 @@ type RotateAuthorityReply struct {
 
 func (x *RotateAuthorityReply) Reset() {
 	*x = RotateAuthorityReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9064,7 +9165,7 @@ func (x *RotateAuthorityReply) String() string {
 func (*RotateAuthorityReply) ProtoMessage() {}
 
 func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[116]
+	mi := &file_meta_metapb_meta_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9077,7 +9178,7 @@ func (x *RotateAuthorityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityReply.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{116}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
 }
 
 type RemoveMdsRequest struct {
@@ -9090,7 +9191,7 @@ type RemoveMdsRequest struct {
 
 func (x *RemoveMdsRequest) Reset() {
 	*x = RemoveMdsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9102,7 +9203,7 @@ func (x *RemoveMdsRequest) String() string {
 func (*RemoveMdsRequest) ProtoMessage() {}
 
 func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[117]
+	mi := &file_meta_metapb_meta_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9115,7 +9216,7 @@ func (x *RemoveMdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMdsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{117}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *RemoveMdsRequest) GetId() uint64 {
@@ -9140,7 +9241,7 @@ type RemoveMdsReply struct {
 
 func (x *RemoveMdsReply) Reset() {
 	*x = RemoveMdsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9152,7 +9253,7 @@ func (x *RemoveMdsReply) String() string {
 func (*RemoveMdsReply) ProtoMessage() {}
 
 func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[118]
+	mi := &file_meta_metapb_meta_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9165,7 +9266,7 @@ func (x *RemoveMdsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMdsReply.ProtoReflect.Descriptor instead.
 func (*RemoveMdsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{118}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
 }
 
 // Export of a volume, or of its snapshot (by name or UUID), over NBD. hosts: the hosts whose front ends serve it, by identity or name; clients: "cert:NAME", an address or a
@@ -9187,7 +9288,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9199,7 +9300,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[119]
+	mi := &file_meta_metapb_meta_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9212,7 +9313,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{119}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Export) GetName() string {
@@ -9287,7 +9388,7 @@ type SetExportRequest struct {
 
 func (x *SetExportRequest) Reset() {
 	*x = SetExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9299,7 +9400,7 @@ func (x *SetExportRequest) String() string {
 func (*SetExportRequest) ProtoMessage() {}
 
 func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[120]
+	mi := &file_meta_metapb_meta_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9312,7 +9413,7 @@ func (x *SetExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetExportRequest.ProtoReflect.Descriptor instead.
 func (*SetExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{120}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SetExportRequest) GetExport() *Export {
@@ -9331,7 +9432,7 @@ type DeleteExportRequest struct {
 
 func (x *DeleteExportRequest) Reset() {
 	*x = DeleteExportRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9343,7 +9444,7 @@ func (x *DeleteExportRequest) String() string {
 func (*DeleteExportRequest) ProtoMessage() {}
 
 func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[121]
+	mi := &file_meta_metapb_meta_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9356,7 +9457,7 @@ func (x *DeleteExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportRequest.ProtoReflect.Descriptor instead.
 func (*DeleteExportRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{121}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *DeleteExportRequest) GetName() string {
@@ -9374,7 +9475,7 @@ type DeleteExportReply struct {
 
 func (x *DeleteExportReply) Reset() {
 	*x = DeleteExportReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9386,7 +9487,7 @@ func (x *DeleteExportReply) String() string {
 func (*DeleteExportReply) ProtoMessage() {}
 
 func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[122]
+	mi := &file_meta_metapb_meta_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9399,7 +9500,7 @@ func (x *DeleteExportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteExportReply.ProtoReflect.Descriptor instead.
 func (*DeleteExportReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{122}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
 }
 
 type ListExportsRequest struct {
@@ -9410,7 +9511,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9422,7 +9523,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[123]
+	mi := &file_meta_metapb_meta_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9435,7 +9536,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{123}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
 }
 
 type ListExportsReply struct {
@@ -9447,7 +9548,7 @@ type ListExportsReply struct {
 
 func (x *ListExportsReply) Reset() {
 	*x = ListExportsReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9459,7 +9560,7 @@ func (x *ListExportsReply) String() string {
 func (*ListExportsReply) ProtoMessage() {}
 
 func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[124]
+	mi := &file_meta_metapb_meta_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9472,7 +9573,7 @@ func (x *ListExportsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsReply.ProtoReflect.Descriptor instead.
 func (*ListExportsReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{124}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ListExportsReply) GetExports() []*Export {
@@ -9491,7 +9592,7 @@ type SetConfigRequest struct {
 
 func (x *SetConfigRequest) Reset() {
 	*x = SetConfigRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9503,7 +9604,7 @@ func (x *SetConfigRequest) String() string {
 func (*SetConfigRequest) ProtoMessage() {}
 
 func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[125]
+	mi := &file_meta_metapb_meta_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9516,7 +9617,7 @@ func (x *SetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigRequest.ProtoReflect.Descriptor instead.
 func (*SetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{125}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SetConfigRequest) GetSet() map[string]string {
@@ -9536,7 +9637,7 @@ type SetConfigReply struct {
 
 func (x *SetConfigReply) Reset() {
 	*x = SetConfigReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9548,7 +9649,7 @@ func (x *SetConfigReply) String() string {
 func (*SetConfigReply) ProtoMessage() {}
 
 func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[126]
+	mi := &file_meta_metapb_meta_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9561,7 +9662,7 @@ func (x *SetConfigReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetConfigReply.ProtoReflect.Descriptor instead.
 func (*SetConfigReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{126}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SetConfigReply) GetConfig() map[string]string {
@@ -9590,7 +9691,7 @@ type CreateServerRequest struct {
 
 func (x *CreateServerRequest) Reset() {
 	*x = CreateServerRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9602,7 +9703,7 @@ func (x *CreateServerRequest) String() string {
 func (*CreateServerRequest) ProtoMessage() {}
 
 func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[127]
+	mi := &file_meta_metapb_meta_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9615,7 +9716,7 @@ func (x *CreateServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerRequest.ProtoReflect.Descriptor instead.
 func (*CreateServerRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{127}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CreateServerRequest) GetAddress() string {
@@ -9658,7 +9759,7 @@ type CreateServerReply struct {
 
 func (x *CreateServerReply) Reset() {
 	*x = CreateServerReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9670,7 +9771,7 @@ func (x *CreateServerReply) String() string {
 func (*CreateServerReply) ProtoMessage() {}
 
 func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[128]
+	mi := &file_meta_metapb_meta_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9683,7 +9784,7 @@ func (x *CreateServerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateServerReply.ProtoReflect.Descriptor instead.
 func (*CreateServerReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{128}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CreateServerReply) GetId() uint32 {
@@ -9726,7 +9827,7 @@ type RemoveServersRequest struct {
 
 func (x *RemoveServersRequest) Reset() {
 	*x = RemoveServersRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9738,7 +9839,7 @@ func (x *RemoveServersRequest) String() string {
 func (*RemoveServersRequest) ProtoMessage() {}
 
 func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[129]
+	mi := &file_meta_metapb_meta_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9751,7 +9852,7 @@ func (x *RemoveServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServersRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{129}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RemoveServersRequest) GetIds() []uint32 {
@@ -9777,7 +9878,7 @@ type RemoveServersReply struct {
 
 func (x *RemoveServersReply) Reset() {
 	*x = RemoveServersReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9789,7 +9890,7 @@ func (x *RemoveServersReply) String() string {
 func (*RemoveServersReply) ProtoMessage() {}
 
 func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[130]
+	mi := &file_meta_metapb_meta_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9802,7 +9903,7 @@ func (x *RemoveServersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServersReply.ProtoReflect.Descriptor instead.
 func (*RemoveServersReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{130}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RemoveServersReply) GetServers() []*Removal {
@@ -9825,7 +9926,7 @@ type Removal struct {
 
 func (x *Removal) Reset() {
 	*x = Removal{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9837,7 +9938,7 @@ func (x *Removal) String() string {
 func (*Removal) ProtoMessage() {}
 
 func (x *Removal) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[131]
+	mi := &file_meta_metapb_meta_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9850,7 +9951,7 @@ func (x *Removal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Removal.ProtoReflect.Descriptor instead.
 func (*Removal) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{131}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Removal) GetId() uint32 {
@@ -9900,7 +10001,7 @@ type StartingRequest struct {
 
 func (x *StartingRequest) Reset() {
 	*x = StartingRequest{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9912,7 +10013,7 @@ func (x *StartingRequest) String() string {
 func (*StartingRequest) ProtoMessage() {}
 
 func (x *StartingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[132]
+	mi := &file_meta_metapb_meta_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9925,7 +10026,7 @@ func (x *StartingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingRequest.ProtoReflect.Descriptor instead.
 func (*StartingRequest) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{132}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *StartingRequest) GetId() uint32 {
@@ -9964,7 +10065,7 @@ type StartingReply struct {
 
 func (x *StartingReply) Reset() {
 	*x = StartingReply{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9976,7 +10077,7 @@ func (x *StartingReply) String() string {
 func (*StartingReply) ProtoMessage() {}
 
 func (x *StartingReply) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[133]
+	mi := &file_meta_metapb_meta_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9989,7 +10090,7 @@ func (x *StartingReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartingReply.ProtoReflect.Descriptor instead.
 func (*StartingReply) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{133}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
 }
 
 // DiskFault is why a chunk server stays detached.
@@ -10003,7 +10104,7 @@ type DiskFault struct {
 
 func (x *DiskFault) Reset() {
 	*x = DiskFault{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10015,7 +10116,7 @@ func (x *DiskFault) String() string {
 func (*DiskFault) ProtoMessage() {}
 
 func (x *DiskFault) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[134]
+	mi := &file_meta_metapb_meta_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10028,7 +10129,7 @@ func (x *DiskFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFault.ProtoReflect.Descriptor instead.
 func (*DiskFault) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{134}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *DiskFault) GetReason() string {
@@ -10064,7 +10165,7 @@ type FromServer struct {
 
 func (x *FromServer) Reset() {
 	*x = FromServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10076,7 +10177,7 @@ func (x *FromServer) String() string {
 func (*FromServer) ProtoMessage() {}
 
 func (x *FromServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[135]
+	mi := &file_meta_metapb_meta_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10089,7 +10190,7 @@ func (x *FromServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromServer.ProtoReflect.Descriptor instead.
 func (*FromServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{135}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *FromServer) GetMessage() isFromServer_Message {
@@ -10233,7 +10334,7 @@ type Question struct {
 
 func (x *Question) Reset() {
 	*x = Question{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10245,7 +10346,7 @@ func (x *Question) String() string {
 func (*Question) ProtoMessage() {}
 
 func (x *Question) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[136]
+	mi := &file_meta_metapb_meta_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10258,7 +10359,7 @@ func (x *Question) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Question.ProtoReflect.Descriptor instead.
 func (*Question) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{136}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Question) GetNumber() uint64 {
@@ -10287,7 +10388,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10299,7 +10400,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[137]
+	mi := &file_meta_metapb_meta_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10312,7 +10413,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{137}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Register) GetId() uint32 {
@@ -10412,7 +10513,7 @@ type Generation struct {
 
 func (x *Generation) Reset() {
 	*x = Generation{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10424,7 +10525,7 @@ func (x *Generation) String() string {
 func (*Generation) ProtoMessage() {}
 
 func (x *Generation) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[138]
+	mi := &file_meta_metapb_meta_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10437,7 +10538,7 @@ func (x *Generation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Generation.ProtoReflect.Descriptor instead.
 func (*Generation) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{138}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Generation) GetToken() uint64 {
@@ -10527,7 +10628,7 @@ type InventoryPage struct {
 
 func (x *InventoryPage) Reset() {
 	*x = InventoryPage{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10539,7 +10640,7 @@ func (x *InventoryPage) String() string {
 func (*InventoryPage) ProtoMessage() {}
 
 func (x *InventoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[139]
+	mi := &file_meta_metapb_meta_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10552,7 +10653,7 @@ func (x *InventoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InventoryPage.ProtoReflect.Descriptor instead.
 func (*InventoryPage) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{139}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *InventoryPage) GetReplicas() []*Replica {
@@ -10587,7 +10688,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10599,7 +10700,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[140]
+	mi := &file_meta_metapb_meta_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10612,7 +10713,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{140}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Replica) GetFile() uint64 {
@@ -10714,7 +10815,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10726,7 +10827,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[141]
+	mi := &file_meta_metapb_meta_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10739,7 +10840,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{141}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Heartbeat) GetSpaceTotal() uint64 {
@@ -10900,7 +11001,7 @@ type Scrubbed struct {
 
 func (x *Scrubbed) Reset() {
 	*x = Scrubbed{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10912,7 +11013,7 @@ func (x *Scrubbed) String() string {
 func (*Scrubbed) ProtoMessage() {}
 
 func (x *Scrubbed) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[142]
+	mi := &file_meta_metapb_meta_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10925,7 +11026,7 @@ func (x *Scrubbed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrubbed.ProtoReflect.Descriptor instead.
 func (*Scrubbed) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{142}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Scrubbed) GetTotal() *Scrubbing {
@@ -10953,7 +11054,7 @@ type FileDates struct {
 
 func (x *FileDates) Reset() {
 	*x = FileDates{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10965,7 +11066,7 @@ func (x *FileDates) String() string {
 func (*FileDates) ProtoMessage() {}
 
 func (x *FileDates) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[143]
+	mi := &file_meta_metapb_meta_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10978,7 +11079,7 @@ func (x *FileDates) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileDates.ProtoReflect.Descriptor instead.
 func (*FileDates) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{143}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *FileDates) GetFile() uint64 {
@@ -11016,7 +11117,7 @@ type BadReplicas struct {
 
 func (x *BadReplicas) Reset() {
 	*x = BadReplicas{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11028,7 +11129,7 @@ func (x *BadReplicas) String() string {
 func (*BadReplicas) ProtoMessage() {}
 
 func (x *BadReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[144]
+	mi := &file_meta_metapb_meta_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11041,7 +11142,7 @@ func (x *BadReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BadReplicas.ProtoReflect.Descriptor instead.
 func (*BadReplicas) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{144}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *BadReplicas) GetFile() uint64 {
@@ -11098,7 +11199,7 @@ type ToServer struct {
 
 func (x *ToServer) Reset() {
 	*x = ToServer{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11110,7 +11211,7 @@ func (x *ToServer) String() string {
 func (*ToServer) ProtoMessage() {}
 
 func (x *ToServer) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[145]
+	mi := &file_meta_metapb_meta_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11123,7 +11224,7 @@ func (x *ToServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ToServer.ProtoReflect.Descriptor instead.
 func (*ToServer) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{145}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ToServer) GetMessage() isToServer_Message {
@@ -11225,7 +11326,7 @@ type Duplicate struct {
 
 func (x *Duplicate) Reset() {
 	*x = Duplicate{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11237,7 +11338,7 @@ func (x *Duplicate) String() string {
 func (*Duplicate) ProtoMessage() {}
 
 func (x *Duplicate) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[146]
+	mi := &file_meta_metapb_meta_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11250,7 +11351,7 @@ func (x *Duplicate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Duplicate.ProtoReflect.Descriptor instead.
 func (*Duplicate) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{146}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Duplicate) GetHost() string {
@@ -11308,7 +11409,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11320,7 +11421,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[147]
+	mi := &file_meta_metapb_meta_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11333,7 +11434,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{147}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Position) GetGeneration() uint64 {
@@ -11382,7 +11483,7 @@ type Admission struct {
 
 func (x *Admission) Reset() {
 	*x = Admission{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11394,7 +11495,7 @@ func (x *Admission) String() string {
 func (*Admission) ProtoMessage() {}
 
 func (x *Admission) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[148]
+	mi := &file_meta_metapb_meta_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11407,7 +11508,7 @@ func (x *Admission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admission.ProtoReflect.Descriptor instead.
 func (*Admission) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{148}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Admission) GetMembers() []*ChunkAt {
@@ -11478,7 +11579,7 @@ type ChunkAt struct {
 
 func (x *ChunkAt) Reset() {
 	*x = ChunkAt{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11490,7 +11591,7 @@ func (x *ChunkAt) String() string {
 func (*ChunkAt) ProtoMessage() {}
 
 func (x *ChunkAt) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[149]
+	mi := &file_meta_metapb_meta_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11503,7 +11604,7 @@ func (x *ChunkAt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkAt.ProtoReflect.Descriptor instead.
 func (*ChunkAt) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{149}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ChunkAt) GetFile() uint64 {
@@ -11558,7 +11659,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11570,7 +11671,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[150]
+	mi := &file_meta_metapb_meta_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11583,7 +11684,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{150}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Command) GetId() uint64 {
@@ -11793,7 +11894,7 @@ type Prepare struct {
 
 func (x *Prepare) Reset() {
 	*x = Prepare{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11805,7 +11906,7 @@ func (x *Prepare) String() string {
 func (*Prepare) ProtoMessage() {}
 
 func (x *Prepare) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[151]
+	mi := &file_meta_metapb_meta_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11818,7 +11919,7 @@ func (x *Prepare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prepare.ProtoReflect.Descriptor instead.
 func (*Prepare) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{151}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Prepare) GetChunks() []*PrepareChunk {
@@ -11843,7 +11944,7 @@ type PrepareChunk struct {
 
 func (x *PrepareChunk) Reset() {
 	*x = PrepareChunk{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11855,7 +11956,7 @@ func (x *PrepareChunk) String() string {
 func (*PrepareChunk) ProtoMessage() {}
 
 func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[152]
+	mi := &file_meta_metapb_meta_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11868,7 +11969,7 @@ func (x *PrepareChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareChunk.ProtoReflect.Descriptor instead.
 func (*PrepareChunk) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{152}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *PrepareChunk) GetFile() uint64 {
@@ -11929,7 +12030,7 @@ type BumpVersions struct {
 
 func (x *BumpVersions) Reset() {
 	*x = BumpVersions{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11941,7 +12042,7 @@ func (x *BumpVersions) String() string {
 func (*BumpVersions) ProtoMessage() {}
 
 func (x *BumpVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[153]
+	mi := &file_meta_metapb_meta_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11954,7 +12055,7 @@ func (x *BumpVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpVersions.ProtoReflect.Descriptor instead.
 func (*BumpVersions) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{153}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *BumpVersions) GetChunks() []*ChunkAt {
@@ -11973,7 +12074,7 @@ type Demote struct {
 
 func (x *Demote) Reset() {
 	*x = Demote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11985,7 +12086,7 @@ func (x *Demote) String() string {
 func (*Demote) ProtoMessage() {}
 
 func (x *Demote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[154]
+	mi := &file_meta_metapb_meta_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11998,7 +12099,7 @@ func (x *Demote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Demote.ProtoReflect.Descriptor instead.
 func (*Demote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{154}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *Demote) GetChunks() []*ChunkAt {
@@ -12017,7 +12118,7 @@ type Remove struct {
 
 func (x *Remove) Reset() {
 	*x = Remove{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12029,7 +12130,7 @@ func (x *Remove) String() string {
 func (*Remove) ProtoMessage() {}
 
 func (x *Remove) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[155]
+	mi := &file_meta_metapb_meta_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12042,7 +12143,7 @@ func (x *Remove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remove.ProtoReflect.Descriptor instead.
 func (*Remove) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{155}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Remove) GetChunks() []*ChunkAt {
@@ -12069,7 +12170,7 @@ type Pull struct {
 
 func (x *Pull) Reset() {
 	*x = Pull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12081,7 +12182,7 @@ func (x *Pull) String() string {
 func (*Pull) ProtoMessage() {}
 
 func (x *Pull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[156]
+	mi := &file_meta_metapb_meta_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12094,7 +12195,7 @@ func (x *Pull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pull.ProtoReflect.Descriptor instead.
 func (*Pull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{156}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *Pull) GetChunk() *ChunkAt {
@@ -12155,7 +12256,7 @@ type CancelPull struct {
 
 func (x *CancelPull) Reset() {
 	*x = CancelPull{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12167,7 +12268,7 @@ func (x *CancelPull) String() string {
 func (*CancelPull) ProtoMessage() {}
 
 func (x *CancelPull) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[157]
+	mi := &file_meta_metapb_meta_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12180,7 +12281,7 @@ func (x *CancelPull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPull.ProtoReflect.Descriptor instead.
 func (*CancelPull) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{157}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *CancelPull) GetChunk() *ChunkAt {
@@ -12199,7 +12300,7 @@ type Promote struct {
 
 func (x *Promote) Reset() {
 	*x = Promote{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12211,7 +12312,7 @@ func (x *Promote) String() string {
 func (*Promote) ProtoMessage() {}
 
 func (x *Promote) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[158]
+	mi := &file_meta_metapb_meta_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12224,7 +12325,7 @@ func (x *Promote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promote.ProtoReflect.Descriptor instead.
 func (*Promote) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{158}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Promote) GetChunks() []*ChunkAt {
@@ -12249,7 +12350,7 @@ type ClearUnverified struct {
 
 func (x *ClearUnverified) Reset() {
 	*x = ClearUnverified{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12261,7 +12362,7 @@ func (x *ClearUnverified) String() string {
 func (*ClearUnverified) ProtoMessage() {}
 
 func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[159]
+	mi := &file_meta_metapb_meta_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12274,7 +12375,7 @@ func (x *ClearUnverified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearUnverified.ProtoReflect.Descriptor instead.
 func (*ClearUnverified) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{159}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ClearUnverified) GetChunk() *ChunkAt {
@@ -12318,7 +12419,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12330,7 +12431,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[160]
+	mi := &file_meta_metapb_meta_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12343,7 +12444,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{160}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Verify) GetChunks() []*ChunkAt {
@@ -12383,7 +12484,7 @@ type Mend struct {
 
 func (x *Mend) Reset() {
 	*x = Mend{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12395,7 +12496,7 @@ func (x *Mend) String() string {
 func (*Mend) ProtoMessage() {}
 
 func (x *Mend) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[161]
+	mi := &file_meta_metapb_meta_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12408,7 +12509,7 @@ func (x *Mend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mend.ProtoReflect.Descriptor instead.
 func (*Mend) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{161}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Mend) GetChunk() *ChunkAt {
@@ -12462,7 +12563,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12474,7 +12575,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[162]
+	mi := &file_meta_metapb_meta_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12487,7 +12588,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{162}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *Merge) GetFile() uint64 {
@@ -12541,7 +12642,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12553,7 +12654,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[163]
+	mi := &file_meta_metapb_meta_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12566,7 +12667,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{163}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Result) GetId() uint64 {
@@ -12630,7 +12731,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12642,7 +12743,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_meta_metapb_meta_proto_msgTypes[164]
+	mi := &file_meta_metapb_meta_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12655,7 +12756,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{164}
+	return file_meta_metapb_meta_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *Progress) GetId() uint64 {
@@ -12889,13 +12990,20 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aresumes\x18< \x01(\x04R\aresumes\x12\x1b\n" +
 	"\bforwards\x18\xc0\x02 \x01(\bR\bforwards\x12\x1a\n" +
 	"\x05since\x18\xc1\x02 \x01(\x04H\x00R\x05since\x88\x01\x01B\b\n" +
-	"\x06_since\"\x8f\x01\n" +
+	"\x06_since\"\xad\x01\n" +
 	"\x05Route\x12.\n" +
 	"\x04file\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12<\n" +
 	"\n" +
 	"protection\x18\x03 \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
-	"protection\"\xbf\x01\n" +
+	"protection\x12\x1c\n" +
+	"\trenewable\x18\x04 \x01(\bR\trenewable\"\x83\x01\n" +
+	"\tForwarded\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
+	"\vattachments\x18\x03 \x01(\x04R\vattachments\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x16\n" +
+	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xbf\x01\n" +
 	"\tOpenReply\x12.\n" +
 	"\x04file\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -12984,7 +13092,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\aawaited\x183 \x03(\rR\aawaited\x12$\n" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12&\n" +
 	"\vattachments\x18\xc0\x02 \x01(\x04H\x00R\vattachments\x88\x01\x01B\x0e\n" +
-	"\f_attachments\"\xf0\x01\n" +
+	"\f_attachments\"\xac\x02\n" +
 	"\fRenewRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12*\n" +
 	"\x04held\x18\x02 \x03(\v2\x16.pstorage.meta.v1.HeldR\x04held\x12#\n" +
@@ -12992,8 +13100,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"protection\x18F \x01(\x04H\x00R\n" +
 	"protection\x88\x01\x01\x12$\n" +
 	"\x02io\x18Z \x01(\v2\x14.pstorage.meta.v1.IOR\x02io\x12(\n" +
-	"\x0fforward_address\x18\xc0\x02 \x01(\tR\x0eforwardAddressB\r\n" +
-	"\v_protection\"\xe7\x01\n" +
+	"\x0fforward_address\x18\xc0\x02 \x01(\tR\x0eforwardAddress\x12:\n" +
+	"\tforwarded\x18\xc1\x02 \x03(\v2\x1b.pstorage.meta.v1.ForwardedR\tforwardedB\r\n" +
+	"\v_protection\"\x86\x02\n" +
 	"\n" +
 	"RenewReply\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\x03R\aleaseMs\x12\x12\n" +
@@ -13003,7 +13112,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
 	"protection\x18F \x01(\v2\x1c.pstorage.meta.v1.ProtectionR\n" +
 	"protection\x12\x19\n" +
-	"\arevoked\x18\xc0\x02 \x03(\x04R\arevoked\"\x82\x01\n" +
+	"\arevoked\x18\xc0\x02 \x03(\x04R\arevoked\x12\x1d\n" +
+	"\tunchanged\x18\xc1\x02 \x03(\x04R\tunchanged\"\x82\x01\n" +
 	"\x0eSettledRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -13886,7 +13996,7 @@ func file_meta_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_meta_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 175)
+var file_meta_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 176)
 var file_meta_metapb_meta_proto_goTypes = []any{
 	(Server_State)(0),                // 0: pstorage.meta.v1.Server.State
 	(Condition_Severity)(0),          // 1: pstorage.meta.v1.Condition.Severity
@@ -13917,160 +14027,161 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*Client)(nil),                   // 26: pstorage.meta.v1.Client
 	(*OpenRequest)(nil),              // 27: pstorage.meta.v1.OpenRequest
 	(*Route)(nil),                    // 28: pstorage.meta.v1.Route
-	(*OpenReply)(nil),                // 29: pstorage.meta.v1.OpenReply
-	(*Protection)(nil),               // 30: pstorage.meta.v1.Protection
-	(*Server)(nil),                   // 31: pstorage.meta.v1.Server
-	(*Replay)(nil),                   // 32: pstorage.meta.v1.Replay
-	(*Scrubbing)(nil),                // 33: pstorage.meta.v1.Scrubbing
-	(*Held)(nil),                     // 34: pstorage.meta.v1.Held
-	(*RenewRequest)(nil),             // 35: pstorage.meta.v1.RenewRequest
-	(*RenewReply)(nil),               // 36: pstorage.meta.v1.RenewReply
-	(*SettledRequest)(nil),           // 37: pstorage.meta.v1.SettledRequest
-	(*SettledReply)(nil),             // 38: pstorage.meta.v1.SettledReply
-	(*CloseFileRequest)(nil),         // 39: pstorage.meta.v1.CloseFileRequest
-	(*CloseFileReply)(nil),           // 40: pstorage.meta.v1.CloseFileReply
-	(*SetLengthRequest)(nil),         // 41: pstorage.meta.v1.SetLengthRequest
-	(*ReadContentRequest)(nil),       // 42: pstorage.meta.v1.ReadContentRequest
-	(*ReadContentReply)(nil),         // 43: pstorage.meta.v1.ReadContentReply
-	(*Chunk)(nil),                    // 44: pstorage.meta.v1.Chunk
-	(*GetChunksRequest)(nil),         // 45: pstorage.meta.v1.GetChunksRequest
-	(*GetChunksReply)(nil),           // 46: pstorage.meta.v1.GetChunksReply
-	(*AllocateRequest)(nil),          // 47: pstorage.meta.v1.AllocateRequest
-	(*AllocateReply)(nil),            // 48: pstorage.meta.v1.AllocateReply
-	(*DropRequest)(nil),              // 49: pstorage.meta.v1.DropRequest
-	(*DropReply)(nil),                // 50: pstorage.meta.v1.DropReply
-	(*SpaceRequest)(nil),             // 51: pstorage.meta.v1.SpaceRequest
-	(*SpaceReply)(nil),               // 52: pstorage.meta.v1.SpaceReply
-	(*FileSpace)(nil),                // 53: pstorage.meta.v1.FileSpace
-	(*Snapshot)(nil),                 // 54: pstorage.meta.v1.Snapshot
-	(*SnapshotRequest)(nil),          // 55: pstorage.meta.v1.SnapshotRequest
-	(*NoHolder)(nil),                 // 56: pstorage.meta.v1.NoHolder
-	(*SnapshotReply)(nil),            // 57: pstorage.meta.v1.SnapshotReply
-	(*ListSnapshotsRequest)(nil),     // 58: pstorage.meta.v1.ListSnapshotsRequest
-	(*ListSnapshotsReply)(nil),       // 59: pstorage.meta.v1.ListSnapshotsReply
-	(*SnapshotPosition)(nil),         // 60: pstorage.meta.v1.SnapshotPosition
-	(*DeleteSnapshotRequest)(nil),    // 61: pstorage.meta.v1.DeleteSnapshotRequest
-	(*DeleteSnapshotReply)(nil),      // 62: pstorage.meta.v1.DeleteSnapshotReply
-	(*ProtectSnapshotRequest)(nil),   // 63: pstorage.meta.v1.ProtectSnapshotRequest
-	(*ProtectSnapshotReply)(nil),     // 64: pstorage.meta.v1.ProtectSnapshotReply
-	(*OpenSnapshotRequest)(nil),      // 65: pstorage.meta.v1.OpenSnapshotRequest
-	(*OpenSnapshotReply)(nil),        // 66: pstorage.meta.v1.OpenSnapshotReply
-	(*CloneRequest)(nil),             // 67: pstorage.meta.v1.CloneRequest
-	(*SwitchSnapshotRequest)(nil),    // 68: pstorage.meta.v1.SwitchSnapshotRequest
-	(*FlattenRequest)(nil),           // 69: pstorage.meta.v1.FlattenRequest
-	(*FlattenedRequest)(nil),         // 70: pstorage.meta.v1.FlattenedRequest
-	(*FlattenedReply)(nil),           // 71: pstorage.meta.v1.FlattenedReply
-	(*ListPendingRequest)(nil),       // 72: pstorage.meta.v1.ListPendingRequest
-	(*ListPendingReply)(nil),         // 73: pstorage.meta.v1.ListPendingReply
-	(*PendingDeletion)(nil),          // 74: pstorage.meta.v1.PendingDeletion
-	(*Consolidation)(nil),            // 75: pstorage.meta.v1.Consolidation
-	(*TooDeep)(nil),                  // 76: pstorage.meta.v1.TooDeep
-	(*OrdersRequest)(nil),            // 77: pstorage.meta.v1.OrdersRequest
-	(*Order)(nil),                    // 78: pstorage.meta.v1.Order
-	(*HoldRequest)(nil),              // 79: pstorage.meta.v1.HoldRequest
-	(*HoldReply)(nil),                // 80: pstorage.meta.v1.HoldReply
-	(*SnapshotFlushedRequest)(nil),   // 81: pstorage.meta.v1.SnapshotFlushedRequest
-	(*SnapshotFlushedReply)(nil),     // 82: pstorage.meta.v1.SnapshotFlushedReply
-	(*IO)(nil),                       // 83: pstorage.meta.v1.IO
-	(*Activity)(nil),                 // 84: pstorage.meta.v1.Activity
-	(*DiskLoad)(nil),                 // 85: pstorage.meta.v1.DiskLoad
-	(*StatusRequest)(nil),            // 86: pstorage.meta.v1.StatusRequest
-	(*StatusReply)(nil),              // 87: pstorage.meta.v1.StatusReply
-	(*ActiveClient)(nil),             // 88: pstorage.meta.v1.ActiveClient
-	(*ActiveVolume)(nil),             // 89: pstorage.meta.v1.ActiveVolume
-	(*Replication)(nil),              // 90: pstorage.meta.v1.Replication
-	(*Room)(nil),                     // 91: pstorage.meta.v1.Room
-	(*ChunkStates)(nil),              // 92: pstorage.meta.v1.ChunkStates
-	(*Network)(nil),                  // 93: pstorage.meta.v1.Network
-	(*Condition)(nil),                // 94: pstorage.meta.v1.Condition
-	(*Recovery)(nil),                 // 95: pstorage.meta.v1.Recovery
-	(*Mds)(nil),                      // 96: pstorage.meta.v1.Mds
-	(*MdsLoad)(nil),                  // 97: pstorage.meta.v1.MdsLoad
-	(*MembersRequest)(nil),           // 98: pstorage.meta.v1.MembersRequest
-	(*MembersReply)(nil),             // 99: pstorage.meta.v1.MembersReply
-	(*JoinMdsRequest)(nil),           // 100: pstorage.meta.v1.JoinMdsRequest
-	(*JoinMdsReply)(nil),             // 101: pstorage.meta.v1.JoinMdsReply
-	(*PresentMdsRequest)(nil),        // 102: pstorage.meta.v1.PresentMdsRequest
-	(*DiskSpace)(nil),                // 103: pstorage.meta.v1.DiskSpace
-	(*PresentMdsReply)(nil),          // 104: pstorage.meta.v1.PresentMdsReply
-	(*ListNodesRequest)(nil),         // 105: pstorage.meta.v1.ListNodesRequest
-	(*ListNodesReply)(nil),           // 106: pstorage.meta.v1.ListNodesReply
-	(*CertifiedNode)(nil),            // 107: pstorage.meta.v1.CertifiedNode
-	(*RevokeNodeRequest)(nil),        // 108: pstorage.meta.v1.RevokeNodeRequest
-	(*RevokeNodeReply)(nil),          // 109: pstorage.meta.v1.RevokeNodeReply
-	(*CreateTokenRequest)(nil),       // 110: pstorage.meta.v1.CreateTokenRequest
-	(*CreateTokenReply)(nil),         // 111: pstorage.meta.v1.CreateTokenReply
-	(*ListTokensRequest)(nil),        // 112: pstorage.meta.v1.ListTokensRequest
-	(*ListTokensReply)(nil),          // 113: pstorage.meta.v1.ListTokensReply
-	(*JoinToken)(nil),                // 114: pstorage.meta.v1.JoinToken
-	(*RevokeTokenRequest)(nil),       // 115: pstorage.meta.v1.RevokeTokenRequest
-	(*RevokeTokenReply)(nil),         // 116: pstorage.meta.v1.RevokeTokenReply
-	(*SetProtectionRequest)(nil),     // 117: pstorage.meta.v1.SetProtectionRequest
-	(*SetProtectionReply)(nil),       // 118: pstorage.meta.v1.SetProtectionReply
-	(*RotateAuthorityRequest)(nil),   // 119: pstorage.meta.v1.RotateAuthorityRequest
-	(*RotateAuthorityReply)(nil),     // 120: pstorage.meta.v1.RotateAuthorityReply
-	(*RemoveMdsRequest)(nil),         // 121: pstorage.meta.v1.RemoveMdsRequest
-	(*RemoveMdsReply)(nil),           // 122: pstorage.meta.v1.RemoveMdsReply
-	(*Export)(nil),                   // 123: pstorage.meta.v1.Export
-	(*SetExportRequest)(nil),         // 124: pstorage.meta.v1.SetExportRequest
-	(*DeleteExportRequest)(nil),      // 125: pstorage.meta.v1.DeleteExportRequest
-	(*DeleteExportReply)(nil),        // 126: pstorage.meta.v1.DeleteExportReply
-	(*ListExportsRequest)(nil),       // 127: pstorage.meta.v1.ListExportsRequest
-	(*ListExportsReply)(nil),         // 128: pstorage.meta.v1.ListExportsReply
-	(*SetConfigRequest)(nil),         // 129: pstorage.meta.v1.SetConfigRequest
-	(*SetConfigReply)(nil),           // 130: pstorage.meta.v1.SetConfigReply
-	(*CreateServerRequest)(nil),      // 131: pstorage.meta.v1.CreateServerRequest
-	(*CreateServerReply)(nil),        // 132: pstorage.meta.v1.CreateServerReply
-	(*RemoveServersRequest)(nil),     // 133: pstorage.meta.v1.RemoveServersRequest
-	(*RemoveServersReply)(nil),       // 134: pstorage.meta.v1.RemoveServersReply
-	(*Removal)(nil),                  // 135: pstorage.meta.v1.Removal
-	(*StartingRequest)(nil),          // 136: pstorage.meta.v1.StartingRequest
-	(*StartingReply)(nil),            // 137: pstorage.meta.v1.StartingReply
-	(*DiskFault)(nil),                // 138: pstorage.meta.v1.DiskFault
-	(*FromServer)(nil),               // 139: pstorage.meta.v1.FromServer
-	(*Question)(nil),                 // 140: pstorage.meta.v1.Question
-	(*Register)(nil),                 // 141: pstorage.meta.v1.Register
-	(*Generation)(nil),               // 142: pstorage.meta.v1.Generation
-	(*InventoryPage)(nil),            // 143: pstorage.meta.v1.InventoryPage
-	(*Replica)(nil),                  // 144: pstorage.meta.v1.Replica
-	(*Heartbeat)(nil),                // 145: pstorage.meta.v1.Heartbeat
-	(*Scrubbed)(nil),                 // 146: pstorage.meta.v1.Scrubbed
-	(*FileDates)(nil),                // 147: pstorage.meta.v1.FileDates
-	(*BadReplicas)(nil),              // 148: pstorage.meta.v1.BadReplicas
-	(*ToServer)(nil),                 // 149: pstorage.meta.v1.ToServer
-	(*Duplicate)(nil),                // 150: pstorage.meta.v1.Duplicate
-	(*Position)(nil),                 // 151: pstorage.meta.v1.Position
-	(*Admission)(nil),                // 152: pstorage.meta.v1.Admission
-	(*ChunkAt)(nil),                  // 153: pstorage.meta.v1.ChunkAt
-	(*Command)(nil),                  // 154: pstorage.meta.v1.Command
-	(*Prepare)(nil),                  // 155: pstorage.meta.v1.Prepare
-	(*PrepareChunk)(nil),             // 156: pstorage.meta.v1.PrepareChunk
-	(*BumpVersions)(nil),             // 157: pstorage.meta.v1.BumpVersions
-	(*Demote)(nil),                   // 158: pstorage.meta.v1.Demote
-	(*Remove)(nil),                   // 159: pstorage.meta.v1.Remove
-	(*Pull)(nil),                     // 160: pstorage.meta.v1.Pull
-	(*CancelPull)(nil),               // 161: pstorage.meta.v1.CancelPull
-	(*Promote)(nil),                  // 162: pstorage.meta.v1.Promote
-	(*ClearUnverified)(nil),          // 163: pstorage.meta.v1.ClearUnverified
-	(*Verify)(nil),                   // 164: pstorage.meta.v1.Verify
-	(*Mend)(nil),                     // 165: pstorage.meta.v1.Mend
-	(*Merge)(nil),                    // 166: pstorage.meta.v1.Merge
-	(*Result)(nil),                   // 167: pstorage.meta.v1.Result
-	(*Progress)(nil),                 // 168: pstorage.meta.v1.Progress
-	nil,                              // 169: pstorage.meta.v1.FileInfo.LabelsEntry
-	nil,                              // 170: pstorage.meta.v1.CreateRequest.LabelsEntry
-	nil,                              // 171: pstorage.meta.v1.SetLabelsRequest.SetEntry
-	nil,                              // 172: pstorage.meta.v1.Snapshot.LabelsEntry
-	nil,                              // 173: pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	nil,                              // 174: pstorage.meta.v1.CloneRequest.LabelsEntry
-	nil,                              // 175: pstorage.meta.v1.StatusReply.ConfigEntry
-	nil,                              // 176: pstorage.meta.v1.SetConfigRequest.SetEntry
-	nil,                              // 177: pstorage.meta.v1.SetConfigReply.ConfigEntry
-	nil,                              // 178: pstorage.meta.v1.SetConfigReply.NotesEntry
-	(*Sharing)(nil),                  // 179: pstorage.meta.v1.Sharing
-	(*Disk)(nil),                     // 180: pstorage.meta.v1.Disk
-	(*Event)(nil),                    // 181: pstorage.meta.v1.Event
-	(*License)(nil),                  // 182: pstorage.meta.v1.License
+	(*Forwarded)(nil),                // 29: pstorage.meta.v1.Forwarded
+	(*OpenReply)(nil),                // 30: pstorage.meta.v1.OpenReply
+	(*Protection)(nil),               // 31: pstorage.meta.v1.Protection
+	(*Server)(nil),                   // 32: pstorage.meta.v1.Server
+	(*Replay)(nil),                   // 33: pstorage.meta.v1.Replay
+	(*Scrubbing)(nil),                // 34: pstorage.meta.v1.Scrubbing
+	(*Held)(nil),                     // 35: pstorage.meta.v1.Held
+	(*RenewRequest)(nil),             // 36: pstorage.meta.v1.RenewRequest
+	(*RenewReply)(nil),               // 37: pstorage.meta.v1.RenewReply
+	(*SettledRequest)(nil),           // 38: pstorage.meta.v1.SettledRequest
+	(*SettledReply)(nil),             // 39: pstorage.meta.v1.SettledReply
+	(*CloseFileRequest)(nil),         // 40: pstorage.meta.v1.CloseFileRequest
+	(*CloseFileReply)(nil),           // 41: pstorage.meta.v1.CloseFileReply
+	(*SetLengthRequest)(nil),         // 42: pstorage.meta.v1.SetLengthRequest
+	(*ReadContentRequest)(nil),       // 43: pstorage.meta.v1.ReadContentRequest
+	(*ReadContentReply)(nil),         // 44: pstorage.meta.v1.ReadContentReply
+	(*Chunk)(nil),                    // 45: pstorage.meta.v1.Chunk
+	(*GetChunksRequest)(nil),         // 46: pstorage.meta.v1.GetChunksRequest
+	(*GetChunksReply)(nil),           // 47: pstorage.meta.v1.GetChunksReply
+	(*AllocateRequest)(nil),          // 48: pstorage.meta.v1.AllocateRequest
+	(*AllocateReply)(nil),            // 49: pstorage.meta.v1.AllocateReply
+	(*DropRequest)(nil),              // 50: pstorage.meta.v1.DropRequest
+	(*DropReply)(nil),                // 51: pstorage.meta.v1.DropReply
+	(*SpaceRequest)(nil),             // 52: pstorage.meta.v1.SpaceRequest
+	(*SpaceReply)(nil),               // 53: pstorage.meta.v1.SpaceReply
+	(*FileSpace)(nil),                // 54: pstorage.meta.v1.FileSpace
+	(*Snapshot)(nil),                 // 55: pstorage.meta.v1.Snapshot
+	(*SnapshotRequest)(nil),          // 56: pstorage.meta.v1.SnapshotRequest
+	(*NoHolder)(nil),                 // 57: pstorage.meta.v1.NoHolder
+	(*SnapshotReply)(nil),            // 58: pstorage.meta.v1.SnapshotReply
+	(*ListSnapshotsRequest)(nil),     // 59: pstorage.meta.v1.ListSnapshotsRequest
+	(*ListSnapshotsReply)(nil),       // 60: pstorage.meta.v1.ListSnapshotsReply
+	(*SnapshotPosition)(nil),         // 61: pstorage.meta.v1.SnapshotPosition
+	(*DeleteSnapshotRequest)(nil),    // 62: pstorage.meta.v1.DeleteSnapshotRequest
+	(*DeleteSnapshotReply)(nil),      // 63: pstorage.meta.v1.DeleteSnapshotReply
+	(*ProtectSnapshotRequest)(nil),   // 64: pstorage.meta.v1.ProtectSnapshotRequest
+	(*ProtectSnapshotReply)(nil),     // 65: pstorage.meta.v1.ProtectSnapshotReply
+	(*OpenSnapshotRequest)(nil),      // 66: pstorage.meta.v1.OpenSnapshotRequest
+	(*OpenSnapshotReply)(nil),        // 67: pstorage.meta.v1.OpenSnapshotReply
+	(*CloneRequest)(nil),             // 68: pstorage.meta.v1.CloneRequest
+	(*SwitchSnapshotRequest)(nil),    // 69: pstorage.meta.v1.SwitchSnapshotRequest
+	(*FlattenRequest)(nil),           // 70: pstorage.meta.v1.FlattenRequest
+	(*FlattenedRequest)(nil),         // 71: pstorage.meta.v1.FlattenedRequest
+	(*FlattenedReply)(nil),           // 72: pstorage.meta.v1.FlattenedReply
+	(*ListPendingRequest)(nil),       // 73: pstorage.meta.v1.ListPendingRequest
+	(*ListPendingReply)(nil),         // 74: pstorage.meta.v1.ListPendingReply
+	(*PendingDeletion)(nil),          // 75: pstorage.meta.v1.PendingDeletion
+	(*Consolidation)(nil),            // 76: pstorage.meta.v1.Consolidation
+	(*TooDeep)(nil),                  // 77: pstorage.meta.v1.TooDeep
+	(*OrdersRequest)(nil),            // 78: pstorage.meta.v1.OrdersRequest
+	(*Order)(nil),                    // 79: pstorage.meta.v1.Order
+	(*HoldRequest)(nil),              // 80: pstorage.meta.v1.HoldRequest
+	(*HoldReply)(nil),                // 81: pstorage.meta.v1.HoldReply
+	(*SnapshotFlushedRequest)(nil),   // 82: pstorage.meta.v1.SnapshotFlushedRequest
+	(*SnapshotFlushedReply)(nil),     // 83: pstorage.meta.v1.SnapshotFlushedReply
+	(*IO)(nil),                       // 84: pstorage.meta.v1.IO
+	(*Activity)(nil),                 // 85: pstorage.meta.v1.Activity
+	(*DiskLoad)(nil),                 // 86: pstorage.meta.v1.DiskLoad
+	(*StatusRequest)(nil),            // 87: pstorage.meta.v1.StatusRequest
+	(*StatusReply)(nil),              // 88: pstorage.meta.v1.StatusReply
+	(*ActiveClient)(nil),             // 89: pstorage.meta.v1.ActiveClient
+	(*ActiveVolume)(nil),             // 90: pstorage.meta.v1.ActiveVolume
+	(*Replication)(nil),              // 91: pstorage.meta.v1.Replication
+	(*Room)(nil),                     // 92: pstorage.meta.v1.Room
+	(*ChunkStates)(nil),              // 93: pstorage.meta.v1.ChunkStates
+	(*Network)(nil),                  // 94: pstorage.meta.v1.Network
+	(*Condition)(nil),                // 95: pstorage.meta.v1.Condition
+	(*Recovery)(nil),                 // 96: pstorage.meta.v1.Recovery
+	(*Mds)(nil),                      // 97: pstorage.meta.v1.Mds
+	(*MdsLoad)(nil),                  // 98: pstorage.meta.v1.MdsLoad
+	(*MembersRequest)(nil),           // 99: pstorage.meta.v1.MembersRequest
+	(*MembersReply)(nil),             // 100: pstorage.meta.v1.MembersReply
+	(*JoinMdsRequest)(nil),           // 101: pstorage.meta.v1.JoinMdsRequest
+	(*JoinMdsReply)(nil),             // 102: pstorage.meta.v1.JoinMdsReply
+	(*PresentMdsRequest)(nil),        // 103: pstorage.meta.v1.PresentMdsRequest
+	(*DiskSpace)(nil),                // 104: pstorage.meta.v1.DiskSpace
+	(*PresentMdsReply)(nil),          // 105: pstorage.meta.v1.PresentMdsReply
+	(*ListNodesRequest)(nil),         // 106: pstorage.meta.v1.ListNodesRequest
+	(*ListNodesReply)(nil),           // 107: pstorage.meta.v1.ListNodesReply
+	(*CertifiedNode)(nil),            // 108: pstorage.meta.v1.CertifiedNode
+	(*RevokeNodeRequest)(nil),        // 109: pstorage.meta.v1.RevokeNodeRequest
+	(*RevokeNodeReply)(nil),          // 110: pstorage.meta.v1.RevokeNodeReply
+	(*CreateTokenRequest)(nil),       // 111: pstorage.meta.v1.CreateTokenRequest
+	(*CreateTokenReply)(nil),         // 112: pstorage.meta.v1.CreateTokenReply
+	(*ListTokensRequest)(nil),        // 113: pstorage.meta.v1.ListTokensRequest
+	(*ListTokensReply)(nil),          // 114: pstorage.meta.v1.ListTokensReply
+	(*JoinToken)(nil),                // 115: pstorage.meta.v1.JoinToken
+	(*RevokeTokenRequest)(nil),       // 116: pstorage.meta.v1.RevokeTokenRequest
+	(*RevokeTokenReply)(nil),         // 117: pstorage.meta.v1.RevokeTokenReply
+	(*SetProtectionRequest)(nil),     // 118: pstorage.meta.v1.SetProtectionRequest
+	(*SetProtectionReply)(nil),       // 119: pstorage.meta.v1.SetProtectionReply
+	(*RotateAuthorityRequest)(nil),   // 120: pstorage.meta.v1.RotateAuthorityRequest
+	(*RotateAuthorityReply)(nil),     // 121: pstorage.meta.v1.RotateAuthorityReply
+	(*RemoveMdsRequest)(nil),         // 122: pstorage.meta.v1.RemoveMdsRequest
+	(*RemoveMdsReply)(nil),           // 123: pstorage.meta.v1.RemoveMdsReply
+	(*Export)(nil),                   // 124: pstorage.meta.v1.Export
+	(*SetExportRequest)(nil),         // 125: pstorage.meta.v1.SetExportRequest
+	(*DeleteExportRequest)(nil),      // 126: pstorage.meta.v1.DeleteExportRequest
+	(*DeleteExportReply)(nil),        // 127: pstorage.meta.v1.DeleteExportReply
+	(*ListExportsRequest)(nil),       // 128: pstorage.meta.v1.ListExportsRequest
+	(*ListExportsReply)(nil),         // 129: pstorage.meta.v1.ListExportsReply
+	(*SetConfigRequest)(nil),         // 130: pstorage.meta.v1.SetConfigRequest
+	(*SetConfigReply)(nil),           // 131: pstorage.meta.v1.SetConfigReply
+	(*CreateServerRequest)(nil),      // 132: pstorage.meta.v1.CreateServerRequest
+	(*CreateServerReply)(nil),        // 133: pstorage.meta.v1.CreateServerReply
+	(*RemoveServersRequest)(nil),     // 134: pstorage.meta.v1.RemoveServersRequest
+	(*RemoveServersReply)(nil),       // 135: pstorage.meta.v1.RemoveServersReply
+	(*Removal)(nil),                  // 136: pstorage.meta.v1.Removal
+	(*StartingRequest)(nil),          // 137: pstorage.meta.v1.StartingRequest
+	(*StartingReply)(nil),            // 138: pstorage.meta.v1.StartingReply
+	(*DiskFault)(nil),                // 139: pstorage.meta.v1.DiskFault
+	(*FromServer)(nil),               // 140: pstorage.meta.v1.FromServer
+	(*Question)(nil),                 // 141: pstorage.meta.v1.Question
+	(*Register)(nil),                 // 142: pstorage.meta.v1.Register
+	(*Generation)(nil),               // 143: pstorage.meta.v1.Generation
+	(*InventoryPage)(nil),            // 144: pstorage.meta.v1.InventoryPage
+	(*Replica)(nil),                  // 145: pstorage.meta.v1.Replica
+	(*Heartbeat)(nil),                // 146: pstorage.meta.v1.Heartbeat
+	(*Scrubbed)(nil),                 // 147: pstorage.meta.v1.Scrubbed
+	(*FileDates)(nil),                // 148: pstorage.meta.v1.FileDates
+	(*BadReplicas)(nil),              // 149: pstorage.meta.v1.BadReplicas
+	(*ToServer)(nil),                 // 150: pstorage.meta.v1.ToServer
+	(*Duplicate)(nil),                // 151: pstorage.meta.v1.Duplicate
+	(*Position)(nil),                 // 152: pstorage.meta.v1.Position
+	(*Admission)(nil),                // 153: pstorage.meta.v1.Admission
+	(*ChunkAt)(nil),                  // 154: pstorage.meta.v1.ChunkAt
+	(*Command)(nil),                  // 155: pstorage.meta.v1.Command
+	(*Prepare)(nil),                  // 156: pstorage.meta.v1.Prepare
+	(*PrepareChunk)(nil),             // 157: pstorage.meta.v1.PrepareChunk
+	(*BumpVersions)(nil),             // 158: pstorage.meta.v1.BumpVersions
+	(*Demote)(nil),                   // 159: pstorage.meta.v1.Demote
+	(*Remove)(nil),                   // 160: pstorage.meta.v1.Remove
+	(*Pull)(nil),                     // 161: pstorage.meta.v1.Pull
+	(*CancelPull)(nil),               // 162: pstorage.meta.v1.CancelPull
+	(*Promote)(nil),                  // 163: pstorage.meta.v1.Promote
+	(*ClearUnverified)(nil),          // 164: pstorage.meta.v1.ClearUnverified
+	(*Verify)(nil),                   // 165: pstorage.meta.v1.Verify
+	(*Mend)(nil),                     // 166: pstorage.meta.v1.Mend
+	(*Merge)(nil),                    // 167: pstorage.meta.v1.Merge
+	(*Result)(nil),                   // 168: pstorage.meta.v1.Result
+	(*Progress)(nil),                 // 169: pstorage.meta.v1.Progress
+	nil,                              // 170: pstorage.meta.v1.FileInfo.LabelsEntry
+	nil,                              // 171: pstorage.meta.v1.CreateRequest.LabelsEntry
+	nil,                              // 172: pstorage.meta.v1.SetLabelsRequest.SetEntry
+	nil,                              // 173: pstorage.meta.v1.Snapshot.LabelsEntry
+	nil,                              // 174: pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	nil,                              // 175: pstorage.meta.v1.CloneRequest.LabelsEntry
+	nil,                              // 176: pstorage.meta.v1.StatusReply.ConfigEntry
+	nil,                              // 177: pstorage.meta.v1.SetConfigRequest.SetEntry
+	nil,                              // 178: pstorage.meta.v1.SetConfigReply.ConfigEntry
+	nil,                              // 179: pstorage.meta.v1.SetConfigReply.NotesEntry
+	(*Sharing)(nil),                  // 180: pstorage.meta.v1.Sharing
+	(*Disk)(nil),                     // 181: pstorage.meta.v1.Disk
+	(*Event)(nil),                    // 182: pstorage.meta.v1.Event
+	(*License)(nil),                  // 183: pstorage.meta.v1.License
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -14079,271 +14190,272 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	9,   // 3: pstorage.meta.v1.FileInfo.incoming:type_name -> pstorage.meta.v1.Incoming
 	10,  // 4: pstorage.meta.v1.FileInfo.schedule:type_name -> pstorage.meta.v1.Schedule
 	12,  // 5: pstorage.meta.v1.FileInfo.quotas:type_name -> pstorage.meta.v1.Quota
-	83,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
-	94,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
-	169, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
-	179, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
+	84,  // 6: pstorage.meta.v1.FileInfo.io:type_name -> pstorage.meta.v1.IO
+	95,  // 7: pstorage.meta.v1.FileInfo.conditions:type_name -> pstorage.meta.v1.Condition
+	170, // 8: pstorage.meta.v1.FileInfo.labels:type_name -> pstorage.meta.v1.FileInfo.LabelsEntry
+	180, // 9: pstorage.meta.v1.FileInfo.sharing:type_name -> pstorage.meta.v1.Sharing
 	7,   // 10: pstorage.meta.v1.FileInfo.last_backup:type_name -> pstorage.meta.v1.LastBackup
 	10,  // 11: pstorage.meta.v1.SetScheduleRequest.schedule:type_name -> pstorage.meta.v1.Schedule
 	26,  // 12: pstorage.meta.v1.SetIncomingRequest.client:type_name -> pstorage.meta.v1.Client
 	9,   // 13: pstorage.meta.v1.SetIncomingRequest.incoming:type_name -> pstorage.meta.v1.Incoming
 	5,   // 14: pstorage.meta.v1.CreateRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	9,   // 15: pstorage.meta.v1.CreateRequest.incoming:type_name -> pstorage.meta.v1.Incoming
-	170, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
-	171, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
+	171, // 16: pstorage.meta.v1.CreateRequest.labels:type_name -> pstorage.meta.v1.CreateRequest.LabelsEntry
+	172, // 17: pstorage.meta.v1.SetLabelsRequest.set:type_name -> pstorage.meta.v1.SetLabelsRequest.SetEntry
 	6,   // 18: pstorage.meta.v1.SetLabelsReply.file:type_name -> pstorage.meta.v1.FileInfo
-	54,  // 19: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	55,  // 19: pstorage.meta.v1.SetLabelsReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
 	18,  // 20: pstorage.meta.v1.ListRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
 	6,   // 21: pstorage.meta.v1.ListReply.files:type_name -> pstorage.meta.v1.FileInfo
 	5,   // 22: pstorage.meta.v1.SetAttributesRequest.attributes:type_name -> pstorage.meta.v1.Attributes
 	26,  // 23: pstorage.meta.v1.OpenRequest.client:type_name -> pstorage.meta.v1.Client
 	6,   // 24: pstorage.meta.v1.Route.file:type_name -> pstorage.meta.v1.FileInfo
-	30,  // 25: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
+	31,  // 25: pstorage.meta.v1.Route.protection:type_name -> pstorage.meta.v1.Protection
 	6,   // 26: pstorage.meta.v1.OpenReply.file:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 27: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
+	32,  // 27: pstorage.meta.v1.OpenReply.servers:type_name -> pstorage.meta.v1.Server
 	0,   // 28: pstorage.meta.v1.Server.state:type_name -> pstorage.meta.v1.Server.State
-	33,  // 29: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	150, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
-	32,  // 31: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
-	84,  // 32: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
-	83,  // 33: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
+	34,  // 29: pstorage.meta.v1.Server.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	151, // 30: pstorage.meta.v1.Server.duplicates:type_name -> pstorage.meta.v1.Duplicate
+	33,  // 31: pstorage.meta.v1.Server.replay:type_name -> pstorage.meta.v1.Replay
+	85,  // 32: pstorage.meta.v1.Server.activity:type_name -> pstorage.meta.v1.Activity
+	84,  // 33: pstorage.meta.v1.Held.io:type_name -> pstorage.meta.v1.IO
 	26,  // 34: pstorage.meta.v1.RenewRequest.client:type_name -> pstorage.meta.v1.Client
-	34,  // 35: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
-	83,  // 36: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
-	6,   // 37: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
-	30,  // 38: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
-	26,  // 39: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 40: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 41: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
-	44,  // 42: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	31,  // 43: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
-	6,   // 44: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
-	30,  // 45: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
-	26,  // 46: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
-	44,  // 47: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
-	31,  // 48: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
-	26,  // 49: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
-	44,  // 50: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
-	44,  // 51: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
-	53,  // 52: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
-	172, // 53: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
-	173, // 54: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
-	54,  // 55: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	18,  // 56: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
-	60,  // 57: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
-	54,  // 58: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
-	60,  // 59: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
-	54,  // 60: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	54,  // 61: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
-	6,   // 62: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
-	31,  // 63: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
-	5,   // 64: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
-	174, // 65: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
-	26,  // 66: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
-	74,  // 67: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
-	75,  // 68: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
-	26,  // 69: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 70: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
-	26,  // 71: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
-	83,  // 72: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
-	85,  // 73: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
-	31,  // 74: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
-	96,  // 75: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
-	175, // 76: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
-	33,  // 77: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
-	95,  // 78: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
-	94,  // 79: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
-	1,   // 80: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
-	53,  // 81: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
-	30,  // 82: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
-	93,  // 83: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
-	83,  // 84: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
-	88,  // 85: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
-	92,  // 86: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
-	90,  // 87: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
-	180, // 88: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
-	91,  // 89: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
-	181, // 90: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
-	182, // 91: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
-	83,  // 92: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
-	89,  // 93: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
-	83,  // 94: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
-	1,   // 95: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
-	2,   // 96: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
-	97,  // 97: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
-	151, // 98: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
-	97,  // 99: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
-	103, // 100: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
-	107, // 101: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
-	135, // 102: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
-	114, // 103: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
-	123, // 104: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
-	123, // 105: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
-	176, // 106: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
-	177, // 107: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
-	178, // 108: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
-	30,  // 109: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
-	3,   // 110: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
-	135, // 111: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
-	0,   // 112: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
-	32,  // 113: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
-	138, // 114: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
-	141, // 115: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
-	143, // 116: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
-	145, // 117: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
-	167, // 118: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
-	168, // 119: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
-	148, // 120: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
-	146, // 121: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
-	140, // 122: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
-	142, // 123: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
-	144, // 124: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
-	84,  // 125: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
-	33,  // 126: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
-	147, // 127: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
-	152, // 128: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
-	154, // 129: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
-	150, // 130: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
-	30,  // 131: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
-	151, // 132: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
-	153, // 133: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 134: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 135: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
-	155, // 136: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
-	157, // 137: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
-	158, // 138: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
-	159, // 139: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
-	160, // 140: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
-	163, // 141: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
-	161, // 142: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
-	162, // 143: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
-	164, // 144: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
-	165, // 145: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	166, // 146: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	155, // 147: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	156, // 148: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	153, // 149: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 150: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 151: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 152: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 153: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 154: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 155: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 156: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	153, // 157: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	15,  // 158: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 159: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 160: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 161: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 162: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 163: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 164: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 165: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	35,  // 166: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	37,  // 167: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	39,  // 168: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	41,  // 169: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	42,  // 170: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	45,  // 171: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	47,  // 172: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	49,  // 173: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	51,  // 174: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	55,  // 175: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	58,  // 176: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	61,  // 177: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	63,  // 178: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	65,  // 179: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	67,  // 180: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	67,  // 181: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	68,  // 182: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	69,  // 183: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	70,  // 184: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	72,  // 185: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 186: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 187: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 188: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	77,  // 189: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	79,  // 190: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	81,  // 191: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	86,  // 192: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	124, // 193: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	125, // 194: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	127, // 195: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	129, // 196: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	131, // 197: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	98,  // 198: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	100, // 199: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	102, // 200: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	121, // 201: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	105, // 202: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	108, // 203: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	110, // 204: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	112, // 205: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	115, // 206: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	119, // 207: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	117, // 208: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	133, // 209: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	139, // 210: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	136, // 211: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 212: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 213: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 214: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 215: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 216: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 217: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 218: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	29,  // 219: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	36,  // 220: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	38,  // 221: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	40,  // 222: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 223: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	43,  // 224: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	46,  // 225: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	48,  // 226: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	50,  // 227: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	52,  // 228: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	57,  // 229: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	59,  // 230: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	62,  // 231: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	64,  // 232: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	66,  // 233: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 234: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 235: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 236: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 237: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	71,  // 238: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	73,  // 239: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 240: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 241: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 242: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	78,  // 243: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	80,  // 244: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	82,  // 245: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	87,  // 246: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	123, // 247: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	126, // 248: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	128, // 249: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	130, // 250: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	132, // 251: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	99,  // 252: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	101, // 253: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	104, // 254: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	122, // 255: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	106, // 256: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	109, // 257: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	111, // 258: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	113, // 259: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	116, // 260: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	120, // 261: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	118, // 262: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	134, // 263: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	149, // 264: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	137, // 265: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	212, // [212:266] is the sub-list for method output_type
-	158, // [158:212] is the sub-list for method input_type
-	158, // [158:158] is the sub-list for extension type_name
-	158, // [158:158] is the sub-list for extension extendee
-	0,   // [0:158] is the sub-list for field type_name
+	35,  // 35: pstorage.meta.v1.RenewRequest.held:type_name -> pstorage.meta.v1.Held
+	84,  // 36: pstorage.meta.v1.RenewRequest.io:type_name -> pstorage.meta.v1.IO
+	29,  // 37: pstorage.meta.v1.RenewRequest.forwarded:type_name -> pstorage.meta.v1.Forwarded
+	6,   // 38: pstorage.meta.v1.RenewReply.changed:type_name -> pstorage.meta.v1.FileInfo
+	31,  // 39: pstorage.meta.v1.RenewReply.protection:type_name -> pstorage.meta.v1.Protection
+	26,  // 40: pstorage.meta.v1.SettledRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 41: pstorage.meta.v1.CloseFileRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 42: pstorage.meta.v1.SetLengthRequest.client:type_name -> pstorage.meta.v1.Client
+	45,  // 43: pstorage.meta.v1.GetChunksReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	32,  // 44: pstorage.meta.v1.GetChunksReply.servers:type_name -> pstorage.meta.v1.Server
+	6,   // 45: pstorage.meta.v1.GetChunksReply.info:type_name -> pstorage.meta.v1.FileInfo
+	31,  // 46: pstorage.meta.v1.GetChunksReply.protection:type_name -> pstorage.meta.v1.Protection
+	26,  // 47: pstorage.meta.v1.AllocateRequest.client:type_name -> pstorage.meta.v1.Client
+	45,  // 48: pstorage.meta.v1.AllocateReply.chunks:type_name -> pstorage.meta.v1.Chunk
+	32,  // 49: pstorage.meta.v1.AllocateReply.servers:type_name -> pstorage.meta.v1.Server
+	26,  // 50: pstorage.meta.v1.DropRequest.client:type_name -> pstorage.meta.v1.Client
+	45,  // 51: pstorage.meta.v1.DropReply.dropped:type_name -> pstorage.meta.v1.Chunk
+	45,  // 52: pstorage.meta.v1.DropReply.refused:type_name -> pstorage.meta.v1.Chunk
+	54,  // 53: pstorage.meta.v1.SpaceReply.files:type_name -> pstorage.meta.v1.FileSpace
+	173, // 54: pstorage.meta.v1.Snapshot.labels:type_name -> pstorage.meta.v1.Snapshot.LabelsEntry
+	174, // 55: pstorage.meta.v1.SnapshotRequest.labels:type_name -> pstorage.meta.v1.SnapshotRequest.LabelsEntry
+	55,  // 56: pstorage.meta.v1.SnapshotReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	18,  // 57: pstorage.meta.v1.ListSnapshotsRequest.labels:type_name -> pstorage.meta.v1.LabelSelector
+	61,  // 58: pstorage.meta.v1.ListSnapshotsRequest.after:type_name -> pstorage.meta.v1.SnapshotPosition
+	55,  // 59: pstorage.meta.v1.ListSnapshotsReply.snapshots:type_name -> pstorage.meta.v1.Snapshot
+	61,  // 60: pstorage.meta.v1.ListSnapshotsReply.next:type_name -> pstorage.meta.v1.SnapshotPosition
+	55,  // 61: pstorage.meta.v1.ProtectSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	55,  // 62: pstorage.meta.v1.OpenSnapshotReply.snapshot:type_name -> pstorage.meta.v1.Snapshot
+	6,   // 63: pstorage.meta.v1.OpenSnapshotReply.file:type_name -> pstorage.meta.v1.FileInfo
+	32,  // 64: pstorage.meta.v1.OpenSnapshotReply.servers:type_name -> pstorage.meta.v1.Server
+	5,   // 65: pstorage.meta.v1.CloneRequest.attributes:type_name -> pstorage.meta.v1.Attributes
+	175, // 66: pstorage.meta.v1.CloneRequest.labels:type_name -> pstorage.meta.v1.CloneRequest.LabelsEntry
+	26,  // 67: pstorage.meta.v1.FlattenedRequest.client:type_name -> pstorage.meta.v1.Client
+	75,  // 68: pstorage.meta.v1.ListPendingReply.deletions:type_name -> pstorage.meta.v1.PendingDeletion
+	76,  // 69: pstorage.meta.v1.ListPendingReply.consolidations:type_name -> pstorage.meta.v1.Consolidation
+	26,  // 70: pstorage.meta.v1.OrdersRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 71: pstorage.meta.v1.HoldRequest.client:type_name -> pstorage.meta.v1.Client
+	26,  // 72: pstorage.meta.v1.SnapshotFlushedRequest.client:type_name -> pstorage.meta.v1.Client
+	84,  // 73: pstorage.meta.v1.Activity.io:type_name -> pstorage.meta.v1.IO
+	86,  // 74: pstorage.meta.v1.Activity.disk:type_name -> pstorage.meta.v1.DiskLoad
+	32,  // 75: pstorage.meta.v1.StatusReply.servers:type_name -> pstorage.meta.v1.Server
+	97,  // 76: pstorage.meta.v1.StatusReply.mds:type_name -> pstorage.meta.v1.Mds
+	176, // 77: pstorage.meta.v1.StatusReply.config:type_name -> pstorage.meta.v1.StatusReply.ConfigEntry
+	34,  // 78: pstorage.meta.v1.StatusReply.scrubbing:type_name -> pstorage.meta.v1.Scrubbing
+	96,  // 79: pstorage.meta.v1.StatusReply.recovery:type_name -> pstorage.meta.v1.Recovery
+	95,  // 80: pstorage.meta.v1.StatusReply.conditions:type_name -> pstorage.meta.v1.Condition
+	1,   // 81: pstorage.meta.v1.StatusReply.health:type_name -> pstorage.meta.v1.Condition.Severity
+	54,  // 82: pstorage.meta.v1.StatusReply.allocatable:type_name -> pstorage.meta.v1.FileSpace
+	31,  // 83: pstorage.meta.v1.StatusReply.protection:type_name -> pstorage.meta.v1.Protection
+	94,  // 84: pstorage.meta.v1.StatusReply.networks:type_name -> pstorage.meta.v1.Network
+	84,  // 85: pstorage.meta.v1.StatusReply.io:type_name -> pstorage.meta.v1.IO
+	89,  // 86: pstorage.meta.v1.StatusReply.in_use:type_name -> pstorage.meta.v1.ActiveClient
+	93,  // 87: pstorage.meta.v1.StatusReply.states:type_name -> pstorage.meta.v1.ChunkStates
+	91,  // 88: pstorage.meta.v1.StatusReply.replication:type_name -> pstorage.meta.v1.Replication
+	181, // 89: pstorage.meta.v1.StatusReply.disks:type_name -> pstorage.meta.v1.Disk
+	92,  // 90: pstorage.meta.v1.StatusReply.rooms:type_name -> pstorage.meta.v1.Room
+	182, // 91: pstorage.meta.v1.StatusReply.events:type_name -> pstorage.meta.v1.Event
+	183, // 92: pstorage.meta.v1.StatusReply.license:type_name -> pstorage.meta.v1.License
+	84,  // 93: pstorage.meta.v1.ActiveClient.io:type_name -> pstorage.meta.v1.IO
+	90,  // 94: pstorage.meta.v1.ActiveClient.volumes:type_name -> pstorage.meta.v1.ActiveVolume
+	84,  // 95: pstorage.meta.v1.ActiveVolume.io:type_name -> pstorage.meta.v1.IO
+	1,   // 96: pstorage.meta.v1.Condition.severity:type_name -> pstorage.meta.v1.Condition.Severity
+	2,   // 97: pstorage.meta.v1.Mds.state:type_name -> pstorage.meta.v1.Mds.State
+	98,  // 98: pstorage.meta.v1.Mds.load:type_name -> pstorage.meta.v1.MdsLoad
+	152, // 99: pstorage.meta.v1.MembersReply.last:type_name -> pstorage.meta.v1.Position
+	98,  // 100: pstorage.meta.v1.PresentMdsRequest.load:type_name -> pstorage.meta.v1.MdsLoad
+	104, // 101: pstorage.meta.v1.PresentMdsRequest.disk:type_name -> pstorage.meta.v1.DiskSpace
+	108, // 102: pstorage.meta.v1.ListNodesReply.nodes:type_name -> pstorage.meta.v1.CertifiedNode
+	136, // 103: pstorage.meta.v1.RevokeNodeReply.servers:type_name -> pstorage.meta.v1.Removal
+	115, // 104: pstorage.meta.v1.ListTokensReply.tokens:type_name -> pstorage.meta.v1.JoinToken
+	124, // 105: pstorage.meta.v1.SetExportRequest.export:type_name -> pstorage.meta.v1.Export
+	124, // 106: pstorage.meta.v1.ListExportsReply.exports:type_name -> pstorage.meta.v1.Export
+	177, // 107: pstorage.meta.v1.SetConfigRequest.set:type_name -> pstorage.meta.v1.SetConfigRequest.SetEntry
+	178, // 108: pstorage.meta.v1.SetConfigReply.config:type_name -> pstorage.meta.v1.SetConfigReply.ConfigEntry
+	179, // 109: pstorage.meta.v1.SetConfigReply.notes:type_name -> pstorage.meta.v1.SetConfigReply.NotesEntry
+	31,  // 110: pstorage.meta.v1.CreateServerReply.protection:type_name -> pstorage.meta.v1.Protection
+	3,   // 111: pstorage.meta.v1.RemoveServersRequest.action:type_name -> pstorage.meta.v1.RemoveServersRequest.Action
+	136, // 112: pstorage.meta.v1.RemoveServersReply.servers:type_name -> pstorage.meta.v1.Removal
+	0,   // 113: pstorage.meta.v1.Removal.state:type_name -> pstorage.meta.v1.Server.State
+	33,  // 114: pstorage.meta.v1.StartingRequest.replay:type_name -> pstorage.meta.v1.Replay
+	139, // 115: pstorage.meta.v1.StartingRequest.disk_fault:type_name -> pstorage.meta.v1.DiskFault
+	142, // 116: pstorage.meta.v1.FromServer.register:type_name -> pstorage.meta.v1.Register
+	144, // 117: pstorage.meta.v1.FromServer.inventory:type_name -> pstorage.meta.v1.InventoryPage
+	146, // 118: pstorage.meta.v1.FromServer.heartbeat:type_name -> pstorage.meta.v1.Heartbeat
+	168, // 119: pstorage.meta.v1.FromServer.result:type_name -> pstorage.meta.v1.Result
+	169, // 120: pstorage.meta.v1.FromServer.progress:type_name -> pstorage.meta.v1.Progress
+	149, // 121: pstorage.meta.v1.FromServer.bad_replicas:type_name -> pstorage.meta.v1.BadReplicas
+	147, // 122: pstorage.meta.v1.FromServer.scrubbed:type_name -> pstorage.meta.v1.Scrubbed
+	141, // 123: pstorage.meta.v1.FromServer.question:type_name -> pstorage.meta.v1.Question
+	143, // 124: pstorage.meta.v1.Register.generation:type_name -> pstorage.meta.v1.Generation
+	145, // 125: pstorage.meta.v1.InventoryPage.replicas:type_name -> pstorage.meta.v1.Replica
+	85,  // 126: pstorage.meta.v1.Heartbeat.activity:type_name -> pstorage.meta.v1.Activity
+	34,  // 127: pstorage.meta.v1.Scrubbed.total:type_name -> pstorage.meta.v1.Scrubbing
+	148, // 128: pstorage.meta.v1.Scrubbed.files:type_name -> pstorage.meta.v1.FileDates
+	153, // 129: pstorage.meta.v1.ToServer.admission:type_name -> pstorage.meta.v1.Admission
+	155, // 130: pstorage.meta.v1.ToServer.command:type_name -> pstorage.meta.v1.Command
+	151, // 131: pstorage.meta.v1.ToServer.duplicate:type_name -> pstorage.meta.v1.Duplicate
+	31,  // 132: pstorage.meta.v1.ToServer.protection:type_name -> pstorage.meta.v1.Protection
+	152, // 133: pstorage.meta.v1.ToServer.committed:type_name -> pstorage.meta.v1.Position
+	154, // 134: pstorage.meta.v1.Admission.members:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 135: pstorage.meta.v1.Admission.stale:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 136: pstorage.meta.v1.Admission.unknown:type_name -> pstorage.meta.v1.ChunkAt
+	156, // 137: pstorage.meta.v1.Command.prepare:type_name -> pstorage.meta.v1.Prepare
+	158, // 138: pstorage.meta.v1.Command.bump_versions:type_name -> pstorage.meta.v1.BumpVersions
+	159, // 139: pstorage.meta.v1.Command.demote:type_name -> pstorage.meta.v1.Demote
+	160, // 140: pstorage.meta.v1.Command.remove:type_name -> pstorage.meta.v1.Remove
+	161, // 141: pstorage.meta.v1.Command.pull:type_name -> pstorage.meta.v1.Pull
+	164, // 142: pstorage.meta.v1.Command.clear_unverified:type_name -> pstorage.meta.v1.ClearUnverified
+	162, // 143: pstorage.meta.v1.Command.cancel:type_name -> pstorage.meta.v1.CancelPull
+	163, // 144: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
+	165, // 145: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
+	166, // 146: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
+	167, // 147: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	156, // 148: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	157, // 149: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	154, // 150: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 151: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 152: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 153: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 154: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 155: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 156: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 157: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 158: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	15,  // 159: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 160: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 161: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 162: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 163: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 164: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 165: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 166: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	36,  // 167: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	38,  // 168: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	40,  // 169: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	42,  // 170: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	43,  // 171: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	46,  // 172: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	48,  // 173: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	50,  // 174: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	52,  // 175: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	56,  // 176: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	59,  // 177: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	62,  // 178: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	64,  // 179: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	66,  // 180: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	68,  // 181: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	68,  // 182: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	69,  // 183: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	70,  // 184: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	71,  // 185: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	73,  // 186: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 187: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 188: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 189: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	78,  // 190: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	80,  // 191: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	82,  // 192: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	87,  // 193: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	125, // 194: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	126, // 195: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	128, // 196: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	130, // 197: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	132, // 198: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	99,  // 199: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	101, // 200: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	103, // 201: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	122, // 202: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	106, // 203: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	109, // 204: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	111, // 205: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	113, // 206: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	116, // 207: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	120, // 208: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	118, // 209: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	134, // 210: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	140, // 211: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	137, // 212: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 213: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 214: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 215: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 216: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 217: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 218: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 219: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	30,  // 220: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	37,  // 221: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	39,  // 222: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	41,  // 223: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 224: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	44,  // 225: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	47,  // 226: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	49,  // 227: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	51,  // 228: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	53,  // 229: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	58,  // 230: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	60,  // 231: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	63,  // 232: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	65,  // 233: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	67,  // 234: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 235: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 236: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 237: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 238: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	72,  // 239: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	74,  // 240: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 241: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 242: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 243: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	79,  // 244: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	81,  // 245: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	83,  // 246: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	88,  // 247: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	124, // 248: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	127, // 249: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	129, // 250: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	131, // 251: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	133, // 252: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	100, // 253: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	102, // 254: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	105, // 255: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	123, // 256: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	107, // 257: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	110, // 258: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	112, // 259: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	114, // 260: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	117, // 261: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	121, // 262: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	119, // 263: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	135, // 264: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	150, // 265: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	138, // 266: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	213, // [213:267] is the sub-list for method output_type
+	159, // [159:213] is the sub-list for method input_type
+	159, // [159:159] is the sub-list for extension type_name
+	159, // [159:159] is the sub-list for extension extendee
+	0,   // [0:159] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -14357,12 +14469,12 @@ func file_meta_metapb_meta_proto_init() {
 	file_meta_metapb_license_proto_init()
 	file_meta_metapb_meta_proto_msgTypes[14].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[23].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[30].OneofWrappers = []any{}
 	file_meta_metapb_meta_proto_msgTypes[31].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[75].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[87].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[113].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[135].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[32].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[76].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[88].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[114].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[136].OneofWrappers = []any{
 		(*FromServer_Register)(nil),
 		(*FromServer_Inventory)(nil),
 		(*FromServer_Heartbeat)(nil),
@@ -14372,13 +14484,13 @@ func file_meta_metapb_meta_proto_init() {
 		(*FromServer_Scrubbed)(nil),
 		(*FromServer_Question)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[137].OneofWrappers = []any{}
-	file_meta_metapb_meta_proto_msgTypes[145].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[138].OneofWrappers = []any{}
+	file_meta_metapb_meta_proto_msgTypes[146].OneofWrappers = []any{
 		(*ToServer_Admission)(nil),
 		(*ToServer_Command)(nil),
 		(*ToServer_Duplicate)(nil),
 	}
-	file_meta_metapb_meta_proto_msgTypes[150].OneofWrappers = []any{
+	file_meta_metapb_meta_proto_msgTypes[151].OneofWrappers = []any{
 		(*Command_Prepare)(nil),
 		(*Command_BumpVersions)(nil),
 		(*Command_Demote)(nil),
@@ -14398,7 +14510,7 @@ func file_meta_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_meta_metapb_meta_proto_rawDesc), len(file_meta_metapb_meta_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   175,
+			NumMessages:   176,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

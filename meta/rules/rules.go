@@ -65,6 +65,9 @@ const (
 	R19fence                     // a detachment waits until the chunk servers refuse the host's epoch
 	R19confirm                   // a detachment waits until the holder has stopped the host's forwarded requests
 	R20session                   // a new forwarding session waits until the old one has stopped and drained
+	R20abandon                   // a write is not forwarded once its client has given up on it
+	R20replace                   // a replaced connection ends at every front end
+	R20doubt                     // a front end that was cut off while others wrote doubts that its clients still wait
 	CopyZeros                    // a copy of a snapshot records zeros where its base has data
 	CopyHolders                  // no levels are replaced below a holder that cannot follow
 	R23merge                     // a merge moves a block even if both layers have the same checksum for it
@@ -77,7 +80,7 @@ var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
 	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare", "Jbypass", "Jflush",
-	"R19admit", "R19fence", "R19confirm", "R20session", "CopyZeros", "CopyHolders",
+	"R19admit", "R19fence", "R19confirm", "R20session", "R20abandon", "R20replace", "R20doubt", "CopyZeros", "CopyHolders",
 	"R23merge", "R23resync", "R23reconcile"}
 
 // Has tells whether a rule is switched off.

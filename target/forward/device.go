@@ -26,6 +26,8 @@ type device struct {
 	readOnly bool
 	log      *slog.Logger
 	size     atomic.Int64
+	clients  clients
+	contact  contact
 
 	local atomic.Pointer[held] // set once, when this node has the lease
 	plain atomic.Bool          // requests go to local without further checks
@@ -38,14 +40,16 @@ type device struct {
 
 	lossWatchers, wantWatchers block.Watchers
 
-	mu         sync.Mutex
-	queue      []*block.Request // not sent in the current session
-	err        error            // every request fails with it
-	welcomed   bool
-	atomicity  block.Atomicity
-	resumes    bool   // its users have written, here or through another front end
-	losses     uint64 // of the file, as far as it knows
-	lossUntold bool   // the next flush fails
+	mu          sync.Mutex
+	queue       []*block.Request // not sent in the current session
+	err         error            // every request fails with it
+	welcomed    bool
+	atomicity   block.Atomicity
+	resumes     bool   // its users have written, here or through another front end
+	inherits    bool   // a user has come from another front end, and may have missed any loss
+	unannounced names  // replaced connections that no holder has confirmed
+	losses      uint64 // of the file, as far as it knows
+	lossUntold  bool   // the next flush fails
 }
 
 // forward returns a device that connects in the background.
@@ -56,12 +60,16 @@ func (n *Node) forward(path string, opt blockstore.OpenOptions, route *metapb.Ro
 	d.learn(route.File)
 	ctx, stop := context.WithCancel(n.ctx)
 	d.stop = stop
+	n.routes.started.Do(func() { n.start(func() { n.routes.run(n.ctx) }) })
 	n.start(func() { d.follow(ctx, route) })
 	return d
 }
 
 // Forwarding implements Device.
 func (d *device) Forwarding() bool { return d.local.Load() == nil }
+
+// UsedElsewhere implements Device.
+func (d *device) UsedElsewhere() bool { return d.Forwarding() || d.local.Load().UsedElsewhere() }
 
 // ReadOnly implements Device.
 func (d *device) ReadOnly() bool { return d.readOnly }
@@ -86,10 +94,14 @@ func (d *device) Grow(size int64) {
 
 // Submit implements block.Device.
 func (d *device) Submit(batch []*block.Request) {
-	if d.plain.Load() {
+	if d.plain.Load() && d.clients.doubted.Load() == 0 {
 		d.local.Load().Submit(batch)
 		return
 	}
+	d.submitChecked(batch)
+}
+
+func (d *device) submitChecked(batch []*block.Request) {
 	var done, local []*block.Request
 	d.mu.Lock()
 	h := d.local.Load()
@@ -120,6 +132,8 @@ func (d *device) check(r *block.Request) error {
 		return d.takeLoss()
 	case r.Op == opExtents:
 		return nil
+	case !d.Forwarding() && d.isAbandoned(r):
+		return block.ErrAbandoned
 	}
 	d.resumes = d.resumes || r.Op != block.Read
 	return block.Check(r, d.Size())

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// pollInterval is how often a device with a session asks for the lease. Without one it begins at
-	// firstPoll.
+	// pollInterval is how often a node has its routes confirmed. A device without a session asks for
+	// the lease that often too, but begins at firstPoll.
 	pollInterval = 500 * time.Millisecond
 	firstPoll    = 2 * time.Millisecond
 	// openTimeout limits one attempt to get the lease, with the loading of the chunk map.
@@ -36,7 +36,7 @@ func (d *device) follow(ctx context.Context, route *metapb.Route) {
 		return
 	}
 	d.log.Info("took the lease over from another front end")
-	d.becomeLocal(d.node.hold(v))
+	d.becomeLocal(d.node.hold(v, &d.clients))
 }
 
 // awaitLease forwards until it returns. No session is left then.
@@ -48,18 +48,23 @@ func (d *device) awaitLease(ctx context.Context, route *metapb.Route) (*blocksto
 			l.end()
 			l = d.connect(ctx, route)
 		}
+		if l != nil && route != nil {
+			l.latest.Store(route)
+		}
 		if l.await(ctx, backoff.NextBackOff()) {
 			backoff.Reset()
 		}
 		if ctx.Err() != nil {
 			return nil, block.ErrClosed
 		}
+		asked := time.Now()
 		v, err := d.open(ctx)
 		switch route = blockstore.RouteOf(err); {
 		case err == nil:
 			return v, nil
 		case route != nil:
 			d.learn(route.File)
+			d.contact.confirm(route.File.Epoch, asked)
 		case errors.Is(err, block.ErrDetached), status.Code(err) == codes.NotFound:
 			return nil, err
 		default:
@@ -80,23 +85,21 @@ func (d *device) becomeLocal(h *held) {
 	d.learn(h.Info())
 	h.OnLoss(d.lossWatchers.Tell)
 	h.OnWanted(d.wantWatchers.Tell)
+	d.doubtClients(d.contact.resume(h.Info().Epoch))
 	d.mu.Lock()
-	resumes := d.resumes
-	d.mu.Unlock()
-	if resumes { // before any flush can reach the volume
-		h.Resumed()
+	if !d.clients.knows(d.unannounced) {
+		d.resumes, d.inherits = true, true
 	}
-	d.mu.Lock()
-	queue, resumedSince := d.queue, d.resumes && !resumes
+	if d.resumes { // before any flush can reach the volume
+		h.ResumedSince(d.knownLosses())
+	}
+	queue := d.queue
 	d.queue = nil
 	d.local.Store(h)
 	d.plain.Store(!d.lossUntold)
 	d.mu.Unlock()
-	if resumedSince {
-		h.Resumed()
-	}
 	h.Grow(d.size.Load())
-	d.Submit(queue)
+	d.submitChecked(queue)
 }
 
 // fail ends the device. To its users, a detachment or a deletion is the loss of a lease.

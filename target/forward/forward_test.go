@@ -65,8 +65,10 @@ type host struct {
 	conns []net.Conn
 }
 
-func (c *cluster) host(t *testing.T, name string) *host {
-	store := must(blockstore.New(blockstore.Config{Meta: c.meta, Identity: blockstore.Identity{ID: uuid.New(), Incarnation: 1}, Host: name, HostID: name}))(t)
+func (c *cluster) host(t *testing.T, name string) *host { return newHost(t, c.meta, name) }
+
+func newHost(t *testing.T, meta metapb.MetaClient, name string) *host {
+	store := must(blockstore.New(blockstore.Config{Meta: meta, Identity: blockstore.Identity{ID: uuid.New(), Incarnation: 1}, Host: name, HostID: name}))(t)
 	h := &host{}
 	h.Node = New(Config{Client: store, Listen: func() (net.Listener, error) { return net.Listen("tcp", "127.0.0.1:0") },
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {

@@ -76,18 +76,29 @@ type stream struct {
 	conn net.Conn
 	in   *bufio.Reader
 	out  []byte
+	// heard, if set, is called when bytes arrive, and can refuse them.
+	heard func(waited time.Duration) error
 }
 
 func newStream(conn net.Conn) *stream {
-	return &stream{conn: conn, in: bufio.NewReaderSize(impatient{conn}, ioSize/4)}
+	s := &stream{conn: conn}
+	s.in = bufio.NewReaderSize(impatient{s}, ioSize/4)
+	return s
 }
 
-// impatient is a connection whose reads fail when the peer is silent.
-type impatient struct{ net.Conn }
+// impatient reads from a stream's connection, and fails when the peer is silent.
+type impatient struct{ *stream }
 
-func (c impatient) Read(p []byte) (int, error) {
-	_ = c.SetReadDeadline(time.Now().Add(silenceTimeout)) // if that fails, so does the read
-	return c.Conn.Read(p)
+func (s impatient) Read(p []byte) (int, error) {
+	began := time.Now()
+	_ = s.conn.SetReadDeadline(began.Add(silenceTimeout)) // if that fails, so does the read
+	n, err := s.conn.Read(p)
+	if n > 0 && s.heard != nil {
+		if err := s.heard(time.Since(began)); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
 }
 
 // add buffers a message.

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/google/uuid"
 
 	"pstorage/blockstore"
+	"pstorage/blockstore/block"
 	"pstorage/meta/rules"
 	"pstorage/target/forward/forwardpb"
 )
@@ -27,15 +30,19 @@ type held struct {
 	*blockstore.Volume
 	node     *Node
 	readOnly bool
+	clients  *clients
+	since    time.Time
+	writes   atomic.Uint64 // rises with the writes of all front ends
 
 	mu       sync.Mutex
 	closing  bool
-	sessions []*session // until they have stopped and have no request in flight
+	sessions []*session       // until they have stopped and have no request in flight
+	peers    map[string]*peer // by client ID
 }
 
 // hold makes a volume available to other front ends.
-func (n *Node) hold(v *blockstore.Volume) *held {
-	h := &held{Volume: v, node: n, readOnly: n.isReadOnly(v.Info())}
+func (n *Node) hold(v *blockstore.Volume, cs *clients) *held {
+	h := &held{Volume: v, node: n, readOnly: n.isReadOnly(v.Info()), clients: cs, since: time.Now(), peers: map[string]*peer{}}
 	n.mu.Lock()
 	n.held[v.Info().Id] = h
 	n.mu.Unlock()
@@ -47,6 +54,17 @@ func (n *Node) hold(v *blockstore.Volume) *held {
 
 // Forwarding implements Device.
 func (h *held) Forwarding() bool { return false }
+
+// UsedElsewhere implements Device.
+func (h *held) UsedElsewhere() bool { return len(h.list()) > 0 }
+
+// Submit implements block.Device for the clients of this front end.
+func (h *held) Submit(batch []*block.Request) {
+	if slices.ContainsFunc(batch, block.Modifies) {
+		h.writes.Add(1)
+	}
+	h.Volume.Submit(batch)
+}
 
 // ReadOnly implements Device.
 func (h *held) ReadOnly() bool { return h.readOnly }
@@ -108,6 +126,8 @@ func (h *held) add(s *session) (older []*session, err error) {
 		}
 		older = append(older, o)
 	}
+	s.record = cmp.Or(h.peers[string(s.hello.Client)], &peer{writes: &h.writes, lastHeard: h.since})
+	h.peers[string(s.hello.Client)] = s.record
 	h.sessions = append(h.sessions, s)
 	return older, nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,11 +22,14 @@ var errGoodbye = errors.New("the holder has closed the volume")
 
 // link is the forwarding end of a session. Its methods accept nil, which is no session.
 type link struct {
-	device   *device
-	route    *metapb.Route
-	cancel   context.CancelFunc
-	done     chan struct{} // closed when its unanswered requests are back in the device's queue
-	welcomed atomic.Bool
+	device     *device
+	route      *metapb.Route
+	latest     atomic.Pointer[metapb.Route] // to the same holder
+	busy       chan struct{}                // requests are unanswered
+	cancel     context.CancelFunc
+	done       chan struct{} // closed when its unanswered requests are back in the device's queue
+	welcomed   atomic.Bool
+	introduced names // the client connections that the holder knows; used by the writer
 
 	mu   sync.Mutex
 	sent map[uint64]*block.Request
@@ -38,12 +42,12 @@ func (d *device) connect(ctx context.Context, route *metapb.Route) *link {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	l := &link{device: d, route: route, cancel: cancel, done: make(chan struct{}), sent: map[uint64]*block.Request{}}
+	l := &link{device: d, route: route, cancel: cancel, busy: make(chan struct{}, 1), done: make(chan struct{}), sent: map[uint64]*block.Request{}}
 	go func() {
 		defer close(l.done)
 		defer cancel()
 		err := l.run(ctx)
-		if !errors.Is(err, errGoodbye) && !errors.Is(err, context.Canceled) {
+		if !errors.Is(err, errGoodbye) && !errors.Is(err, errAnnounce) && !errors.Is(err, context.Canceled) {
 			d.log.Warn("cannot forward to the lease holder", "host", route.File.HolderHost, "address", route.Address, "error", err)
 		}
 		l.requeue(errors.Is(err, errGoodbye))
@@ -75,8 +79,12 @@ func (l *link) end() {
 // just ended, after which that is urgent.
 func (l *link) await(ctx context.Context, pause time.Duration) (broke bool) {
 	if l != nil {
-		if retry.Wait(l.done, pollInterval) { // it ends with ctx
+		outdated, stop := l.device.node.routes.watch(l)
+		defer stop()
+		select {
+		case <-outdated:
 			return false
+		case <-l.done: // it ends with ctx
 		}
 		if l.welcomed.Swap(false) {
 			return true
@@ -93,35 +101,48 @@ func (l *link) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { _ = peer.conn.Close() })
 	if err := l.greet(peer); err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
-	var writer sync.WaitGroup
-	writer.Go(func() { fail(l.write(ctx, peer)) })
+	peer.heard = l.device.contact.hear
+	var others sync.WaitGroup
+	others.Go(func() { fail(l.write(ctx, peer)) })
+	others.Go(func() { fail(l.watchAbandoned(ctx)) })
 	fail(l.read(peer))
-	writer.Wait()
+	others.Wait()
 	return context.Cause(ctx)
 }
 
-func (l *link) dial(ctx context.Context) (*stream, error) {
-	ctx, cancel := context.WithTimeout(ctx, silenceTimeout)
+// dial returns a connection that is reset when the session ends, which discards unsent requests.
+func (l *link) dial(session context.Context) (*stream, error) {
+	ctx, cancel := context.WithTimeout(session, silenceTimeout)
 	defer cancel()
 	cfg := &l.device.node.cfg
-	conn, err := cfg.Dial(ctx, l.route.Address)
+	socket, err := cfg.Dial(ctx, l.route.Address)
 	if err != nil {
 		return nil, err
 	}
-	if conn, err = cfg.Client.Guard().OpenFrontEnd(ctx, conn, l.route.Address); err != nil {
+	if tcp, ok := socket.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0) // fails only on a closed socket
+	}
+	conn, err := cfg.Client.Guard().OpenFrontEnd(ctx, socket, l.route.Address)
+	if err != nil {
 		return nil, err
 	}
+	context.AfterFunc(session, func() {
+		_ = socket.Close() // first, because TLS would wait to send its farewell
+		_ = conn.Close()
+	})
 	return newStream(conn), nil
 }
 
 func (l *link) greet(peer *stream) error {
 	d, f, self := l.device, l.route.File, l.device.node.self
+	d.mu.Lock()
+	announced := d.unannounced
+	d.mu.Unlock()
 	err := peer.send(&forwardpb.Hello{Version: version, File: f.Id, Epoch: f.Epoch, Holder: f.Holder, Client: self.Id, Incarnation: self.Incarnation,
-		Attempt: d.node.attempts.Add(1), Host: self.Host, HostId: self.HostId, Since: *d.opt.Since})
+		Attempt: d.node.attempts.Add(1), Host: self.Host, HostId: self.HostId, Since: *d.opt.Since, Replaced: announced.encode()})
 	if err != nil {
 		return err
 	}
@@ -134,14 +155,29 @@ func (l *link) greet(peer *stream) error {
 	}
 	d.log.Info("forwarding to the lease holder", "host", f.HolderHost, "address", l.route.Address)
 	l.welcomed.Store(true)
+	d.acceptWelcome(w, f.Epoch, announced)
+	return nil
+}
+
+// acceptWelcome ends the client connections that must not continue in the new session.
+func (d *device) acceptWelcome(w *forwardpb.Welcome, epoch uint64, announced names) {
+	missed := d.contact.resume(epoch)
+	if w.Overtaken {
+		missed = missedWrites
+	}
+	d.doubtClients(missed)
+	d.clients.replace(decodeNames(w.Replaced))
+	if !w.KnowsReplaced && !d.clients.knows(announced) {
+		d.Resumed()
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.unannounced = d.unannounced.without(announced)
 	d.atomicity = block.Atomicity{Most: w.AtomicMost, Granularity: w.AtomicGranularity, Within: w.AtomicWithin}
 	if !d.welcomed {
 		d.welcomed = true
 		close(d.ready)
 	}
-	return nil
 }
 
 // write sends the device's queue, and heartbeats.
@@ -185,16 +221,21 @@ func (l *link) hurried() (ids []uint64) {
 // after its data is copied, since a reply gives its memory back to the user.
 func (l *link) encodeQueue(peer *stream) error {
 	for len(peer.out) < ioSize {
-		r, m := l.device.next()
+		r, err := l.device.next()
 		if r == nil {
-			return nil
+			return err
 		}
-		l.last++
-		m.Id = l.last
-		err := peer.add(m)
+		if l.device.isAbandoned(r) {
+			r.Err = block.ErrAbandoned
+			r.Done.Complete([]*block.Request{r})
+			continue
+		}
+		m := l.encode(r)
+		err = peer.add(m)
 		l.mu.Lock()
 		l.sent[m.Id] = r
 		l.mu.Unlock()
+		retry.Wake(l.busy)
 		if err != nil {
 			return err
 		}
@@ -203,26 +244,41 @@ func (l *link) encodeQueue(peer *stream) error {
 }
 
 // next takes the oldest request from the queue.
-func (d *device) next() (*block.Request, *forwardpb.Request) {
+func (d *device) next() (*block.Request, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if len(d.unannounced) > 0 {
+		return nil, errAnnounce
+	}
 	if len(d.queue) == 0 {
 		return nil, nil
 	}
 	r := d.queue[0]
 	d.queue[0], d.queue = nil, d.queue[1:]
-	m := &forwardpb.Request{Op: uint32(r.Op), Flags: uint32(r.Flags), Offset: r.Offset, Length: r.Length, Size: d.size.Load()}
+	return r, nil
+}
+
+func (l *link) encode(r *block.Request) *forwardpb.Request {
+	d := l.device
+	l.last++
+	m := &forwardpb.Request{Id: l.last, Op: uint32(r.Op), Flags: uint32(r.Flags), Offset: r.Offset, Length: r.Length, Size: d.size.Load()}
 	switch r.Op {
 	case block.Write:
 		m.Data = r.Data
 	case block.CompareAndWrite:
 		m.Data, m.Compare = r.Data, r.Compare
 	case block.Flush:
-		m.Resumed = d.resumes
+		joined := d.clients.joinedNames()
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		m.Resumed, m.KnownLosses = d.resumes, d.knownLosses()
+		if len(d.unannounced) == 0 && !slices.Equal(joined, l.introduced) {
+			m.Connections, l.introduced = joined.encode(), joined
+		}
 	case opExtents:
 		m.Op, m.Extents = 0, uint32(r.Owner.(*query).limit)
 	}
-	return r, m
+	return m
 }
 
 func (l *link) read(peer *stream) error {
@@ -232,6 +288,7 @@ func (l *link) read(peer *stream) error {
 		switch {
 		case err != nil:
 		case m.Goodbye:
+			l.device.contact.hearGoodbye()
 			err = errGoodbye
 		case m.Loss:
 			l.device.noteLoss()

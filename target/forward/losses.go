@@ -9,7 +9,8 @@ import (
 
 // A forwarding device learns of lost writes (R9loss) in three ways. The holder reports a loss
 // during a session, before the reply to any later flush. The file's count of losses covers the time
-// between two sessions. A new holder is notified that the device's users resume.
+// between two sessions. A new holder is notified that the device's users resume, and of the count
+// that they know, so that it does not report a loss from before their time.
 
 // learn takes the size and the count of losses from the leader's description of the file.
 func (d *device) learn(f *metapb.FileInfo) {
@@ -32,6 +33,14 @@ func (d *device) noteLoss() {
 	if affected {
 		d.lossWatchers.Tell()
 	}
+}
+
+// knownLosses returns how many of the file's losses a holder need not report. d.mu is held.
+func (d *device) knownLosses() uint64 {
+	if d.inherits {
+		return 0
+	}
+	return d.losses
 }
 
 // takeLoss returns the error for a flush that has to report a loss. d.mu is held.
@@ -58,7 +67,7 @@ func (d *device) Unheard() {
 // Resumed implements block.Lossy.
 func (d *device) Resumed() {
 	d.mu.Lock()
-	d.resumes = true
+	d.resumes, d.inherits = true, true
 	h := d.local.Load()
 	d.mu.Unlock()
 	if h != nil {

@@ -39,6 +39,7 @@ type Node struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
+	routes   *routeWatcher
 
 	mu        sync.Mutex
 	held      map[uint64]*held // by file
@@ -48,8 +49,11 @@ type Node struct {
 // Device is a volume that a Node has opened.
 type Device interface {
 	block.Device
+	block.Shared
 	// Forwarding reports whether another front end holds the lease.
 	Forwarding() bool
+	// UsedElsewhere reports whether another front end holds the lease, or forwards to this one.
+	UsedElsewhere() bool
 	// ReadOnly reports whether this host is attached for reading only. The caller enforces that,
 	// because the device still carries the writes of other hosts.
 	ReadOnly() bool
@@ -66,6 +70,7 @@ func New(cfg Config) *Node {
 		}
 	}
 	n := &Node{cfg: cfg, self: cfg.Client.Self(), held: map[uint64]*held{}}
+	n.routes = &routeWatcher{client: cfg.Client, links: map[*link]chan struct{}{}}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n
 }
@@ -75,7 +80,7 @@ func (n *Node) Open(ctx context.Context, path string, opt blockstore.OpenOptions
 	opt.Forwards = true
 	v, err := n.cfg.Client.Open(ctx, path, opt)
 	if err == nil {
-		return n.hold(v), nil
+		return n.hold(v, &clients{}), nil
 	}
 	route := blockstore.RouteOf(err)
 	if route == nil {

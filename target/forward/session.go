@@ -29,6 +29,7 @@ type session struct {
 	held   *held
 	peer   *stream
 	hello  *forwardpb.Hello
+	record *peer
 	hangUp context.CancelFunc
 	budget *semaphore.Weighted
 	wake   chan struct{} // there are replies to send
@@ -41,6 +42,8 @@ type session struct {
 	inFlight int
 	replies  []queuedReply
 	hurried  []uint64 // from the last heartbeat
+	welcomed bool
+	revision uint64 // of the replaced connections in its welcome
 }
 
 type queuedReply struct {
@@ -77,13 +80,35 @@ func (s *session) begin(ctx context.Context) error {
 			return errReplaced
 		}
 	}
+	if s.held.replace(ctx, decodeNames(s.hello.Replaced)) != nil {
+		s.stop()
+		return errReplaced
+	}
 	return nil
+}
+
+// welcome returns the answer to the Hello. A replacement that it lacks ends the session.
+func (s *session) welcome() *forwardpb.Welcome {
+	atomic, clients := s.held.AtomicWrites(), s.held.clients
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	replaced, revision := clients.replacements()
+	s.welcomed, s.revision = true, revision
+	return &forwardpb.Welcome{AtomicMost: atomic.Most, AtomicGranularity: atomic.Granularity, AtomicWithin: atomic.Within,
+		Replaced: replaced.encode(), Overtaken: s.record.isOvertaken(), KnowsReplaced: clients.knows(decodeNames(s.hello.Replaced))}
+}
+
+func (s *session) welcomedBefore(revision uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.welcomed && s.revision < revision
 }
 
 // run serves the session until its connection ends.
 func (s *session) run(ctx context.Context) {
 	log := s.held.node.cfg.Logger.With("volume", s.held.Path(), "host", s.hello.Host)
 	log.Info("accepting forwarded requests")
+	s.peer.heard = s.record.hear
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		if s.write(ctx) != nil {
@@ -155,9 +180,15 @@ func (s *session) start(ctx context.Context, m *forwardpb.Request, cost int64) {
 		r.Data = make([]byte, r.Length)
 	}
 	if m.Resumed {
-		s.held.Resumed()
+		s.held.ResumedSince(m.KnownLosses)
 	}
-	s.held.Submit([]*block.Request{r})
+	if len(m.Connections) > 0 {
+		s.held.clients.introduce(decodeNames(m.Connections))
+	}
+	if block.Modifies(r) {
+		s.record.countWrite()
+	}
+	s.held.Volume.Submit([]*block.Request{r})
 }
 
 // Complete implements block.Completer.
@@ -224,7 +255,7 @@ func (s *session) reportLoss() {
 // sayGoodbye asks the other front end to end the stopped session.
 func (s *session) sayGoodbye() {
 	s.change(func() {
-		if s.doubtful || s.inFlight > 0 {
+		if s.doubtful || s.inFlight > 0 || s.record.isOvertaken() {
 			s.hangUp()
 			return
 		}
@@ -234,8 +265,7 @@ func (s *session) sayGoodbye() {
 
 // write sends the welcome, and then replies and heartbeats.
 func (s *session) write(ctx context.Context) error {
-	atomic := s.held.AtomicWrites()
-	err := s.peer.send(&forwardpb.Welcome{AtomicMost: atomic.Most, AtomicGranularity: atomic.Granularity, AtomicWithin: atomic.Within})
+	err := s.peer.send(s.welcome())
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
 	for err == nil {

@@ -28,6 +28,18 @@ func (s *session) Hurries(r *block.Request) bool {
 	return s.stopping.Load() || r.Owner.(*task).state.Load() == taskAborting
 }
 
+// Abandons implements block.Abandoner.
+func (s *session) Abandons(r *block.Request) bool {
+	return s.doubted.Load() || r.Owner.(*task).state.Load() == taskAborting
+}
+
+// doubt implements block.Connection.Doubt. An initiator that still uses this path logs in again,
+// and repeats the commands that it has not completed on another.
+func (s *session) doubt() {
+	s.doubted.Store(true)
+	s.kill()
+}
+
 // Complete gets completed requests from the device, in batches and on any goroutine.
 func (s *session) Complete(batch []*block.Request) {
 	var told []func()

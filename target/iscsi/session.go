@@ -102,6 +102,7 @@ type session struct {
 
 	stopping      atomic.Bool // Shutdown
 	quiet         atomic.Bool // the initiator is not told of the end
+	doubted       atomic.Bool // the initiator may have failed over to another front end
 	relist        atomic.Bool // the target's LUNs have changed
 	serviceNeeded atomic.Bool // the reader has to look for aborted tasks, or for tasks that get memory
 

@@ -208,6 +208,7 @@ type path struct {
 type openLUN struct {
 	unit  *unit
 	nexus *scsi.Nexus
+	leave func() // of block.Join
 }
 
 // Times of opening a volume.
@@ -256,7 +257,8 @@ func (p *path) attach(u *unit) {
 	u.paths[p] = struct{}{}
 	u.mu.Unlock()
 	p.noteMistaken(u)
-	p.openLUN.Store(&openLUN{u, n})
+	leave, _ := block.Join(p.ctx, u.dev, block.Connection{Doubt: s.doubt}) // it replaces none, so it cannot fail
+	p.openLUN.Store(&openLUN{u, n, leave})
 	if p.missed.Load() && !s.mapping.knows(p.lun.Number) {
 		s.reportReady(p, n)
 	}
@@ -308,6 +310,7 @@ func (p *path) close() {
 	<-p.ended
 	if e := p.openLUN.Load(); e != nil {
 		e.nexus.Detach()
+		e.leave()
 		e.unit.mu.Lock()
 		delete(e.unit.paths, p)
 		e.unit.mu.Unlock()

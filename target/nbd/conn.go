@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire/handoff"
@@ -50,6 +51,7 @@ type conn struct {
 
 	lostWrites atomic.Bool // ended because the volume has lost writes
 	ending     atomic.Bool // nothing more is received
+	presence   presence
 
 	// Since when the sender, and the receiver in the middle of a request, have waited for the client;
 	// 0: they do not wait.
@@ -70,6 +72,7 @@ func newConn(s *Server, e *export, t features, d block.Device, l link) *conn {
 // them. The error says why the connection has ended; nil: the client has disconnected.
 func (c *conn) serve() error {
 	err := c.receive()
+	c.presence.hungUp.Store(errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.ETIMEDOUT))
 	c.ending.Store(true)
 	c.link.limitWrite(c.server.limits.Drain) // otherwise awaitDevice could wait for a client that reads no replies
 	c.awaitDevice()

@@ -306,6 +306,7 @@ func (c *conn) submit() {
 		if c.named && c.givenUp() {
 			c.discardBatch()
 		} else {
+			c.presence.noteBatch(c.batch)
 			c.device.Submit(c.batch)
 		}
 	}

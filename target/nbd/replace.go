@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"pstorage/blockstore/block"
 )
 
 // Identity names a connection to a server of this project, so that another connection can replace
@@ -69,8 +71,10 @@ func (n *negotiation) replace(data []byte) {
 			n.refuse(repErrPolicy, fmt.Sprintf("the previous connection has not closed: %v", err))
 			return
 		}
+		if Identity(rest) != n.own.as {
+			n.own.replaces = append(n.own.replaces, block.ConnectionID(rest))
+		}
 	}
-	n.own.resumes = len(data) > identitySize
 	n.reply(repAck, nil)
 }
 
@@ -82,7 +86,7 @@ type negotiatingConn struct {
 	as           Identity
 	awaitsVolume bool // it waits for the volume, not for the client; guarded by Server.mu
 
-	resumes bool // the client has had other connections before, maybe to a server that is gone
+	replaces []block.ConnectionID // earlier connections of the client, to any server
 }
 
 // opening notes whether the connection waits for its volume (yes) or for its client.

@@ -282,9 +282,12 @@ func (s *Server) serve(nc net.Conn, a *handshakeResult, log *slog.Logger) error 
 		return errShutdown
 	}
 	log.Info("nbd: client connected", "size", a.device.Size(), "structured", a.structured, "extended", a.extended, "encrypted", a.secure != nil)
-	if a.own.resumes {
-		block.Resumed(a.device)
+	leave, err := block.Join(c.ctx, a.device, block.Connection{ID: block.ConnectionID(a.own.as), Replaces: a.own.replaces, Doubt: c.doubt})
+	if err != nil {
+		s.removeConn(c)
+		return c.endCause()
 	}
+	defer leave()
 	stop := block.OnLoss(a.device, c.endForLostWrites)
 	err = c.serve()
 	stop()

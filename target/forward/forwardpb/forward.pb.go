@@ -35,7 +35,8 @@ type Hello struct {
 	Attempt       uint64                 `protobuf:"varint,7,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Host          string                 `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"`
 	HostId        string                 `protobuf:"bytes,9,opt,name=host_id,json=hostId,proto3" json:"host_id,omitempty"`
-	Since         uint64                 `protobuf:"varint,10,opt,name=since,proto3" json:"since,omitempty"` // the revision of the attachments under which the users opened the volume
+	Since         uint64                 `protobuf:"varint,10,opt,name=since,proto3" json:"since,omitempty"`      // the revision of the attachments under which the users opened the volume
+	Replaced      []byte                 `protobuf:"bytes,11,opt,name=replaced,proto3" json:"replaced,omitempty"` // IDs of client connections, 16 bytes each, that must end at every front end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -140,6 +141,13 @@ func (x *Hello) GetSince() uint64 {
 	return 0
 }
 
+func (x *Hello) GetReplaced() []byte {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
 // Welcome answers Hello when no request of a replaced session is in flight any more.
 type Welcome struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -147,6 +155,9 @@ type Welcome struct {
 	AtomicMost        int64                  `protobuf:"varint,2,opt,name=atomic_most,json=atomicMost,proto3" json:"atomic_most,omitempty"`
 	AtomicGranularity int64                  `protobuf:"varint,3,opt,name=atomic_granularity,json=atomicGranularity,proto3" json:"atomic_granularity,omitempty"`
 	AtomicWithin      int64                  `protobuf:"varint,4,opt,name=atomic_within,json=atomicWithin,proto3" json:"atomic_within,omitempty"`
+	Replaced          []byte                 `protobuf:"bytes,5,opt,name=replaced,proto3" json:"replaced,omitempty"`                                 // IDs of the client connections that were replaced most recently
+	Overtaken         bool                   `protobuf:"varint,6,opt,name=overtaken,proto3" json:"overtaken,omitempty"`                              // other front ends have written while this one was silent
+	KnowsReplaced     bool                   `protobuf:"varint,7,opt,name=knows_replaced,json=knowsReplaced,proto3" json:"knows_replaced,omitempty"` // the connections in Hello.replaced have all used the volume under this lease
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -209,6 +220,27 @@ func (x *Welcome) GetAtomicWithin() int64 {
 	return 0
 }
 
+func (x *Welcome) GetReplaced() []byte {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
+}
+
+func (x *Welcome) GetOvertaken() bool {
+	if x != nil {
+		return x.Overtaken
+	}
+	return false
+}
+
+func (x *Welcome) GetKnowsReplaced() bool {
+	if x != nil {
+		return x.KnowsReplaced
+	}
+	return false
+}
+
 // A Request with the ID 0 is a heartbeat.
 type Request struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -219,10 +251,12 @@ type Request struct {
 	Length        int64                  `protobuf:"varint,5,opt,name=length,proto3" json:"length,omitempty"`
 	Data          []byte                 `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
 	Compare       []byte                 `protobuf:"bytes,7,opt,name=compare,proto3" json:"compare,omitempty"`
-	Extents       uint32                 `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`         // if not 0, the request is for at most so many extents, and has no op
-	Size          int64                  `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`               // of the volume, which the holder may not have seen grow yet
-	Resumed       bool                   `protobuf:"varint,10,opt,name=resumed,proto3" json:"resumed,omitempty"`        // of a flush: its user may have written through an earlier holder (block.Lossy)
-	Hurried       []uint64               `protobuf:"varint,11,rep,packed,name=hurried,proto3" json:"hurried,omitempty"` // of a heartbeat: the IDs, in ascending order, that the volume's limits should not delay (block.Hurrier)
+	Extents       uint32                 `protobuf:"varint,8,opt,name=extents,proto3" json:"extents,omitempty"`                             // if not 0, the request is for at most so many extents, and has no op
+	Size          int64                  `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`                                   // of the volume, which the holder may not have seen grow yet
+	Resumed       bool                   `protobuf:"varint,10,opt,name=resumed,proto3" json:"resumed,omitempty"`                            // of a flush: its user may have written through an earlier holder (block.Lossy)
+	Hurried       []uint64               `protobuf:"varint,11,rep,packed,name=hurried,proto3" json:"hurried,omitempty"`                     // of a heartbeat: the IDs, in ascending order, that the volume's limits should not delay (block.Hurrier)
+	KnownLosses   uint64                 `protobuf:"varint,12,opt,name=known_losses,json=knownLosses,proto3" json:"known_losses,omitempty"` // with resumed: so many of the file's losses do not affect the user
+	Connections   []byte                 `protobuf:"bytes,13,opt,name=connections,proto3" json:"connections,omitempty"`                     // of a flush: IDs of the front end's client connections, if they have changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -330,6 +364,20 @@ func (x *Request) GetResumed() bool {
 func (x *Request) GetHurried() []uint64 {
 	if x != nil {
 		return x.Hurried
+	}
+	return nil
+}
+
+func (x *Request) GetKnownLosses() uint64 {
+	if x != nil {
+		return x.KnownLosses
+	}
+	return 0
+}
+
+func (x *Request) GetConnections() []byte {
+	if x != nil {
+		return x.Connections
 	}
 	return nil
 }
@@ -507,7 +555,7 @@ var File_target_forward_forwardpb_forward_proto protoreflect.FileDescriptor
 
 const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\n" +
-	"&target/forward/forwardpb/forward.proto\x12\x13pstorage.forward.v1\"\xfa\x01\n" +
+	"&target/forward/forwardpb/forward.proto\x12\x13pstorage.forward.v1\"\x96\x02\n" +
 	"\x05Hello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -519,13 +567,17 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\x04host\x18\b \x01(\tR\x04host\x12\x17\n" +
 	"\ahost_id\x18\t \x01(\tR\x06hostId\x12\x14\n" +
 	"\x05since\x18\n" +
-	" \x01(\x04R\x05since\"\x98\x01\n" +
+	" \x01(\x04R\x05since\x12\x1a\n" +
+	"\breplaced\x18\v \x01(\fR\breplaced\"\xf9\x01\n" +
 	"\aWelcome\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\x1f\n" +
 	"\vatomic_most\x18\x02 \x01(\x03R\n" +
 	"atomicMost\x12-\n" +
 	"\x12atomic_granularity\x18\x03 \x01(\x03R\x11atomicGranularity\x12#\n" +
-	"\ratomic_within\x18\x04 \x01(\x03R\fatomicWithin\"\xff\x01\n" +
+	"\ratomic_within\x18\x04 \x01(\x03R\fatomicWithin\x12\x1a\n" +
+	"\breplaced\x18\x05 \x01(\fR\breplaced\x12\x1c\n" +
+	"\tovertaken\x18\x06 \x01(\bR\tovertaken\x12%\n" +
+	"\x0eknows_replaced\x18\a \x01(\bR\rknowsReplaced\"\xc4\x02\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x14\n" +
@@ -538,7 +590,9 @@ const file_target_forward_forwardpb_forward_proto_rawDesc = "" +
 	"\x04size\x18\t \x01(\x03R\x04size\x12\x18\n" +
 	"\aresumed\x18\n" +
 	" \x01(\bR\aresumed\x12\x18\n" +
-	"\ahurried\x18\v \x03(\x04R\ahurried\"\xe0\x01\n" +
+	"\ahurried\x18\v \x03(\x04R\ahurried\x12!\n" +
+	"\fknown_losses\x18\f \x01(\x04R\vknownLosses\x12 \n" +
+	"\vconnections\x18\r \x01(\fR\vconnections\"\xe0\x01\n" +
 	"\x05Reply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\rR\x05error\x12\x18\n" +

@@ -1,0 +1,71 @@
+package nbd
+
+import (
+	"context"
+	"net"
+	"slices"
+	"testing"
+
+	"pstorage/blockstore/block"
+	"pstorage/blockstore/blocktest"
+)
+
+// Join implements block.Shared.
+func (h *handle) Join(ctx context.Context, c block.Connection) (func(), error) {
+	return block.Join(ctx, h.Device, c)
+}
+
+func TestAWriteIsAbandonedWhenItsClientMayHaveFailedOver(t *testing.T) {
+	for name, x := range map[string]struct {
+		as                                     Session
+		disconnects, closes, doubted, abandons bool
+	}{
+		"the client closes":           {closes: true, abandons: true},
+		"the client disconnects":      {disconnects: true, closes: true},
+		"it disconnects during a gap": {disconnects: true, closes: true, doubted: true, abandons: true},
+		"a local client waits":        {doubted: true},
+		"a mapped device waits":       {as: Session{Identity{2}, []Identity{{1}}}, doubted: true, abandons: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := blocktest.NewShared(block.NewMemory(1 << 20))
+			_, path := start(t, newShelf().add("demo", d, false), Limits{})
+			nc, _, err := Dial(t.Context(), "unix:"+path, "demo", x.as)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer nc.Close()
+			p, joined := &peer{t, nc}, <-d.Joined
+			same := func(a block.ConnectionID, b Identity) bool { return Identity(a) == b }
+			if !same(joined.ID, x.as.Identity) || !slices.EqualFunc(joined.Replaces, x.as.Replaces, same) {
+				t.Errorf("the connection joins as %v, replacing %v", joined.ID, joined.Replaces)
+			}
+			p.request(header{cmd: cmdWrite, length: 512}, make([]byte, 512))
+			r := <-d.Writes
+			defer block.CompleteAll([]*block.Request{r})
+			if x.disconnects {
+				p.request(header{cmd: cmdDisc}, nil)
+			}
+			if x.closes {
+				nc.Close()
+				await(t, "the server has read everything", func() bool { return block.Hurried(r) })
+			}
+			if x.doubted {
+				joined.Doubt()
+			}
+			if got := block.Abandoned(r); got != x.abandons {
+				t.Errorf("abandoned: %v, want %v", got, x.abandons)
+			}
+		})
+	}
+}
+
+func TestDoubtEndsARemoteConnectionOnlyIfItHasWritten(t *testing.T) {
+	for op, ends := range map[block.Op]bool{block.Read: false, block.Discard: true} {
+		c := reelConn(t, newMemoryLink(nil), block.NewMemory(1<<20), features{})
+		c.nc, _ = net.Pipe()
+		c.presence.noteBatch([]*block.Request{{Op: op}})
+		if c.doubt(); c.broken != ends {
+			t.Errorf("after operation %d, the connection has ended: %v", op, c.broken)
+		}
+	}
+}
