@@ -72,7 +72,7 @@ func run(args []string, out, errors io.Writer) int {
 		return tell(out, rule, attach.Search(rule, o))
 	}
 	if rule, err := copies.RuleOf(*without); err == nil && (*copying || rule != copies.None) {
-		return tell(out, rule, search.Run(&copies.Model{Without: rule}, o))
+		return tell(out, rule, copies.Search(rule, o))
 	}
 	if rule, err := prune.RuleOf(*without); err == nil && (*pruning || rule != prune.None) {
 		return tell(out, rule, search.Run(&prune.Model{Without: rule}, o))

@@ -7,7 +7,7 @@ import (
 )
 
 func TestACopyReadsLikeItsOriginal(t *testing.T) {
-	r := search.Run(&Model{}, search.Options{})
+	r := Search(None, search.Options{})
 	if r.Violation != "" || !r.Complete {
 		t.Errorf("%s after %q", r.Violation, r.Trace)
 	}
@@ -16,7 +16,7 @@ func TestACopyReadsLikeItsOriginal(t *testing.T) {
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	for _, rule := range Rules() {
-		r := search.Run(&Model{Without: rule}, search.Options{})
+		r := Search(rule, search.Options{})
 		if r.Violation == "" {
 			t.Errorf("nothing goes wrong in %d states without %v: %s", r.States, rule, rule.Without())
 		}

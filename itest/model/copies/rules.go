@@ -13,6 +13,9 @@ const (
 	CopyLoss
 	CopyBase
 	CopyHolders
+	CopyReaders
+	CopyDurable
+	CopyDeleted
 	ruleCount
 )
 
@@ -24,6 +27,9 @@ var about = [ruleCount]struct{ name, without string }{
 	CopyLoss:    {"CopyLoss", "a copy counts as filled although writes to it were lost"},
 	CopyBase:    {"CopyBase", "a copy gets a base that has left the original's chain"},
 	CopyHolders: {"CopyHolders", "levels are replaced below a holder that cannot follow"},
+	CopyReaders: {"CopyReaders", "a compaction leaves out a block that a snapshot still reads"},
+	CopyDurable: {"CopyDurable", "a compaction leaves out a block that only an unflushed write hides"},
+	CopyDeleted: {"CopyDeleted", "the reader of a deleted snapshot follows to a compacted level"},
 }
 
 func (r Rule) String() string { return about[r].name }
@@ -36,3 +42,11 @@ func Rules() []Rule { return search.Rules(ruleCount) }
 
 // RuleOf returns the rule with a name.
 func RuleOf(name string) (Rule, error) { return search.RuleOf(ruleCount, name) }
+
+// Search explores both models without a rule, until one has a violation.
+func Search(without Rule, o search.Options) search.Result {
+	if r := search.Run(&Compaction{Without: without}, o); r.Violation != "" || !r.Complete {
+		return r
+	}
+	return search.Run(&Model{Without: without}, o)
+}
