@@ -1,9 +1,9 @@
 package admin
 
 import (
+	"bytes"
 	"context"
-
-	"github.com/google/uuid"
+	"slices"
 
 	"pstorage/admin/views"
 	"pstorage/backup"
@@ -35,7 +35,7 @@ func (c *Client) VolumeUsage(ctx context.Context, names ...string) ([]views.Surv
 		}
 		replicas := f.GetEffective().GetReplicasNorm()
 		surveys = append(surveys, views.Survey{Name: names[i], Size: s.Size, Data: s.Data, Unique: s.Own, Shared: s.Data - s.Own, Snapshots: s.Kept,
-			Replicas: replicas, Space: (s.Own + s.Kept) * int64(replicas), SnapshotBytes: s.Kept, ReplicasNorm: replicas})
+			Replicas: replicas, Space: (s.Own + s.Kept) * int64(replicas), SnapshotBytes: s.Kept, ReplicasNorm: replicas, DeletedBytes: s.Deleted})
 	}
 	return surveys, nil
 }
@@ -61,30 +61,67 @@ func (c *Client) SnapshotUsage(ctx context.Context, volume string) (usage []view
 		return nil, err
 	}
 	defer client.Close()
-	open := map[string]*blockstore.Snapshot{} // by UUID
-	for _, s := range views.NewSnapshots(reply.GetSnapshots()) {
-		now, err := client.OpenSnapshot(ctx, path, s.UUID)
+	all := reply.GetSnapshots()
+	for rest := all; len(rest) > 0; {
+		n := seriesLength(rest)
+		measured, err := measureSeries(ctx, client, rest[:n], predecessor(all, rest[0]))
 		if err != nil {
 			return nil, err
 		}
-		defer now.Close()
-		open[s.UUID] = now
-		u := views.Usage{Snapshot: s}
-		u.Data, err = backup.Data(ctx, now.Extents, now.Size())
-		written, before := u.Data, open[s.Parent]
-		if err == nil && before != nil {
-			written, err = backup.Data(ctx, changedSince(now, before), now.Size())
+		for i, s := range views.NewSnapshots(rest[:n]) {
+			u := views.Usage{Snapshot: s, Data: measured[i].Data}
+			// The writes before the first snapshot of a clone cannot be told apart from its parent's.
+			if i > 0 || len(rest[0].Parent) == 0 || predecessor(all, rest[0]) != nil {
+				u.Count(measured[i].Written, int64(f.GetEffective().GetReplicasNorm()))
+			}
+			usage = append(usage, u)
 		}
-		if err != nil {
-			return nil, err
-		}
-		// Otherwise it is the first of a clone, whose writes cannot be told apart from the parent's.
-		if before != nil || s.Parent == uuid.Nil.String() {
-			u.Count(written, int64(f.GetEffective().GetReplicasNorm()))
-		}
-		usage = append(usage, u)
+		rest = rest[n:]
 	}
 	return usage, nil
+}
+
+// predecessor returns the parent of a snapshot, if it is in a list.
+func predecessor(all []*metapb.Snapshot, s *metapb.Snapshot) *metapb.Snapshot {
+	if i := slices.IndexFunc(all, func(o *metapb.Snapshot) bool { return bytes.Equal(o.Id, s.Parent) }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+// seriesLength returns how many snapshots follow each other without a rollback or a truncation.
+func seriesLength(list []*metapb.Snapshot) int {
+	n := 1
+	for n < len(list) && list[n].File == list[0].File && list[n].Size >= list[n-1].Size {
+		n++
+	}
+	return n
+}
+
+// measureSeries measures the first snapshot of a series as a whole, and the others by their
+// changes. before is the predecessor of the first, or nil.
+func measureSeries(ctx context.Context, client *blockstore.Client, series []*metapb.Snapshot, before *metapb.Snapshot) ([]blockstore.SnapshotUsage, error) {
+	first, err := client.OpenSnapshot(ctx, series[0].Path, views.UUIDText(series[0].Id))
+	if err != nil {
+		return nil, err
+	}
+	defer first.Close()
+	var u blockstore.SnapshotUsage
+	if u.Data, err = backup.Data(ctx, first.Extents, first.Size()); err != nil {
+		return nil, err
+	}
+	if u.Written = u.Data; before != nil {
+		since, err := client.OpenSnapshot(ctx, before.Path, views.UUIDText(before.Id))
+		if err != nil {
+			return nil, err
+		}
+		defer since.Close()
+		if u.Written, err = backup.Data(ctx, changedSince(first, since), first.Size()); err != nil {
+			return nil, err
+		}
+	}
+	later, err := first.MeasureLater(ctx, series[1:])
+	return slices.Insert(later, 0, u), err
 }
 
 // changedSince returns a function that compares two snapshots of a volume.

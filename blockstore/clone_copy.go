@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
+	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
 )
@@ -26,16 +27,18 @@ const copyWait = time.Minute
 func FillCopy(cfg Config) func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client,
 	file *metapb.FileInfo, base []byte, progress *atomic.Int64) error {
 	return func(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, file *metapb.FileInfo, base []byte, progress *atomic.Int64) error {
-		return asLeader(ctx, cfg, meta, as, func(c *Client) error {
-			v, err := c.Open(ctx, file.Path, OpenOptions{File: file.Id, WaitLimit: copyWait})
-			if err != nil {
-				return err
-			}
-			interrupt := func() { v.loseLease("the merging of levels was interrupted; users of the volume are not affected") }
-			defer context.AfterFunc(ctx, interrupt)() // Close must not wait for anything
-			return errors.Join(v.fillCopy(base, progress), v.Close())
-		})
+		return Compactor(cfg).Fill(ctx, meta, as, file, base, nil, progress)
 	}
+}
+
+func (c *Client) fillCopy(ctx context.Context, file *metapb.FileInfo, base []byte, dead *liveness.Map, progress *atomic.Int64) error {
+	v, err := c.Open(ctx, file.Path, OpenOptions{File: file.Id, WaitLimit: copyWait})
+	if err != nil {
+		return err
+	}
+	interrupt := func() { v.loseLease("the merging of levels was interrupted; users of the volume are not affected") }
+	defer context.AfterFunc(ctx, interrupt)() // Close must not wait for anything
+	return errors.Join(v.fillCopy(base, dead, progress), v.Close())
 }
 
 // copier flattens a clone down to one level of its chain, the base.
@@ -43,15 +46,16 @@ type copier struct {
 	*flattener
 	levels   []*Snapshot // above the base
 	base     *Snapshot   // nil: none
+	dead     *liveness.Map
 	progress *atomic.Int64
 }
 
-func (v *Volume) fillCopy(base []byte, progress *atomic.Int64) error {
+func (v *Volume) fillCopy(base []byte, dead *liveness.Map, progress *atomic.Int64) error {
 	u := v.parent.Load()
 	if u == nil {
 		return errFlattened
 	}
-	c := &copier{flattener: &flattener{v: v, wanted: true}, levels: u.snapshot().levels(), progress: progress}
+	c := &copier{flattener: &flattener{v: v, wanted: true}, levels: u.snapshot().levels(), dead: dead, progress: progress}
 	if len(base) > 0 {
 		at := slices.IndexFunc(c.levels, func(s *Snapshot) bool { return bytes.Equal(s.id, base) })
 		if at < 0 {
@@ -62,13 +66,18 @@ func (v *Volume) fillCopy(base []byte, progress *atomic.Int64) error {
 	return c.copyAll(c.copyPart)
 }
 
-// copyPart writes the blocks of a part of a chunk that any of the levels has.
+// copyPart writes the live blocks of a part of a chunk that any of the levels has.
 func (c *copier) copyPart(u *parent, at, n int64, pace *time.Time) error {
 	defer c.progress.Store(at + n)
 	if !slices.ContainsFunc(c.levels, func(s *Snapshot) bool { return s.chunk(uint32(at>>s.shift)) != nil }) {
 		return nil
 	}
 	codes, err := c.wantedCodes(u, at, n)
+	for i := range codes {
+		if c.dead.IsDead(at, i) {
+			codes[i] = chunk.Absent
+		}
+	}
 	for i := 0; i < len(codes) && err == nil; {
 		from, run := at+int64(i)*block.Size, 1
 		for i+run < len(codes) && codes[i+run] == codes[i] && (from+int64(run)*block.Size)%wire.MaxData != 0 {

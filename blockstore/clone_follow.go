@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore/block"
 	"pstorage/meta/metapb"
+	"pstorage/meta/rules"
 )
 
 // The metadata servers may replace a parent by a copy with the same contents, and then delete the
@@ -94,6 +96,29 @@ func (u *parent) followAll(ctx context.Context) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// checkExists fails if a snapshot that a user has opened was deleted, and its levels have changed
+// since it last existed (CopyDeleted). A copy lacks the blocks that only deleted snapshots would
+// read, so a result is valid only if this succeeds afterwards.
+func (s *Snapshot) checkExists(ctx context.Context) error {
+	if s.parent == nil || s.id == nil || s.c.cfg.LeftOut.Has(rules.CopyDeleted) {
+		return nil
+	}
+	levels := s.levels()
+	if checked := s.checked.Load(); checked != nil && slices.Equal(*checked, levels) {
+		return nil
+	}
+	_, err := s.c.meta.OpenSnapshot(ctx, &metapb.OpenSnapshotRequest{Id: s.id, ReadsParent: true})
+	switch {
+	case status.Code(err) == codes.NotFound:
+		s.deleted.Store(true)
+		return s.named(ErrSnapshotDeleted)
+	case err != nil:
+		return s.named(fmt.Errorf("cannot check that it still exists: %w: %v", block.ErrUnavailable, err))
+	}
+	s.checked.Store(&levels)
 	return nil
 }
 

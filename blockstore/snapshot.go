@@ -2,6 +2,7 @@ package blockstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -45,8 +46,9 @@ type Snapshot struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	closed     atomic.Bool
-	deleted    atomic.Bool // a chunk server has said that it was deleted
-	parentLeft bool        // the parent was given up; guarded by mu
+	deleted    atomic.Bool                 // a chunk server has said that it was deleted
+	checked    atomic.Pointer[[]*Snapshot] // its levels when it last existed
+	parentLeft bool                        // the parent was given up; guarded by mu
 
 	mu      sync.Mutex
 	queue   []*block.Request
@@ -66,7 +68,14 @@ type snapshotChunk struct {
 
 // OpenSnapshot opens a snapshot of a file, by its name or UUID.
 func (c *Client) OpenSnapshot(ctx context.Context, path, nameOrUUID string) (*Snapshot, error) {
-	return c.openSnapshot(ctx, path, nameOrUUID, &metapb.OpenSnapshotRequest{Path: path, Name: nameOrUUID, ReadsParent: true}, 0)
+	s, err := c.openSnapshot(ctx, path, nameOrUUID, &metapb.OpenSnapshotRequest{Path: path, Name: nameOrUUID, ReadsParent: true}, 0)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkExists(ctx); err != nil { // now, so that reads do not depend on the leader
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
 }
 
 // openSnapshot opens a snapshot. depth counts the parents from the snapshot or volume that the user

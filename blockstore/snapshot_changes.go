@@ -1,6 +1,7 @@
 package blockstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (s *Snapshot) changed(ctx context.Context, since *Snapshot, offset, length 
 		}
 		at += n
 	}
-	return c.list, nil
+	return c.list, cmp.Or(s.checkExists(ctx), since.checkExists(ctx))
 }
 
 // changeList is a list of changes. It merges neighbours of the same kind.

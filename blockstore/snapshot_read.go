@@ -17,7 +17,10 @@ import (
 func (s *Snapshot) read(data []byte, offset int64) error {
 	ctx, cancel := context.WithTimeout(s.ctx, snapshotWait)
 	defer cancel()
-	return s.readAt(ctx, data, offset)
+	if err := s.readAt(ctx, data, offset); err != nil {
+		return err
+	}
+	return s.checkExists(ctx)
 }
 
 // readAt reads data at an offset, one call at a time, until ctx ends.
@@ -214,7 +217,7 @@ func (s *Snapshot) Extents(ctx context.Context, offset, length int64, limit int)
 	if err := s.addExtents(ctx, &e, offset, length); err != nil {
 		return nil, s.named(err)
 	}
-	return e.list, nil
+	return e.list, s.checkExists(ctx)
 }
 
 // addExtents adds the extents of a range.

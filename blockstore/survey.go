@@ -1,14 +1,17 @@
 package blockstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
-	"pstorage/cs/wire"
 	"pstorage/meta/metapb"
 )
 
@@ -17,7 +20,9 @@ type Survey struct {
 	Size int64
 	Data int64 // that a reader of the volume sees
 	Own  int64 // the part of Data written since the newest snapshot, or since the volume was created: only the volume has it
-	Kept int64 // written before, and kept because a snapshot or the volume still has it; without the data of the parent
+	Kept int64 // written before, and kept because a snapshot or the volume still has it; without the data of other volumes
+	// Deleted is the part of Kept that belongs to deleted snapshots from before a rollback.
+	Deleted int64
 }
 
 // Survey reads the tables of a volume's chunks and sums them up. Another client may have the volume
@@ -39,14 +44,14 @@ func (c *Client) survey(ctx context.Context, path string) (sum Survey, err error
 	if f.Directory || len(f.Layers) == 0 {
 		return sum, fmt.Errorf("cannot inspect %s: %w", path, block.ErrNotFound)
 	}
-	snapshots, err := c.meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: path})
+	snapshots, err := c.meta.ListSnapshots(ctx, &metapb.ListSnapshotsRequest{Path: path, Hidden: true})
 	if err != nil {
 		return sum, fmt.Errorf("cannot inspect %s: %w", path, err)
 	}
 	last := f.Layers[len(f.Layers)-1]
 	layers := []uint32{last}
 	for _, s := range snapshots.Snapshots {
-		if s.File == f.Id && !s.Deleting && s.Layer < last {
+		if s.File == f.Id && s.Layer < last {
 			layers = append(layers, s.Layer)
 		}
 	}
@@ -57,13 +62,53 @@ func (c *Client) survey(ctx context.Context, path string) (sum Survey, err error
 	}
 	defer now.Close()
 	sum.Size = now.size
-	part := min(wire.MaxSums*block.Size, int64(1)<<now.shift)
-	for _, at := range now.partsWithChunks(part) {
-		if err := now.count(ctx, layers, at, min(part, now.size-at), &sum); err != nil {
+	for at, n := range now.parts() {
+		if err := now.count(ctx, layers, at, n, &sum); err != nil {
 			return sum, err
 		}
 	}
-	return sum, nil
+	retired := slices.DeleteFunc(snapshots.Snapshots, func(s *metapb.Snapshot) bool { return s.File == f.Id })
+	err = c.countRetired(ctx, retired, &sum)
+	return sum, err
+}
+
+// countRetired adds the layers of snapshots that were taken before a rollback.
+func (c *Client) countRetired(ctx context.Context, snapshots []*metapb.Snapshot, sum *Survey) error {
+	slices.SortFunc(snapshots, func(a, b *metapb.Snapshot) int { return cmp.Compare(a.Layer, b.Layer) })
+	below := map[uint64]uint32{} // by file
+	for _, s := range snapshots {
+		n, err := c.layerBytes(ctx, s, below[s.File])
+		if err != nil {
+			return err
+		}
+		if sum.Kept += n; s.Deleting {
+			sum.Deleted += n
+		}
+		below[s.File] = s.Layer
+	}
+	return nil
+}
+
+// layerBytes returns the data in the layers of a snapshot's file above one, and up to its own.
+func (c *Client) layerBytes(ctx context.Context, s *metapb.Snapshot, below uint32) (bytes int64, err error) {
+	tables, err := c.openTables(ctx, s.File, s.Layer, s.Size)
+	if status.Code(err) == codes.NotFound {
+		return 0, ErrSnapshotDeleted
+	} else if err != nil {
+		return 0, err
+	}
+	for at, n := range tables.parts() {
+		layer, err := tables.layerCodes(ctx, below, s.Layer, at, n)
+		if err != nil {
+			return 0, err
+		}
+		for i, code := range layer {
+			if chunk.HasData(code) {
+				bytes += lengthOf(i, n)
+			}
+		}
+	}
+	return bytes, nil
 }
 
 // partsWithChunks divides the snapshot into parts of a size, and returns the sorted offsets of
@@ -90,11 +135,9 @@ func (s *Snapshot) count(ctx context.Context, layers []uint32, at, n int64, sum 
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
-	defer cancel()
 	below := uint32(0)
 	for _, layer := range layers {
-		codes, _, err := s.codes(ctx, wire.Call{Op: wire.OpTableLayer, Layer: layer, Epoch: uint64(layer - below - 1)}, at, n)
+		codes, err := s.layerCodes(ctx, below, layer, at, n)
 		if err != nil {
 			return err
 		}

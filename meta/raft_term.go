@@ -15,6 +15,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
+	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 	"pstorage/meta/rules"
 	"pstorage/meta/sessions"
@@ -55,6 +56,9 @@ func (t *term) TakeOver() leader.TakeOver { return t.config.TakeOver }
 
 // FillCopy returns the function that fills copies of snapshots.
 func (t *term) FillCopy() leader.FillCopy { return t.config.FillCopy }
+
+// Compactor returns what frees the dead blocks of deleted snapshots.
+func (t *term) Compactor() liveness.Compactor { return t.config.Compactor }
 
 // Verifying tells whether the state may miss changes that chunk servers know of.
 func (t *term) Verifying() bool {

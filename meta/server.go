@@ -25,6 +25,7 @@ import (
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha"
 	"pstorage/meta/leader"
+	"pstorage/meta/liveness"
 	"pstorage/meta/load"
 	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
@@ -61,6 +62,8 @@ type Config struct {
 	TakeOver leader.TakeOver
 	// FillCopy copies data to shorten chains of parents; nil: they are not shortened.
 	FillCopy leader.FillCopy
+	// Compactor frees the blocks of deleted snapshots that nothing reads; nil: they stay.
+	Compactor liveness.Compactor
 
 	// Report writes this process's report about itself: a tar archive, compressed by gzip. Nil: there
 	// are no reports.

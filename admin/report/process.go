@@ -44,7 +44,7 @@ type Process struct {
 // NewProcess describes this process. name tells it from others of its kind on the machine.
 func NewProcess(kind, name, version string, log *Recent, metrics prometheus.Gatherer) *Process {
 	host, _ := os.Hostname()
-	return &Process{Clock: time.Now, Log: log, Metrics: metrics, Daemon: &metapb.Daemon{
+	return &Process{Clock: time.Now, Log: log, Metrics: metrics, Daemon: &metapb.Daemon{ChecksDeletion: true,
 		Id: rand.Text(), Kind: kind, Name: cmp.Or(name, kind), Host: cmp.Or(host, "unknown"), Version: version, StartedUnix: time.Now().Unix(),
 	}}
 }

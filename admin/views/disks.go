@@ -87,4 +87,6 @@ type Survey struct {
 
 	SnapshotBytes int64  `json:"snapshot_bytes"` // Snapshots under an unambiguous name
 	ReplicasNorm  uint32 `json:"replicas_norm"`  // Replicas under an unambiguous name
+
+	DeletedBytes int64 `json:"deleted_bytes,omitempty"` // the part of Snapshots that deleted snapshots from before a rollback still hold
 }

@@ -31,6 +31,8 @@ type Pending struct {
 	Levels  uint32 `json:"levels,omitempty"`  // how many are merged into one
 	Percent uint64 `json:"percent,omitempty"` // progress of the merge
 	Blocked string `json:"blocked,omitempty"` // why the merge cannot continue
+	// Reclaimable is how many bytes of each replica the merge of a single level frees.
+	Reclaimable uint64 `json:"reclaimable,omitempty"`
 }
 
 // NewPending makes the views from a reply, deletions first.
@@ -48,7 +50,7 @@ func NewPending(r *metapb.ListPendingReply) []Pending {
 	for _, c := range r.GetConsolidations() {
 		volume := relative(c.GetPath())
 		list = append(list, Pending{Kind: PendingMerge, Name: volume, Volume: volume, Levels: c.GetMerged(),
-			Percent: uint64(100 * float64(c.GetDone()) / float64(max(c.GetSize(), 1))), Blocked: c.GetBlocked()})
+			Percent: uint64(100 * float64(c.GetDone()) / float64(max(c.GetSize(), 1))), Blocked: c.GetBlocked(), Reclaimable: c.GetReclaimable()})
 	}
 	return list
 }
@@ -58,6 +60,10 @@ func relative(path string) string { return strings.TrimPrefix(path, "/") }
 // Reason says why the data is still there.
 func (p Pending) Reason() string {
 	switch {
+	case p.Levels == 1 && p.Blocked != "":
+		return "cannot compact a deleted snapshot: " + p.Blocked
+	case p.Levels == 1:
+		return fmt.Sprintf("compacting a deleted snapshot, %d%% done", p.Percent)
 	case p.Blocked != "":
 		return fmt.Sprintf("cannot merge %d levels: %s", p.Levels, p.Blocked)
 	case p.Kind == PendingMerge:

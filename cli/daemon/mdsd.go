@@ -92,7 +92,8 @@ func (o *mdsOptions) run(cmd *cobra.Command, env *cmdutil.Env, _ []string) error
 		server, err := meta.Start(ctx, meta.Config{Dir: dir, Logger: h.Logger, Registry: h.Registry,
 			InsecureNetwork: env.Insecure, Machine: env.Admin().MachineIn(host.ClusterName(dir)), Report: h.self.Write,
 			Version: cmdutil.Version, Receivers: receivers(env, host.ClusterName(dir)),
-			TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger}), FillCopy: blockstore.FillCopy(blockstore.Config{Logger: h.Logger})})
+			TakeOver: blockstore.TakeOver(blockstore.Config{Logger: h.Logger}), FillCopy: blockstore.FillCopy(blockstore.Config{Logger: h.Logger}),
+			Compactor: blockstore.Compactor(blockstore.Config{Logger: h.Logger})})
 		if err != nil {
 			return nil, fmt.Errorf("metadata server in %s: %w", dir, host.ExplainMDS(dir, err))
 		}

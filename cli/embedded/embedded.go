@@ -64,8 +64,9 @@ func (c *Cluster) startMDS(ctx context.Context) (err error) {
 	c.mds, err = meta.Start(ctx, meta.Config{
 		Dir: dir, Address: c.config.MDS, Logger: c.config.Logger.With("service", "mds"), Registry: c.registry("mds"), InsecureNetwork: c.config.InsecureNetwork,
 		Seen: c.committedPositions(), Report: c.config.Report, Version: c.config.Version,
-		TakeOver: blockstore.TakeOver(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
-		FillCopy: blockstore.FillCopy(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
+		TakeOver:  blockstore.TakeOver(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
+		FillCopy:  blockstore.FillCopy(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
+		Compactor: blockstore.Compactor(blockstore.Config{Logger: c.config.Logger.With("service", "mds")}),
 	})
 	if err != nil {
 		return fmt.Errorf("cannot start the metadata server: %w", err)

@@ -109,11 +109,17 @@ func uncheckedDisks(s views.Status) string {
 
 // SurveyTable writes the output of stat for volumes.
 func SurveyTable(w io.Writer, all []views.Survey) error {
-	return List(w, []string{"VOLUME", ">SIZE", ">DATA", ">UNIQUE", ">SHARED", ">SNAPSHOTS", ">SPACE"}, all, func(s views.Survey) []string {
+	err := List(w, []string{"VOLUME", ">SIZE", ">DATA", ">UNIQUE", ">SHARED", ">SNAPSHOTS", ">SPACE"}, all, func(s views.Survey) []string {
 		row := []string{s.Name}
 		for _, n := range []int64{s.Size, s.Data, s.Unique, s.Shared, s.Snapshots, s.Space} {
 			row = append(row, size.Format(uint64(n)))
 		}
 		return row
 	})
+	for _, s := range OneLine(all) {
+		if err == nil && s.DeletedBytes > 0 {
+			_, err = fmt.Fprintf(w, "%s: SNAPSHOTS includes %s of deleted snapshots from before a rollback.\n", s.Name, size.Format(uint64(s.DeletedBytes)))
+		}
+	}
+	return err
 }

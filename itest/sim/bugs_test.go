@@ -79,6 +79,8 @@ var bugs = []planted{
 	{rules.R20doubt, "a front end that was cut off trusts its clients", pathFailure{after: 15 * time.Second}.run},
 	{rules.CopyZeros, "a copy of a snapshot leaves out zeroed blocks", mergeLevels(func(*lineage) {})},
 	{rules.CopyHolders, "levels are replaced below a holder that cannot follow", heldByOldClient},
+	{rules.CopyReaders, "a compaction leaves out blocks that a snapshot reads", compactedBelowSnapshot},
+	{rules.CopyDeleted, "the reader of a deleted snapshot follows to a compacted level", compactedBelowSnapshot},
 }
 
 // covered says what else prevents the damage. itest/model shows what each of these rules is for,

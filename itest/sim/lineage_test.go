@@ -79,7 +79,8 @@ func withLineage(old bool, script func(*lineage)) func(*stage) {
 		m, err := s.metaClient(host.name)
 		s.need(err)
 		defer m.Close()
-		config := blockstore.Config{Meta: m, Identity: host.identity(), Host: host.name, Logger: s.trace.logger(host.name), Dial: s.storeDialer(host.name)}
+		config := blockstore.Config{Meta: m, Identity: host.identity(), Host: host.name, Logger: s.trace.logger(host.name), Dial: s.storeDialer(host.name),
+			LeftOut: s.options.LeftOut}
 		if config.Identity.Incarnation = 1; old {
 			config.Meta = oldClient{m}
 		}

@@ -61,7 +61,8 @@ func (m *mds) start() error {
 	own := blockstore.Config{Logger: m.s.trace.logger(m.name), Dial: m.s.storeDialer(m.name), LeftOut: m.s.options.LeftOut}
 	server, err := meta.Start(context.Background(), meta.Config{Dir: m.dir, Listener: clients, Transport: transport,
 		Reach: m.s.reach(m.name), Logger: m.s.trace.logger(m.name), LeftOut: m.s.options.LeftOut,
-		TakeOver: blockstore.TakeOver(own), FillCopy: blockstore.FillCopy(own)})
+		TakeOver: blockstore.TakeOver(own), FillCopy: blockstore.FillCopy(own),
+		Compactor: blockstore.Compactor(own)})
 	m.s.trace.logf(m.name, "starts: %v", err)
 	if err != nil {
 		return errors.Join(err, transport.Close(), clients.Close())

@@ -1,5 +1,6 @@
 // Package consolidate keeps chains of parents short. It has copies made of snapshots, which replace
-// several levels of a chain by one (package fsm, "Copies").
+// several levels of a chain by one (package fsm, "Copies"). It also frees the blocks of deleted
+// snapshots that nothing reads any more ("Compaction").
 //
 // # DESIGN
 //
@@ -11,8 +12,8 @@
 // fits. An urgent one also begins while the cluster is not low on space. Either is abandoned when
 // that no longer holds, so that it does not take the space that users' writes need.
 //
-// Goroutines: Run, and one for each copy that is being worked on. Lock: Engine.mu, for the jobs; it
-// comes before views of the state machine.
+// Goroutines: Run, the surveyor, and one for each copy that is being worked on. Locks: Engine.mu,
+// for the jobs, comes before views of the state machine, and those before surveyor.mu.
 package consolidate
 
 import (
@@ -28,6 +29,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
 )
@@ -64,17 +66,26 @@ type Leader interface {
 	// known at the moment.
 	CheckCopySpace(v *fsm.View, c *fsm.Copy) error
 	// FillCopy writes the data of an unfinished copy, and flushes and closes its file. It returns the
-	// epoch of its lease, and reports the offset that it has reached.
-	FillCopy(ctx context.Context, file uint64, progress *atomic.Int64) (epoch uint64, err error)
+	// epoch of its lease, and reports the offset that it has reached. dead may be nil.
+	FillCopy(ctx context.Context, file uint64, dead *liveness.Map, progress *atomic.Int64) (epoch uint64, err error)
+	// Measure finds the dead blocks of a level, as a client with the identity as.
+	Measure(ctx context.Context, as *metapb.Client, q liveness.Query) (*liveness.Map, error)
+	// FreezeLayer has an open volume flush its top layer and continue in a new one. The frozen layer
+	// is not merged until release is called.
+	FreezeLayer(ctx context.Context, f *fsm.File) (release func(), err error)
+	// CheckSnapshotReaders fails while a front end might read a deleted snapshot through a compacted
+	// level.
+	CheckSnapshotReaders() error
 }
 
 // Engine makes copies for one leader.
 type Engine struct {
-	leader Leader
-	log    *slog.Logger
-	kicked chan struct{} // capacity 1
-	done   chan struct{}
-	work   sync.WaitGroup
+	leader   Leader
+	log      *slog.Logger
+	kicked   chan struct{} // capacity 1
+	done     chan struct{}
+	work     sync.WaitGroup
+	surveyor *surveyor
 
 	mu   sync.Mutex
 	jobs map[string]*job // by the ID of the original, which a rollback does not change
@@ -86,7 +97,8 @@ type job struct {
 	cancel  context.CancelFunc // nil: no goroutine works on it
 	filled  filled
 	reached atomic.Int64
-	blocked error // why it waits; nil: it does not
+	dead    atomic.Pointer[liveness.Map] // of a compaction, once it is measured exactly
+	blocked error                        // why it waits; nil: it does not
 	again   time.Time
 	pause   time.Duration
 }
@@ -96,7 +108,9 @@ type filled struct{ file, epoch uint64 }
 
 // New returns an engine that does nothing before Run.
 func New(l Leader, log *slog.Logger) *Engine {
-	return &Engine{leader: l, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[string]*job{}}
+	e := &Engine{leader: l, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[string]*job{}}
+	e.surveyor = &surveyor{leader: l, log: log, found: e.Kick, id: uuid.New()}
+	return e
 }
 
 // Kick makes the engine look for work. It does not block.
@@ -109,6 +123,7 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 func (e *Engine) Run(ctx context.Context) {
 	defer close(e.done)
 	defer e.work.Wait()
+	e.work.Go(func() { e.surveyor.run(ctx) })
 	for retry.Wait(ctx.Done(), minInterval) {
 		interval := scanInterval
 		if e.scan(ctx) {
@@ -127,8 +142,11 @@ func (e *Engine) List(path string) (list []*metapb.Consolidation, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	err = e.leader.View(func(v *fsm.View) error {
-		for _, c := range v.Copies() {
+		for _, c := range e.wanted(v) {
 			out := &metapb.Consolidation{Path: v.Path(c.Volume), Depth: uint32(c.Depth), Merged: uint32(c.Levels), Size: c.Size}
+			if c.Compacts() {
+				out.Reclaimable = e.surveyor.estimateOf(c.Original).Dead
+			}
 			if j := e.jobs[string(c.Original)]; j != nil {
 				if out.Done = uint64(j.reached.Load()); j.blocked != nil {
 					out.Blocked = j.blocked.Error()
@@ -148,7 +166,7 @@ func (e *Engine) scan(ctx context.Context) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	err := e.leader.View(func(v *fsm.View) error {
-		copies := v.Copies()
+		copies := e.wanted(v)
 		e.dropJobs(copies)
 		for _, c := range copies {
 			j := cmp.Or(e.jobs[string(c.Original)], &job{})
@@ -183,6 +201,9 @@ func (e *Engine) dropJobs(copies []*fsm.Copy) {
 // advance starts the next step of a copy if it is due. Called with mu held.
 func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) {
 	isFilled := c.File != 0 && j.filled == filled{c.File, v.Node(c.File).GetEpoch()} && v.Node(c.File).GetClean()
+	if c.Compacts() && c.File != 0 {
+		c.Bytes = j.dead.Load().LiveAfter(j.reached.Load())
+	}
 	var space error
 	if !isFilled {
 		space = e.leader.CheckCopySpace(v, c)
@@ -198,13 +219,13 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 		})
 	case time.Now().Before(j.again):
 	case isFilled:
-		if j.blocked = obstacle(v, c); j.blocked == nil {
+		if j.blocked = e.obstacle(v, c); j.blocked == nil {
 			end := &fsmpb.EndCopy{File: c.File, Epoch: j.filled.epoch}
 			e.start(ctx, c, j, func(ctx context.Context) error { return e.end(ctx, end) })
 		}
 	default:
-		if j.blocked = space; space == nil && !j.urgent {
-			j.blocked = v.CheckFollowers(c) // the copy would take space until that client leaves
+		if j.blocked = space; space == nil && (!j.urgent || c.Compacts()) {
+			j.blocked = e.checkClients(v, c) // the copy would take space until that client leaves
 		}
 		if j.blocked == nil && e.hasSlot(j) {
 			e.start(ctx, c, j, func(ctx context.Context) error { return e.fill(ctx, c, j) })
@@ -213,11 +234,11 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 }
 
 // obstacle returns why a filled copy must not replace its original yet.
-func obstacle(v *fsm.View, c *fsm.Copy) error {
+func (e *Engine) obstacle(v *fsm.View, c *fsm.Copy) error {
 	if v.WeakerThanOriginal(c) {
 		return errDegraded
 	}
-	return v.CheckFollowers(c)
+	return e.checkClients(v, c)
 }
 
 // hasSlot reports whether another copy may be filled now. Called with mu held.
@@ -255,6 +276,10 @@ func (e *Engine) start(ctx context.Context, c *fsm.Copy, j *job, step func(conte
 
 // fill begins a copy unless it exists, and writes its data.
 func (e *Engine) fill(ctx context.Context, c *fsm.Copy, j *job) error {
+	dead, err := e.deadBlocks(ctx, c, j)
+	if err != nil {
+		return err
+	}
 	file := c.File
 	if file == 0 {
 		result, err := e.leader.Propose(ctx, &fsmpb.Command{Command: &fsmpb.Command_BeginCopy{BeginCopy: &fsmpb.BeginCopy{Snapshot: c.Original, Base: c.Base}}})
@@ -265,7 +290,7 @@ func (e *Engine) fill(ctx context.Context, c *fsm.Copy, j *job) error {
 		file = f.ID
 		e.log.Info("merging levels", "path", f.Path, "copy", file, "levels", c.Levels, "depth", c.Depth)
 	}
-	epoch, err := e.leader.FillCopy(ctx, file, &j.reached)
+	epoch, err := e.leader.FillCopy(ctx, file, dead, &j.reached)
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,10 @@ func (c *Copy) Urgent() bool { return c.Depth > DeepChain }
 
 // Copies returns the copies to work on: those that have begun, those that shorten deep chains, and
 // those that merge unneeded levels. None of them changes the levels that another one relies on.
-func (v *View) Copies() []*Copy {
+func (v *View) Copies() []*Copy { return v.CopiesWith(nil, nil) }
+
+// CopiesWith is Copies with compactions: some that go before other new copies, and some after them.
+func (v *View) CopiesWith(first, last []*Copy) []*Copy {
 	if !v.KnowsDeferral() {
 		return nil
 	}
@@ -51,7 +54,7 @@ func (v *View) Copies() []*Copy {
 	})
 	slices.SortStableFunc(deep, func(a, b *Copy) int { return cmp.Compare(a.Depth, b.Depth) }) // a low cut shortens all chains above it
 	slices.SortStableFunc(merges, func(a, b *Copy) int { return cmp.Compare(b.Levels, a.Levels) })
-	return independent(slices.Concat(v.begunCopies(), deep, merges))
+	return independent(slices.Concat(v.begunCopies(), first, deep, merges, last))
 }
 
 // eachParent calls visit for every snapshot that has children.
@@ -101,6 +104,9 @@ func (v *View) levelsToCut(chain []*fsmpb.Snapshot) int {
 func (v *View) levelsToMerge(chain []*fsmpb.Snapshot) (levels int) {
 	if len(chain) < minMerged {
 		return 0
+	}
+	if v.fileCounts(chain[0].File).Chunks > 0 && v.fileCounts(chain[1].File).Chunks == 0 {
+		return 0 // empty levels, which compactions leave, are merged with each other at no cost
 	}
 	var most uint64
 	for i, s := range chain {

@@ -57,16 +57,17 @@ func cloneCreation(c *fsmpb.CloneNode, size uint64) (*fsmpb.CreateNode, error) {
 	return &fsmpb.CreateNode{Path: c.Path, Size: cmp.Or(c.Size, size), Attributes: c.Attributes, Created: c.Created, Creation: c.Creation, Labels: c.Labels}, nil
 }
 
-// finishImplicit creates the clone of an implicit snapshot once that is flushed, and deletes the
-// snapshot. It does nothing to other snapshots.
+// finishImplicit creates the clone of an implicit snapshot, if it has one, once that is flushed,
+// and deletes the snapshot. It does nothing to other snapshots.
 func (tx *txn) finishImplicit(s *fsmpb.Snapshot) {
-	c := s.Clone
-	if c == nil || s.Pending {
+	if s.Pending || !s.Implicit {
 		return
 	}
-	s.Clone, c.Snapshot = nil, s.Id
-	tx.putSnapshot(s)
-	_, _ = tx.clone(c) // if the clone is missing, the leader finds the reason with CheckClone
+	if c := s.Clone; c != nil {
+		s.Clone, c.Snapshot = nil, s.Id
+		tx.putSnapshot(s)
+		_, _ = tx.clone(c) // if the clone is missing, the leader finds the reason with CheckClone
+	}
 	tx.hide(s)
 }
 
@@ -76,9 +77,9 @@ func completed(s *fsmpb.Snapshot) bool {
 }
 
 // cloneSource returns a snapshot that can get another clone. An implicit one can as long as it has
-// a clone: after that, its layer may be partly merged.
+// a clone: after that, its layer may be partly merged. Once it is sealed, it may be compacted.
 func (tx *txn) cloneSource(id []byte) (*fsmpb.Snapshot, error) {
-	if s := tx.snapshot(id); s.GetImplicit() && !s.Pending && tx.needed(tx.standIn(s)) {
+	if s := tx.snapshot(id); s.GetImplicit() && !s.Pending && tx.needed(tx.standIn(s)) && !tx.sealed(s) {
 		return s, nil
 	}
 	return tx.liveSnapshot(id)

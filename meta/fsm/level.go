@@ -21,7 +21,7 @@ import (
 const (
 	// Level is that of the newest commands, and fields of commands, that this version knows. It rises
 	// with the first of them in each released version.
-	Level = 12
+	Level = 13
 	// FirstLevel is the lowest level of a cluster or a member: that of the first release.
 	FirstLevel = 7
 	// requestLevel: the state remembers the results of calls (Command.request, Reply).
@@ -90,6 +90,9 @@ var newer = map[protoreflect.FieldNumber]uint64{80: hostLevel, 90: generationLev
 // LevelOf returns the level that a cluster needs for a command. Recovered.skip needs none: the
 // server that writes it is the only member.
 func LevelOf(c *fsmpb.Command) uint64 {
+	if usesCompaction(c) {
+		return compactionLevel
+	}
 	if usesAutomation(c) {
 		return automationLevel
 	}

@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/config"
 	"pstorage/meta/consolidate"
 	"pstorage/meta/fsm"
+	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 )
 
@@ -26,6 +27,9 @@ type FillCopy func(ctx context.Context, meta metapb.MetaClient, as *metapb.Clien
 // recovery's clients they do not give way, so recovery leaves their files alone.
 const copierName = "flatten."
 
+// copyMarginShare: a copy leaves an eighth of its size free.
+const copyMarginShare = 8
+
 var (
 	errNoCopier       = errors.New("this metadata server is not configured to copy data")
 	errSpaceNotKnown  = errors.New("waiting for chunk servers to report their free space")
@@ -33,20 +37,24 @@ var (
 )
 
 // FillCopy implements consolidate.Leader.
-func (l *Leader) FillCopy(ctx context.Context, file uint64, progress *atomic.Int64) (epoch uint64, err error) {
+func (l consolidator) FillCopy(ctx context.Context, file uint64, dead *liveness.Map, progress *atomic.Int64) (epoch uint64, err error) {
 	f, err := l.fileOf(file)
 	if err != nil {
 		return 0, err
 	}
 	as := &metapb.Client{Id: binary.BigEndian.AppendUint64([]byte(copierName), file), Incarnation: f.Node.Epoch + 1, Host: successorName}
-	meta := &copier{successor: successor{l: l, seen: f}}
-	err = l.consensus.FillCopy()(ctx, meta, as, info(f), f.Node.CopyBase, progress)
+	meta := &copier{successor: successor{l: l.Leader, seen: f}}
+	if dead == nil {
+		err = l.consensus.FillCopy()(ctx, meta, as, info(f), f.Node.CopyBase, progress)
+	} else {
+		err = l.consensus.Compactor().Fill(ctx, meta, as, info(f), f.Node.CopyBase, dead, progress)
+	}
 	return meta.epoch, err
 }
 
-// CheckCopySpace implements consolidate.Leader. A copy certainly fits if it leaves as much space as
-// it can take. That bound counts whole chunks, so an urgent copy is tried even without it.
-func (l *Leader) CheckCopySpace(v *fsm.View, c *fsm.Copy) error {
+// CheckCopySpace implements consolidate.Leader. A copy certainly fits if it leaves a margin for
+// users. The bound of a merge counts whole chunks, so an urgent one is tried even without that.
+func (l consolidator) CheckCopySpace(v *fsm.View, c *fsm.Copy) error {
 	if l.consensus.FillCopy() == nil {
 		return errNoCopier
 	}
@@ -59,7 +67,7 @@ func (l *Leader) CheckCopySpace(v *fsm.View, c *fsm.Copy) error {
 	switch {
 	case space.Capacity == 0:
 		return errSpaceNotKnown
-	case space.Available/2 >= c.Bytes, c.Urgent() && space.Available > space.Capacity/lowSpaceShare:
+	case space.Available >= c.Bytes+c.Bytes/copyMarginShare, c.Urgent() && space.Available > space.Capacity/lowSpaceShare:
 		return nil
 	}
 	return consolidate.ErrNoSpace

@@ -69,6 +69,7 @@ import (
 	"pstorage/meta/health"
 	"pstorage/meta/history"
 	"pstorage/meta/jobs"
+	"pstorage/meta/liveness"
 	"pstorage/meta/merge"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
@@ -97,6 +98,8 @@ type Consensus interface {
 	TakeOver() TakeOver
 	// FillCopy returns the function that fills copies of snapshots, or nil if there is none.
 	FillCopy() FillCopy
+	// Compactor returns what frees the dead blocks of deleted snapshots, or nil.
+	Compactor() liveness.Compactor
 	// Key returns the cluster's key, which accounts are sealed with; ErrNoKey if this server lacks
 	// it.
 	Key() ([]byte, error)
@@ -182,7 +185,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.scrub = scrub.New(l, l.sessions, log, l.recovery.Kick)
 	l.snapshots = snapshots.New(l.alive, l, log)
 	l.merge = merge.New(l, l.sessions, log)
-	l.consolidate = consolidate.New(l, log)
+	l.consolidate = consolidate.New(consolidator{l}, log)
 	l.schedule = schedule.New(l, log)
 	l.jobs = jobs.New(l.View)
 	l.Watch(l.jobs.Conditions)

@@ -148,10 +148,15 @@ func (l *Leader) ListSnapshots(_ context.Context, in *metapb.ListSnapshotsReques
 			return listAll(v, out)
 		}
 		f, err := v.Lookup(in.Path)
-		if err == nil {
-			out.Snapshots = snapshotsOut(v, f)
+		if err != nil {
+			return err
 		}
-		return err
+		if out.Snapshots = snapshotsOut(v, f); in.Hidden {
+			for _, s := range v.HiddenSnapshots(f.ID) {
+				out.Snapshots = append(out.Snapshots, snapshotOut(v, s, f.Path, nil))
+			}
+		}
+		return nil
 	})
 	return out, Status(err)
 }

@@ -82,6 +82,8 @@ type Engine struct {
 	jobs   map[uint64]*job // by file
 	busy   int             // jobs that count against maxJobs
 	queued int             // deleted snapshots, and retired states with a last layer to discard, those under way included
+
+	postponed map[uint64]int // calls of Postpone, by file
 }
 
 // job is a layer that is being merged, or discarded.
@@ -106,7 +108,8 @@ type order struct {
 
 // New returns an engine that does nothing before Run.
 func New(l Leader, s *sessions.Registry, log *slog.Logger) *Engine {
-	return &Engine{leader: l, sessions: s, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[uint64]*job{}}
+	return &Engine{leader: l, sessions: s, log: log, kicked: make(chan struct{}, 1), done: make(chan struct{}), jobs: map[uint64]*job{},
+		postponed: map[uint64]int{}}
 }
 
 // Kick makes the engine look for work, for example after a snapshot was deleted. It does not block.
@@ -176,7 +179,7 @@ func (e *Engine) scan() {
 // held.
 func (e *Engine) mayBegin(file uint64) bool {
 	e.queued++
-	return e.jobs[file] == nil && e.busy < maxJobs
+	return e.jobs[file] == nil && e.postponed[file] == 0 && e.busy < maxJobs
 }
 
 // add begins a job. Called with mu held.

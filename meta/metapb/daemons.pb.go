@@ -24,20 +24,21 @@ const (
 )
 
 type Daemon struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`     // of the process
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // "mdsd", "csd", "targetd", "mount"
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // tells it from others of its kind on the host, and stays when it is started again
-	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"` // name of the machine
-	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
-	StartedUnix   int64                  `protobuf:"varint,6,opt,name=started_unix,json=startedUnix,proto3" json:"started_unix,omitempty"`
-	Metrics       string                 `protobuf:"bytes,7,opt,name=metrics,proto3" json:"metrics,omitempty"`                              // HOST:PORT of its metrics page; empty: none
-	SilentUnix    int64                  `protobuf:"varint,8,opt,name=silent_unix,json=silentUnix,proto3" json:"silent_unix,omitempty"`     // since when it is gone without a word; 0: it attends
-	Number        uint64                 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`                               // of a chunk server or a metadata server; 0: it is neither
-	FrontEnds     []string               `protobuf:"bytes,20,rep,name=front_ends,json=frontEnds,proto3" json:"front_ends,omitempty"`        // of a targetd: where it serves volumes, as it prints that: "nbd://HOST:PORT/", "iscsi://HOST:PORT"
-	OnlyExports   bool                   `protobuf:"varint,21,opt,name=only_exports,json=onlyExports,proto3" json:"only_exports,omitempty"` // it serves only registered exports over NBD
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`     // of the process
+	Kind           string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // "mdsd", "csd", "targetd", "mount"
+	Name           string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"` // tells it from others of its kind on the host, and stays when it is started again
+	Host           string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"` // name of the machine
+	Version        string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
+	StartedUnix    int64                  `protobuf:"varint,6,opt,name=started_unix,json=startedUnix,proto3" json:"started_unix,omitempty"`
+	Metrics        string                 `protobuf:"bytes,7,opt,name=metrics,proto3" json:"metrics,omitempty"`                                        // HOST:PORT of its metrics page; empty: none
+	SilentUnix     int64                  `protobuf:"varint,8,opt,name=silent_unix,json=silentUnix,proto3" json:"silent_unix,omitempty"`               // since when it is gone without a word; 0: it attends
+	Number         uint64                 `protobuf:"varint,9,opt,name=number,proto3" json:"number,omitempty"`                                         // of a chunk server or a metadata server; 0: it is neither
+	FrontEnds      []string               `protobuf:"bytes,20,rep,name=front_ends,json=frontEnds,proto3" json:"front_ends,omitempty"`                  // of a targetd: where it serves volumes, as it prints that: "nbd://HOST:PORT/", "iscsi://HOST:PORT"
+	OnlyExports    bool                   `protobuf:"varint,21,opt,name=only_exports,json=onlyExports,proto3" json:"only_exports,omitempty"`           // it serves only registered exports over NBD
+	ChecksDeletion bool                   `protobuf:"varint,340,opt,name=checks_deletion,json=checksDeletion,proto3" json:"checks_deletion,omitempty"` // its readers of snapshots notice a deletion before they use a compacted level
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Daemon) Reset() {
@@ -143,6 +144,13 @@ func (x *Daemon) GetFrontEnds() []string {
 func (x *Daemon) GetOnlyExports() bool {
 	if x != nil {
 		return x.OnlyExports
+	}
+	return false
+}
+
+func (x *Daemon) GetChecksDeletion() bool {
+	if x != nil {
+		return x.ChecksDeletion
 	}
 	return false
 }
@@ -574,7 +582,7 @@ var File_meta_metapb_daemons_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\n" +
-	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xa6\x02\n" +
+	"\x19meta/metapb/daemons.proto\x12\x10pstorage.meta.v1\"\xd0\x02\n" +
 	"\x06Daemon\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -588,7 +596,8 @@ const file_meta_metapb_daemons_proto_rawDesc = "" +
 	"\x06number\x18\t \x01(\x04R\x06number\x12\x1d\n" +
 	"\n" +
 	"front_ends\x18\x14 \x03(\tR\tfrontEnds\x12!\n" +
-	"\fonly_exports\x18\x15 \x01(\bR\vonlyExports\"\xd4\x01\n" +
+	"\fonly_exports\x18\x15 \x01(\bR\vonlyExports\x12(\n" +
+	"\x0fchecks_deletion\x18\xd4\x02 \x01(\bR\x0echecksDeletion\"\xd4\x01\n" +
 	"\n" +
 	"FromDaemon\x12.\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.pstorage.meta.v1.DaemonR\x05hello\x12\x18\n" +

@@ -4727,6 +4727,7 @@ type ListSnapshotsRequest struct {
 	Labels        []*LabelSelector       `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty"`
 	Limit         uint32                 `protobuf:"varint,301,opt,name=limit,proto3" json:"limit,omitempty"`
 	After         *SnapshotPosition      `protobuf:"bytes,302,opt,name=after,proto3" json:"after,omitempty"`
+	Hidden        bool                   `protobuf:"varint,340,opt,name=hidden,proto3" json:"hidden,omitempty"` // of one volume: also the deleted snapshots whose layers are still needed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4801,6 +4802,13 @@ func (x *ListSnapshotsRequest) GetAfter() *SnapshotPosition {
 		return x.After
 	}
 	return nil
+}
+
+func (x *ListSnapshotsRequest) GetHidden() bool {
+	if x != nil {
+		return x.Hidden
+	}
+	return false
 }
 
 type ListSnapshotsReply struct {
@@ -5736,8 +5744,9 @@ type Consolidation struct {
 	Depth         uint32                 `protobuf:"varint,2,opt,name=depth,proto3" json:"depth,omitempty"`   // levels of the chain
 	Merged        uint32                 `protobuf:"varint,3,opt,name=merged,proto3" json:"merged,omitempty"` // how many of them become one
 	Done          uint64                 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
-	Size          uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`      // progress, in bytes of the volume
-	Blocked       string                 `protobuf:"bytes,6,opt,name=blocked,proto3" json:"blocked,omitempty"` // why it cannot continue; empty: it can
+	Size          uint64                 `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`               // progress, in bytes of the volume
+	Blocked       string                 `protobuf:"bytes,6,opt,name=blocked,proto3" json:"blocked,omitempty"`          // why it cannot continue; empty: it can
+	Reclaimable   uint64                 `protobuf:"varint,7,opt,name=reclaimable,proto3" json:"reclaimable,omitempty"` // bytes of one replica that a compaction frees; 0: not known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5812,6 +5821,13 @@ func (x *Consolidation) GetBlocked() string {
 		return x.Blocked
 	}
 	return ""
+}
+
+func (x *Consolidation) GetReclaimable() uint64 {
+	if x != nil {
+		return x.Reclaimable
+	}
+	return 0
 }
 
 // TooDeep is a detail of FAILED_PRECONDITION: the request can be repeated when a chain of parents has been shortened (ListPending).
@@ -13230,14 +13246,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\bNoHolder\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\"I\n" +
 	"\rSnapshotReply\x128\n" +
-	"\tsnapshots\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.SnapshotR\tsnapshots\"\xd8\x01\n" +
+	"\tsnapshots\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.SnapshotR\tsnapshots\"\xf1\x01\n" +
 	"\x14ListSnapshotsRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x10\n" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x128\n" +
 	"\x06labels\x18\xac\x02 \x03(\v2\x1f.pstorage.meta.v1.LabelSelectorR\x06labels\x12\x15\n" +
 	"\x05limit\x18\xad\x02 \x01(\rR\x05limit\x129\n" +
-	"\x05after\x18\xae\x02 \x01(\v2\".pstorage.meta.v1.SnapshotPositionR\x05after\"\x9e\x01\n" +
+	"\x05after\x18\xae\x02 \x01(\v2\".pstorage.meta.v1.SnapshotPositionR\x05after\x12\x17\n" +
+	"\x06hidden\x18\xd4\x02 \x01(\bR\x06hidden\"\x9e\x01\n" +
 	"\x12ListSnapshotsReply\x128\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x1a.pstorage.meta.v1.SnapshotR\tsnapshots\x127\n" +
 	"\x04next\x18\xac\x02 \x01(\v2\".pstorage.meta.v1.SnapshotPositionR\x04next\x12\x15\n" +
@@ -13301,14 +13318,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\fdeleted_unix\x18\x04 \x01(\x03R\vdeletedUnix\x12\x1c\n" +
 	"\tallocated\x18\x05 \x01(\x04R\tallocated\x12\x16\n" +
 	"\x06clones\x18\x06 \x03(\tR\x06clones\x12\x12\n" +
-	"\x04kept\x18\a \x03(\fR\x04kept\"\x93\x01\n" +
+	"\x04kept\x18\a \x03(\fR\x04kept\"\xb5\x01\n" +
 	"\rConsolidation\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x16\n" +
 	"\x06merged\x18\x03 \x01(\rR\x06merged\x12\x12\n" +
 	"\x04done\x18\x04 \x01(\x04R\x04done\x12\x12\n" +
 	"\x04size\x18\x05 \x01(\x04R\x04size\x12\x18\n" +
-	"\ablocked\x18\x06 \x01(\tR\ablocked\"\t\n" +
+	"\ablocked\x18\x06 \x01(\tR\ablocked\x12 \n" +
+	"\vreclaimable\x18\a \x01(\x04R\vreclaimable\"\t\n" +
 	"\aTooDeep\"A\n" +
 	"\rOrdersRequest\x120\n" +
 	"\x06client\x18\x01 \x01(\v2\x18.pstorage.meta.v1.ClientR\x06client\"\x97\x01\n" +

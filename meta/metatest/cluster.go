@@ -24,6 +24,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
+	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
 )
 
@@ -250,6 +251,8 @@ func (t *consensus) EndVerification() error { t.Recovered.Store(false); return n
 func (t *consensus) TakeOver() leader.TakeOver { return t.Cluster.TakeOver }
 
 func (t *consensus) FillCopy() leader.FillCopy { return nil } // these servers store no data
+
+func (t *consensus) Compactor() liveness.Compactor { return nil }
 
 // Servers returns the records of all chunk servers.
 func (c *Cluster) Servers() (out []*fsmpb.Server) {

@@ -70,6 +70,8 @@ const (
 	R20doubt                     // a front end that was cut off while others wrote doubts that its clients still wait
 	CopyZeros                    // a copy of a snapshot records zeros where its base has data
 	CopyHolders                  // no levels are replaced below a holder that cannot follow
+	CopyReaders                  // a compaction keeps the blocks that any snapshot still reads
+	CopyDeleted                  // the reader of a deleted snapshot does not follow to a copy
 	R23merge                     // a merge moves a block even if both layers have the same checksum for it
 	R23resync                    // a rebuild compares blocks with equal checksums by their content
 	R23reconcile                 // and so does a client that reconciles replicas
@@ -80,7 +82,7 @@ var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R
 	"R5perchunk", "R5reconcile", "R5open", "R6unverified", "R6stale", "R6confirm", "R6prefer", "R6folder", "R6revert", "R7prepare", "R7bump", "R7fresh", "R7lease",
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
 	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare", "Jbypass", "Jflush",
-	"R19admit", "R19fence", "R19confirm", "R20session", "R20abandon", "R20replace", "R20doubt", "CopyZeros", "CopyHolders",
+	"R19admit", "R19fence", "R19confirm", "R20session", "R20abandon", "R20replace", "R20doubt", "CopyZeros", "CopyHolders", "CopyReaders", "CopyDeleted",
 	"R23merge", "R23resync", "R23reconcile"}
 
 // Has tells whether a rule is switched off.

@@ -62,6 +62,8 @@ const (
 	// dead.
 	maxStreamsOf = 4
 	nonceSize    = 16
+	// temporaryFlushes is how many times FlushTime TakeTemporary waits.
+	temporaryFlushes = 24
 )
 
 // Errors of this package.
@@ -158,10 +160,23 @@ func (e *Engine) TakeImplicit(ctx context.Context, path string, id []byte, clone
 	return err
 }
 
+// TakeTemporary takes a snapshot that is deleted as soon as it is flushed, and waits for that.
+func (e *Engine) TakeTemporary(ctx context.Context, path string, id []byte) (*fsmpb.Snapshot, error) {
+	taken, err := e.takeFor(ctx, &metapb.SnapshotRequest{Paths: []string{path}, Ids: [][]byte{id}}, purpose{temporary: true})
+	for tries := 1; errors.Is(err, ErrFlushing) && tries < temporaryFlushes; tries++ {
+		err = e.awaitFlushed(ctx, taken)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return taken.Snapshots[0], nil
+}
+
 // purpose is what a snapshot is taken for, if no user has requested it.
 type purpose struct {
 	scheduled uint32 // the parts of the schedule
 	clone     *fsmpb.CloneNode
+	temporary bool
 }
 
 func (e *Engine) takeFor(ctx context.Context, in *metapb.SnapshotRequest, p purpose) (*fsm.Taken, error) {
@@ -202,7 +217,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 		if len(in.Origin) > 0 && len(in.Paths) > 1 {
 			return fmt.Errorf("an origin cannot be specified for %d files: %w", len(in.Paths), fsm.ErrInvalid)
 		}
-		if err := v.License().AllowSnapshots(); err != nil && len(in.Origin) == 0 {
+		if err := v.License().AllowSnapshots(); err != nil && len(in.Origin) == 0 && !p.temporary {
 			return err
 		}
 		late = len(in.Origin) == 0 // a snapshot that ends an import can be read at once: the importer has flushed
@@ -219,7 +234,7 @@ func (e *Engine) plan(in *metapb.SnapshotRequest, p purpose) (c *fsmpb.TakeSnaps
 			}
 			c.Files = append(c.Files, &fsmpb.TakeSnapshot{File: f.ID, Epoch: f.Node.Epoch, Client: f.Node.Holder.GetId(), Snapshot: &fsmpb.Snapshot{
 				Id: in.Ids[i], Layer: f.Node.Layers[len(f.Node.Layers)-1], Name: in.Name, Description: in.Description, Protected: in.Protected,
-				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: p.scheduled, Implicit: p.clone != nil, Clone: p.clone,
+				Created: time.Now().Unix(), Origin: in.Origin, Scheduled: p.scheduled, Implicit: p.clone != nil || p.temporary, Clone: p.clone,
 				Labels: in.Labels, LabelsDigest: fsm.LabelsDigest(in.Labels)}})
 		}
 		v.MarkGroup(c)

@@ -50,7 +50,7 @@ With volume names, stat shows how much data each volume holds, excluding blocks 
   DATA        data that can be read from the volume
   UNIQUE      the part of DATA that was written since the latest snapshot
   SHARED      the rest of DATA, which is shared with snapshots or with the parent of a clone
-  SNAPSHOTS   data that was written before the latest snapshot and is still retained
+  SNAPSHOTS   data that was written before the latest snapshot or rollback and is still retained
   SPACE       UNIQUE plus SNAPSHOTS, multiplied by the number of replicas`,
 		Example:           "  pstorage -c pcs1 stat\n  pstorage -c pcs1 stat --check\n  pstorage -c pcs1 stat db logs",
 		ValidArgsFunction: env.CompleteVolumes,

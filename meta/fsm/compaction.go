@@ -1,0 +1,117 @@
+package fsm
+
+import (
+	"slices"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/liveness"
+	"pstorage/meta/rules"
+)
+
+// # Compaction
+//
+// A deleted snapshot stays while files read from it, even if they have overwritten or discarded
+// most of it. A compaction is a copy of such a single level that leaves out the dead blocks
+// (package liveness). It needs space only for the others.
+
+const (
+	// compactionLevel: an implicit snapshot need not have a clone, and gets none once its file is
+	// retired.
+	compactionLevel = 13
+	// maxReaders is the most volumes and snapshots whose tables are read for one compaction.
+	maxReaders = 64
+)
+
+// usesCompaction reports whether a command needs compactionLevel.
+func usesCompaction(c *fsmpb.Command) bool {
+	return slices.ContainsFunc(c.GetTakeSnapshots().GetFiles(), func(f *fsmpb.TakeSnapshot) bool {
+		return f.Snapshot.GetImplicit() && f.Snapshot.Clone == nil
+	})
+}
+
+// Compaction is a level that may have dead blocks.
+type Compaction struct {
+	Copy  *Copy
+	Query liveness.Query
+	// Heads are the readers that are volumes. Their top layers can change.
+	Heads []*File
+	// Unflushed means that a reader is a pending snapshot.
+	Unflushed bool
+}
+
+// Compacts reports whether a copy frees dead blocks instead of shortening a chain.
+func (c *Copy) Compacts() bool { return c.Levels == 1 }
+
+// sealed reports whether a snapshot can never be opened or get another child.
+func (tx *txn) sealed(s *fsmpb.Snapshot) bool {
+	s = tx.original(s)
+	cloneable := s.Implicit && tx.node(s.File).GetReplacedBy() == 0
+	return tx.level() >= compactionLevel && s.Deleting && !cloneable
+}
+
+func (v *View) compactable(s *fsmpb.Snapshot) bool {
+	return s != nil && v.sealed(s) && v.needed(s) && v.onlyUse(s) && v.fileCounts(s.File).Chunks > 0
+}
+
+// Compactable returns the IDs of the snapshots for which Compaction may return a plan.
+func (v *View) Compactable() (ids [][]byte) {
+	v.eachParent(func(s *fsmpb.Snapshot) {
+		if v.compactable(s) {
+			ids = append(ids, s.Id)
+		}
+	})
+	return ids
+}
+
+// Compaction returns the plan for a snapshot, or nil if it cannot be compacted.
+func (v *View) Compaction(id []byte) *Compaction {
+	s := v.snapshot(id)
+	if !v.compactable(s) {
+		return nil
+	}
+	c := &Compaction{Copy: v.describeCopy(v.chain(s), 1), Query: liveness.Query{Level: liveness.Level{File: s.File, Layer: s.Layer}, Size: s.Size}}
+	if v.addReaders(c, s, nil); len(c.Query.Readers) > maxReaders {
+		return nil
+	}
+	return c
+}
+
+// addReaders adds everything that reads from a sealed snapshot (CopyReaders). An unfinished copy
+// does not count, because it only ever gets the readers of its original.
+func (v *View) addReaders(c *Compaction, s *fsmpb.Snapshot, between []liveness.Level) {
+	for _, child := range v.childrenOf(s.Id) {
+		if n := v.node(child); !n.GetCopying() && len(c.Query.Readers) <= maxReaders {
+			v.addReadersIn(c, child, n, between)
+		}
+	}
+}
+
+// addReadersIn ends at a file's first reader, since later ones see no more of the parent.
+func (v *View) addReadersIn(c *Compaction, file uint64, n *fsmpb.Node, between []liveness.Level) {
+	upTo := func(layer uint32) []liveness.Level {
+		return append(slices.Clone(between), liveness.Level{File: file, Layer: layer})
+	}
+	for _, s := range v.snapshotsOf(file) {
+		switch {
+		case !v.needed(s):
+		case v.sealed(s), v.left.Has(rules.CopyReaders):
+			v.addReaders(c, s, upTo(s.Layer))
+		default:
+			c.Query.Readers, c.Unflushed = append(c.Query.Readers, upTo(s.Layer)), c.Unflushed || s.Pending
+			return
+		}
+	}
+	if n.ReplacedBy == 0 {
+		c.Query.Readers, c.Heads = append(c.Query.Readers, upTo(n.Layers[len(n.Layers)-1])), append(c.Heads, v.file(file, n))
+	}
+}
+
+// HasSpentImplicit reports whether an implicit snapshot of a file still waits to be merged.
+func (v *View) HasSpentImplicit(file uint64) bool {
+	return slices.ContainsFunc(v.snapshotsOf(file), func(s *fsmpb.Snapshot) bool { return s.Implicit && !v.needed(s) })
+}
+
+// HiddenSnapshots returns the deleted snapshots of a volume whose layers are still needed.
+func (v *View) HiddenSnapshots(volume uint64) []*fsmpb.Snapshot {
+	return slices.DeleteFunc(v.volumeSnapshots(volume), func(s *fsmpb.Snapshot) bool { return !s.Deleting || !v.needed(s) })
+}
