@@ -36,8 +36,8 @@ INSTALL_FILES = $(if $(GOARCH),GOARCH= $(GO) run -trimpath -ldflags '$(LDFLAGS)'
 RELOAD = if [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ] && [ $$(id -u) = 0 ]; then systemctl daemon-reload; fi
 
 .PHONY: help build run proto docs install uninstall packages image clean
-.PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race
-.PHONY: race seeds fuzz sim sim-bugs model bench judge interop
+.PHONY: test quick test-all test-deps lint test-unit test-sim test-e2e test-race test-soak
+.PHONY: soak race seeds fuzz sim sim-bugs model bench judge interop
 # Tests in real time must not share the machine with another tier.
 .NOTPARALLEL:
 
@@ -57,7 +57,7 @@ test quick:
 	@$(RUN_TIER) short
 
 ## test-all   Run all tiers in sequence, as CI does. make -k continues after a failure.
-test-all: test test-deps lint test-unit test-sim test-e2e test-race
+test-all: test test-deps lint test-unit test-sim test-e2e test-race test-soak
 
 ## test-deps  Install the tools that the other tiers need (uses apt and sudo).
 test-deps:
@@ -69,6 +69,13 @@ test-deps:
 ## test-race  Test the data path, metadata and HA with the race detector (requires a C compiler).
 test-unit test-sim test-e2e test-race: test-%:
 	@$(RUN_TIER) $*
+
+## test-soak  Run every step of the soak test with a fixed seed, in about three minutes (as root).
+test-soak: SOAK = -duration 2m -seed 1
+
+## soak       Run databases through snapshots and faults for an hour (as root; SOAK= passes flags).
+soak test-soak: build
+	$(GO) run ./itest/soak $(SOAK)
 
 ## race       Test all packages of the product with the race detector.
 race:

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/itest/harness/eventually"
 )
 
 // output runs a command and returns its standard output. An error includes all that it printed.
@@ -44,11 +44,5 @@ func sequence(ctx context.Context, actions ...action) error {
 }
 
 func await(ctx context.Context, limit time.Duration, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		if err := check(); err == nil || retry.Sleep(ctx, 300*time.Millisecond) != nil {
-			return err
-		}
-	}
+	return eventually.Within(ctx, limit, 300*time.Millisecond, func(context.Context) error { return check() })
 }
