@@ -11,6 +11,7 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/openfiles"
 	"pstorage/meta/metapb"
 	"pstorage/meta/retry"
 	"pstorage/meta/rules"
@@ -160,6 +161,7 @@ func (n *Node) serve() {
 }
 
 func (n *Node) accept(inner net.Listener) error {
+	inner = openfiles.Guard(inner, n.cfg.Logger)
 	l := n.cfg.Client.Guard().ListenForFrontEnds(inner)
 	l.Limit(maxSessions)
 	defer l.Close()

@@ -14,6 +14,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire/polling"
+	"pstorage/internal/openfiles"
 	"pstorage/meta/retry"
 	"pstorage/target/scsi"
 )
@@ -135,9 +136,10 @@ func (s *Server) Serve(l net.Listener) error {
 		return ErrClosed
 	}
 	defer s.removeListener(l)
+	guarded := openfiles.Guard(l, s.log)
 	backoff := retry.NewBackoff(5*time.Millisecond, time.Second)
 	for {
-		c, err := l.Accept()
+		c, err := guarded.Accept()
 		switch {
 		case s.ctx.Err() != nil:
 			if err == nil {
@@ -146,7 +148,7 @@ func (s *Server) Serve(l net.Listener) error {
 			return ErrClosed
 		case errors.Is(err, net.ErrClosed):
 			return err
-		case err != nil: // out of descriptors, or a connection that is closed already
+		case err != nil: // such as a connection that is closed already
 			wait := backoff.NextBackOff()
 			s.log.Warn("accept failed", "err", err, "retry", wait)
 			if !retry.Wait(s.ctx.Done(), wait) {

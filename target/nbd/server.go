@@ -18,6 +18,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/clock"
 	"pstorage/cs/wire/polling"
+	"pstorage/internal/openfiles"
 	"pstorage/meta/retry"
 )
 
@@ -99,9 +100,10 @@ func (s *Server) Serve(l net.Listener) error {
 		return errShutdown
 	}
 	defer s.removeListener(l)
+	guarded := openfiles.Guard(l, s.log)
 	s.heartbeatStart.Do(s.heartbeat)
 	for {
-		nc, err := l.Accept()
+		nc, err := guarded.Accept()
 		switch {
 		case err == nil:
 			s.admit(polling.Take(nc))
