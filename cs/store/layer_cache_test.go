@@ -45,6 +45,13 @@ func (f *exhaustibleFS) Open(name string) (disk.File, error) {
 	return f.Mem.Open(name)
 }
 
+func (f *exhaustibleFS) OpenRaw(name string) (disk.Raw, error) {
+	if f.exhausted.Load() {
+		return nil, syscall.EMFILE
+	}
+	return f.Mem.OpenRaw(name)
+}
+
 func TestAShortageOfDescriptorsDoesNotMarkAReplicaAsBad(t *testing.T) {
 	s, m, reported := reportingStore(t, idA)
 	must(t, write(s, idA, access, 0, pattern(1, bs)))
@@ -53,6 +60,8 @@ func TestAShortageOfDescriptorsDoesNotMarkAReplicaAsBad(t *testing.T) {
 	s = opened(t, fsys, "cs", Options{OnBadReplica: reported.add})
 	fsys.exhausted.Store(true)
 	_, err := readAll(s, idA, access, 0, bs)
+	wantErr(t, err, syscall.EMFILE)
+	_, err = s.Verify(idA, func(int) error { return nil }, nil)
 	wantErr(t, err, syscall.EMFILE)
 	fsys.exhausted.Store(false)
 	wantBytes(t, s, idA, access, 0, pattern(1, bs))

@@ -11,6 +11,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
+	"pstorage/internal/openfiles"
 )
 
 const (
@@ -131,6 +132,9 @@ func (v *verifying) current(l *layer) error {
 
 func (v *verifying) layer(l *layer) error {
 	raw, err := v.s.fs.OpenRaw(v.s.layerName(v.r.id, l.file))
+	if openfiles.Exhausted(err) { // says nothing about the replica
+		return err
+	}
 	if err != nil {
 		return v.unusable(l, err)
 	}
