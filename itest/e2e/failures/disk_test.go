@@ -8,10 +8,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/admin/views"
 	"pstorage/itest/harness/cluster"
+	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/faults"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
@@ -131,4 +134,23 @@ func TestADiskThatFailsIsNoErrorToUsers(t *testing.T) {
 	if _, err := workload.Identical(ctx, lab.Binary, dirs, 3); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// No client I/O reveals the failure here, and the offline timeout is longer than the test.
+func TestAnIdleServerWhoseFileSystemDiesGoesOffline(t *testing.T) {
+	t.Parallel()
+	const shutdownIoctl, withoutFlush = 0x8004587d, 2 // FS_IOC_SHUTDOWN
+	image, disk := madeFileSystem(t, []string{"mkfs.ext4", "-q", "-F"})
+	mount(t, "-o", "loop", image, disk)
+	lab, _ := diskLab(t, filepath.Join(disk, "cs"))
+	root, err := os.Open(disk)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	defer lab.CS[0].Kill() // it cannot stop cleanly
+	if err := unix.IoctlSetPointerInt(int(root.Fd()), shutdownIoctl, withoutFlush); err != nil {
+		t.Fatal(err)
+	}
+	eventually.State(t, lab, time.Minute, "the server is offline", func(s views.Status) bool { return s.CS[0].Status == "offline" })
 }
