@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"path/filepath"
 	"time"
 
 	"pstorage/admin/report"
+	"pstorage/internal/openfiles"
 	"pstorage/ploop"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
@@ -48,8 +50,8 @@ func listen(folder string, obey func(order) error) (stop func(), err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for {
-			connection, err := listener.Accept()
+		for guarded := openfiles.Guard(listener, slog.Default()); ; {
+			connection, err := guarded.Accept()
 			if err != nil {
 				return
 			}
