@@ -204,6 +204,7 @@ func failedSync(s *stage) {
 
 // lastSync: a sync of the last replica fails. The server that has left comes back only later.
 func lastSync(s *stage) {
+	s.bypass.Store(new(true)) // or the flush may sync only the journal
 	v := s.volumes[1]
 	a := s.open(v, nil)
 	a.does(a.writes(0, few...), a.flush)
