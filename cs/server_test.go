@@ -423,12 +423,15 @@ func TestMetricsShowWhatWasDone(t *testing.T) {
 		"pstorage_cs_attached cs=1025":                          1,
 		"pstorage_cs_connections cs=1025":                       1,
 		"pstorage_cs_space_bytes cs=1025 kind=total":            1 << 40,
-		"pstorage_cs_operation_seconds cs=1025 op=write":        2, // a sample
 		"pstorage_cs_pulls_total cs=1025 result=ok":             0,
 		"pstorage_cs_connections_broken_total cs=1025":          0,
 	} {
 		if v, ok := got[key]; !ok || v != want {
 			t.Errorf("%s is %v (%v), want %v", key, v, ok, want)
 		}
+	}
+	// Fast writes are sampled, but each write after a slow one is timed.
+	if n := got["pstorage_cs_operation_seconds cs=1025 op=write"]; n < 2 || n > 40 {
+		t.Errorf("%v writes were timed, want 2 to 40", n)
 	}
 }
