@@ -12,6 +12,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // states summarizes the attachments of all volumes as c sees them.
@@ -110,6 +111,7 @@ func TestHostsAttachAndDetachConcurrently(t *testing.T) {
 }
 
 func TestBadAttachmentsAreRefused(t *testing.T) {
+	effort.Slow(t)
 	_, c := withVolume(t, 0)
 	ctx := t.Context()
 	ok(c.CreateDirectory(ctx, "directory", nil))

@@ -11,6 +11,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // load writes to a few blocks all the time. For each it records the last write that was submitted,
@@ -89,6 +90,7 @@ func (l *load) state() (begun, ended [8]uint64) {
 }
 
 func TestSnapshotsHaveWhatWasAcknowledgedAndNothingLater(t *testing.T) {
+	effort.Slow(t)
 	for seed := range uint64(20) {
 		synctest.Test(t, func(t *testing.T) {
 			k := newCluster(4, testSize, 3, 2)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pstorage/cs/wire"
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 )
 
@@ -78,6 +79,7 @@ func TestTheFolderHasALaterChangeAfterEachWriteThatIsTold(t *testing.T) {
 // A process that was set back with its machine receives nothing from the leader any more. It must
 // not make its folder newer than the leader has been notified.
 func TestAProcessThatHearsNothingDoesNotMakeItsFolderNewer(t *testing.T) {
+	effort.Slow(t)
 	n := create(t, 1025)
 	f, _, _ := n.mds.introduced()
 	f.admit(&metapb.Admission{Confirms: true})
@@ -141,6 +143,7 @@ func TestAProcessWithAnotherTokenIsNoOlderThanItHasSaid(t *testing.T) {
 // After the machine was set back with its memory, the process goes on as if nothing had happened.
 // Its first change would make the folder count as newer than the last one known.
 func TestAProcessThatWasSetBackStaysOld(t *testing.T) {
+	effort.Slow(t)
 	n := create(t, 1025)
 	f, first, _ := n.mds.introduced()
 	f.admit(&metapb.Admission{})

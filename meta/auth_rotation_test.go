@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc/codes"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/health"
@@ -89,6 +90,7 @@ func believe(t *testing.T, a, b *trust.Credentials) {
 // The cluster gets another certificate authority while all go on. A machine that was off meanwhile
 // knows only the old one, and comes back.
 func TestTheAuthorityIsReplacedWhileAllGoOn(t *testing.T) {
+	effort.Slow(t)
 	c := &servers{t: t, password: "secret", pace: pace{upWithin: 4 * time.Second, settle: time.Second}}
 	c.run(3)
 	first, second, away := c.hostWithFile("first"), c.hostWithFile("second"), c.hostWithFile("away")

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/effort"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )
@@ -127,6 +128,7 @@ func (l qemuLab) step() {
 
 // SEEDS in the environment says how many disks there are.
 func TestQemuAndThisPackageTakeTurnsWithADisk(t *testing.T) {
+	effort.Slow(t)
 	if _, err := exec.LookPath("qemu-io"); err != nil {
 		t.Skip("needs qemu-img and qemu-io")
 	}

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pstorage/itest/harness/effort"
 )
 
 func TestNamesTellFormatsInAnyCase(t *testing.T) {
@@ -91,6 +93,7 @@ func tool(t *testing.T, args ...string) {
 
 // For an image that is cut off anywhere, the result is either the whole disk or an error.
 func TestImagesThatAreCutOffAreNoticed(t *testing.T) {
+	effort.Slow(t)
 	if _, err := exec.LookPath(Tool); err != nil {
 		t.Skip("no " + Tool + " here")
 	}

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"pstorage/itest/harness/effort"
 )
 
 var seeds = flag.Uint64("seeds", 8, "number of seeds of the property test")
@@ -28,6 +30,7 @@ type world struct {
 }
 
 func TestConcurrentHostsMatchTheModel(t *testing.T) {
+	effort.Slow(t)
 	for seed := range *seeds {
 		if testing.Short() && seed == 2 {
 			break

@@ -11,6 +11,7 @@ import (
 
 	"pstorage/backup/objects"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 )
 
 // twoGenerations returns a backup with four packs of data, and a later one that uses all of the
@@ -46,6 +47,7 @@ func TestPruneWaitsForTheGracePeriod(t *testing.T) {
 }
 
 func TestAPruneRunsBeforeEachRequestOfAnotherOperation(t *testing.T) {
+	effort.Slow(t)
 	operations := map[string]func(f fixture, r *Repository, recent saved){
 		"restore": func(f fixture, r *Repository, recent saved) { f.ok(restore(f.t.Context(), r, recent)) },
 		"check": func(f fixture, r *Repository, _ saved) {

@@ -12,6 +12,7 @@ import (
 
 	"pstorage/blockstore/files"
 	"pstorage/blockstore/files/filestest"
+	"pstorage/itest/harness/effort"
 )
 
 const (
@@ -44,6 +45,7 @@ type run struct {
 // Whatever a host does with its files, it finds them as in the model. After a crash, what was
 // synced is there, and nothing that was cut off.
 func TestFilesAreAsTheModelSays(t *testing.T) {
+	effort.Slow(t)
 	t.Parallel()
 	k := start(t)
 	seeds, err := strconv.ParseUint(cmp.Or(os.Getenv("SEEDS"), "2"), 10, 16)

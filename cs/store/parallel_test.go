@@ -12,11 +12,13 @@ import (
 	"pstorage/cs/disk/disktest"
 	"pstorage/cs/storeapi"
 	"pstorage/itest/harness/blockdata"
+	"pstorage/itest/harness/effort"
 )
 
 // Clients write to the same chunks, each to its own blocks, beside flushes, marks as clean, bumps
 // and fences, with a cache that is too small.
 func TestParallelWritersReadWhatTheyWrote(t *testing.T) {
+	effort.Slow(t)
 	bothWays(t, testParallelWritersReadWhatTheyWrote)
 }
 

@@ -303,6 +303,7 @@ func unharmed(t *testing.T, m *disktest.Mem) {
 
 // With a real disk, and so with bbolt, which panics or worse on damaged pages.
 func TestDamagedDatabaseIsRecreatedAndKept(t *testing.T) {
+	effort.Slow(t)
 	rnd := rand.New(rand.NewPCG(5, 5))
 	for i := range 36 {
 		dir := filepath.Join(t.TempDir(), "cs")

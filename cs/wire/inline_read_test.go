@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"pstorage/cs/wire/handoff"
+	"pstorage/itest/harness/effort"
 )
 
 // soleForTest is enough single requests to make a pool patient.
@@ -155,6 +156,7 @@ func TestAnInlineReaderNoticesThatTheConnectionEnds(t *testing.T) {
 // TestInlineReadersShareAConnection with each other and with senders that leave the replies to its
 // reader goroutine. It is for the race detector as well.
 func TestInlineReadersShareAConnection(t *testing.T) {
+	effort.Slow(t)
 	f := newFixture(t, nil)
 	c := connWithPausedReader(t, f)
 	var all sync.WaitGroup

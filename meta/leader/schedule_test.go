@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -95,6 +96,7 @@ func TestSchedulesOfOthersAreKeptWhileManyCannotBe(t *testing.T) {
 
 // A snapshot that takes long to be flushed is not taken again meanwhile.
 func TestAScheduledSnapshotMayBeFlushedSlowly(t *testing.T) {
+	effort.Slow(t)
 	play(t, 0, func(t *testing.T, c *metatest.Cluster, _ []*metatest.Server) {
 		h := newHolder(t, c, 'a', "/f")
 		h.late = true

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/sessions"
@@ -84,6 +85,7 @@ func TestUnverifiedReplicasDoNotWaitForAServerThatWasDroppedByForce(t *testing.T
 // Few replicas are removed at a time: other requests wait behind, and a server that takes long to
 // answer counts as silent.
 func TestALargeVolumeIsRemovedInSmallSteps(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		ctx := context.Background()
 		if _, err := c.Leader().Create(ctx, &metapb.CreateRequest{Path: "/big", Size: 400 << 20, Attributes: &metapb.Attributes{ChunkSize: 1 << 20}}); err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
@@ -24,6 +25,7 @@ func TestADisasterIsNotAnsweredWithCopies(t *testing.T) {
 }
 
 func TestAsManyHostsMayFailAsTheParameterSays(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.max_offline_cs", "10")
 		c.Config("mds.wd.max_offline_cs_hosts", "1")

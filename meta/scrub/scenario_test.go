@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/metapb"
 	"pstorage/meta/metatest"
 	"pstorage/meta/sessions"
@@ -95,6 +96,7 @@ func TestEachServerVerifiesSoManyReplicasAMinute(t *testing.T) {
 }
 
 func TestASlowServerIsNotAskedForMoreMeanwhile(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		c.Config("mds.wd.verify_chunks", "10")
 		var running, limit atomic.Int32
@@ -159,6 +161,7 @@ func TestReplicasThatAreAllBadAreMended(t *testing.T) {
 }
 
 func TestBlocksThatAreBadEverywhereCostNobodyItsReplica(t *testing.T) {
+	effort.Slow(t)
 	play(t, func(t *testing.T, c *scene) {
 		for i := range c.s {
 			c.s[i].Hook(func(cmd *metapb.Command) error {

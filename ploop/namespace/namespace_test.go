@@ -10,6 +10,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
 	"pstorage/blockstore/files"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
@@ -86,6 +87,7 @@ func (h host) change(t *testing.T, do func(*ploop.Tree) error) {
 }
 
 func TestDisksOfTheNamespaceHaveSnapshots(t *testing.T) {
+	effort.Slow(t)
 	t.Parallel()
 	newHost := start(t)
 	a, b := newHost(1), newHost(2)

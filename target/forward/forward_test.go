@@ -18,6 +18,7 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta/client"
@@ -139,6 +140,7 @@ func expect(t *testing.T, d block.Device, seed uint64) {
 }
 
 func TestAForwardingDeviceConforms(t *testing.T) {
+	effort.Slow(t)
 	c := start(t)
 	a, b := c.host(t, "a"), c.host(t, "b")
 	blocktest.Run(t, func(t *testing.T, size int64) block.Device {

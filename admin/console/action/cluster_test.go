@@ -18,6 +18,7 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/blockstore"
 	"pstorage/blockstore/blocktest"
+	"pstorage/itest/harness/effort"
 	"pstorage/itest/harness/eventually"
 	"pstorage/meta/client"
 	"pstorage/meta/hapb"
@@ -336,6 +337,7 @@ func (s *session) checkBackups() {
 }
 
 func TestEveryActionAgainstACluster(t *testing.T) {
+	effort.Slow(t)
 	s := newSession(t)
 	s.removeServers()
 	s.createData()

@@ -9,9 +9,11 @@ import (
 
 	"pstorage/cli"
 	"pstorage/cli/clitest"
+	"pstorage/itest/harness/effort"
 )
 
 func TestTheGuidesNamesAndPagesAreInstalledAndRemoved(t *testing.T) {
+	effort.Slow(t)
 	s := clitest.NewSession(t)
 	s.Put("usr/bin/pstorage", "program")
 	install := []string{"install-files", "--destdir", s.Root, "--prefix", "/usr", "--helpers", "/usr/sbin"}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/itest/harness/effort"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/trusttest"
 )
@@ -102,6 +103,7 @@ func TestThoseWhoStayDoNotKeepOthersOut(t *testing.T) {
 
 // After a restart of the server all clients come at once. Nobody is sent away for that.
 func TestACrowdGetsInOneAfterAnother(t *testing.T) {
+	effort.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		ours := trusttest.New(t, "pcs1")
 		inner := newPipes()

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"pstorage/blockstore/block"
+	"pstorage/itest/harness/effort"
 )
 
 // elastic is a volume that can be enlarged.
@@ -24,6 +25,7 @@ func (b *bench) untilSize(want int64) {
 }
 
 func TestADiskGrowsWithItsVolume(t *testing.T) {
+	effort.Slow(t)
 	b := newBench(t)
 	b.kill()
 	v := &elastic{Device: block.NewMemory(1 << 22)}
