@@ -7,10 +7,14 @@ import (
 	"testing"
 
 	"pstorage/admin"
+	"pstorage/backup/repo"
 	"pstorage/itest/harness/inprocess"
 	"pstorage/meta"
 	"pstorage/meta/client"
 )
+
+// Each backup operation opens its repository, which would take most of the time of a test.
+func init() { repo.WeakenKeysForTests() }
 
 // Cluster is a running cluster that ends with its test.
 type Cluster struct {

@@ -24,7 +24,13 @@ var (
 	defaultCost = cost{Passes: 3, MemoryKiB: 64 << 10, Lanes: 4}
 	// maxCost keeps a forged configuration from exhausting the host.
 	maxCost = cost{Passes: 16, MemoryKiB: 256 << 10, Lanes: 16}
+	// cheapCost is the minimum that Argon2 allows.
+	cheapCost = cost{Passes: 1, MemoryKiB: 8, Lanes: 1}
 )
+
+// WeakenKeysForTests makes the passwords of new repositories cheap to check, and so to guess. Only
+// tests may call it, before they start.
+func WeakenKeysForTests() { defaultCost = cheapCost }
 
 // config is the only object that is not encrypted. A CRC follows it, to distinguish damage from a
 // wrong password.

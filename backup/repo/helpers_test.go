@@ -26,7 +26,6 @@ const (
 
 var (
 	password  = []byte("correct horse")
-	cheapCost = cost{Passes: 1, MemoryKiB: 8, Lanes: 1}
 	errKilled = errors.New("killed")
 )
 

@@ -72,7 +72,7 @@ var allowed = map[string][]string{
 	"ploop/namespace":       {"ploop", "blockstore/files", "blockstore/block"},
 	"ploop":                 {"blockstore/block"},
 	"admin":                 {"meta", "cs", "blockstore", "backup", "ha", "target", "ploop"},
-	"admin/admintest":       {"admin", "meta", "itest/harness"},
+	"admin/admintest":       {"admin", "backup/repo", "meta", "itest/harness"},
 	"admin/attr":            {"admin/size", "meta/metapb", "meta/topology"},
 	"admin/size":            nil,
 	"admin/views": {"admin/attr", "admin/size", "backup/stream", "meta/hapb", "meta/license", "meta/metapb",
