@@ -12,6 +12,7 @@ import (
 )
 
 func TestConversionsThatMeanNothingAreRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
 	s := clitest.NewSession(t)
 	s.Run("", "create", "demo", "-s", "1M")
 	there := filepath.Join(t.TempDir(), "there.img")
