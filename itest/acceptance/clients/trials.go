@@ -1,0 +1,27 @@
+// Package clients tests libiscsi and the kernel's iSCSI and NBD clients, also through failovers.
+package clients
+
+import (
+	"pstorage/itest/acceptance/trial"
+)
+
+type runner struct{ *trial.Env }
+
+// Trials returns the acceptance tests of this package.
+func Trials(env *trial.Env) []trial.Trial {
+	j := &runner{env}
+	return []trial.Trial{
+		{Name: "failover", Run: j.failover},
+		{Name: "conformance", Run: j.conformance},
+		{Name: "guest-iscsi", Run: j.guestISCSI},
+		{Name: "guest-nbd", Run: j.guestNBD},
+		{Name: "guest-lun", Run: j.guestLUN},
+		{Name: "guest-multipath", Run: j.guestMultipath},
+		{Name: "guest-reservations", Run: j.guestReservations},
+		{Name: "guest-failover", Run: j.guestFailover},
+		{Name: "guest-failover-multipath", Run: j.guestFailoverMultipath},
+		{Name: "guest-failover-reservations", Run: j.guestFailoverReservations},
+		{Name: "guest-failover-mount", Run: j.guestFailoverMount},
+		{Name: "guest-map", Run: j.guestMap},
+	}
+}

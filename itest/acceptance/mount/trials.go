@@ -1,0 +1,17 @@
+// Package mount tests the FUSE mount with file system test suites and under memory pressure.
+package mount
+
+import (
+	"pstorage/itest/acceptance/trial"
+)
+
+type runner struct{ *trial.Env }
+
+// Trials returns the acceptance tests of this package.
+func Trials(env *trial.Env) []trial.Trial {
+	j := &runner{env}
+	return []trial.Trial{
+		{Name: "mount-posix", Run: j.mountPOSIX},
+		{Name: "guest-mount", Run: j.guestMount},
+	}
+}
