@@ -88,7 +88,7 @@ func (s *site) saveState(ctx context.Context) {
 func newSite(o Options, nodes int) (*site, error) {
 	for _, name := range slices.Concat(controlPrograms, nodePrograms, networkPlugins, sidecars) {
 		if _, err := os.Stat(filepath.Join(o.Programs, "bin", name)); err != nil {
-			return nil, fmt.Errorf("a program is missing (see docs/internals/testing.md): %w", err)
+			return nil, fmt.Errorf("a program is missing (see docs/internals/acceptance.md): %w", err)
 		}
 	}
 	net, err := hosts.New(1 + nodes)

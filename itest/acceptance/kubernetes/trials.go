@@ -31,7 +31,7 @@ func (j *runner) kubernetesGuest(ctx context.Context) (string, error) {
 
 func (j *runner) withKubernetes(ctx context.Context, run func(context.Context, Options) error) error {
 	if j.KubernetesPrograms == "" {
-		return errors.New("name the directory with the Kubernetes programs with -kubernetes (see docs/internals/testing.md)")
+		return errors.New("name the directory with the Kubernetes programs with -kubernetes (see docs/internals/acceptance.md)")
 	}
 	programs, err := filepath.Abs(j.KubernetesPrograms)
 	if err != nil {

@@ -133,7 +133,7 @@ func (e *Env) ParseFlags() error {
 	flag.StringVar(&e.Debian, "debian", "bullseye,bookworm,trixie",
 		"`RELEASES` of Debian whose kernels the guest trials run on, one after the other (see itest/acceptance/guest/vm)")
 	flag.StringVar(&e.ProxmoxSources, "proxmox", "", "`DIRS` for the trial proxmox, separated by commas, each with lib/PVE and bin/pvesm of a Proxmox VE version")
-	flag.StringVar(&e.KubernetesPrograms, "kubernetes", "", "`DIR` with the programs for the Kubernetes trials (see docs/internals/testing.md)")
+	flag.StringVar(&e.KubernetesPrograms, "kubernetes", "", "`DIR` with the programs for the Kubernetes trials (see docs/internals/acceptance.md)")
 	flag.StringVar(&e.Pictures, "pictures", "", "`DIR` for pictures of the web console (default: none are taken)")
 	flag.Uint64Var(&e.Seed, "seed", uint64(time.Now().UnixNano()), "of what is random")
 	e.Mount.add()
