@@ -85,10 +85,16 @@ func (o *outcome) skipReason() string {
 var hostLimit = regexp.MustCompile(`needs? root|not permitted|not supported|unknown filesystem type|needs? Linux \d|` +
 	`loop devices|/dev/fuse|io_uring|netlink|loopback alone|is on no disk|not in this clone`)
 
-// failAvoidableSkips fails the tests that were skipped for any other reason.
+// missingTool overrides hostLimit, since some reasons list everything that a test needs.
+var missingTool = regexp.MustCompile(`not installed|executable file not found`)
+
+// failAvoidableSkips fails the tests that were skipped for a reason other than a host limit.
 func (r result) failAvoidableSkips() {
 	for _, o := range r.outcomes {
-		if o.verdict == skipped && !hostLimit.MatchString(o.skipReason()) {
+		if o.verdict != skipped {
+			continue
+		}
+		if reason := o.skipReason(); missingTool.MatchString(reason) || !hostLimit.MatchString(reason) {
 			o.verdict = failed
 			o.output = append(o.output, "    A strict run must not skip this test. Add what it needs to itest/install-tools.\n")
 		}

@@ -26,7 +26,7 @@ func TestOutputIsCountedAndFailuresAreShown(t *testing.T) {
 		"crash":        {pass + "^=== RUN   TestB\nnoise\npanic: test timed out\n", exit, counts{1, 1, 0}, "panic: test timed out"},
 		"failed exit":  {pass + "^PASS\nFound 1 data race(s)\n", exit, counts{1, 1, 0}, "data race"},
 		"no output":    {"", exit, counts{0, 1, 0}, "exit status 1"},
-		"missing tool": {fmt.Sprintf(skip, "fio is not installed"), nil, counts{0, 1, 0}, "fio is not installed"},
+		"missing tool": {fmt.Sprintf(skip, "needs root and fio: fio is not installed"), nil, counts{0, 1, 0}, "fio is not installed"},
 		"host limit":   {fmt.Sprintf(skip, "mounting needs root:\n        details"), nil, counts{0, 0, 1}, "needs root: details"},
 	} {
 		t.Run(name, func(t *testing.T) {
