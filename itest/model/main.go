@@ -19,6 +19,7 @@ import (
 	"pstorage/itest/model/prune"
 	"pstorage/itest/model/replication"
 	"pstorage/itest/model/resume"
+	"pstorage/itest/model/scrub"
 	"pstorage/itest/model/search"
 )
 
@@ -36,6 +37,7 @@ func run(args []string, out, errors io.Writer) int {
 	lengths := flags.Bool("length", false, "explore the length of a file after crashes; rules R15")
 	resuming := flags.Bool("resume", false, "explore clients that go on after a lost lease; rules R18")
 	colliding := flags.Bool("identity", false, "explore replicas whose values have equal checksums; rules R23")
+	scrubbing := flags.Bool("scrub", false, "explore a block whose replicas have diverged; rules R22")
 	sharing := flags.Bool("attach", false, "explore a host that forwards its writes and is detached; rules R19 and R20")
 	copying := flags.Bool("copies", false, "explore a snapshot that is replaced by its copy; rules Copy")
 	pruning := flags.Bool("prune", false, "explore backups that run during two prunes; rules Prune")
@@ -67,6 +69,9 @@ func run(args []string, out, errors io.Writer) int {
 	}
 	if rule, err := identity.RuleOf(*without); err == nil && (*colliding || rule != identity.None) {
 		return tell(out, rule, search.Run(&identity.Model{Without: rule}, o))
+	}
+	if rule, err := scrub.RuleOf(*without); err == nil && (*scrubbing || rule != scrub.None) {
+		return tell(out, rule, search.Run(&scrub.Model{Without: rule}, o))
 	}
 	if rule, err := attach.RuleOf(*without); err == nil && (*sharing || rule != attach.None) {
 		return tell(out, rule, attach.Search(rule, o))
@@ -127,6 +132,7 @@ func listRules(out io.Writer) {
 	list(out, failover.Rules())
 	list(out, resume.Rules())
 	list(out, identity.Rules())
+	list(out, scrub.Rules())
 	list(out, attach.Rules())
 	list(out, copies.Rules())
 	list(out, prune.Rules())
