@@ -17,7 +17,8 @@ func (v *Volume) attachCache(ctx context.Context, file *metapb.FileInfo) {
 		v.log.Warn("continuing without the read cache", "error", err)
 		return
 	}
-	v.cached = v.c.cfg.Cache.Attach(cache.ID{Cluster: cluster, File: v.file, Created: file.CreatedUnix}, cache.Lease{Epoch: v.epoch, Losses: file.Losses})
+	lease := cache.Lease{Epoch: v.epoch, Losses: file.Losses + file.DataGeneration} // both count changes without a write
+	v.cached = v.c.cfg.Cache.Attach(cache.ID{Cluster: cluster, File: v.file, Created: file.CreatedUnix}, lease)
 }
 
 // detachCache ends the use of the read cache. clean: the volume was closed without any error.

@@ -155,6 +155,11 @@ func (j *reconcile) compare(first uint32, differ []bool) bool {
 			}
 		}
 	}
+	if j.whole && j.v.wasClean {
+		// Only a rebuild has left the chunk open. Blocks that differ have diverged earlier, and a scrub
+		// must save them before any version is overwritten (R22keep).
+		return true
+	}
 	for from := 0; from < len(differ); from += unitBlocks {
 		to := min(from+unitBlocks, len(differ))
 		if slices.Contains(unsure[from:to], true) && !j.compareContent(first+uint32(from), differ[from:to]) {

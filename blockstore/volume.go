@@ -23,6 +23,7 @@ type Volume struct {
 	path        string
 	file        uint64
 	epoch       uint64
+	wasClean    bool // the last holder had closed the volume cleanly
 	dataEpoch   uint64
 	mayChange   atomic.Bool   // the user may have changed the file under this lease
 	layer       atomic.Uint32 // the layer that writes go to; changes only while no write is in flight (R11)

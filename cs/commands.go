@@ -121,6 +121,10 @@ func (a *attachment) execute(batch []*metapb.Command) {
 		a.startVerify(c.Id, k.Verify)
 	case *metapb.Command_Mend:
 		a.startRepair(c.Id, k.Mend)
+	case *metapb.Command_Examine:
+		a.startExamine(c.Id, k.Examine)
+	case *metapb.Command_Rewrite:
+		a.startRewrite(c.Id, k.Rewrite)
 	case *metapb.Command_Merge:
 		a.startMerge(c.Id, k.Merge)
 	default:

@@ -20,6 +20,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/smart"
 	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/access"
 	"pstorage/meta/client"
@@ -44,6 +45,9 @@ type Engine interface {
 	// Verify reads a replica in sync from the disk and compares it with its sums. It calls pace before
 	// each read. If how is given, it also repairs bad blocks.
 	Verify(id chunk.ID, pace func(bytes int) error, how *store.Mending) (store.Verified, error)
+	// ReplaceBlock replaces one block of a replica in sync, atomically and durably. The layer may be
+	// frozen.
+	ReplaceBlock(id chunk.ID, a storeapi.Access, with store.Replacement) error
 	// NextToVerify returns at most n replicas to verify next. Dates returns, by file, when its
 	// replicas here were verified.
 	NextToVerify(n int) []chunk.ID

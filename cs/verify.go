@@ -33,9 +33,10 @@ func (n notWhole) Error() string {
 
 // scrubs runs the verifications of an attachment, one at a time.
 type scrubs struct {
-	turn chan struct{} // semaphore of one, taken by the verification that runs
-	wg   sync.WaitGroup
-	said map[uint64]store.Dates // the dates reported last; used by the verification that runs
+	turn  chan struct{} // semaphore of one, taken by the verification that runs
+	wg    sync.WaitGroup
+	limit limiter                // of all examinations together
+	said  map[uint64]store.Dates // the dates reported last; used by the verification that runs
 }
 
 // take waits until no other verification runs; false: the attachment has ended. This is no mutex

@@ -25,6 +25,7 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/scrubpb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"
@@ -36,7 +37,7 @@ func TestEveryRequestHasItsRights(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{metapb.Meta_ServiceDesc, metapb.ChunkServers_ServiceDesc,
 		metapb.Files_ServiceDesc, metapb.Events_ServiceDesc, metapb.Disks_ServiceDesc, metapb.History_ServiceDesc,
 		metapb.Console_ServiceDesc, metapb.Automation_ServiceDesc, metapb.Licenses_ServiceDesc, metapb.Daemons_ServiceDesc, metapb.Attachments_ServiceDesc,
-		metapb.Jobs_ServiceDesc, metapb.Backups_ServiceDesc, mirrorpb.Mirrors_ServiceDesc,
+		metapb.Jobs_ServiceDesc, metapb.Backups_ServiceDesc, mirrorpb.Mirrors_ServiceDesc, scrubpb.Scrubs_ServiceDesc,
 		targetpb.Targets_ServiceDesc, hapb.HA_ServiceDesc} {
 		for _, m := range service.Methods {
 			served["/"+service.ServiceName+"/"+m.MethodName] = true

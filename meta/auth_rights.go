@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/scrubpb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
@@ -160,6 +161,13 @@ var rights = map[string]trust.Roles{
 	mirrorpb.Mirrors_ListPeerKeys_FullMethodName: mayChange,
 	mirrorpb.Mirrors_ChangePeer_FullMethodName:   mayChange,
 	mirrorpb.Mirrors_ChangeMirror_FullMethodName: mayChange,
+
+	scrubpb.Scrubs_ListScrubs_FullMethodName:        mayLook,
+	scrubpb.Scrubs_ListDivergences_FullMethodName:   mayLook,
+	scrubpb.Scrubs_StartScrub_FullMethodName:        mayChange,
+	scrubpb.Scrubs_CancelScrub_FullMethodName:       mayChange,
+	scrubpb.Scrubs_GetDivergence_FullMethodName:     mayChange,
+	scrubpb.Scrubs_ResolveDivergence_FullMethodName: mayChange,
 
 	metapb.Meta_CreateServer_FullMethodName:     mayAddServers,
 	metapb.ChunkServers_Attach_FullMethodName:   trust.Chunks,

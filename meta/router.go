@@ -11,6 +11,7 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
+	"pstorage/meta/scrubpb"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/targets"
 )
@@ -32,6 +33,7 @@ func (s *Server) registerServices() {
 	route(s, metapb.Jobs_ServiceDesc, func(l *leading) metapb.JobsServer { return jobsService{leader: l.Leader} })
 	route(s, metapb.Licenses_ServiceDesc, func(l *leading) metapb.LicensesServer { return l.Leader })
 	route(s, mirrorpb.Mirrors_ServiceDesc, func(l *leading) mirrorpb.MirrorsServer { return l.Leader })
+	route(s, scrubpb.Scrubs_ServiceDesc, func(l *leading) scrubpb.ScrubsServer { return l.Scrubs() })
 	route(s, targetpb.Targets_ServiceDesc, func(l *leading) targetpb.TargetsServer { return targetsService{l.targets, l.Leader} })
 	route(s, hapb.HA_ServiceDesc, func(l *leading) hapb.HAServer { return haService{l.ha, s} })
 }

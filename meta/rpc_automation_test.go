@@ -74,7 +74,7 @@ func TestHostsJoinWithAReusableTokenUntilItIsRevoked(t *testing.T) {
 
 // Below the level a call is refused. It must not take effect without its terms.
 func TestTermsNeedTheLevel(t *testing.T) {
-	c := &servers{t: t, level: fsm.Level - 1}
+	c := &servers{t: t, level: 11} // the last without automation
 	c.run(1)
 	m, ctx, key := c.client(), within(t), make([]byte, fsm.ClaimSize)
 	create := &metapb.CreateRequest{Path: "/v", Size: 1 << 20}

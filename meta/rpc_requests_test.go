@@ -30,7 +30,7 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Meta/Lookup Meta/Space Meta/Status Meta/Members Meta/ReadContent Meta/GetChunks Meta/OpenSnapshot Meta/Orders
 		Files/FindInode Licenses/GetLicense History/GetHistory Targets/LoadReservations Targets/Sync HA/Status HA/Attend
 		Daemons/Report Daemons/Attend Disks/ReportDisks Console/MakeLink ChunkServers/Attach ChunkServers/Starting Meta/PresentMds
-		Backups/GetBackupAccess`),
+		Backups/GetBackupAccess Scrubs/GetDivergence`),
 	// These name a lease's epoch or a chunk's version, and a repeat must be judged by the present
 	// ones.
 	strings.Fields(`Meta/Open Meta/Renew Meta/Settled Meta/Allocate Meta/Drop Meta/Hold Meta/SnapshotFlushed`),
@@ -40,6 +40,8 @@ var withoutRequestID = slices.Concat(
 	strings.Fields(`Automation/VerifyApiToken Automation/ClaimKey Automation/CompleteKey Automation/UpdateTask Automation/CancelTask`),
 	// Each step names the revision or the ID that it applies to.
 	strings.Fields(`Mirrors/ChangePeer Mirrors/ChangeMirror`),
+	// A repeat joins the running scrub, or finds nothing left to do.
+	strings.Fields(`Scrubs/StartScrub Scrubs/CancelScrub Scrubs/ResolveDivergence`),
 	// This has a nonce of its own, and its reply contains the cluster's key.
 	strings.Fields(`Meta/JoinMds`))
 

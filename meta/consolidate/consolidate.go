@@ -208,14 +208,16 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 	if !isFilled {
 		space = e.leader.CheckCopySpace(v, c)
 	}
-	switch abandon := c.Spoiled || c.File != 0 && errors.Is(space, ErrNoSpace); {
+	doubt := checkReplicas(v, c)
+	cannotFinish := errors.Is(space, ErrNoSpace) || doubt != nil
+	switch abandon := c.Spoiled || c.File != 0 && cannotFinish; {
 	case j.cancel != nil:
 		if abandon {
 			j.cancel()
 		}
 	case abandon:
 		e.start(ctx, c, j, func(ctx context.Context) error { // it fails, so that the next attempt waits
-			return cmp.Or(e.end(ctx, &fsmpb.EndCopy{File: c.File, Abort: true}), space, errSpoiled)
+			return cmp.Or(e.end(ctx, &fsmpb.EndCopy{File: c.File, Abort: true}), space, doubt, errSpoiled)
 		})
 	case time.Now().Before(j.again):
 	case isFilled:
@@ -224,13 +226,25 @@ func (e *Engine) advance(ctx context.Context, v *fsm.View, c *fsm.Copy, j *job) 
 			e.start(ctx, c, j, func(ctx context.Context) error { return e.end(ctx, end) })
 		}
 	default:
-		if j.blocked = space; space == nil && (!j.urgent || c.Compacts()) {
+		if j.blocked = cmp.Or(space, doubt); j.blocked == nil && (!j.urgent || c.Compacts()) {
 			j.blocked = e.checkClients(v, c) // the copy would take space until that client leaves
 		}
 		if j.blocked == nil && e.hasSlot(j) {
 			e.start(ctx, c, j, func(ctx context.Context) error { return e.fill(ctx, c, j) })
 		}
 	}
+}
+
+var errUncompared = errors.New("waiting for the scrub that follows the upgrade")
+
+// checkReplicas fails if a copy could keep the wrong version of a diverged block, and delete the
+// other with the original (R22keep). A chain that is about to become too long waits for no scrub.
+func checkReplicas(v *fsm.View, c *fsm.Copy) error {
+	mayWait := !c.Urgent() || c.Compacts()
+	if mayWait && v.ScrubState().Uncompared {
+		return errUncompared
+	}
+	return v.CheckUndiverged(c)
 }
 
 // obstacle returns why a filled copy must not replace its original yet.

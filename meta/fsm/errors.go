@@ -74,6 +74,8 @@ var (
 	ErrCloned = errors.New("it has clones; defer the deletion, or flatten or delete them first")
 	// ErrTooDeep: the chain of clones would be too long.
 	ErrTooDeep = errors.New("the chain of clones is too long; flatten the volume first")
+	// ErrDiverged: a copy of the data would keep an arbitrary version of diverged blocks.
+	ErrDiverged = errors.New(`it reads diverged blocks; resolve them first with "pstorage divergence"`)
 	// ErrOldHolder: a client would not notice that a copy has replaced a parent of its volume.
 	ErrOldHolder = errors.New("that client is too old, or opened the volume before the upgrade; upgrade it, or close the volume there")
 	// ErrHasSnapshots: the clone has snapshots, which read from its parent too.

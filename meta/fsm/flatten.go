@@ -14,6 +14,9 @@ func (tx *txn) flatten(c *fsmpb.Flatten) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := tx.checkUndiverged(tx.chain(tx.parent(n))); err != nil && !c.Cancel {
+		return nil, fmt.Errorf("%s: %w", tx.pathOf(c.File), err)
+	}
 	if len(n.ParentSnapshot) > 0 {
 		n.Flattening = !c.Cancel
 		tx.putChild(c.File, n)

@@ -28,6 +28,10 @@
 //	                  last-backup  revisions of backup repositories, and IDs of schedules: a counter
 //	                  backup-repository/NAME  fsmpb.BackupRepository (backups.go)
 //	                  backup-schedule/NAME    fsmpb.BackupSchedule
+//	                  scrub        scrubpb.State (scrub.go)
+//	                  data-generation         u64 (datageneration.go)
+//	                  diverged/CHUNK          scrubpb.Divergence without data; file u64, index u32
+//	                  diverged-data/CHUNK     the same with data
 //	"api-tokens"    SHA-256 of the secret -> fsmpb.ApiToken
 //	"claims"        key (16 bytes) -> fsmpb.KeyRecord: idempotency keys (claims.go)
 //	"claim-order"   time u64, key -> nothing: the same keys, oldest first

@@ -35,6 +35,7 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 	}
 	next := max(n.Epoch+1, number(tx.cluster.Get(epochKey)))
 	tx.beginDataEpoch(n, c, next)
+	wasClean := n.Clean && next == n.Epoch+1 // recovered metadata may have missed holders
 	n.Epoch, n.Holder, n.Clean = next, c.Holder, false
 	if !c.Initiators {
 		tx.forgetInitiators(c.File, n)
@@ -45,7 +46,7 @@ func (tx *txn) grant(c *fsmpb.Grant) (*Granted, error) {
 	if !tx.left.Has(rules.R7lease) {
 		ended = tx.endRebuilds(c.File, n)
 	}
-	return &Granted{File: tx.file(c.File, n), Ended: ended}, nil
+	return &Granted{File: tx.file(c.File, n), Ended: ended, WasClean: wasClean}, nil
 }
 
 // endRebuilds takes the targets of all rebuilds out of the file's chunks.

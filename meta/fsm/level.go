@@ -93,6 +93,9 @@ func LevelOf(c *fsmpb.Command) uint64 {
 	if usesCompaction(c) {
 		return compactionLevel
 	}
+	if usesScrubbing(c) {
+		return scrubLevel
+	}
 	if usesAutomation(c) {
 		return automationLevel
 	}
@@ -216,6 +219,9 @@ func (tx *txn) commonLevel() uint64 {
 func (tx *txn) raiseLevel(c *fsmpb.RaiseLevel) error {
 	if common := tx.commonLevel(); c.Level > common {
 		return fmt.Errorf("level %d: a metadata server supports only level %d: %w", c.Level, common, ErrConflict)
+	}
+	if tx.level() < scrubLevel && c.Level >= scrubLevel {
+		tx.distrustOldData()
 	}
 	if c.Level > tx.level() {
 		tx.setLevel(c.Level)

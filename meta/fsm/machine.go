@@ -465,6 +465,11 @@ func (tx *txn) applyServing(c *fsmpb.Command) (any, error) {
 		return nil, tx.changePeer(c.ChangePeer)
 	case *fsmpb.Command_ChangeMirror:
 		return tx.changeMirror(c.ChangeMirror)
+	case *fsmpb.Command_SetScrubState:
+		tx.setScrubState(c.SetScrubState)
+		return nil, nil
+	case *fsmpb.Command_SetDivergence:
+		return nil, tx.setDivergence(c.SetDivergence)
 	case *fsmpb.Command_SetLicense:
 		return nil, tx.setLicense(c.SetLicense)
 	case *fsmpb.Command_SetConsoleAccount:

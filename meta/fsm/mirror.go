@@ -160,7 +160,9 @@ func (s *mirrorStep) advance(c *mirrorpb.Change) error {
 	case *mirrorpb.Change_AddPoint:
 		return s.addPoint(step.AddPoint)
 	case *mirrorpb.Change_Confirm:
-		return s.confirm(step.Confirm)
+		return s.confirm(step.Confirm, c.Generation)
+	case *mirrorpb.Change_Stamp:
+		return s.stamp(step.Stamp, c.Generation)
 	case *mirrorpb.Change_Compare_:
 		return s.compare(step.Compare)
 	case *mirrorpb.Change_RaiseTerm:
@@ -176,7 +178,7 @@ func (s *mirrorStep) advance(c *mirrorpb.Change) error {
 	case *mirrorpb.Change_Begin:
 		return s.begin(step.Begin)
 	case *mirrorpb.Change_Commit:
-		return s.commit(step.Commit)
+		return s.commit(step.Commit, c.Generation)
 	case *mirrorpb.Change_Discard:
 		return s.discard()
 	}

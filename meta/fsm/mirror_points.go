@@ -48,7 +48,7 @@ func (s *mirrorStep) addPoint(id []byte) error {
 	if err != nil || s.m.Role != mirrorpb.Role_PRIMARY || len(s.m.Unsent) > 0 || s.m.Point(id) != nil {
 		return changedMeanwhile(s.m) // another worker may have swept the snapshots
 	}
-	p := &mirrorpb.Point{Id: id, Taken: snapshots[0].Created, Revision: s.m.Revision}
+	p := &mirrorpb.Point{Id: id, Taken: snapshots[0].Created, Revision: s.m.Revision, Generation: s.m.Base.GetGeneration()}
 	for _, snapshot := range snapshots {
 		p.Sizes = append(p.Sizes, snapshot.Size)
 	}
@@ -77,13 +77,24 @@ func (s *mirrorStep) takePoint(id []byte, taken int64) (*mirrorpb.Point, error) 
 	return p, err
 }
 
-// confirm makes a point the base, now that the peer has it.
-func (s *mirrorStep) confirm(id []byte) error {
+// stamp records the generation in which the transfer of a point begins (R22base).
+func (s *mirrorStep) stamp(id []byte, generation uint64) error {
+	if len(s.m.Unsent) == 0 || !bytes.Equal(s.m.Unsent[0].Id, id) {
+		return changedMeanwhile(s.m)
+	}
+	s.m.Unsent[0].Generation = generation
+	return nil
+}
+
+// confirm makes a point the base, now that the peer has it. The generation is the one that the
+// sender acted on, which is 0 if the sender is too old to know of generations.
+func (s *mirrorStep) confirm(id []byte, generation uint64) error {
 	at := slices.IndexFunc(s.m.Unsent, func(p *mirrorpb.Point) bool { return bytes.Equal(p.Id, id) })
 	if at < 0 {
 		return changedMeanwhile(s.m)
 	}
 	s.m.Base, s.m.Unsent = s.m.Unsent[at], s.m.Unsent[at+1:]
+	s.m.Base.Generation = generation
 	s.clearOutcome()
 	s.sweep()
 	return nil

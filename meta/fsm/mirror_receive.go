@@ -176,7 +176,7 @@ func (s *mirrorStep) checkpoint(c *mirrorpb.Change_Checkpoint) error {
 }
 
 // commit makes the incoming point the base of all volumes at once (R21commit).
-func (s *mirrorStep) commit(point []byte) error {
+func (s *mirrorStep) commit(point []byte, generation uint64) error {
 	if !s.receives(point) || slices.ContainsFunc(s.m.Incoming.Volumes, func(p *mirrorpb.Incoming_Progress) bool { return !p.Done }) {
 		return changedMeanwhile(s.m)
 	}
@@ -184,6 +184,7 @@ func (s *mirrorStep) commit(point []byte) error {
 	if err != nil {
 		return err
 	}
+	base.Generation = generation
 	s.m.Base, s.m.Incoming = base, nil
 	s.clearOutcome()
 	s.sweep()

@@ -58,7 +58,7 @@ func (v *View) RequestResult(key []byte) (result any, found bool) {
 func (tx *txn) recalledResult(r *fsmpb.RequestResult) any {
 	result := tx.decodeResult(r)
 	if f, _ := result.(*File); f != nil {
-		f.UUID = tx.uuidOf(f.ID, f.Node)
+		f.UUID, f.DataGeneration = tx.uuidOf(f.ID, f.Node), tx.dataGeneration(f.Node)
 	}
 	return result
 }

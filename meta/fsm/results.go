@@ -19,6 +19,8 @@ type File struct {
 	Serving   Serving
 	UUID      []byte  // of a volume
 	Quotas    []Quota // of the file and of the directories above it, the nearest first
+	// DataGeneration rises when the volume may read differently without a write.
+	DataGeneration uint64
 }
 
 // ParentSnapshot is the snapshot that a clone reads from, with the path of its file.
@@ -57,8 +59,9 @@ type Altered struct{ Outcomes []Outcome }
 
 // Granted is the result of Grant.
 type Granted struct {
-	File  *File
-	Ended []Outcome // rebuilds that the grant has ended
+	File     *File
+	Ended    []Outcome // rebuilds that the grant has ended
+	WasClean bool      // the last holder had closed the file cleanly
 }
 
 // Taken is the result of TakeSnapshots: the snapshots, whether taken now or by an earlier call, and

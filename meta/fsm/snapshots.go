@@ -231,6 +231,9 @@ func (tx *txn) take(f *fsmpb.TakeSnapshot, n *fsmpb.Node) *fsmpb.Snapshot {
 	s := proto.CloneOf(f.Snapshot)
 	s.File, s.Size, s.Deleting, s.Parent = f.File, n.Size, false, tx.newestSeenSnapshot(f.File, n)
 	s.Pending, s.Losses = f.Pending, n.Losses
+	if tx.level() >= scrubLevel {
+		s.DataGeneration = tx.dataGeneration(n)
+	}
 	if s.IdleEpoch = 0; f.Idle {
 		s.IdleEpoch = n.Epoch
 	}

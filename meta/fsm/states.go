@@ -91,6 +91,7 @@ func (tx *txn) switchTo(c *fsmpb.SwitchSnapshot) (*File, error) {
 	n.Creation, n.Labels, old.Creation, old.Labels = old.Creation, old.Labels, nil, nil
 	n.Backups, old.Backups = old.Backups, nil
 	n.Mirror, old.Mirror = old.Mirror, nil
+	n.Repairs = old.Repairs
 	tx.putChild(id, n)
 	tx.put(tx.names, nameKeyOf(n.Parent, n.Name), nodeKey(id))
 	tx.moveLun(old.Target, c.File, id)

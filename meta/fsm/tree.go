@@ -152,6 +152,7 @@ func (tx *txn) forgetNode(id uint64, n *fsmpb.Node) {
 	} else {
 		tx.discardChunks(id)
 		tx.delete(tx.reservations, nodeKey(id))
+		tx.forgetDivergences(id)
 		tx.forgetSnapshots(id)
 		tx.putContent(id, n, nil)
 	}

@@ -14,6 +14,7 @@ import (
 	"pstorage/meta/fsm"
 	"pstorage/meta/license"
 	"pstorage/meta/metapb"
+	"pstorage/meta/scrub"
 	"pstorage/meta/snapshots"
 )
 
@@ -106,6 +107,7 @@ var statusCodes = []struct {
 	{fsm.ErrProtected, codes.FailedPrecondition},
 	{fsm.ErrTooMany, codes.FailedPrecondition},
 	{fsm.ErrCloned, codes.FailedPrecondition},
+	{fsm.ErrDiverged, codes.FailedPrecondition},
 	{fsm.ErrOldHolder, codes.FailedPrecondition},
 	{fsm.ErrHasSnapshots, codes.FailedPrecondition},
 	{fsm.ErrFlattening, codes.FailedPrecondition},
@@ -124,6 +126,7 @@ var statusCodes = []struct {
 	{snapshots.ErrFlushing, codes.Aborted},
 	{snapshots.ErrLost, codes.FailedPrecondition},
 	{fsm.ErrRevision, codes.Aborted},
+	{scrub.ErrLater, codes.Unavailable},
 	{ErrNotYet, codes.Unavailable},
 	{ErrNoKey, codes.Unavailable},
 	{context.DeadlineExceeded, codes.DeadlineExceeded},

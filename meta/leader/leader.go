@@ -22,7 +22,7 @@
 //	takeover.go           lets recovery hold files as a client
 //
 //	package recovery      makes replicas whole, and rebuilds
-//	package scrub         has replicas verified
+//	package scrub         has replicas verified and compared
 //	package snapshots     takes snapshots
 //	package merge         has the layers of deleted snapshots merged
 //	package consolidate   has long chains of parents shortened
@@ -128,6 +128,7 @@ type Leader struct {
 	sessions         *sessions.Registry
 	recovery         *recovery.Engine
 	scrub            *scrub.Engine
+	scrubs           *scrub.Runs
 	snapshots        *snapshots.Engine
 	merge            *merge.Engine
 	consolidate      *consolidate.Engine
@@ -184,6 +185,8 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	l.recovery = recovery.New(l, l.sessions, log)
 	l.scrub = scrub.New(l, l.sessions, log, l.recovery.Kick)
 	l.snapshots = snapshots.New(l.alive, l, log)
+	l.scrubs = scrub.NewRuns(l, l.snapshots, l.sessions, log, l.recovery.Kick)
+	l.Watch(scrub.Conditions)
 	l.merge = merge.New(l, l.sessions, log)
 	l.consolidate = consolidate.New(consolidator{l}, log)
 	l.schedule = schedule.New(l, log)
@@ -200,6 +203,7 @@ func New(c Consensus, log *slog.Logger) *Leader {
 	go l.noteChanges(l.alive)
 	go l.recovery.Run(l.alive)
 	go l.onceVerified(l.scrub.Run)
+	go l.onceVerified(l.scrubs.Run)
 	return l
 }
 
@@ -209,6 +213,7 @@ func (l *Leader) Close() {
 	l.sessions.Close()
 	<-l.recovery.Done()
 	<-l.scrub.Done()
+	<-l.scrubs.Done()
 	<-l.merge.Done()
 	<-l.consolidate.Done()
 	<-l.schedule.Done()
@@ -239,6 +244,12 @@ func (l *Leader) Done() <-chan struct{} { return l.alive.Done() }
 
 // VerifyReplica orders a server to verify a replica that failed as the source of a rebuild.
 func (l *Leader) VerifyReplica(server uint32, k fsm.ChunkKey) { l.scrub.Ask(server, []fsm.ChunkKey{k}) }
+
+// Scrubs returns the service for scrubs and diverged blocks.
+func (l *Leader) Scrubs() scrub.Service { return scrub.Service{Runs: l.scrubs, Status: Status} }
+
+// Compared implements recovery.Leader.
+func (l *Leader) Compared(v *fsm.View, k fsm.ChunkKey) bool { return l.scrubs.Guard().Compared(v, k) }
 
 // LeftOut returns the safety rules that a test of the whole system switches off.
 func (l *Leader) LeftOut() rules.Set {

@@ -150,8 +150,13 @@ func (l *Leader) mirrorStatus(v *fsm.View, m *mirrorpb.Mirror) (*mirrorpb.Status
 	files, err := v.MirrorVolumes(m)
 	s := &mirrorpb.Status{Mirror: m, Now: unixNow()}
 	s.State = mirrorState(v, m, s.Now)
+	generation := uint64(0)
 	for _, f := range files {
+		generation += f.DataGeneration
 		s.Volumes = append(s.Volumes, &mirrorpb.Status_Volume{Path: f.Path, File: f.ID, Idle: f.Idle()})
+	}
+	if v.KnowsScrubs() {
+		s.Generation = &generation
 	}
 	if job := l.jobs.Status(mirrorpb.JobKind, hex.EncodeToString(m.Id)); job.Running {
 		s.Host, s.Done, s.Total = job.Host, job.Done, job.Total

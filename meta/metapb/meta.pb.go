@@ -12,6 +12,7 @@ package metapb
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	scrubpb "pstorage/meta/scrubpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -452,9 +453,10 @@ type FileInfo struct {
 	Disk             string                 `protobuf:"bytes,70,opt,name=disk,proto3" json:"disk,omitempty"`                                                  // of a LUN: path of the ploop disk, or PATH@UUID of its snapshot, that it shows in place of its own data
 	Uuid             []byte                 `protobuf:"bytes,300,opt,name=uuid,proto3" json:"uuid,omitempty"`                                                 // of a volume; it stays the same through rename and rollback
 	Labels           map[string]string      `protobuf:"bytes,301,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Serial           []byte                 `protobuf:"bytes,302,opt,name=serial,proto3" json:"serial,omitempty"`       // of a restored volume: the SCSI serial number of the original; empty: it is derived (SerialNumber)
-	Revision         uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"` // a digest of its settings, for a Precondition
-	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"`        // the iSCSI target of which it is a LUN; empty: none
+	Serial           []byte                 `protobuf:"bytes,302,opt,name=serial,proto3" json:"serial,omitempty"`                                        // of a restored volume: the SCSI serial number of the original; empty: it is derived (SerialNumber)
+	Revision         uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"`                                  // a digest of its settings, for a Precondition
+	Target           string                 `protobuf:"bytes,71,opt,name=target,proto3" json:"target,omitempty"`                                         // the iSCSI target of which it is a LUN; empty: none
+	DataGeneration   uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // rises when the volume may read differently without a write (R22base)
 	// Scrubbing, on the servers that are up: the oldest time at which a replica was last verified (0: none ever was), and how many never were.
 	VerifiedUnix  int64       `protobuf:"varint,30,opt,name=verified_unix,json=verifiedUnix,proto3" json:"verified_unix,omitempty"`
 	NeverVerified uint64      `protobuf:"varint,31,opt,name=never_verified,json=neverVerified,proto3" json:"never_verified,omitempty"`
@@ -751,6 +753,13 @@ func (x *FileInfo) GetTarget() string {
 		return x.Target
 	}
 	return ""
+}
+
+func (x *FileInfo) GetDataGeneration() uint64 {
+	if x != nil {
+		return x.DataGeneration
+	}
+	return 0
 }
 
 func (x *FileInfo) GetVerifiedUnix() int64 {
@@ -2404,6 +2413,7 @@ type OpenReply struct {
 	LeaseMs       int64                  `protobuf:"varint,3,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"` // from the moment the holder *sent* this or a later renewal; it stops before that by its margin
 	Servers       []*Server              `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
 	DataEpoch     uint64                 `protobuf:"varint,60,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"` // the one that the request resumes, if no other client can have changed the file since (R18); 0: not known
+	WasClean      bool                   `protobuf:"varint,520,opt,name=was_clean,json=wasClean,proto3" json:"was_clean,omitempty"`   // the last holder has closed the file cleanly, so it has left no write to reconcile
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2471,6 +2481,13 @@ func (x *OpenReply) GetDataEpoch() uint64 {
 		return x.DataEpoch
 	}
 	return 0
+}
+
+func (x *OpenReply) GetWasClean() bool {
+	if x != nil {
+		return x.WasClean
+	}
+	return false
 }
 
 // Protection says how connections to chunk servers are made, and who may make them. Clients and chunk servers hear it from the leader: at first, and after each change.
@@ -4356,27 +4373,28 @@ func (x *FileSpace) GetCapacity() uint64 {
 
 // Snapshots are named by their UUID, or by their file and name ("volume@name"; an empty name cannot be used so).
 type Snapshot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // UUID, 16 bytes
-	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
-	Path          string                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`     // of the file
-	Layer         uint32                 `protobuf:"varint,4,opt,name=layer,proto3" json:"layer,omitempty"`  // the newest layer that it shows
-	Parent        []byte                 `protobuf:"bytes,5,opt,name=parent,proto3" json:"parent,omitempty"` // the snapshot before it; empty: none
-	Name          string                 `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`     // unique in the file, if not empty
-	Description   string                 `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
-	Protected     bool                   `protobuf:"varint,8,opt,name=protected,proto3" json:"protected,omitempty"` // it cannot be deleted as long as this is set
-	CreatedUnix   int64                  `protobuf:"varint,9,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
-	Size          uint64                 `protobuf:"varint,10,opt,name=size,proto3" json:"size,omitempty"`           // bytes, of the file when it was taken
-	Deleting      bool                   `protobuf:"varint,11,opt,name=deleting,proto3" json:"deleting,omitempty"`   // its layer is being merged into the next one
-	Current       bool                   `protobuf:"varint,12,opt,name=current,proto3" json:"current,omitempty"`     // the file's present data began as this snapshot
-	Origin        []byte                 `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`        // the snapshot, of another volume or cluster, whose contents it was imported with; empty: none
-	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"` // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
-	Clones        []string               `protobuf:"bytes,13,rep,name=clones,proto3" json:"clones,omitempty"`        // its clones, without states of the same volume
-	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Revision      uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"`                               // as in FileInfo
-	VolumeDeleted bool                   `protobuf:"varint,401,opt,name=volume_deleted,json=volumeDeleted,proto3" json:"volume_deleted,omitempty"` // it has outlived its volume, and path ends with " (deleted)"
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // UUID, 16 bytes
+	File           uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
+	Path           string                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`     // of the file
+	Layer          uint32                 `protobuf:"varint,4,opt,name=layer,proto3" json:"layer,omitempty"`  // the newest layer that it shows
+	Parent         []byte                 `protobuf:"bytes,5,opt,name=parent,proto3" json:"parent,omitempty"` // the snapshot before it; empty: none
+	Name           string                 `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`     // unique in the file, if not empty
+	Description    string                 `protobuf:"bytes,7,opt,name=description,proto3" json:"description,omitempty"`
+	Protected      bool                   `protobuf:"varint,8,opt,name=protected,proto3" json:"protected,omitempty"` // it cannot be deleted as long as this is set
+	CreatedUnix    int64                  `protobuf:"varint,9,opt,name=created_unix,json=createdUnix,proto3" json:"created_unix,omitempty"`
+	Size           uint64                 `protobuf:"varint,10,opt,name=size,proto3" json:"size,omitempty"`           // bytes, of the file when it was taken
+	Deleting       bool                   `protobuf:"varint,11,opt,name=deleting,proto3" json:"deleting,omitempty"`   // its layer is being merged into the next one
+	Current        bool                   `protobuf:"varint,12,opt,name=current,proto3" json:"current,omitempty"`     // the file's present data began as this snapshot
+	Origin         []byte                 `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`        // the snapshot, of another volume or cluster, whose contents it was imported with; empty: none
+	Scheduled      uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"` // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
+	Clones         []string               `protobuf:"bytes,13,rep,name=clones,proto3" json:"clones,omitempty"`        // its clones, without states of the same volume
+	Labels         map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Revision       uint64                 `protobuf:"fixed64,400,opt,name=revision,proto3" json:"revision,omitempty"`                                  // as in FileInfo
+	DataGeneration uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // of the volume, when it was taken
+	VolumeDeleted  bool                   `protobuf:"varint,401,opt,name=volume_deleted,json=volumeDeleted,proto3" json:"volume_deleted,omitempty"`    // it has outlived its volume, and path ends with " (deleted)"
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
@@ -4524,6 +4542,13 @@ func (x *Snapshot) GetLabels() map[string]string {
 func (x *Snapshot) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *Snapshot) GetDataGeneration() uint64 {
+	if x != nil {
+		return x.DataGeneration
 	}
 	return 0
 }
@@ -11666,6 +11691,8 @@ type Command struct {
 	//	*Command_Promote
 	//	*Command_Verify
 	//	*Command_Mend
+	//	*Command_Examine
+	//	*Command_Rewrite
 	//	*Command_Merge
 	//	*Command_PrepareLost
 	Command       isCommand_Command `protobuf_oneof:"command"`
@@ -11807,6 +11834,24 @@ func (x *Command) GetMend() *Mend {
 	return nil
 }
 
+func (x *Command) GetExamine() *scrubpb.Examine {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Examine); ok {
+			return x.Examine
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRewrite() *scrubpb.Rewrite {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Rewrite); ok {
+			return x.Rewrite
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetMerge() *Merge {
 	if x != nil {
 		if x, ok := x.Command.(*Command_Merge); ok {
@@ -11869,6 +11914,14 @@ type Command_Mend struct {
 	Mend *Mend `protobuf:"bytes,26,opt,name=mend,proto3,oneof"`
 }
 
+type Command_Examine struct {
+	Examine *scrubpb.Examine `protobuf:"bytes,27,opt,name=examine,proto3,oneof"`
+}
+
+type Command_Rewrite struct {
+	Rewrite *scrubpb.Rewrite `protobuf:"bytes,28,opt,name=rewrite,proto3,oneof"`
+}
+
 type Command_Merge struct {
 	Merge *Merge `protobuf:"bytes,40,opt,name=merge,proto3,oneof"`
 }
@@ -11896,6 +11949,10 @@ func (*Command_Promote) isCommand_Command() {}
 func (*Command_Verify) isCommand_Command() {}
 
 func (*Command_Mend) isCommand_Command() {}
+
+func (*Command_Examine) isCommand_Command() {}
+
+func (*Command_Rewrite) isCommand_Command() {}
 
 func (*Command_Merge) isCommand_Command() {}
 
@@ -12652,6 +12709,7 @@ type Result struct {
 	Left          uint64                 `protobuf:"varint,5,opt,name=left,proto3" json:"left,omitempty"`
 	SourceCorrupt bool                   `protobuf:"varint,6,opt,name=source_corrupt,json=sourceCorrupt,proto3" json:"source_corrupt,omitempty"`
 	SourceFailed  bool                   `protobuf:"varint,7,opt,name=source_failed,json=sourceFailed,proto3" json:"source_failed,omitempty"`
+	Examined      *scrubpb.Examined      `protobuf:"bytes,27,opt,name=examined,proto3" json:"examined,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12735,6 +12793,13 @@ func (x *Result) GetSourceFailed() bool {
 	return false
 }
 
+func (x *Result) GetExamined() *scrubpb.Examined {
+	if x != nil {
+		return x.Examined
+	}
+	return nil
+}
+
 type Progress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -12807,7 +12872,7 @@ var File_meta_metapb_meta_proto protoreflect.FileDescriptor
 
 const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\n" +
-	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\"#\n" +
+	"\x16meta/metapb/meta.proto\x12\x10pstorage.meta.v1\x1a\x18meta/metapb/events.proto\x1a\x1dmeta/metapb/attachments.proto\x1a\x17meta/metapb/disks.proto\x1a\x19meta/metapb/license.proto\x1a\x18meta/scrubpb/scrub.proto\"#\n" +
 	"\tNotLeader\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\"\xfe\x02\n" +
 	"\n" +
@@ -12825,7 +12890,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"burst_iops\x18\t \x01(\x04R\tburstIops\x12'\n" +
 	"\x0fburst_bandwidth\x18\n" +
 	" \x01(\x04R\x0eburstBandwidth\x12#\n" +
-	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\xe1\v\n" +
+	"\rburst_seconds\x18\v \x01(\rR\fburstSeconds\"\x8b\f\n" +
 	"\bFileInfo\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1c\n" +
@@ -12871,7 +12936,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06labels\x18\xad\x02 \x03(\v2&.pstorage.meta.v1.FileInfo.LabelsEntryR\x06labels\x12\x17\n" +
 	"\x06serial\x18\xae\x02 \x01(\fR\x06serial\x12\x1b\n" +
 	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12\x16\n" +
-	"\x06target\x18G \x01(\tR\x06target\x12#\n" +
+	"\x06target\x18G \x01(\tR\x06target\x12(\n" +
+	"\x0fdata_generation\x18\x88\x04 \x01(\x04R\x0edataGeneration\x12#\n" +
 	"\rverified_unix\x18\x1e \x01(\x03R\fverifiedUnix\x12%\n" +
 	"\x0enever_verified\x18\x1f \x01(\x04R\rneverVerified\x124\n" +
 	"\asharing\x18\xc0\x02 \x01(\v2\x19.pstorage.meta.v1.SharingR\asharing\x12>\n" +
@@ -13019,14 +13085,15 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12 \n" +
 	"\vattachments\x18\x03 \x01(\x04R\vattachments\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xbf\x01\n" +
+	"\x06losses\x18\x05 \x01(\x04R\x06losses\"\xdd\x01\n" +
 	"\tOpenReply\x12.\n" +
 	"\x04file\x18\x01 \x01(\v2\x1a.pstorage.meta.v1.FileInfoR\x04file\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x03R\aleaseMs\x122\n" +
 	"\aservers\x18\x04 \x03(\v2\x18.pstorage.meta.v1.ServerR\aservers\x12\x1d\n" +
 	"\n" +
-	"data_epoch\x18< \x01(\x04R\tdataEpoch\"\x96\x01\n" +
+	"data_epoch\x18< \x01(\x04R\tdataEpoch\x12\x1c\n" +
+	"\twas_clean\x18\x88\x04 \x01(\bR\bwasClean\"\x96\x01\n" +
 	"\n" +
 	"Protection\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x10\n" +
@@ -13208,7 +13275,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x12\n" +
 	"\x04used\x18\x02 \x01(\x04R\x04used\x12\x1c\n" +
 	"\tavailable\x18\x03 \x01(\x04R\tavailable\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\xc0\x04\n" +
+	"\bcapacity\x18\x04 \x01(\x04R\bcapacity\"\xea\x04\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
@@ -13227,7 +13294,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x16\n" +
 	"\x06clones\x18\r \x03(\tR\x06clones\x12?\n" +
 	"\x06labels\x18\xac\x02 \x03(\v2&.pstorage.meta.v1.Snapshot.LabelsEntryR\x06labels\x12\x1b\n" +
-	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12&\n" +
+	"\brevision\x18\x90\x03 \x01(\x06R\brevision\x12(\n" +
+	"\x0fdata_generation\x18\x88\x04 \x01(\x04R\x0edataGeneration\x12&\n" +
 	"\x0evolume_deleted\x18\x91\x03 \x01(\bR\rvolumeDeleted\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -13859,7 +13927,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x04file\x18\x01 \x01(\x04R\x04file\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x18\n" +
-	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xca\x05\n" +
+	"\acorrupt\x18\x19 \x01(\bR\acorrupt\"\xba\x06\n" +
 	"\aCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aprepare\x18\x02 \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\aprepare\x12E\n" +
@@ -13871,7 +13939,9 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x06cancel\x18\b \x01(\v2\x1c.pstorage.meta.v1.CancelPullH\x00R\x06cancel\x125\n" +
 	"\apromote\x18\t \x01(\v2\x19.pstorage.meta.v1.PromoteH\x00R\apromote\x122\n" +
 	"\x06verify\x18\x19 \x01(\v2\x18.pstorage.meta.v1.VerifyH\x00R\x06verify\x12,\n" +
-	"\x04mend\x18\x1a \x01(\v2\x16.pstorage.meta.v1.MendH\x00R\x04mend\x12/\n" +
+	"\x04mend\x18\x1a \x01(\v2\x16.pstorage.meta.v1.MendH\x00R\x04mend\x126\n" +
+	"\aexamine\x18\x1b \x01(\v2\x1a.pstorage.scrub.v1.ExamineH\x00R\aexamine\x126\n" +
+	"\arewrite\x18\x1c \x01(\v2\x1a.pstorage.scrub.v1.RewriteH\x00R\arewrite\x12/\n" +
 	"\x05merge\x18( \x01(\v2\x17.pstorage.meta.v1.MergeH\x00R\x05merge\x12>\n" +
 	"\fprepare_lost\x18) \x01(\v2\x19.pstorage.meta.v1.PrepareH\x00R\vprepareLostB\t\n" +
 	"\acommand\"A\n" +
@@ -13924,7 +13994,7 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"\x05layer\x18\x02 \x01(\rR\x05layer\x12\x12\n" +
 	"\x04into\x18\x03 \x01(\rR\x04into\x12(\n" +
 	"\x10bytes_per_second\x18\x04 \x01(\x04R\x0ebytesPerSecond\x12\x18\n" +
-	"\adiscard\x18\x05 \x01(\bR\adiscard\"\xc7\x01\n" +
+	"\adiscard\x18\x05 \x01(\bR\adiscard\"\x80\x02\n" +
 	"\x06Result\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06errors\x18\x02 \x03(\tR\x06errors\x12\x14\n" +
@@ -13933,7 +14003,8 @@ const file_meta_metapb_meta_proto_rawDesc = "" +
 	"movedBytes\x12\x12\n" +
 	"\x04left\x18\x05 \x01(\x04R\x04left\x12%\n" +
 	"\x0esource_corrupt\x18\x06 \x01(\bR\rsourceCorrupt\x12#\n" +
-	"\rsource_failed\x18\a \x01(\bR\fsourceFailed\"t\n" +
+	"\rsource_failed\x18\a \x01(\bR\fsourceFailed\x127\n" +
+	"\bexamined\x18\x1b \x01(\v2\x1b.pstorage.scrub.v1.ExaminedR\bexamined\"t\n" +
 	"\bProgress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1f\n" +
 	"\vdone_blocks\x18\x02 \x01(\x04R\n" +
@@ -14200,6 +14271,9 @@ var file_meta_metapb_meta_proto_goTypes = []any{
 	(*Disk)(nil),                     // 181: pstorage.meta.v1.Disk
 	(*Event)(nil),                    // 182: pstorage.meta.v1.Event
 	(*License)(nil),                  // 183: pstorage.meta.v1.License
+	(*scrubpb.Examine)(nil),          // 184: pstorage.scrub.v1.Examine
+	(*scrubpb.Rewrite)(nil),          // 185: pstorage.scrub.v1.Rewrite
+	(*scrubpb.Examined)(nil),         // 186: pstorage.scrub.v1.Examined
 }
 var file_meta_metapb_meta_proto_depIdxs = []int32{
 	5,   // 0: pstorage.meta.v1.FileInfo.own:type_name -> pstorage.meta.v1.Attributes
@@ -14349,131 +14423,134 @@ var file_meta_metapb_meta_proto_depIdxs = []int32{
 	163, // 144: pstorage.meta.v1.Command.promote:type_name -> pstorage.meta.v1.Promote
 	165, // 145: pstorage.meta.v1.Command.verify:type_name -> pstorage.meta.v1.Verify
 	166, // 146: pstorage.meta.v1.Command.mend:type_name -> pstorage.meta.v1.Mend
-	167, // 147: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
-	156, // 148: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
-	157, // 149: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
-	154, // 150: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 151: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 152: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 153: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 154: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 155: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 156: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 157: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
-	154, // 158: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
-	15,  // 159: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
-	19,  // 160: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
-	21,  // 161: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
-	23,  // 162: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
-	24,  // 163: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
-	16,  // 164: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
-	25,  // 165: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
-	27,  // 166: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
-	36,  // 167: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
-	38,  // 168: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
-	40,  // 169: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
-	42,  // 170: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
-	43,  // 171: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
-	46,  // 172: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
-	48,  // 173: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
-	50,  // 174: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
-	52,  // 175: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
-	56,  // 176: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
-	59,  // 177: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
-	62,  // 178: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
-	64,  // 179: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
-	66,  // 180: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
-	68,  // 181: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
-	68,  // 182: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
-	69,  // 183: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
-	70,  // 184: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
-	71,  // 185: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
-	73,  // 186: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
-	14,  // 187: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
-	11,  // 188: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
-	13,  // 189: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
-	78,  // 190: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
-	80,  // 191: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
-	82,  // 192: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
-	87,  // 193: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
-	125, // 194: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
-	126, // 195: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
-	128, // 196: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
-	130, // 197: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
-	132, // 198: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
-	99,  // 199: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
-	101, // 200: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
-	103, // 201: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
-	122, // 202: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
-	106, // 203: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
-	109, // 204: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
-	111, // 205: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
-	113, // 206: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
-	116, // 207: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
-	120, // 208: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
-	118, // 209: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
-	134, // 210: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
-	140, // 211: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
-	137, // 212: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
-	6,   // 213: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
-	20,  // 214: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
-	22,  // 215: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
-	6,   // 216: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 217: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
-	17,  // 218: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
-	6,   // 219: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
-	30,  // 220: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
-	37,  // 221: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
-	39,  // 222: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
-	41,  // 223: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
-	6,   // 224: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
-	44,  // 225: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
-	47,  // 226: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
-	49,  // 227: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
-	51,  // 228: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
-	53,  // 229: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
-	58,  // 230: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
-	60,  // 231: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
-	63,  // 232: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
-	65,  // 233: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
-	67,  // 234: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
-	6,   // 235: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 236: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 237: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 238: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
-	72,  // 239: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
-	74,  // 240: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
-	6,   // 241: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 242: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
-	6,   // 243: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
-	79,  // 244: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
-	81,  // 245: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
-	83,  // 246: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
-	88,  // 247: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
-	124, // 248: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
-	127, // 249: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
-	129, // 250: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
-	131, // 251: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
-	133, // 252: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
-	100, // 253: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
-	102, // 254: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
-	105, // 255: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
-	123, // 256: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
-	107, // 257: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
-	110, // 258: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
-	112, // 259: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
-	114, // 260: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
-	117, // 261: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
-	121, // 262: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
-	119, // 263: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
-	135, // 264: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
-	150, // 265: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
-	138, // 266: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
-	213, // [213:267] is the sub-list for method output_type
-	159, // [159:213] is the sub-list for method input_type
-	159, // [159:159] is the sub-list for extension type_name
-	159, // [159:159] is the sub-list for extension extendee
-	0,   // [0:159] is the sub-list for field type_name
+	184, // 147: pstorage.meta.v1.Command.examine:type_name -> pstorage.scrub.v1.Examine
+	185, // 148: pstorage.meta.v1.Command.rewrite:type_name -> pstorage.scrub.v1.Rewrite
+	167, // 149: pstorage.meta.v1.Command.merge:type_name -> pstorage.meta.v1.Merge
+	156, // 150: pstorage.meta.v1.Command.prepare_lost:type_name -> pstorage.meta.v1.Prepare
+	157, // 151: pstorage.meta.v1.Prepare.chunks:type_name -> pstorage.meta.v1.PrepareChunk
+	154, // 152: pstorage.meta.v1.BumpVersions.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 153: pstorage.meta.v1.Demote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 154: pstorage.meta.v1.Remove.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 155: pstorage.meta.v1.Pull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 156: pstorage.meta.v1.CancelPull.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 157: pstorage.meta.v1.Promote.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 158: pstorage.meta.v1.ClearUnverified.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 159: pstorage.meta.v1.Verify.chunks:type_name -> pstorage.meta.v1.ChunkAt
+	154, // 160: pstorage.meta.v1.Mend.chunk:type_name -> pstorage.meta.v1.ChunkAt
+	186, // 161: pstorage.meta.v1.Result.examined:type_name -> pstorage.scrub.v1.Examined
+	15,  // 162: pstorage.meta.v1.Meta.Create:input_type -> pstorage.meta.v1.CreateRequest
+	19,  // 163: pstorage.meta.v1.Meta.Remove:input_type -> pstorage.meta.v1.RemoveRequest
+	21,  // 164: pstorage.meta.v1.Meta.List:input_type -> pstorage.meta.v1.ListRequest
+	23,  // 165: pstorage.meta.v1.Meta.Lookup:input_type -> pstorage.meta.v1.LookupRequest
+	24,  // 166: pstorage.meta.v1.Meta.SetAttributes:input_type -> pstorage.meta.v1.SetAttributesRequest
+	16,  // 167: pstorage.meta.v1.Meta.SetLabels:input_type -> pstorage.meta.v1.SetLabelsRequest
+	25,  // 168: pstorage.meta.v1.Meta.Resize:input_type -> pstorage.meta.v1.ResizeRequest
+	27,  // 169: pstorage.meta.v1.Meta.Open:input_type -> pstorage.meta.v1.OpenRequest
+	36,  // 170: pstorage.meta.v1.Meta.Renew:input_type -> pstorage.meta.v1.RenewRequest
+	38,  // 171: pstorage.meta.v1.Meta.Settled:input_type -> pstorage.meta.v1.SettledRequest
+	40,  // 172: pstorage.meta.v1.Meta.CloseFile:input_type -> pstorage.meta.v1.CloseFileRequest
+	42,  // 173: pstorage.meta.v1.Meta.SetLength:input_type -> pstorage.meta.v1.SetLengthRequest
+	43,  // 174: pstorage.meta.v1.Meta.ReadContent:input_type -> pstorage.meta.v1.ReadContentRequest
+	46,  // 175: pstorage.meta.v1.Meta.GetChunks:input_type -> pstorage.meta.v1.GetChunksRequest
+	48,  // 176: pstorage.meta.v1.Meta.Allocate:input_type -> pstorage.meta.v1.AllocateRequest
+	50,  // 177: pstorage.meta.v1.Meta.Drop:input_type -> pstorage.meta.v1.DropRequest
+	52,  // 178: pstorage.meta.v1.Meta.Space:input_type -> pstorage.meta.v1.SpaceRequest
+	56,  // 179: pstorage.meta.v1.Meta.Snapshot:input_type -> pstorage.meta.v1.SnapshotRequest
+	59,  // 180: pstorage.meta.v1.Meta.ListSnapshots:input_type -> pstorage.meta.v1.ListSnapshotsRequest
+	62,  // 181: pstorage.meta.v1.Meta.DeleteSnapshot:input_type -> pstorage.meta.v1.DeleteSnapshotRequest
+	64,  // 182: pstorage.meta.v1.Meta.ProtectSnapshot:input_type -> pstorage.meta.v1.ProtectSnapshotRequest
+	66,  // 183: pstorage.meta.v1.Meta.OpenSnapshot:input_type -> pstorage.meta.v1.OpenSnapshotRequest
+	68,  // 184: pstorage.meta.v1.Meta.Clone:input_type -> pstorage.meta.v1.CloneRequest
+	68,  // 185: pstorage.meta.v1.Meta.CloneVolume:input_type -> pstorage.meta.v1.CloneRequest
+	69,  // 186: pstorage.meta.v1.Meta.SwitchSnapshot:input_type -> pstorage.meta.v1.SwitchSnapshotRequest
+	70,  // 187: pstorage.meta.v1.Meta.Flatten:input_type -> pstorage.meta.v1.FlattenRequest
+	71,  // 188: pstorage.meta.v1.Meta.Flattened:input_type -> pstorage.meta.v1.FlattenedRequest
+	73,  // 189: pstorage.meta.v1.Meta.ListPending:input_type -> pstorage.meta.v1.ListPendingRequest
+	14,  // 190: pstorage.meta.v1.Meta.SetIncoming:input_type -> pstorage.meta.v1.SetIncomingRequest
+	11,  // 191: pstorage.meta.v1.Meta.SetSchedule:input_type -> pstorage.meta.v1.SetScheduleRequest
+	13,  // 192: pstorage.meta.v1.Meta.SetQuota:input_type -> pstorage.meta.v1.SetQuotaRequest
+	78,  // 193: pstorage.meta.v1.Meta.Orders:input_type -> pstorage.meta.v1.OrdersRequest
+	80,  // 194: pstorage.meta.v1.Meta.Hold:input_type -> pstorage.meta.v1.HoldRequest
+	82,  // 195: pstorage.meta.v1.Meta.SnapshotFlushed:input_type -> pstorage.meta.v1.SnapshotFlushedRequest
+	87,  // 196: pstorage.meta.v1.Meta.Status:input_type -> pstorage.meta.v1.StatusRequest
+	125, // 197: pstorage.meta.v1.Meta.SetExport:input_type -> pstorage.meta.v1.SetExportRequest
+	126, // 198: pstorage.meta.v1.Meta.DeleteExport:input_type -> pstorage.meta.v1.DeleteExportRequest
+	128, // 199: pstorage.meta.v1.Meta.ListExports:input_type -> pstorage.meta.v1.ListExportsRequest
+	130, // 200: pstorage.meta.v1.Meta.SetConfig:input_type -> pstorage.meta.v1.SetConfigRequest
+	132, // 201: pstorage.meta.v1.Meta.CreateServer:input_type -> pstorage.meta.v1.CreateServerRequest
+	99,  // 202: pstorage.meta.v1.Meta.Members:input_type -> pstorage.meta.v1.MembersRequest
+	101, // 203: pstorage.meta.v1.Meta.JoinMds:input_type -> pstorage.meta.v1.JoinMdsRequest
+	103, // 204: pstorage.meta.v1.Meta.PresentMds:input_type -> pstorage.meta.v1.PresentMdsRequest
+	122, // 205: pstorage.meta.v1.Meta.RemoveMds:input_type -> pstorage.meta.v1.RemoveMdsRequest
+	106, // 206: pstorage.meta.v1.Meta.ListNodes:input_type -> pstorage.meta.v1.ListNodesRequest
+	109, // 207: pstorage.meta.v1.Meta.RevokeNode:input_type -> pstorage.meta.v1.RevokeNodeRequest
+	111, // 208: pstorage.meta.v1.Meta.CreateToken:input_type -> pstorage.meta.v1.CreateTokenRequest
+	113, // 209: pstorage.meta.v1.Meta.ListTokens:input_type -> pstorage.meta.v1.ListTokensRequest
+	116, // 210: pstorage.meta.v1.Meta.RevokeToken:input_type -> pstorage.meta.v1.RevokeTokenRequest
+	120, // 211: pstorage.meta.v1.Meta.RotateAuthority:input_type -> pstorage.meta.v1.RotateAuthorityRequest
+	118, // 212: pstorage.meta.v1.Meta.SetProtection:input_type -> pstorage.meta.v1.SetProtectionRequest
+	134, // 213: pstorage.meta.v1.Meta.RemoveServers:input_type -> pstorage.meta.v1.RemoveServersRequest
+	140, // 214: pstorage.meta.v1.ChunkServers.Attach:input_type -> pstorage.meta.v1.FromServer
+	137, // 215: pstorage.meta.v1.ChunkServers.Starting:input_type -> pstorage.meta.v1.StartingRequest
+	6,   // 216: pstorage.meta.v1.Meta.Create:output_type -> pstorage.meta.v1.FileInfo
+	20,  // 217: pstorage.meta.v1.Meta.Remove:output_type -> pstorage.meta.v1.RemoveReply
+	22,  // 218: pstorage.meta.v1.Meta.List:output_type -> pstorage.meta.v1.ListReply
+	6,   // 219: pstorage.meta.v1.Meta.Lookup:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 220: pstorage.meta.v1.Meta.SetAttributes:output_type -> pstorage.meta.v1.FileInfo
+	17,  // 221: pstorage.meta.v1.Meta.SetLabels:output_type -> pstorage.meta.v1.SetLabelsReply
+	6,   // 222: pstorage.meta.v1.Meta.Resize:output_type -> pstorage.meta.v1.FileInfo
+	30,  // 223: pstorage.meta.v1.Meta.Open:output_type -> pstorage.meta.v1.OpenReply
+	37,  // 224: pstorage.meta.v1.Meta.Renew:output_type -> pstorage.meta.v1.RenewReply
+	39,  // 225: pstorage.meta.v1.Meta.Settled:output_type -> pstorage.meta.v1.SettledReply
+	41,  // 226: pstorage.meta.v1.Meta.CloseFile:output_type -> pstorage.meta.v1.CloseFileReply
+	6,   // 227: pstorage.meta.v1.Meta.SetLength:output_type -> pstorage.meta.v1.FileInfo
+	44,  // 228: pstorage.meta.v1.Meta.ReadContent:output_type -> pstorage.meta.v1.ReadContentReply
+	47,  // 229: pstorage.meta.v1.Meta.GetChunks:output_type -> pstorage.meta.v1.GetChunksReply
+	49,  // 230: pstorage.meta.v1.Meta.Allocate:output_type -> pstorage.meta.v1.AllocateReply
+	51,  // 231: pstorage.meta.v1.Meta.Drop:output_type -> pstorage.meta.v1.DropReply
+	53,  // 232: pstorage.meta.v1.Meta.Space:output_type -> pstorage.meta.v1.SpaceReply
+	58,  // 233: pstorage.meta.v1.Meta.Snapshot:output_type -> pstorage.meta.v1.SnapshotReply
+	60,  // 234: pstorage.meta.v1.Meta.ListSnapshots:output_type -> pstorage.meta.v1.ListSnapshotsReply
+	63,  // 235: pstorage.meta.v1.Meta.DeleteSnapshot:output_type -> pstorage.meta.v1.DeleteSnapshotReply
+	65,  // 236: pstorage.meta.v1.Meta.ProtectSnapshot:output_type -> pstorage.meta.v1.ProtectSnapshotReply
+	67,  // 237: pstorage.meta.v1.Meta.OpenSnapshot:output_type -> pstorage.meta.v1.OpenSnapshotReply
+	6,   // 238: pstorage.meta.v1.Meta.Clone:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 239: pstorage.meta.v1.Meta.CloneVolume:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 240: pstorage.meta.v1.Meta.SwitchSnapshot:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 241: pstorage.meta.v1.Meta.Flatten:output_type -> pstorage.meta.v1.FileInfo
+	72,  // 242: pstorage.meta.v1.Meta.Flattened:output_type -> pstorage.meta.v1.FlattenedReply
+	74,  // 243: pstorage.meta.v1.Meta.ListPending:output_type -> pstorage.meta.v1.ListPendingReply
+	6,   // 244: pstorage.meta.v1.Meta.SetIncoming:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 245: pstorage.meta.v1.Meta.SetSchedule:output_type -> pstorage.meta.v1.FileInfo
+	6,   // 246: pstorage.meta.v1.Meta.SetQuota:output_type -> pstorage.meta.v1.FileInfo
+	79,  // 247: pstorage.meta.v1.Meta.Orders:output_type -> pstorage.meta.v1.Order
+	81,  // 248: pstorage.meta.v1.Meta.Hold:output_type -> pstorage.meta.v1.HoldReply
+	83,  // 249: pstorage.meta.v1.Meta.SnapshotFlushed:output_type -> pstorage.meta.v1.SnapshotFlushedReply
+	88,  // 250: pstorage.meta.v1.Meta.Status:output_type -> pstorage.meta.v1.StatusReply
+	124, // 251: pstorage.meta.v1.Meta.SetExport:output_type -> pstorage.meta.v1.Export
+	127, // 252: pstorage.meta.v1.Meta.DeleteExport:output_type -> pstorage.meta.v1.DeleteExportReply
+	129, // 253: pstorage.meta.v1.Meta.ListExports:output_type -> pstorage.meta.v1.ListExportsReply
+	131, // 254: pstorage.meta.v1.Meta.SetConfig:output_type -> pstorage.meta.v1.SetConfigReply
+	133, // 255: pstorage.meta.v1.Meta.CreateServer:output_type -> pstorage.meta.v1.CreateServerReply
+	100, // 256: pstorage.meta.v1.Meta.Members:output_type -> pstorage.meta.v1.MembersReply
+	102, // 257: pstorage.meta.v1.Meta.JoinMds:output_type -> pstorage.meta.v1.JoinMdsReply
+	105, // 258: pstorage.meta.v1.Meta.PresentMds:output_type -> pstorage.meta.v1.PresentMdsReply
+	123, // 259: pstorage.meta.v1.Meta.RemoveMds:output_type -> pstorage.meta.v1.RemoveMdsReply
+	107, // 260: pstorage.meta.v1.Meta.ListNodes:output_type -> pstorage.meta.v1.ListNodesReply
+	110, // 261: pstorage.meta.v1.Meta.RevokeNode:output_type -> pstorage.meta.v1.RevokeNodeReply
+	112, // 262: pstorage.meta.v1.Meta.CreateToken:output_type -> pstorage.meta.v1.CreateTokenReply
+	114, // 263: pstorage.meta.v1.Meta.ListTokens:output_type -> pstorage.meta.v1.ListTokensReply
+	117, // 264: pstorage.meta.v1.Meta.RevokeToken:output_type -> pstorage.meta.v1.RevokeTokenReply
+	121, // 265: pstorage.meta.v1.Meta.RotateAuthority:output_type -> pstorage.meta.v1.RotateAuthorityReply
+	119, // 266: pstorage.meta.v1.Meta.SetProtection:output_type -> pstorage.meta.v1.SetProtectionReply
+	135, // 267: pstorage.meta.v1.Meta.RemoveServers:output_type -> pstorage.meta.v1.RemoveServersReply
+	150, // 268: pstorage.meta.v1.ChunkServers.Attach:output_type -> pstorage.meta.v1.ToServer
+	138, // 269: pstorage.meta.v1.ChunkServers.Starting:output_type -> pstorage.meta.v1.StartingReply
+	216, // [216:270] is the sub-list for method output_type
+	162, // [162:216] is the sub-list for method input_type
+	162, // [162:162] is the sub-list for extension type_name
+	162, // [162:162] is the sub-list for extension extendee
+	0,   // [0:162] is the sub-list for field type_name
 }
 
 func init() { file_meta_metapb_meta_proto_init() }
@@ -14519,6 +14596,8 @@ func file_meta_metapb_meta_proto_init() {
 		(*Command_Promote)(nil),
 		(*Command_Verify)(nil),
 		(*Command_Mend)(nil),
+		(*Command_Examine)(nil),
+		(*Command_Rewrite)(nil),
 		(*Command_Merge)(nil),
 		(*Command_PrepareLost)(nil),
 	}

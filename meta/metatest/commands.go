@@ -10,6 +10,7 @@ import (
 
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
+	"pstorage/meta/scrubpb"
 	"pstorage/meta/sessions"
 )
 
@@ -18,7 +19,7 @@ type streamServer = grpc.BidiStreamingServer[metapb.FromServer, metapb.ToServer]
 // command executes one command and answers. Pulls, clearings, verifications and merges run in
 // goroutines of their own.
 func (s *process) command(p *pipe, c *metapb.Command, work *sync.WaitGroup) {
-	if c.GetPull() != nil || c.GetClearUnverified() != nil || c.GetVerify() != nil || c.GetMend() != nil || c.GetMerge() != nil {
+	if c.GetPull() != nil || c.GetClearUnverified() != nil || c.GetVerify() != nil || c.GetMend() != nil || c.GetMerge() != nil || c.GetExamine() != nil {
 		work.Go(func() { s.answer(p, c) })
 		return
 	}
@@ -58,6 +59,9 @@ func (s *process) answer(p *pipe, c *metapb.Command) {
 		}
 	} else {
 		r.Errors = s.do(c)
+		if m := c.GetExamine(); m != nil { // all replicas are equal
+			r.Examined = &scrubpb.Examined{Digests: make([][]byte, len(m.Ranges))}
+		}
 	}
 	s.mu.Lock()
 	s.commands = append(s.commands, c)

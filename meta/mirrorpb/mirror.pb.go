@@ -605,6 +605,7 @@ type Point struct {
 	Taken         int64                  `protobuf:"varint,3,opt,name=taken,proto3" json:"taken,omitempty"`                                                    // by this cluster's clock
 	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`                                              // of the mirror when the point was added
 	Difference    Point_Difference       `protobuf:"varint,5,opt,name=difference,proto3,enum=pstorage.mirror.v1.Point_Difference" json:"difference,omitempty"` // from the preceding point
+	Generation    uint64                 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`                                          // the sum of both sites' generations (Status) when its transfer began
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -672,6 +673,13 @@ func (x *Point) GetDifference() Point_Difference {
 		return x.Difference
 	}
 	return Point_UNKNOWN
+}
+
+func (x *Point) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 type Settings struct {
@@ -1232,11 +1240,12 @@ func (x *Offer) GetSizes() []uint64 {
 
 // Change is one step of a mirror.
 type Change struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Now      int64                  `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"` // set by the leader
-	Mirror   []byte                 `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	Revision uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // not 0: the step is refused at any other revision
-	Pairing  []byte                 `protobuf:"bytes,4,opt,name=pairing,proto3" json:"pairing,omitempty"`    // set if the step is taken for the peer
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Now        int64                  `protobuf:"varint,1,opt,name=now,proto3" json:"now,omitempty"` // set by the leader
+	Mirror     []byte                 `protobuf:"bytes,2,opt,name=mirror,proto3" json:"mirror,omitempty"`
+	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`     // not 0: the step is refused at any other revision
+	Pairing    []byte                 `protobuf:"bytes,4,opt,name=pairing,proto3" json:"pairing,omitempty"`        // set if the step is taken for the peer
+	Generation uint64                 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"` // of the point, for stamp, confirm and commit; needs metadata level 13
 	// Types that are valid to be assigned to Step:
 	//
 	//	*Change_Create_
@@ -1257,6 +1266,7 @@ type Change struct {
 	//	*Change_Report_
 	//	*Change_Clone_
 	//	*Change_Remove
+	//	*Change_Stamp
 	Step          isChange_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1318,6 +1328,13 @@ func (x *Change) GetPairing() []byte {
 		return x.Pairing
 	}
 	return nil
+}
+
+func (x *Change) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 func (x *Change) GetStep() isChange_Step {
@@ -1489,6 +1506,15 @@ func (x *Change) GetRemove() *Change_Empty {
 	return nil
 }
 
+func (x *Change) GetStamp() []byte {
+	if x != nil {
+		if x, ok := x.Step.(*Change_Stamp); ok {
+			return x.Stamp
+		}
+	}
+	return nil
+}
+
 type isChange_Step interface {
 	isChange_Step()
 }
@@ -1565,6 +1591,10 @@ type Change_Remove struct {
 	Remove *Change_Empty `protobuf:"bytes,27,opt,name=remove,proto3,oneof"`
 }
 
+type Change_Stamp struct {
+	Stamp []byte `protobuf:"bytes,28,opt,name=stamp,proto3,oneof"` // sets the generation of this unsent point
+}
+
 func (*Change_Create_) isChange_Step() {}
 
 func (*Change_Set) isChange_Step() {}
@@ -1601,6 +1631,8 @@ func (*Change_Clone_) isChange_Step() {}
 
 func (*Change_Remove) isChange_Step() {}
 
+func (*Change_Stamp) isChange_Step() {}
+
 // Status is a mirror with what the leader knows about it.
 type Status struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1611,6 +1643,7 @@ type Status struct {
 	Host          string                 `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"` // that runs the job
 	Done          int64                  `protobuf:"varint,6,opt,name=done,proto3" json:"done,omitempty"`
 	Total         int64                  `protobuf:"varint,7,opt,name=total,proto3" json:"total,omitempty"`
+	Generation    *uint64                `protobuf:"varint,8,opt,name=generation,proto3,oneof" json:"generation,omitempty"` // the sum of the volumes' data generations; absent below metadata level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1690,6 +1723,13 @@ func (x *Status) GetDone() int64 {
 func (x *Status) GetTotal() int64 {
 	if x != nil {
 		return x.Total
+	}
+	return 0
+}
+
+func (x *Status) GetGeneration() uint64 {
+	if x != nil && x.Generation != nil {
+		return *x.Generation
 	}
 	return 0
 }
@@ -2512,7 +2552,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x06Remove\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02idB\x06\n" +
-	"\x04step\"\xdc\x01\n" +
+	"\x04step\"\xfc\x01\n" +
 	"\x05Point\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05sizes\x18\x02 \x03(\x04R\x05sizes\x12\x14\n" +
@@ -2520,7 +2560,10 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\brevision\x18\x04 \x01(\x04R\brevision\x12D\n" +
 	"\n" +
 	"difference\x18\x05 \x01(\x0e2$.pstorage.mirror.v1.Point.DifferenceR\n" +
-	"difference\"5\n" +
+	"difference\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x06 \x01(\x04R\n" +
+	"generation\"5\n" +
 	"\n" +
 	"Difference\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\r\n" +
@@ -2578,12 +2621,15 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05point\x18\x06 \x01(\fR\x05point\x12\x10\n" +
 	"\x03age\x18\a \x01(\x03R\x03age\x12\x14\n" +
 	"\x05paths\x18\b \x03(\tR\x05paths\x12\x14\n" +
-	"\x05sizes\x18\t \x03(\x04R\x05sizes\"\xbc\r\n" +
+	"\x05sizes\x18\t \x03(\x04R\x05sizes\"\xf4\r\n" +
 	"\x06Change\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x03R\x03now\x12\x16\n" +
 	"\x06mirror\x18\x02 \x01(\fR\x06mirror\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x18\n" +
-	"\apairing\x18\x04 \x01(\fR\apairing\x12;\n" +
+	"\apairing\x18\x04 \x01(\fR\apairing\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\x12;\n" +
 	"\x06create\x18\n" +
 	" \x01(\v2!.pstorage.mirror.v1.Change.CreateH\x00R\x06create\x120\n" +
 	"\x03set\x18\v \x01(\v2\x1c.pstorage.mirror.v1.SettingsH\x00R\x03set\x12<\n" +
@@ -2605,7 +2651,8 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\adiscard\x18\x18 \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\adiscard\x12;\n" +
 	"\x06report\x18\x19 \x01(\v2!.pstorage.mirror.v1.Change.ReportH\x00R\x06report\x128\n" +
 	"\x05clone\x18\x1a \x01(\v2 .pstorage.mirror.v1.Change.CloneH\x00R\x05clone\x12:\n" +
-	"\x06remove\x18\x1b \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\x06remove\x1a\x80\x01\n" +
+	"\x06remove\x18\x1b \x01(\v2 .pstorage.mirror.v1.Change.EmptyH\x00R\x06remove\x12\x16\n" +
+	"\x05stamp\x18\x1c \x01(\fH\x00R\x05stamp\x1a\x80\x01\n" +
 	"\x06Create\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12\x14\n" +
@@ -2635,7 +2682,7 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\tdirectory\x18\x01 \x01(\tR\tdirectory\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x1a\a\n" +
 	"\x05EmptyB\x06\n" +
-	"\x04step\"\xa5\x02\n" +
+	"\x04step\"\xd9\x02\n" +
 	"\x06Status\x122\n" +
 	"\x06mirror\x18\x01 \x01(\v2\x1a.pstorage.mirror.v1.MirrorR\x06mirror\x12;\n" +
 	"\avolumes\x18\x02 \x03(\v2!.pstorage.mirror.v1.Status.VolumeR\avolumes\x12\x10\n" +
@@ -2643,11 +2690,15 @@ const file_meta_mirrorpb_mirror_proto_rawDesc = "" +
 	"\x05state\x18\x04 \x01(\tR\x05state\x12\x12\n" +
 	"\x04host\x18\x05 \x01(\tR\x04host\x12\x12\n" +
 	"\x04done\x18\x06 \x01(\x03R\x04done\x12\x14\n" +
-	"\x05total\x18\a \x01(\x03R\x05total\x1aD\n" +
+	"\x05total\x18\a \x01(\x03R\x05total\x12#\n" +
+	"\n" +
+	"generation\x18\b \x01(\x04H\x00R\n" +
+	"generation\x88\x01\x01\x1aD\n" +
 	"\x06Volume\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x12\n" +
-	"\x04idle\x18\x03 \x01(\bR\x04idle*/\n" +
+	"\x04idle\x18\x03 \x01(\bR\x04idleB\r\n" +
+	"\v_generation*/\n" +
 	"\x04Role\x12\r\n" +
 	"\tSECONDARY\x10\x00\x12\v\n" +
 	"\aPRIMARY\x10\x01\x12\v\n" +
@@ -2799,7 +2850,9 @@ func file_meta_mirrorpb_mirror_proto_init() {
 		(*Change_Report_)(nil),
 		(*Change_Clone_)(nil),
 		(*Change_Remove)(nil),
+		(*Change_Stamp)(nil),
 	}
+	file_meta_mirrorpb_mirror_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -244,6 +244,10 @@ func (m *mover) chunk(k fsm.ChunkKey) bool {
 		if !MaySpare(m.sessions, m.fleet, k, &c, victim, norm) {
 			return false
 		}
+		if !m.leader.Compared(m.view, k) || m.view.HasUnsavedVersions(k) { // the victim may have the only right version
+			m.victims[k] = victim
+			return false
+		}
 		m.leave[k] = victim
 		dependOn(m.spares.add(k, &fsmpb.Change{Version: c.Version, Drop: []uint32{victim}}), f.Node.Epoch, !f.Reconciled())
 		return true

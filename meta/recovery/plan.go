@@ -156,6 +156,10 @@ func (p *planner) fill(k fsm.ChunkKey, c *fsm.Chunk, f *fsm.File) {
 		targets = p.choose(k, c, f, need)
 		p.candidates = all
 	}
+	overwrites := slices.ContainsFunc(targets, func(t target) bool { return t.base })
+	if overwrites && !urgent(c, f) && !p.leader.Compared(p.view, k) {
+		return
+	}
 	if len(targets) > 0 {
 		p.begin(k, c, f, targets, len(c.Insync) >= int(f.Policy.Norm))
 	}

@@ -138,6 +138,9 @@ type Leader interface {
 	ReconciledChunk(k fsm.ChunkKey, epoch uint64) bool
 	// VerifyReplica orders a server to verify a replica.
 	VerifyReplica(server uint32, k fsm.ChunkKey)
+	// Compared tells whether a chunk was checked for diverged replicas since the upgrade (R22keep). If
+	// not, that begins, and Kick follows.
+	Compared(v *fsm.View, k fsm.ChunkKey) bool
 	LeftOut() rules.Set // rules switched off by tests
 	// Verifying tells whether the metadata were recovered, and some chunk servers have not yet
 	// reported their replicas. EndVerification notes that all have.

@@ -75,6 +75,8 @@ const (
 	R23merge                     // a merge moves a block even if both layers have the same checksum for it
 	R23resync                    // a rebuild compares blocks with equal checksums by their content
 	R23reconcile                 // and so does a client that reconciles replicas
+	R22quiet                     // replicas count as diverged only if they differ while no write is in flight
+	R22keep                      // saved versions outlast a rebuild that makes the replicas agree
 	end
 )
 
@@ -83,7 +85,7 @@ var names = [...]string{"R1", "R1leader", "R1node", "R2version", "R2session", "R
 	"R7open", "R8", "R9", "R9loss", "R10", "R10lost", "R12", "Atomic", "R11wait", "R11flush", "R11loss", "R14", "CacheWrite", "CacheEpoch",
 	"R16hold", "R16begin", "R17lifetime", "R17left", "R18compare", "Jbypass", "Jflush",
 	"R19admit", "R19fence", "R19confirm", "R20session", "R20abandon", "R20replace", "R20doubt", "CopyZeros", "CopyHolders", "CopyReaders", "CopyDeleted",
-	"R23merge", "R23resync", "R23reconcile"}
+	"R23merge", "R23resync", "R23reconcile", "R22quiet", "R22keep"}
 
 // Has tells whether a rule is switched off.
 func (s Set) Has(rule Set) bool { return CanLeaveOut && s&rule != 0 }

@@ -1,5 +1,6 @@
-// Package scrub orders chunk servers to verify their replicas, and to repair chunks that are bad in
-// every replica.
+// Package scrub finds damaged data. The Engine orders chunk servers to verify their replicas, and
+// to repair chunks that are bad in every replica. Runs walk through all chunks, or those of a
+// volume, and also compare the replicas with each other (package compare).
 //
 // # DESIGN
 //
@@ -25,8 +26,13 @@
 // leave first. The leader counts the blocks in the file's record before they are given up (twice,
 // if the leader changes in between). The replica is sound then, and rebuilds go on.
 //
-// Goroutines: Run, one for each server that verifies, and one for each that repairs. Locks:
-// Engine.mu, taken before views of the state machine and the locks of package sessions.
+// A run commits its position after each batch of chunks, so the next leader continues it. Chunks
+// that cannot be checked at the moment are postponed, and never count as checked.
+//
+// Goroutines: Engine.Run, one for each server that verifies, and one for each that repairs;
+// Runs.Run, one for each run, and one for each chunk of a batch or of the Guard. Locks: Engine.mu
+// and Runs.changing come before views of the state machine and the locks of package sessions.
+// Guard.mu comes last.
 package scrub
 
 import (

@@ -132,7 +132,8 @@ type request struct {
 	id      string
 	command *fsmpb.TakeSnapshots // pending, of each file: Engine.mu, until the request is complete
 	paths   []string
-	late    bool // holders may flush afterwards
+	late    bool         // holders may flush afterwards
+	paused  func() error // not nil: it is called in place of taking snapshots
 
 	held     []bool // by file; Engine.mu
 	missing  int    // of them; Engine.mu
@@ -196,7 +197,7 @@ func (e *Engine) takeFor(ctx context.Context, in *metapb.SnapshotRequest, p purp
 }
 
 func (e *Engine) take(ctx context.Context, c *fsmpb.TakeSnapshots, paths []string, late bool) (*fsm.Taken, error) {
-	r, err := e.begin(c, paths, late)
+	r, err := e.begin(c, paths, late, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -266,7 +267,7 @@ func checkRepeat(in *metapb.SnapshotRequest, taken *fsm.Taken) error {
 }
 
 // begin starts a request and sends its orders, or joins a request under way for the same ids.
-func (e *Engine) begin(c *fsmpb.TakeSnapshots, paths []string, late bool) (*request, error) {
+func (e *Engine) begin(c *fsmpb.TakeSnapshots, paths []string, late bool, paused func() error) (*request, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.alive.Err() != nil {
@@ -286,7 +287,7 @@ func (e *Engine) begin(c *fsmpb.TakeSnapshots, paths []string, late bool) (*requ
 		return nil, fmt.Errorf("%d requests: %w", len(e.requests), ErrBusy)
 	}
 	r := &request{id: string(c.Files[0].Snapshot.Id) + nonce(), command: c, paths: paths, late: late, held: make([]bool, len(c.Files)), missing: len(c.Files),
-		complete: make(chan struct{}), decided: make(chan struct{})}
+		paused: paused, complete: make(chan struct{}), decided: make(chan struct{})}
 	e.requests[r.id] = r
 	for _, f := range c.Files {
 		e.busy[f.File] = true
@@ -314,6 +315,10 @@ func (e *Engine) run(r *request) {
 	defer late.Stop()
 	select {
 	case <-r.complete:
+		if r.paused != nil {
+			r.err = r.paused()
+			break
+		}
 		out, err := e.state.Propose(e.alive, &fsmpb.Command{Command: &fsmpb.Command_TakeSnapshots{TakeSnapshots: r.command}})
 		if r.err = changed(err); err == nil {
 			r.taken = out.(*fsm.Taken)
@@ -323,7 +328,9 @@ func (e *Engine) run(r *request) {
 	case <-e.alive.Done():
 		r.err = ErrEnded
 	}
-	e.note(r)
+	if r.paused == nil {
+		e.note(r)
+	}
 	e.mu.Lock()
 	delete(e.requests, r.id)
 	for _, f := range r.command.Files {

@@ -71,3 +71,13 @@ func (e *Engine) Dates() map[uint64]store.Dates {
 	}
 	return all
 }
+
+// ReplaceBlock reads the block and then writes it, which is not atomic here.
+func (e *Engine) ReplaceBlock(id chunk.ID, a storeapi.Access, with store.Replacement) error {
+	off, codes := with.Block*chunk.BlockSize, make([]uint32, 1)
+	data, err := e.Read(id, a, off, chunk.BlockSize, codes, nil)
+	if err != nil || !with.If(codes[0], data) {
+		return err
+	}
+	return e.WriteAtomic(id, a, off, []uint32{with.Code}, with.Data)
+}

@@ -13,6 +13,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	mirrorpb "pstorage/meta/mirrorpb"
+	scrubpb "pstorage/meta/scrubpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -222,6 +223,8 @@ type Command struct {
 	//	*Command_SetAttachment
 	//	*Command_ChangePeer
 	//	*Command_ChangeMirror
+	//	*Command_SetScrubState
+	//	*Command_SetDivergence
 	//	*Command_CreateApiToken
 	//	*Command_RevokeApiToken
 	//	*Command_ClaimKey
@@ -1036,6 +1039,24 @@ func (x *Command) GetChangeMirror() *mirrorpb.Change {
 	return nil
 }
 
+func (x *Command) GetSetScrubState() *scrubpb.State {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetScrubState); ok {
+			return x.SetScrubState
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetDivergence() *scrubpb.SetDivergence {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetDivergence); ok {
+			return x.SetDivergence
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetCreateApiToken() *CreateApiToken {
 	if x != nil {
 		if x, ok := x.Command.(*Command_CreateApiToken); ok {
@@ -1485,6 +1506,14 @@ type Command_ChangeMirror struct {
 	ChangeMirror *mirrorpb.Change `protobuf:"bytes,441,opt,name=change_mirror,json=changeMirror,proto3,oneof"`
 }
 
+type Command_SetScrubState struct {
+	SetScrubState *scrubpb.State `protobuf:"bytes,520,opt,name=set_scrub_state,json=setScrubState,proto3,oneof"`
+}
+
+type Command_SetDivergence struct {
+	SetDivergence *scrubpb.SetDivergence `protobuf:"bytes,521,opt,name=set_divergence,json=setDivergence,proto3,oneof"`
+}
+
 type Command_CreateApiToken struct {
 	CreateApiToken *CreateApiToken `protobuf:"bytes,400,opt,name=create_api_token,json=createApiToken,proto3,oneof"`
 }
@@ -1700,6 +1729,10 @@ func (*Command_SetAttachment) isCommand_Command() {}
 func (*Command_ChangePeer) isCommand_Command() {}
 
 func (*Command_ChangeMirror) isCommand_Command() {}
+
+func (*Command_SetScrubState) isCommand_Command() {}
+
+func (*Command_SetDivergence) isCommand_Command() {}
 
 func (*Command_CreateApiToken) isCommand_Command() {}
 
@@ -9435,6 +9468,7 @@ type Node struct {
 	Initiators      uint64                 `protobuf:"varint,30,opt,name=initiators,proto3" json:"initiators,omitempty"`   // if Reservations.known is complete: one more than the number of recoveries when the file was made
 	Attachments     *Attachments           `protobuf:"bytes,320,opt,name=attachments,proto3" json:"attachments,omitempty"` // absent: it never had one
 	Backups         *VolumeBackups         `protobuf:"bytes,420,opt,name=backups,proto3" json:"backups,omitempty"`
+	Repairs         uint64                 `protobuf:"varint,520,opt,name=repairs,proto3" json:"repairs,omitempty"` // the volume's own part of its data generation
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -9761,6 +9795,13 @@ func (x *Node) GetBackups() *VolumeBackups {
 		return x.Backups
 	}
 	return nil
+}
+
+func (x *Node) GetRepairs() uint64 {
+	if x != nil {
+		return x.Repairs
+	}
+	return 0
 }
 
 // Posix: mode has the permissions; times are unix times in nanoseconds.
@@ -10920,32 +10961,33 @@ func (x *Export) GetAddress() string {
 }
 
 type Snapshot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	File          uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
-	Layer         uint32                 `protobuf:"varint,3,opt,name=layer,proto3" json:"layer,omitempty"`
-	Parent        []byte                 `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
-	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
-	Description   string                 `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
-	Protected     bool                   `protobuf:"varint,7,opt,name=protected,proto3" json:"protected,omitempty"`
-	Created       int64                  `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
-	Size          uint64                 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
-	Deleting      bool                   `protobuf:"varint,10,opt,name=deleting,proto3" json:"deleting,omitempty"`
-	Origin        []byte                 `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                         // the snapshot, of another volume or cluster, whose contents it was imported with; empty: none
-	Pending       bool                   `protobuf:"varint,11,opt,name=pending,proto3" json:"pending,omitempty"`                      // hidden, since it is being flushed; or, with deleting, it was given up before that was done
-	Losses        uint64                 `protobuf:"varint,12,opt,name=losses,proto3" json:"losses,omitempty"`                        // of the file, when it was taken
-	Scheduled     uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                  // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
-	IdleEpoch     uint64                 `protobuf:"varint,22,opt,name=idle_epoch,json=idleEpoch,proto3" json:"idle_epoch,omitempty"` // not 0: no client held the file when it was taken. As long as the file has this epoch, none has opened it since
-	Deferred      int64                  `protobuf:"varint,340,opt,name=deferred,proto3" json:"deferred,omitempty"`                   // when it was deleted with deferral; 0: it was not
-	CopyOf        []byte                 `protobuf:"bytes,341,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`          // of a hidden one: the snapshot that it has replaced as a parent
-	Copy          []byte                 `protobuf:"bytes,342,opt,name=copy,proto3" json:"copy,omitempty"`                            // its newest copy, which may no longer exist
-	Group         uint64                 `protobuf:"fixed64,23,opt,name=group,proto3" json:"group,omitempty"`                         // digest of the IDs of the snapshots that were taken together with it; 0: none, or not recorded
-	Labels        map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	LabelsDigest  uint64                 `protobuf:"fixed64,301,opt,name=labels_digest,json=labelsDigest,proto3" json:"labels_digest,omitempty"` // of the labels that it was taken with; 0: none
-	Implicit      bool                   `protobuf:"varint,302,opt,name=implicit,proto3" json:"implicit,omitempty"`                              // it was taken to clone the volume, and users never see it
-	Clone         *CloneNode             `protobuf:"bytes,303,opt,name=clone,proto3" json:"clone,omitempty"`                                     // of an implicit one that is pending: the clone to create when it is flushed
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Id             []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	File           uint64                 `protobuf:"varint,2,opt,name=file,proto3" json:"file,omitempty"`
+	Layer          uint32                 `protobuf:"varint,3,opt,name=layer,proto3" json:"layer,omitempty"`
+	Parent         []byte                 `protobuf:"bytes,4,opt,name=parent,proto3" json:"parent,omitempty"`
+	Name           string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
+	Description    string                 `protobuf:"bytes,6,opt,name=description,proto3" json:"description,omitempty"`
+	Protected      bool                   `protobuf:"varint,7,opt,name=protected,proto3" json:"protected,omitempty"`
+	Created        int64                  `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
+	Size           uint64                 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
+	Deleting       bool                   `protobuf:"varint,10,opt,name=deleting,proto3" json:"deleting,omitempty"`
+	Origin         []byte                 `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                                         // the snapshot, of another volume or cluster, whose contents it was imported with; empty: none
+	Pending        bool                   `protobuf:"varint,11,opt,name=pending,proto3" json:"pending,omitempty"`                                      // hidden, since it is being flushed; or, with deleting, it was given up before that was done
+	Losses         uint64                 `protobuf:"varint,12,opt,name=losses,proto3" json:"losses,omitempty"`                                        // of the file, when it was taken
+	Scheduled      uint32                 `protobuf:"varint,21,opt,name=scheduled,proto3" json:"scheduled,omitempty"`                                  // the parts of the schedule that it was taken for (bits): 1 hourly, 2 daily, 4 weekly; 0: by request
+	IdleEpoch      uint64                 `protobuf:"varint,22,opt,name=idle_epoch,json=idleEpoch,proto3" json:"idle_epoch,omitempty"`                 // not 0: no client held the file when it was taken. As long as the file has this epoch, none has opened it since
+	Deferred       int64                  `protobuf:"varint,340,opt,name=deferred,proto3" json:"deferred,omitempty"`                                   // when it was deleted with deferral; 0: it was not
+	DataGeneration uint64                 `protobuf:"varint,520,opt,name=data_generation,json=dataGeneration,proto3" json:"data_generation,omitempty"` // of the volume, when it was taken; 0 below level 13
+	CopyOf         []byte                 `protobuf:"bytes,341,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`                          // of a hidden one: the snapshot that it has replaced as a parent
+	Copy           []byte                 `protobuf:"bytes,342,opt,name=copy,proto3" json:"copy,omitempty"`                                            // its newest copy, which may no longer exist
+	Group          uint64                 `protobuf:"fixed64,23,opt,name=group,proto3" json:"group,omitempty"`                                         // digest of the IDs of the snapshots that were taken together with it; 0: none, or not recorded
+	Labels         map[string]string      `protobuf:"bytes,300,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	LabelsDigest   uint64                 `protobuf:"fixed64,301,opt,name=labels_digest,json=labelsDigest,proto3" json:"labels_digest,omitempty"` // of the labels that it was taken with; 0: none
+	Implicit       bool                   `protobuf:"varint,302,opt,name=implicit,proto3" json:"implicit,omitempty"`                              // it was taken to clone the volume, and users never see it
+	Clone          *CloneNode             `protobuf:"bytes,303,opt,name=clone,proto3" json:"clone,omitempty"`                                     // of an implicit one that is pending: the clone to create when it is flushed
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Snapshot) Reset() {
@@ -11086,6 +11128,13 @@ func (x *Snapshot) GetIdleEpoch() uint64 {
 func (x *Snapshot) GetDeferred() int64 {
 	if x != nil {
 		return x.Deferred
+	}
+	return 0
+}
+
+func (x *Snapshot) GetDataGeneration() uint64 {
+	if x != nil {
+		return x.DataGeneration
 	}
 	return 0
 }
@@ -12348,7 +12397,7 @@ var File_meta_fsm_fsmpb_command_proto protoreflect.FileDescriptor
 
 const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\n" +
-	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/mirrorpb/mirror.proto\"\xbd6\n" +
+	"\x1cmeta/fsm/fsmpb/command.proto\x12\x14pstorage.meta.fsm.v1\x1a\x1cmeta/fsm/fsmpb/backups.proto\x1a\x1ameta/mirrorpb/mirror.proto\x1a\x18meta/scrubpb/scrub.proto\"\xce7\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04term\x18d \x01(\x04R\x04term\x127\n" +
 	"\arequest\x18e \x01(\v2\x1d.pstorage.meta.fsm.v1.RequestR\arequest\x12F\n" +
@@ -12456,7 +12505,9 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x0eset_attachment\x18\xc0\x02 \x01(\v2#.pstorage.meta.fsm.v1.SetAttachmentH\x00R\rsetAttachment\x12B\n" +
 	"\vchange_peer\x18\xb8\x03 \x01(\v2\x1e.pstorage.mirror.v1.PeerChangeH\x00R\n" +
 	"changePeer\x12B\n" +
-	"\rchange_mirror\x18\xb9\x03 \x01(\v2\x1a.pstorage.mirror.v1.ChangeH\x00R\fchangeMirror\x12Q\n" +
+	"\rchange_mirror\x18\xb9\x03 \x01(\v2\x1a.pstorage.mirror.v1.ChangeH\x00R\fchangeMirror\x12C\n" +
+	"\x0fset_scrub_state\x18\x88\x04 \x01(\v2\x18.pstorage.scrub.v1.StateH\x00R\rsetScrubState\x12J\n" +
+	"\x0eset_divergence\x18\x89\x04 \x01(\v2 .pstorage.scrub.v1.SetDivergenceH\x00R\rsetDivergence\x12Q\n" +
 	"\x10create_api_token\x18\x90\x03 \x01(\v2$.pstorage.meta.fsm.v1.CreateApiTokenH\x00R\x0ecreateApiToken\x12Q\n" +
 	"\x10revoke_api_token\x18\x91\x03 \x01(\v2$.pstorage.meta.fsm.v1.RevokeApiTokenH\x00R\x0erevokeApiToken\x12>\n" +
 	"\tclaim_key\x18\x92\x03 \x01(\v2\x1e.pstorage.meta.fsm.v1.ClaimKeyH\x00R\bclaimKey\x12G\n" +
@@ -13116,7 +13167,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12%\n" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05level\x18\x05 \x01(\x04R\x05level\"\xf1\v\n" +
+	"\x05level\x18\x05 \x01(\x04R\x05level\"\x8c\f\n" +
 	"\x04Node\x12\x16\n" +
 	"\x06parent\x18\x01 \x01(\x04R\x06parent\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -13167,7 +13218,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"initiators\x18\x1e \x01(\x04R\n" +
 	"initiators\x12D\n" +
 	"\vattachments\x18\xc0\x02 \x01(\v2!.pstorage.meta.fsm.v1.AttachmentsR\vattachments\x12>\n" +
-	"\abackups\x18\xa4\x03 \x01(\v2#.pstorage.meta.fsm.v1.VolumeBackupsR\abackups\x1a9\n" +
+	"\abackups\x18\xa4\x03 \x01(\v2#.pstorage.meta.fsm.v1.VolumeBackupsR\abackups\x12\x19\n" +
+	"\arepairs\x18\x88\x04 \x01(\x04R\arepairs\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9d\x02\n" +
@@ -13277,7 +13329,7 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x18\n" +
 	"\aclients\x18\x06 \x03(\tR\aclients\x12\x18\n" +
 	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
-	"\aaddress\x18\x14 \x01(\tR\aaddress\"\xde\x05\n" +
+	"\aaddress\x18\x14 \x01(\tR\aaddress\"\x88\x06\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\x04R\x04file\x12\x14\n" +
@@ -13296,7 +13348,8 @@ const file_meta_fsm_fsmpb_command_proto_rawDesc = "" +
 	"\tscheduled\x18\x15 \x01(\rR\tscheduled\x12\x1d\n" +
 	"\n" +
 	"idle_epoch\x18\x16 \x01(\x04R\tidleEpoch\x12\x1b\n" +
-	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\x12\x18\n" +
+	"\bdeferred\x18\xd4\x02 \x01(\x03R\bdeferred\x12(\n" +
+	"\x0fdata_generation\x18\x88\x04 \x01(\x04R\x0edataGeneration\x12\x18\n" +
 	"\acopy_of\x18\xd5\x02 \x01(\fR\x06copyOf\x12\x13\n" +
 	"\x04copy\x18\xd6\x02 \x01(\fR\x04copy\x12\x14\n" +
 	"\x05group\x18\x17 \x01(\x06R\x05group\x12C\n" +
@@ -13584,14 +13637,16 @@ var file_meta_fsm_fsmpb_command_proto_goTypes = []any{
 	nil,                            // 153: pstorage.meta.fsm.v1.Snapshot.LabelsEntry
 	(*mirrorpb.PeerChange)(nil),    // 154: pstorage.mirror.v1.PeerChange
 	(*mirrorpb.Change)(nil),        // 155: pstorage.mirror.v1.Change
-	(*SetBackupRepository)(nil),    // 156: pstorage.meta.fsm.v1.SetBackupRepository
-	(*DeleteBackupRepository)(nil), // 157: pstorage.meta.fsm.v1.DeleteBackupRepository
-	(*SetBackupSchedule)(nil),      // 158: pstorage.meta.fsm.v1.SetBackupSchedule
-	(*DeleteBackupSchedule)(nil),   // 159: pstorage.meta.fsm.v1.DeleteBackupSchedule
-	(*RunBackupSchedule)(nil),      // 160: pstorage.meta.fsm.v1.RunBackupSchedule
-	(*RecordBackups)(nil),          // 161: pstorage.meta.fsm.v1.RecordBackups
-	(*RecordPrune)(nil),            // 162: pstorage.meta.fsm.v1.RecordPrune
-	(*VolumeBackups)(nil),          // 163: pstorage.meta.fsm.v1.VolumeBackups
+	(*scrubpb.State)(nil),          // 156: pstorage.scrub.v1.State
+	(*scrubpb.SetDivergence)(nil),  // 157: pstorage.scrub.v1.SetDivergence
+	(*SetBackupRepository)(nil),    // 158: pstorage.meta.fsm.v1.SetBackupRepository
+	(*DeleteBackupRepository)(nil), // 159: pstorage.meta.fsm.v1.DeleteBackupRepository
+	(*SetBackupSchedule)(nil),      // 160: pstorage.meta.fsm.v1.SetBackupSchedule
+	(*DeleteBackupSchedule)(nil),   // 161: pstorage.meta.fsm.v1.DeleteBackupSchedule
+	(*RunBackupSchedule)(nil),      // 162: pstorage.meta.fsm.v1.RunBackupSchedule
+	(*RecordBackups)(nil),          // 163: pstorage.meta.fsm.v1.RecordBackups
+	(*RecordPrune)(nil),            // 164: pstorage.meta.fsm.v1.RecordPrune
+	(*VolumeBackups)(nil),          // 165: pstorage.meta.fsm.v1.VolumeBackups
 }
 var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	3,   // 0: pstorage.meta.fsm.v1.Command.request:type_name -> pstorage.meta.fsm.v1.Request
@@ -13678,117 +13733,119 @@ var file_meta_fsm_fsmpb_command_proto_depIdxs = []int32{
 	28,  // 81: pstorage.meta.fsm.v1.Command.set_attachment:type_name -> pstorage.meta.fsm.v1.SetAttachment
 	154, // 82: pstorage.meta.fsm.v1.Command.change_peer:type_name -> pstorage.mirror.v1.PeerChange
 	155, // 83: pstorage.meta.fsm.v1.Command.change_mirror:type_name -> pstorage.mirror.v1.Change
-	8,   // 84: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
-	9,   // 85: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
-	5,   // 86: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
-	6,   // 87: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
-	11,  // 88: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
-	12,  // 89: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
-	156, // 90: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
-	157, // 91: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
-	158, // 92: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
-	159, // 93: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
-	160, // 94: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
-	161, // 95: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
-	162, // 96: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
-	145, // 97: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
-	10,  // 98: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
-	0,   // 99: pstorage.meta.fsm.v1.UpdateTask.state:type_name -> pstorage.meta.fsm.v1.Task.State
-	0,   // 100: pstorage.meta.fsm.v1.Task.state:type_name -> pstorage.meta.fsm.v1.Task.State
-	16,  // 101: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
-	119, // 102: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
-	131, // 103: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	130, // 104: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
-	127, // 105: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
-	14,  // 106: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
-	13,  // 107: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
-	116, // 108: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
-	18,  // 109: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
-	131, // 110: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
-	146, // 111: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
-	147, // 112: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
-	18,  // 113: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	128, // 114: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	19,  // 115: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	148, // 116: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
-	18,  // 117: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	1,   // 118: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
-	26,  // 119: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
-	26,  // 120: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
-	25,  // 121: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	33,  // 122: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
-	35,  // 123: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
-	38,  // 124: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
-	36,  // 125: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
-	37,  // 126: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
-	120, // 127: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	42,  // 128: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
-	149, // 129: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
-	45,  // 130: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
-	47,  // 131: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
-	53,  // 132: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
-	131, // 133: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
-	18,  // 134: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	19,  // 135: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	150, // 136: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
-	128, // 137: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	68,  // 138: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	122, // 139: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	122, // 140: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
-	78,  // 141: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	18,  // 142: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
-	78,  // 143: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	78,  // 144: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
-	82,  // 145: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
-	83,  // 146: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
-	129, // 147: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
-	130, // 148: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
-	132, // 149: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	134, // 150: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
-	135, // 151: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
-	132, // 152: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
-	117, // 153: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	99,  // 154: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
-	137, // 155: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	138, // 156: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	140, // 157: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	142, // 158: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	111, // 159: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
-	143, // 160: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
-	144, // 161: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	144, // 162: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
-	114, // 163: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
-	18,  // 164: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
-	25,  // 165: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
-	128, // 166: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
-	68,  // 167: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
-	118, // 168: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
-	117, // 169: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
-	19,  // 170: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
-	151, // 171: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
-	27,  // 172: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
-	163, // 173: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
-	152, // 174: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
-	120, // 175: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
-	123, // 176: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
-	125, // 177: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
-	124, // 178: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
-	153, // 179: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
-	59,  // 180: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
-	132, // 181: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
-	132, // 182: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
-	132, // 183: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
-	137, // 184: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
-	138, // 185: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
-	140, // 186: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
-	142, // 187: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
-	141, // 188: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
-	15,  // 189: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
-	190, // [190:190] is the sub-list for method output_type
-	190, // [190:190] is the sub-list for method input_type
-	190, // [190:190] is the sub-list for extension type_name
-	190, // [190:190] is the sub-list for extension extendee
-	0,   // [0:190] is the sub-list for field type_name
+	156, // 84: pstorage.meta.fsm.v1.Command.set_scrub_state:type_name -> pstorage.scrub.v1.State
+	157, // 85: pstorage.meta.fsm.v1.Command.set_divergence:type_name -> pstorage.scrub.v1.SetDivergence
+	8,   // 86: pstorage.meta.fsm.v1.Command.create_api_token:type_name -> pstorage.meta.fsm.v1.CreateApiToken
+	9,   // 87: pstorage.meta.fsm.v1.Command.revoke_api_token:type_name -> pstorage.meta.fsm.v1.RevokeApiToken
+	5,   // 88: pstorage.meta.fsm.v1.Command.claim_key:type_name -> pstorage.meta.fsm.v1.ClaimKey
+	6,   // 89: pstorage.meta.fsm.v1.Command.complete_key:type_name -> pstorage.meta.fsm.v1.CompleteKey
+	11,  // 90: pstorage.meta.fsm.v1.Command.start_task:type_name -> pstorage.meta.fsm.v1.StartTask
+	12,  // 91: pstorage.meta.fsm.v1.Command.update_task:type_name -> pstorage.meta.fsm.v1.UpdateTask
+	158, // 92: pstorage.meta.fsm.v1.Command.set_backup_repository:type_name -> pstorage.meta.fsm.v1.SetBackupRepository
+	159, // 93: pstorage.meta.fsm.v1.Command.delete_backup_repository:type_name -> pstorage.meta.fsm.v1.DeleteBackupRepository
+	160, // 94: pstorage.meta.fsm.v1.Command.set_backup_schedule:type_name -> pstorage.meta.fsm.v1.SetBackupSchedule
+	161, // 95: pstorage.meta.fsm.v1.Command.delete_backup_schedule:type_name -> pstorage.meta.fsm.v1.DeleteBackupSchedule
+	162, // 96: pstorage.meta.fsm.v1.Command.run_backup_schedule:type_name -> pstorage.meta.fsm.v1.RunBackupSchedule
+	163, // 97: pstorage.meta.fsm.v1.Command.record_backups:type_name -> pstorage.meta.fsm.v1.RecordBackups
+	164, // 98: pstorage.meta.fsm.v1.Command.record_prune:type_name -> pstorage.meta.fsm.v1.RecordPrune
+	145, // 99: pstorage.meta.fsm.v1.KeyRecord.steps:type_name -> pstorage.meta.fsm.v1.KeyRecord.Step
+	10,  // 100: pstorage.meta.fsm.v1.CreateApiToken.token:type_name -> pstorage.meta.fsm.v1.ApiToken
+	0,   // 101: pstorage.meta.fsm.v1.UpdateTask.state:type_name -> pstorage.meta.fsm.v1.Task.State
+	0,   // 102: pstorage.meta.fsm.v1.Task.state:type_name -> pstorage.meta.fsm.v1.Task.State
+	16,  // 103: pstorage.meta.fsm.v1.RequestResult.file:type_name -> pstorage.meta.fsm.v1.FileResult
+	119, // 104: pstorage.meta.fsm.v1.RequestResult.server:type_name -> pstorage.meta.fsm.v1.Server
+	131, // 105: pstorage.meta.fsm.v1.RequestResult.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	130, // 106: pstorage.meta.fsm.v1.RequestResult.export:type_name -> pstorage.meta.fsm.v1.Export
+	127, // 107: pstorage.meta.fsm.v1.RequestResult.reservations:type_name -> pstorage.meta.fsm.v1.Reservations
+	14,  // 108: pstorage.meta.fsm.v1.RequestResult.reply:type_name -> pstorage.meta.fsm.v1.Reply
+	13,  // 109: pstorage.meta.fsm.v1.RequestResult.task:type_name -> pstorage.meta.fsm.v1.Task
+	116, // 110: pstorage.meta.fsm.v1.FileResult.node:type_name -> pstorage.meta.fsm.v1.Node
+	18,  // 111: pstorage.meta.fsm.v1.FileResult.policy:type_name -> pstorage.meta.fsm.v1.Attributes
+	131, // 112: pstorage.meta.fsm.v1.FileResult.parent:type_name -> pstorage.meta.fsm.v1.Snapshot
+	146, // 113: pstorage.meta.fsm.v1.FileResult.quotas:type_name -> pstorage.meta.fsm.v1.FileResult.Quota
+	147, // 114: pstorage.meta.fsm.v1.SetLabels.set:type_name -> pstorage.meta.fsm.v1.SetLabels.SetEntry
+	18,  // 115: pstorage.meta.fsm.v1.CreateNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	128, // 116: pstorage.meta.fsm.v1.CreateNode.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	19,  // 117: pstorage.meta.fsm.v1.CreateNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	148, // 118: pstorage.meta.fsm.v1.CreateNode.labels:type_name -> pstorage.meta.fsm.v1.CreateNode.LabelsEntry
+	18,  // 119: pstorage.meta.fsm.v1.SetAttributes.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	1,   // 120: pstorage.meta.fsm.v1.Attachment.state:type_name -> pstorage.meta.fsm.v1.Attachment.State
+	26,  // 121: pstorage.meta.fsm.v1.Attachments.hosts:type_name -> pstorage.meta.fsm.v1.Attachment
+	26,  // 122: pstorage.meta.fsm.v1.SetAttachment.attachment:type_name -> pstorage.meta.fsm.v1.Attachment
+	25,  // 123: pstorage.meta.fsm.v1.Grant.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	33,  // 124: pstorage.meta.fsm.v1.Allocate.chunks:type_name -> pstorage.meta.fsm.v1.NewChunk
+	35,  // 125: pstorage.meta.fsm.v1.Alter.files:type_name -> pstorage.meta.fsm.v1.FileChanges
+	38,  // 126: pstorage.meta.fsm.v1.FileChanges.changes:type_name -> pstorage.meta.fsm.v1.Change
+	36,  // 127: pstorage.meta.fsm.v1.FileChanges.found:type_name -> pstorage.meta.fsm.v1.FoundFile
+	37,  // 128: pstorage.meta.fsm.v1.FileChanges.heard:type_name -> pstorage.meta.fsm.v1.Heard
+	120, // 129: pstorage.meta.fsm.v1.UpdateServer.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	42,  // 130: pstorage.meta.fsm.v1.ServersChanged.servers:type_name -> pstorage.meta.fsm.v1.ServerChanged
+	149, // 131: pstorage.meta.fsm.v1.SetConfig.set:type_name -> pstorage.meta.fsm.v1.SetConfig.SetEntry
+	45,  // 132: pstorage.meta.fsm.v1.Swept.blocks:type_name -> pstorage.meta.fsm.v1.SweptBlock
+	47,  // 133: pstorage.meta.fsm.v1.Forget.chunks:type_name -> pstorage.meta.fsm.v1.ForgetChunk
+	53,  // 134: pstorage.meta.fsm.v1.TakeSnapshots.files:type_name -> pstorage.meta.fsm.v1.TakeSnapshot
+	131, // 135: pstorage.meta.fsm.v1.TakeSnapshot.snapshot:type_name -> pstorage.meta.fsm.v1.Snapshot
+	18,  // 136: pstorage.meta.fsm.v1.CloneNode.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	19,  // 137: pstorage.meta.fsm.v1.CloneNode.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	150, // 138: pstorage.meta.fsm.v1.CloneNode.labels:type_name -> pstorage.meta.fsm.v1.CloneNode.LabelsEntry
+	128, // 139: pstorage.meta.fsm.v1.SetIncoming.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	68,  // 140: pstorage.meta.fsm.v1.SetSchedule.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	122, // 141: pstorage.meta.fsm.v1.CreateTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	122, // 142: pstorage.meta.fsm.v1.SetTarget.target:type_name -> pstorage.meta.fsm.v1.Target
+	78,  // 143: pstorage.meta.fsm.v1.DeleteTarget.volumes:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	18,  // 144: pstorage.meta.fsm.v1.AddLun.attributes:type_name -> pstorage.meta.fsm.v1.Attributes
+	78,  // 145: pstorage.meta.fsm.v1.AddLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	78,  // 146: pstorage.meta.fsm.v1.RemoveLun.volume:type_name -> pstorage.meta.fsm.v1.VolumeEpoch
+	82,  // 147: pstorage.meta.fsm.v1.SaveReservations.outsiders:type_name -> pstorage.meta.fsm.v1.OutsiderList
+	83,  // 148: pstorage.meta.fsm.v1.SaveReservations.known:type_name -> pstorage.meta.fsm.v1.KnownInitiators
+	129, // 149: pstorage.meta.fsm.v1.SetHost.host:type_name -> pstorage.meta.fsm.v1.Host
+	130, // 150: pstorage.meta.fsm.v1.SetExport.export:type_name -> pstorage.meta.fsm.v1.Export
+	132, // 151: pstorage.meta.fsm.v1.SetAuthority.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	134, // 152: pstorage.meta.fsm.v1.AdmitNode.node:type_name -> pstorage.meta.fsm.v1.CertifiedNode
+	135, // 153: pstorage.meta.fsm.v1.AddToken.token:type_name -> pstorage.meta.fsm.v1.JoinToken
+	132, // 154: pstorage.meta.fsm.v1.RotateAuthority.next:type_name -> pstorage.meta.fsm.v1.Authority
+	117, // 155: pstorage.meta.fsm.v1.MakeInode.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	99,  // 156: pstorage.meta.fsm.v1.Rename.replaced:type_name -> pstorage.meta.fsm.v1.RemoveName
+	137, // 157: pstorage.meta.fsm.v1.SetServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	138, // 158: pstorage.meta.fsm.v1.SetServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	140, // 159: pstorage.meta.fsm.v1.SetResource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	142, // 160: pstorage.meta.fsm.v1.PlaceResource.event:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	111, // 161: pstorage.meta.fsm.v1.SetConsoleAccount.account:type_name -> pstorage.meta.fsm.v1.ConsoleAccount
+	143, // 162: pstorage.meta.fsm.v1.RecordEvents.events:type_name -> pstorage.meta.fsm.v1.Event
+	144, // 163: pstorage.meta.fsm.v1.RecordEvents.began:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	144, // 164: pstorage.meta.fsm.v1.RecordEvents.ended:type_name -> pstorage.meta.fsm.v1.StandingCondition
+	114, // 165: pstorage.meta.fsm.v1.RecordEvents.delivered:type_name -> pstorage.meta.fsm.v1.Delivered
+	18,  // 166: pstorage.meta.fsm.v1.Node.own:type_name -> pstorage.meta.fsm.v1.Attributes
+	25,  // 167: pstorage.meta.fsm.v1.Node.holder:type_name -> pstorage.meta.fsm.v1.Holder
+	128, // 168: pstorage.meta.fsm.v1.Node.incoming:type_name -> pstorage.meta.fsm.v1.Incoming
+	68,  // 169: pstorage.meta.fsm.v1.Node.schedule:type_name -> pstorage.meta.fsm.v1.Schedule
+	118, // 170: pstorage.meta.fsm.v1.Node.quota:type_name -> pstorage.meta.fsm.v1.Quota
+	117, // 171: pstorage.meta.fsm.v1.Node.posix:type_name -> pstorage.meta.fsm.v1.Posix
+	19,  // 172: pstorage.meta.fsm.v1.Node.creation:type_name -> pstorage.meta.fsm.v1.Creation
+	151, // 173: pstorage.meta.fsm.v1.Node.labels:type_name -> pstorage.meta.fsm.v1.Node.LabelsEntry
+	27,  // 174: pstorage.meta.fsm.v1.Node.attachments:type_name -> pstorage.meta.fsm.v1.Attachments
+	165, // 175: pstorage.meta.fsm.v1.Node.backups:type_name -> pstorage.meta.fsm.v1.VolumeBackups
+	152, // 176: pstorage.meta.fsm.v1.Posix.attributes:type_name -> pstorage.meta.fsm.v1.Posix.AttributesEntry
+	120, // 177: pstorage.meta.fsm.v1.Server.generation:type_name -> pstorage.meta.fsm.v1.Generation
+	123, // 178: pstorage.meta.fsm.v1.Target.portals:type_name -> pstorage.meta.fsm.v1.Portal
+	125, // 179: pstorage.meta.fsm.v1.Target.luns:type_name -> pstorage.meta.fsm.v1.Lun
+	124, // 180: pstorage.meta.fsm.v1.Target.groups:type_name -> pstorage.meta.fsm.v1.PortGroup
+	153, // 181: pstorage.meta.fsm.v1.Snapshot.labels:type_name -> pstorage.meta.fsm.v1.Snapshot.LabelsEntry
+	59,  // 182: pstorage.meta.fsm.v1.Snapshot.clone:type_name -> pstorage.meta.fsm.v1.CloneNode
+	132, // 183: pstorage.meta.fsm.v1.Protection.authority:type_name -> pstorage.meta.fsm.v1.Authority
+	132, // 184: pstorage.meta.fsm.v1.Protection.next:type_name -> pstorage.meta.fsm.v1.Authority
+	132, // 185: pstorage.meta.fsm.v1.Protection.former:type_name -> pstorage.meta.fsm.v1.Authority
+	137, // 186: pstorage.meta.fsm.v1.ServingNode.settings:type_name -> pstorage.meta.fsm.v1.NodeSettings
+	138, // 187: pstorage.meta.fsm.v1.ServingNode.attendance:type_name -> pstorage.meta.fsm.v1.Attendance
+	140, // 188: pstorage.meta.fsm.v1.Resource.settings:type_name -> pstorage.meta.fsm.v1.ResourceSettings
+	142, // 189: pstorage.meta.fsm.v1.Resource.events:type_name -> pstorage.meta.fsm.v1.ResourceEvent
+	141, // 190: pstorage.meta.fsm.v1.ResourceSettings.parts:type_name -> pstorage.meta.fsm.v1.Part
+	15,  // 191: pstorage.meta.fsm.v1.KeyRecord.Step.result:type_name -> pstorage.meta.fsm.v1.RequestResult
+	192, // [192:192] is the sub-list for method output_type
+	192, // [192:192] is the sub-list for method input_type
+	192, // [192:192] is the sub-list for extension type_name
+	192, // [192:192] is the sub-list for extension extendee
+	0,   // [0:192] is the sub-list for field type_name
 }
 
 func init() { file_meta_fsm_fsmpb_command_proto_init() }
@@ -13880,6 +13937,8 @@ func file_meta_fsm_fsmpb_command_proto_init() {
 		(*Command_SetAttachment)(nil),
 		(*Command_ChangePeer)(nil),
 		(*Command_ChangeMirror)(nil),
+		(*Command_SetScrubState)(nil),
+		(*Command_SetDivergence)(nil),
 		(*Command_CreateApiToken)(nil),
 		(*Command_RevokeApiToken)(nil),
 		(*Command_ClaimKey)(nil),

@@ -1,0 +1,231 @@
+package cs
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"pstorage/cs/chunk"
+	"pstorage/cs/store"
+	"pstorage/cs/storeapi"
+	"pstorage/cs/wire"
+	"pstorage/meta/metapb"
+	"pstorage/meta/scrubpb"
+)
+
+var zeroBlock [chunk.BlockSize]byte
+
+// examination reads a replica so that the leader can compare it with the others (meta/scrub).
+type examination struct {
+	a     *attachment
+	m     *scrubpb.Examine
+	id    chunk.ID
+	peer  *wire.Conn // nil: the replica is local
+	codes [runBlocks]uint32
+	data  []byte
+	bytes atomic.Uint64
+	out   scrubpb.Examined
+}
+
+func (a *attachment) startExamine(cmd uint64, m *scrubpb.Examine) {
+	a.scrubs.wg.Go(func() {
+		x := &examination{a: a, m: m, id: chunk.ID{File: m.Chunk.GetFile(), Index: m.Chunk.GetIndex()}}
+		defer a.reportProgress(cmd, new(atomic.Uint64), &x.bytes)()
+		r := &metapb.Result{Id: cmd, Examined: &x.out}
+		if err := x.run(); err != nil {
+			r.Error = err.Error() // not logged: concurrent merges and rebuilds cause most
+		}
+		a.enqueue(&metapb.FromServer{Message: &metapb.FromServer_Result{Result: r}})
+	})
+}
+
+func (x *examination) run() error {
+	if x.m.Mode == scrubpb.Examine_VERIFY {
+		return x.verify()
+	}
+	if len(x.m.Ranges) > scrubpb.MaxRanges {
+		return storeapi.ErrInvalid
+	}
+	if x.m.PeerAddress != "" {
+		conn, release, err := x.a.s.peers.get(x.a.ctx, x.m.PeerAddress, x.m.Peer)
+		if err != nil {
+			return err
+		}
+		defer release()
+		x.peer = conn
+	}
+	x.data = make([]byte, runBlocks*chunk.BlockSize)
+	examine := x.addDigest
+	if x.m.Mode == scrubpb.Examine_CONTENTS {
+		examine = x.addContents
+	}
+	for _, r := range x.m.Ranges {
+		if err := examine(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (x *examination) verify() error {
+	if !x.a.scrubs.take(x.a.ctx) {
+		return context.Cause(x.a.ctx)
+	}
+	defer x.a.scrubs.pass()
+	v, err := x.a.verify(x.id, x.pace, nil)
+	x.out.CorruptBlocks = v.Bad
+	x.a.sayDates()
+	return err
+}
+
+func (x *examination) pace(n int) error {
+	x.bytes.Add(uint64(n))
+	idle := x.m.LimitIfBusy && !x.a.s.throttle.busy()
+	if x.m.BytesPerSecond == 0 || idle {
+		return x.a.ctx.Err()
+	}
+	x.a.scrubs.limit.set(x.m.BytesPerSecond)
+	return x.a.scrubs.limit.wait(x.a.ctx, n)
+}
+
+// addDigest does not verify checksums. A block that is being written merely seems to differ.
+func (x *examination) addDigest(r *scrubpb.Range) error {
+	hash := sha256.New()
+	keepAbsent := x.m.Clone || x.m.Mode == scrubpb.Examine_LAYERS
+	err := x.each(r, func(block, code uint32, data []byte) error {
+		if code == chunk.Lost && block < x.m.End {
+			x.out.LostBlocks++
+		}
+		if code != chunk.Absent || !keepAbsent {
+			c := contentOf(code, data, keepAbsent)
+			hash.Write(binary.LittleEndian.AppendUint32([]byte{byte(c.Kind)}, block))
+			hash.Write(c.Data)
+		}
+		return nil
+	})
+	x.out.Digests = append(x.out.Digests, hash.Sum(nil))
+	return err
+}
+
+func (x *examination) addContents(r *scrubpb.Range) error {
+	return x.each(r, func(block, code uint32, data []byte) error {
+		switch {
+		case len(x.out.Contents) == scrubpb.MaxContents:
+			return storeapi.ErrInvalid
+		case chunk.HasData(code) && !chunk.Verify(x.id, block, code, data):
+			x.out.CorruptBlocks++
+		}
+		x.out.Contents = append(x.out.Contents, contentOf(code, slices.Clone(data), x.m.Clone))
+		return nil
+	})
+}
+
+// each visits the blocks of a range. data is valid only during the call.
+func (x *examination) each(r *scrubpb.Range, visit func(block, code uint32, data []byte) error) error {
+	if uint64(r.First)+uint64(r.Count) > chunk.MaxBlocks {
+		return storeapi.ErrInvalid
+	}
+	for first, end := r.First, r.First+r.Count; first < end; first += runBlocks {
+		codes := x.codes[:min(runBlocks, end-first)]
+		packed, err := x.read(r, first, codes)
+		if err == nil {
+			err = x.pace(len(packed))
+		}
+		for i := 0; i < len(codes) && err == nil; i++ {
+			var data []byte
+			if chunk.HasData(codes[i]) {
+				data, packed = packed[:chunk.BlockSize], packed[chunk.BlockSize:]
+			}
+			err = visit(first+uint32(i), codes[i], data)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// read fills codes, and returns the data of the blocks that have some.
+func (x *examination) read(r *scrubpb.Range, first uint32, codes []uint32) ([]byte, error) {
+	off, length := first*chunk.BlockSize, uint32(len(codes))*chunk.BlockSize
+	access := storeapi.Access{Version: x.m.Version, Layer: r.Layer, Peer: true}
+	op, readLocal := wire.OpRead, x.a.s.engine.Read
+	if x.m.Mode == scrubpb.Examine_LAYERS {
+		op, readLocal, access.Below = wire.OpReadLayer, x.a.s.engine.ReadLayer, r.Below
+	}
+	if x.peer == nil {
+		return readLocal(x.id, access, off, length, codes, x.data[:0])
+	}
+	c := &wire.Call{Op: op, Flags: wire.FlagPeer, Chunk: x.id, Layer: r.Layer, Epoch: uint64(access.Below), Version: x.m.Version,
+		Offset: off, Length: length, Dst: x.data[:length]}
+	if err := x.askPeer(c); err != nil {
+		return nil, err
+	}
+	copy(codes, c.Codes)
+	return chunk.Pack(c.Codes, c.Dst), nil
+}
+
+func (x *examination) askPeer(c *wire.Call) error {
+	ctx, cancel := context.WithTimeout(x.a.ctx, sourceTimeout)
+	defer cancel()
+	back := make(answer, 1)
+	c.Done = back
+	for torn := 0; ; torn++ {
+		x.peer.Send([]*wire.Call{c})
+		select {
+		case <-back:
+		case <-ctx.Done():
+			return fmt.Errorf("chunk server %d: %w", x.m.Peer, errSilent)
+		}
+		switch {
+		case c.Err != nil, c.Status == wire.OK, c.Status == wire.Lost:
+			return c.Err
+		case c.Status != wire.Corrupt || torn == maxTorn:
+			return fmt.Errorf("chunk server %d returned %v", x.m.Peer, c.Status)
+		}
+	}
+}
+
+// contentOf describes a block so that blocks which read the same are equal.
+func contentOf(code uint32, data []byte, keepAbsent bool) *scrubpb.Content {
+	switch {
+	case code == chunk.Absent && keepAbsent:
+		return &scrubpb.Content{Kind: scrubpb.Content_ABSENT}
+	case code == chunk.Lost:
+		return &scrubpb.Content{Kind: scrubpb.Content_LOST}
+	case !chunk.HasData(code) || bytes.Equal(data, zeroBlock[:]):
+		return &scrubpb.Content{Kind: scrubpb.Content_ZEROS}
+	}
+	return &scrubpb.Content{Kind: scrubpb.Content_DATA, Data: data}
+}
+
+func codeOf(id chunk.ID, block uint32, c *scrubpb.Content) uint32 {
+	switch c.GetKind() {
+	case scrubpb.Content_DATA:
+		return chunk.BlockSum(id, block, c.Data)
+	case scrubpb.Content_ZEROS:
+		return chunk.Zeros
+	case scrubpb.Content_LOST:
+		return chunk.Lost
+	}
+	return chunk.Absent
+}
+
+// startRewrite stores the version of a diverged block that the administrator has chosen, unless a
+// client has overwritten the block.
+func (a *attachment) startRewrite(cmd uint64, m *scrubpb.Rewrite) {
+	a.scrubs.wg.Go(func() {
+		id := chunk.ID{File: m.Chunk.GetFile(), Index: m.Chunk.GetIndex()}
+		with := store.Replacement{Block: m.Block, Code: codeOf(id, m.Block, m.Content), Data: m.Content.GetData()}
+		with.If = func(code uint32, data []byte) bool {
+			now := contentOf(code, data, m.Clone).Digest()
+			return slices.ContainsFunc(m.Replaces, func(rejected []byte) bool { return bytes.Equal(rejected, now) })
+		}
+		access := storeapi.Access{Version: m.Version, Layer: m.Layer, Peer: true, Clone: m.Clone}
+		a.result(cmd, []error{a.s.engine.ReplaceBlock(id, access, with)})
+	})
+}

@@ -1,0 +1,102 @@
+package store
+
+import (
+	"errors"
+
+	"pstorage/cs/chunk"
+	"pstorage/cs/storeapi"
+)
+
+var errMergePending = errors.New("a deleted snapshot is being merged")
+
+// Replacement is the new content of one block.
+type Replacement struct {
+	Block uint32
+	Code  uint32
+	Data  []byte // if the code is a checksum
+	// If decides from what the block reads as now. No request can use the replica meanwhile.
+	If func(code uint32, data []byte) bool
+}
+
+// ReplaceBlock implements Engine.
+func (s *Store) ReplaceBlock(id chunk.ID, a storeapi.Access, with Replacement) error {
+	r, err := s.admit(id, a)
+	if err != nil {
+		return err
+	}
+	in := intent{layer: a.Layer, first: with.Block, codes: []uint32{with.Code}, data: with.Data}
+	p, err := blocksOf(id, min(with.Block, chunk.MaxBlocks)*chunk.BlockSize, in.codes, in.data)
+	if err != nil {
+		return chunkError(id, err)
+	}
+	room, err := s.reserve(roomForCodes(in.codes))
+	if err != nil {
+		return chunkError(id, err)
+	}
+	defer s.release(room)
+	s.intents <- struct{}{}
+	defer func() { <-s.intents }()
+	l, err := s.enterAnyLayer(r, a, p)
+	if err != nil {
+		return chunkError(id, err)
+	}
+	defer l.sync.running.Unlock()
+	defer r.mu.Unlock()
+	codes := make([]uint32, 1)
+	data, err := s.readChain(r, r.chain(a.Layer), p, codes, nil, mode{data: true})
+	if err == nil && with.If(codes[0], data) {
+		err = s.replace(l, in)
+	}
+	return chunkError(id, err)
+}
+
+// enterAnyLayer is enterAlone for a layer that may be frozen. The layers below it are ready too.
+func (s *Store) enterAnyLayer(r *replica, a storeapi.Access, p span) (*layer, error) {
+	for {
+		r.mu.RLock()
+		l, err := r.layer(a.Layer), r.admitReplacement(a, p)
+		r.mu.RUnlock()
+		if err == nil {
+			err = s.open(r)
+		}
+		if err == nil {
+			err = s.addLayer(r, a, p)
+		}
+		if err == nil {
+			err = s.loadLayers(r, func() []*layer { return r.chain(a.Layer) })
+		}
+		if err != nil {
+			return nil, err
+		}
+		if l == nil {
+			continue
+		}
+		l.sync.running.Lock()
+		r.mu.Lock()
+		unchanged := r.admitReplacement(a, p) == nil && l == r.layer(a.Layer)
+		if unchanged && ready(r.chain(a.Layer)) && r.log.open.Load() {
+			r.log.touched.Store(true)
+			return l, nil
+		}
+		r.mu.Unlock()
+		l.sync.running.Unlock()
+	}
+}
+
+// admitReplacement refuses a replica with layers to merge, because a merge relies on frozen layers
+// not changing. The caller holds r.mu.
+func (r *replica) admitReplacement(a storeapi.Access, p span) error {
+	if err := errors.Join(r.verifiable(), r.check(a, useWrite)); err != nil {
+		return err
+	}
+	if a.Layer == 0 || !p.in(r.blocks) {
+		return storeapi.ErrInvalid
+	}
+	if lower, _ := r.pair(); lower != nil || r.file.goneLayers().Has(a.Layer) {
+		return errMergePending
+	}
+	if a.Clone {
+		r.file.clone.Store(true)
+	}
+	return nil
+}

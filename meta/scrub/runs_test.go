@@ -1,0 +1,183 @@
+package scrub_test
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"pstorage/meta/fsm/fsmpb"
+	"pstorage/meta/metapb"
+	"pstorage/meta/metatest"
+	"pstorage/meta/scrubpb"
+)
+
+func sure[T any](result T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return result
+}
+
+func (c *scene) state() *scrubpb.State {
+	return sure(c.Leader().Scrubs().ListScrubs(c.T.Context(), &scrubpb.Selection{}))
+}
+
+func (c *scene) setState(s *scrubpb.State) {
+	c.Do(&fsmpb.Command{Command: &fsmpb.Command_SetScrubState{SetScrubState: s}})
+}
+
+func (c *scene) request(path string) uint64 {
+	return sure(c.Leader().Scrubs().StartScrub(c.T.Context(), &scrubpb.Selection{Path: path})).Id
+}
+
+func (c *scene) finished(id uint64, limit time.Duration) *scrubpb.Run {
+	c.Within(limit, "the scrub finishes", func() bool { return c.state().Run(id).GetFinished() != 0 })
+	return c.state().Run(id)
+}
+
+func (c *scene) overdue() bool {
+	conditions := sure(c.Leader().Status(c.T.Context(), &metapb.StatusRequest{})).Conditions
+	return slices.ContainsFunc(conditions, func(c *metapb.Condition) bool { return c.Code == "scrub-overdue" })
+}
+
+func comparisons(s *metatest.Server) int {
+	return s.Commands(func(c *metapb.Command) bool { return c.GetExamine().GetMode() == scrubpb.Examine_LAYERS })
+}
+
+func onExamine(s *metatest.Server, do func() error) {
+	s.Hook(func(c *metapb.Command) error {
+		if c.GetExamine() == nil {
+			return nil
+		}
+		return do()
+	})
+}
+
+func slowly() error {
+	time.Sleep(time.Second)
+	return nil
+}
+
+func TestTheNextLeaderContinuesAScrub(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		sure(c.Leader().Resize(t.Context(), &metapb.ResizeRequest{Path: "/f", Size: 4 << 30}))
+		c.v.Allocate(40)
+		onExamine(c.s[0], slowly)
+		id := c.request("/f")
+		c.Within(time.Minute, "most chunks are checked", func() bool { return c.state().Run(id).Checked > 30 })
+		c.Lead()
+		if again := c.request("/f"); again != id {
+			t.Errorf("a repeated request started scrub %d beside %d", again, id)
+		}
+		if run := c.finished(id, time.Minute); run.Checked != 40 || comparisons(c.s[1]) != 40 || c.state().Completed != 0 {
+			t.Errorf("%d comparisons, state %v", comparisons(c.s[1]), c.state())
+		}
+	})
+}
+
+func TestACanceledScrubStopsReading(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		onExamine(c.s[0], slowly)
+		id := c.request("")
+		sure(c.Leader().Scrubs().CancelScrub(t.Context(), &scrubpb.Selection{}))
+		time.Sleep(5 * time.Second)
+		if state := c.state(); !state.Run(id).Canceled || state.Completed != 0 || comparisons(c.s[0]) > 0 {
+			t.Errorf("%d comparisons, state %v", comparisons(c.s[0]), state)
+		}
+	})
+}
+
+func TestAChunkWithAnUnreachableReplicaDoesNotCountAsChecked(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.s[2].Stop()
+		id := c.request("")
+		time.Sleep(2 * time.Minute)
+		if run := c.finished(id, time.Minute); run.Skipped != 1 || !strings.Contains(run.Obstacle, "1027 is down") || c.state().Completed != 0 {
+			t.Errorf("state %v", c.state())
+		}
+		id = c.request("")
+		time.Sleep(10 * time.Second)
+		c.s[2].Start()
+		if run := c.finished(id, time.Minute); run.Checked != 1 || run.Obstacle != "" || c.state().Completed == 0 {
+			t.Errorf("after the server's return: %v", c.state())
+		}
+	})
+}
+
+func TestScrubbingIsOverdueUntilAPeriodicRunCompletes(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.verify_chunks", "0")
+		then := time.Now().Add(-30*24*time.Hour + 5*time.Second).Unix()
+		c.setState(&scrubpb.State{Completed: then, LastStarted: then})
+		c.Never(3*time.Second, "it is overdue early", c.overdue)
+		c.Within(10*time.Second, "it is overdue", c.overdue)
+		c.Config("mds.wd.verify_chunks", "")
+		run := c.finished(1, time.Minute)
+		if time.Sleep(time.Minute); run.Kind != scrubpb.Run_PERIODIC || c.overdue() || c.state().LastId != 1 {
+			t.Errorf("overdue %t, state %v", c.overdue(), c.state())
+		}
+	})
+}
+
+func (c *scene) restart(i int, old bool) {
+	c.s[i].Stop()
+	c.s[i].TrustsChecksums.Store(old)
+	c.s[i].Start()
+	time.Sleep(3 * time.Second)
+}
+
+func TestAllReplicasAreComparedOnceAfterTheLastServerIsUpgraded(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		c.Config("mds.wd.verify_chunks", "0")
+		c.restart(2, true)
+		if state := c.state(); !state.Uncompared || len(state.Runs) > 0 {
+			t.Fatalf("beside an old server: %v", state)
+		}
+		c.restart(2, false)
+		c.finished(1, time.Second)
+		c.Lead()
+		time.Sleep(time.Minute)
+		if state := c.state(); state.Uncompared || state.Generation != 1 || comparisons(c.s[2]) != 1 {
+			t.Errorf("%d comparisons, state %v", comparisons(c.s[2]), state)
+		}
+	})
+}
+
+func TestAResyncDuringAnUpgradeFollowsAComparisonOfTheOldServers(t *testing.T) {
+	for _, failure := range []error{nil, errors.New("the comparison fails")} {
+		play(t, func(t *testing.T, c *scene) {
+			c.restart(1, true)
+			c.restart(2, true)
+			var read atomic.Int32
+			c.s[0].Hook(func(cmd *metapb.Command) error {
+				if cmd.GetExamine().GetPeer() != 0 {
+					read.Add(1)
+					return failure
+				}
+				if cmd.GetPrepare() != nil && read.Load() < 2 {
+					t.Error("the resync began before the comparison")
+				}
+				return nil
+			})
+			if r := sure(c.v.Drop(c.s[0].ID)); len(r.Dropped) != 1 {
+				t.Fatal(r)
+			}
+			c.Within(20*time.Second, "all three in sync", c.whole)
+		})
+	}
+}
+
+func TestNoReplicaIsRemovedWhileItMayHaveAnUnsavedVersion(t *testing.T) {
+	play(t, func(t *testing.T, c *scene) {
+		d := &scrubpb.Divergence{Chunk: &scrubpb.Chunk{File: c.v.File}, Unsaved: new(uint32)}
+		c.Do(&fsmpb.Command{Command: &fsmpb.Command_SetDivergence{SetDivergence: &scrubpb.SetDivergence{Divergence: d}}})
+		sure(c.Leader().SetAttributes(t.Context(), &metapb.SetAttributesRequest{Path: "/f", Attributes: &metapb.Attributes{ReplicasNorm: 2, ReplicasMin: 1}}))
+		trimmed := func() bool { return !c.whole() }
+		c.Never(10*time.Second, "a replica is removed", trimmed)
+		c.request("") // finds the replicas equal
+		c.Within(2*time.Minute, "a replica is removed", trimmed)
+	})
+}
