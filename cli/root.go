@@ -19,6 +19,7 @@ import (
 	"pstorage/cli/cmd/mount"
 	"pstorage/cli/cmd/nbd"
 	"pstorage/cli/cmd/ploop"
+	"pstorage/cli/cmd/scrub"
 	"pstorage/cli/cmd/security"
 	"pstorage/cli/cmd/service"
 	"pstorage/cli/cmd/snapshot"
@@ -118,7 +119,7 @@ var groups = []struct {
 	}},
 	{"Daemons", []constructor{daemon.MDSCommand, daemon.CSCommand, daemon.TargetCommand, drive.HotplugdCommand,
 		daemon.CSICommand, daemon.CSIDataPathCommand, daemon.CSIEvictorCommand}},
-	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand}},
+	{"Disks", []constructor{drive.PrepareDriveCommand, drive.AdviseCommand, drive.FlushCheckCommand, scrub.Command, scrub.DivergenceCommand}},
 	{"Security", []constructor{
 		security.AuthNodeCommand, security.ListNodesCommand, security.RevokeNodeCommand,
 		security.MakeTokenCommand, security.ListTokensCommand, security.RevokeTokenCommand, security.APITokenCommand,

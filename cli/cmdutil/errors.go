@@ -19,7 +19,7 @@ const (
 	ExitNotFound    = 3 // no such volume, snapshot, target or account
 	ExitUnreachable = 4 // no metadata server answers, or the cluster cannot do it now
 	ExitRefused     = 5 // not confirmed, in use, or there already
-	ExitDamaged     = 6 // cs-check or hwflush-check found damage, or an export is damaged or not whole
+	ExitDamaged     = 6 // scrub, cs-check or hwflush-check found damage, or an export is damaged or not whole
 	ExitMarked      = 7 // cs-check --repair has left something for the cluster to replace
 )
 
@@ -31,8 +31,8 @@ const ExitCodesHelp = `Exit codes:
   3  The volume, snapshot, iSCSI target or account does not exist.
   4  The cluster is unreachable or temporarily unable to perform the operation. Try again later.
   5  The operation was not confirmed, or the object is in use or already exists.
-  6  cs-check found corruption, hwflush-check found a cache error, or an export or a backup is
-     corrupt or incomplete.
+  6  scrub or cs-check found corruption, hwflush-check found a cache error, or an export or a backup
+     is corrupt or incomplete.
   7  cs-check --repair finished. Start the chunk server to complete the repair.
 
 The ploop command and "stat --check" have their own exit codes.`

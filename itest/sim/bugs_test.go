@@ -77,6 +77,8 @@ var bugs = []planted{
 	{rules.R20abandon, "the write of a closed connection is sent again", pathFailure{closes: true, after: 15 * time.Second}.run},
 	{rules.R20replace, "a replaced connection continues at another front end", pathFailure{replaces: true}.run},
 	{rules.R20doubt, "a front end that was cut off trusts its clients", pathFailure{after: 15 * time.Second}.run},
+	{rules.R22quiet, "a scrub takes writes in flight for a divergence", scrubbedInFlight},
+	{rules.R22keep, "a resync settles which version of a diverged block is right", outvoted},
 	{rules.CopyZeros, "a copy of a snapshot leaves out zeroed blocks", mergeLevels(func(*lineage) {})},
 	{rules.CopyHolders, "levels are replaced below a holder that cannot follow", heldByOldClient},
 	{rules.CopyReaders, "a compaction leaves out blocks that a snapshot reads", compactedBelowSnapshot},

@@ -69,6 +69,8 @@ type Options struct {
 	Snapshots bool
 	// Clones are created from the snapshots.
 	Clones bool
+	// Scrubs run one after the other throughout the workload.
+	Scrubs bool
 	// Operations is the number of operations on a tree of volumes, snapshots and clones. They
 	// replace the clients' usual workload.
 	Operations int
@@ -268,6 +270,9 @@ func (s *Sim) workload() {
 	}
 	if s.options.Snapshots {
 		clients.Go(s.snap)
+	}
+	if s.options.Scrubs {
+		clients.Go(s.scrubContinuously)
 	}
 	if s.options.Clones {
 		clients.Go(s.makeClones)
