@@ -192,6 +192,7 @@ func (run *backupRun) source(ctx context.Context, it *backupItem, device block.D
 	if disk := it.file.GetDisk(); disk != "" {
 		run.notify(Warning, "%s has no data of its own; also back up the directory of the ploop disk %s", it.name, disk)
 	}
+	run.Scrubber().warnIfDiverged(ctx, it.file.GetPath())
 	s = repo.Source{Device: device, Similar: run.similar(it)}
 	if run.r.reads != nil {
 		s.Device = pacedDevice{device, ctx, run.r.reads}

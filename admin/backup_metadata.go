@@ -34,6 +34,9 @@ type backupMetadata struct {
 	// give the UUID of a deleted snapshot to another one.
 	File  uint64 `json:"file"`
 	Layer uint32 `json:"layer"`
+	// DataGeneration is the volume's before the backup read it. Only a backup of the present
+	// generation can be a base (R22base).
+	DataGeneration uint64 `json:"data_generation,omitempty"`
 	// Existing is set if the backup did not take its snapshot, which can therefore be of any age.
 	Existing bool `json:"existing_snapshot,omitempty"`
 
@@ -173,6 +176,7 @@ func (d *describer) describe(ctx context.Context, f *metapb.FileInfo, s *metapb.
 	m, view := d.common, views.NewVolume(f)
 	m.File, m.Layer, m.Length, m.Disk = s.GetFile(), s.GetLayer(), s.GetSize(), f.GetDisk()
 	m.UUID, m.Labels, m.SnapshotSchedule = view.UUID, view.Labels, view.Schedule
+	m.DataGeneration = f.GetDataGeneration()
 	m.Serial, m.Existing = f.SerialNumber(d.cluster).String(), !taken
 	m.Attributes, m.Effective = attr.ValuesOf(f.GetOwn()), attr.ValuesOf(f.GetEffective())
 	for dir := path.Dir(f.GetPath()); len(dir) > 1; dir = path.Dir(dir) {

@@ -134,7 +134,7 @@ func (run *backupRun) findBase(ctx context.Context, it *backupItem, source *bloc
 	}
 	for _, name := range names {
 		if base == nil && len(all) > 0 {
-			if base, err = run.baseAmong(ctx, name, all, source); err != nil {
+			if base, err = run.baseAmong(ctx, name, it.file.GetDataGeneration(), all, source); err != nil {
 				return nil, err
 			}
 		}
@@ -144,14 +144,14 @@ func (run *backupRun) findBase(ctx context.Context, it *backupItem, source *bloc
 	return base, nil
 }
 
-// baseAmong looks for a base among the newest backups of a volume name.
-func (run *backupRun) baseAmong(ctx context.Context, name string, all []*metapb.Snapshot, source *blockstore.Snapshot) (*backupBase, error) {
+// baseAmong looks for a base among the newest backups of a volume name and data generation.
+func (run *backupRun) baseAmong(ctx context.Context, name string, generation uint64, all []*metapb.Snapshot, source *blockstore.Snapshot) (*backupBase, error) {
 	count := 0
 	for b, err := range run.r.repo.Backups(ctx, name) {
 		if err != nil {
 			return nil, backupError(err)
 		}
-		if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return run.isBackupOf(b, s) }); i >= 0 {
+		if i := slices.IndexFunc(all, func(s *metapb.Snapshot) bool { return run.isBackupOf(b, s, generation) }); i >= 0 {
 			if device := run.openComparable(ctx, all[i], source); device != nil {
 				return &backupBase{b, all[i], device}, nil
 			}
@@ -164,13 +164,13 @@ func (run *backupRun) baseAmong(ctx context.Context, name string, all []*metapb.
 }
 
 // isBackupOf reports whether a backup has the contents of a snapshot of this cluster.
-func (run *backupRun) isBackupOf(b *repo.Backup, s *metapb.Snapshot) bool {
+func (run *backupRun) isBackupOf(b *repo.Backup, s *metapb.Snapshot, generation uint64) bool {
 	if !bytes.Equal(b.Snapshot[:], s.GetId()) {
 		return false
 	}
 	m, err := metadataOf(b)
 	return err == nil && m.ClusterID == run.describer.common.ClusterID && m.File == s.GetFile() && m.Layer == s.GetLayer() &&
-		b.Created.Unix() == s.GetCreatedUnix()
+		b.Created.Unix() == s.GetCreatedUnix() && m.DataGeneration == generation
 }
 
 // openComparable opens a snapshot if the changes from it to the source are known. Otherwise it

@@ -142,6 +142,7 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 		return t.explainSnapshot("export "+view.At(), err)
 	}
 	defer source.Close()
+	t.Scrubber().warnIfDiverged(ctx, found.GetPath())
 	s := backup.Source{Device: t.watch(source)}
 	if o.Since != "" {
 		base, err := callMeta(ctx, t.Client, metapb.MetaClient.OpenSnapshot, &metapb.OpenSnapshotRequest{Path: found.GetPath(), Name: o.Since, ReadsParent: true})
@@ -153,6 +154,10 @@ func (t *transfer) export(ctx context.Context, found *metapb.Snapshot, o BackupO
 			return t.explainSnapshot("since "+o.Since, err)
 		}
 		defer since.Close()
+		if base.GetSnapshot().GetDataGeneration() != found.GetDataGeneration() {
+			t.notify(Warning, "snapshot %s predates an upgrade or a repair; if its export does too, "+
+				"that may contain outdated blocks, so start over with a full export", o.Since)
+		}
 		h.Base, h.BaseSize, s.Changed = contentsID(base.GetSnapshot()), since.Size(), changedSince(source, since)
 	}
 	return write(s, h)

@@ -136,10 +136,7 @@ func changedOrAll(newer, older *blockstore.Snapshot) backup.Changed {
 	return func(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
 		list, err := changed(ctx, offset, length, limit)
 		if errors.Is(err, blockstore.ErrNotComparable) {
-			list, err = newer.Extents(ctx, offset, length, limit)
-			for i := range list {
-				list[i].Allocated = true
-			}
+			return backup.AllChanged(newer)(ctx, offset, length, limit)
 		}
 		return list, err
 	}

@@ -148,6 +148,17 @@ func (e *exporter) send(ctx context.Context, p pendingRecord) error {
 	}
 }
 
+// AllChanged describes a device as changed throughout, so that an export replaces all of its base.
+func AllChanged(d block.Device) Changed {
+	return func(ctx context.Context, offset, length int64, limit int) ([]block.Extent, error) {
+		list, err := d.Extents(ctx, offset, length, limit)
+		for i := range list {
+			list[i].Allocated = true
+		}
+		return list, err
+	}
+}
+
 // FirstChange returns the offset of the first byte that may have changed in a snapshot of the given
 // size, or -1 if none has.
 func FirstChange(ctx context.Context, changed Changed, size int64) (int64, error) {

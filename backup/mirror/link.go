@@ -39,6 +39,8 @@ const (
 type link struct {
 	peerpb.PeerClient
 	peer string
+
+	generation uint64 // of the mirror that the peer has last described
 }
 
 // call connects to the first address that answers. The order is random, so that a host that accepts
@@ -68,7 +70,7 @@ func (s *Site) call(p *mirrorpb.Peer, f func(*link) error) error {
 		return err
 	}
 	defer conn.Close()
-	return f(&link{peerpb.NewPeerClient(conn), p.Name})
+	return f(&link{PeerClient: peerpb.NewPeerClient(conn), peer: p.Name})
 }
 
 // callPeerOf is call for the peer of a mirror.
@@ -109,6 +111,7 @@ func (l *link) describe(ctx context.Context, m *mirrorpb.Mirror) (*mirrorpb.Summ
 	if err == nil && reply.Summary == nil && m.Base != nil {
 		err = l.failure(refusef("mirror %s no longer exists there; remove it at this site too", m.Name))
 	}
+	l.generation = reply.GetGeneration()
 	return reply.GetSummary(), err
 }
 

@@ -175,7 +175,7 @@ func (r *replication) takePoint(ctx context.Context, st *mirrorpb.Status) error 
 }
 
 func (r *replication) confirm(ctx context.Context, p *mirrorpb.Point) error {
-	_, err := r.Cluster.Change(ctx, &mirrorpb.Change{Mirror: r.id, Step: &mirrorpb.Change_Confirm{Confirm: p.Id}})
+	_, err := r.Cluster.Change(ctx, &mirrorpb.Change{Mirror: r.id, Generation: p.Generation, Step: &mirrorpb.Change_Confirm{Confirm: p.Id}})
 	return err
 }
 
@@ -234,6 +234,11 @@ func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) er
 	if err != nil {
 		return err
 	}
+	// A transfer that has begun keeps its generation. The next one then makes up for it.
+	begun := slices.ContainsFunc(incoming.Volumes, func(v *mirrorpb.Incoming_Progress) bool { return v.Offset > 0 || v.Done })
+	if generation := st.GetGeneration() + l.generation; st.Generation != nil && generation != p.Generation && !begun {
+		return r.step(ctx, m, &mirrorpb.Change{Generation: generation, Step: &mirrorpb.Change_Stamp{Stamp: p.Id}})
+	}
 	for i := range st.Volumes {
 		if i < len(incoming.Volumes) && incoming.Volumes[i].Done {
 			continue
@@ -242,7 +247,7 @@ func (r *replication) send(ctx context.Context, l *link, st *mirrorpb.Status) er
 			return err
 		}
 	}
-	if _, err := ask(ctx, l, l.Commit, &peerpb.CommitRequest{Mirror: m.Id, Point: p.Id}); err != nil {
+	if _, err := ask(ctx, l, l.Commit, &peerpb.CommitRequest{Mirror: m.Id, Point: p.Id, Generation: p.Generation}); err != nil {
 		return err
 	}
 	r.progressed = true

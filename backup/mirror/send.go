@@ -75,6 +75,9 @@ func (r *replication) transfer(ctx context.Context, l *link, st *mirrorpb.Status
 		return err
 	}
 	defer closeSource()
+	if m.Base != nil && m.Base.Generation != p.Generation { // the sites' copies of the base may differ (R22base)
+		source.Changed = backup.AllChanged(source.Device)
+	}
 	call, err := l.Transfer(ctx)
 	if err != nil {
 		return l.failure(err)

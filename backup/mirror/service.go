@@ -106,7 +106,7 @@ func (s *service) Describe(ctx context.Context, in *peerpb.Summary) (*peerpb.Sum
 	case resting && m.Role == mirrorpb.Role_PRIMARY && in.Summary.GetRole() == mirrorpb.Role_PRIMARY:
 		_ = s.step(ctx, m, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Request{Request: &mirrorpb.Change_Empty{}}})
 	}
-	return &peerpb.Summary{Summary: m.Summary()}, nil
+	return &peerpb.Summary{Summary: m.Summary(), Generation: st.GetGeneration()}, nil
 }
 
 // Offer implements peerpb.PeerServer.
@@ -135,7 +135,11 @@ func (s *service) Commit(ctx context.Context, in *peerpb.CommitRequest) (*peerpb
 	case m.GetIncoming() == nil || m.Role != mirrorpb.Role_SECONDARY || !bytes.Equal(m.Incoming.Point.Id, in.Point):
 		return nil, errObsolete
 	}
-	return &peerpb.Empty{}, s.stepIdle(ctx, st, &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Commit{Commit: in.Point}})
+	commit := &mirrorpb.Change{Pairing: pairing, Step: &mirrorpb.Change_Commit{Commit: in.Point}}
+	if st.Generation != nil {
+		commit.Generation = in.Generation
+	}
+	return &peerpb.Empty{}, s.stepIdle(ctx, st, commit)
 }
 
 // Yield implements peerpb.PeerServer.

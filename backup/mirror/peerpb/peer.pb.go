@@ -9,14 +9,12 @@
 package peerpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	mirrorpb "pstorage/meta/mirrorpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
-
-	mirrorpb "pstorage/meta/mirrorpb"
 )
 
 const (
@@ -187,6 +185,7 @@ type Summary struct {
 	Mirror        []byte                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	Summary       *mirrorpb.Summary      `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -240,6 +239,13 @@ func (x *Summary) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *Summary) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 type TransferRequest struct {
@@ -314,6 +320,7 @@ type CommitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mirror        []byte                 `protobuf:"bytes,1,opt,name=mirror,proto3" json:"mirror,omitempty"`
 	Point         []byte                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
+	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +369,13 @@ func (x *CommitRequest) GetPoint() []byte {
 	return nil
 }
 
+func (x *CommitRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 var File_backup_mirror_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
@@ -376,19 +390,25 @@ const file_backup_mirror_peerpb_peer_proto_rawDesc = "" +
 	"\x05Empty\"C\n" +
 	"\vPairRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12\x1c\n" +
-	"\taddresses\x18\x02 \x03(\tR\taddresses\"n\n" +
+	"\taddresses\x18\x02 \x03(\tR\taddresses\"\x8e\x01\n" +
 	"\aSummary\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x125\n" +
 	"\asummary\x18\x02 \x01(\v2\x1b.pstorage.mirror.v1.SummaryR\asummary\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"k\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\"k\n" +
 	"\x0fTransferRequest\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\fR\x05point\x12\x16\n" +
 	"\x06volume\x18\x03 \x01(\rR\x06volume\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"=\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"]\n" +
 	"\rCommitRequest\x12\x16\n" +
 	"\x06mirror\x18\x01 \x01(\fR\x06mirror\x12\x14\n" +
-	"\x05point\x18\x02 \x01(\fR\x05point2\xe6\x03\n" +
+	"\x05point\x18\x02 \x01(\fR\x05point\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation2\xe6\x03\n" +
 	"\x04Peer\x12L\n" +
 	"\x04Pair\x12$.pstorage.mirror.peer.v1.PairRequest\x1a\x1e.pstorage.mirror.peer.v1.Empty\x12N\n" +
 	"\bDescribe\x12 .pstorage.mirror.peer.v1.Summary\x1a .pstorage.mirror.peer.v1.Summary\x12@\n" +

@@ -10,11 +10,9 @@ package peerpb
 
 import (
 	context "context"
-
 	grpc "google.golang.org/grpc"
 	codes "google.golang.org/grpc/codes"
 	status "google.golang.org/grpc/status"
-
 	mirrorpb "pstorage/meta/mirrorpb"
 )
 

@@ -32,11 +32,12 @@ var errCrash = status.Error(codes.Unavailable, "injected crash")
 // site is a cluster in this process. The test runs its jobs, and injects faults into them.
 type site struct {
 	*mirror.Site
-	t     *testing.T
-	name  string
-	admin *admin.Client
-	real  mirror.Cluster
-	other *site
+	t       *testing.T
+	name    string
+	admin   *admin.Client
+	servers *admintest.Cluster
+	real    mirror.Cluster
+	other   *site
 
 	server   *mirror.Server
 	address  atomic.Pointer[string]
@@ -46,8 +47,11 @@ type site struct {
 	wire     atomic.Int64 // bytes written to connections
 }
 
-func newSite(t *testing.T, name string) *site {
-	s := &site{t: t, name: name, admin: admintest.Start(t, 1).Admin}
+func newSite(t *testing.T, name string) *site { return newSiteOf(t, name, 1) }
+
+func newSiteOf(t *testing.T, name string, chunkServers int) *site {
+	servers := admintest.Start(t, chunkServers)
+	s := &site{t: t, name: name, admin: servers.Admin, servers: servers}
 	s.Site = s.admin.MirrorSite()
 	s.real, s.Cluster, s.Dial, s.Patience = s.Cluster, faulty{s.Cluster, s}, s.dial, 0
 	if _, err := s.admin.SetAttributes(t.Context(), "/", admin.AttributeOptions{Values: attr.Values{"replicas": "1:1", "chunk-size": "1M"}}); err != nil {
@@ -60,11 +64,12 @@ func newSite(t *testing.T, name string) *site {
 
 // pairedSites returns two sites that know each other by their names.
 func pairedSites(t *testing.T) (east, west *site) {
-	east, west = newSite(t, "east"), newSite(t, "west")
+	return pair(newSite(t, "east"), newSite(t, "west"))
+}
+
+func pair(east, west *site) (_, _ *site) {
 	east.other, west.other = west, east
-	if err := west.join(east.invite("west"), "east"); err != nil {
-		t.Fatal(err)
-	}
+	west.must(west.join(east.invite("west"), "east"))
 	east.restart()
 	west.restart()
 	return east, west
