@@ -39,6 +39,10 @@ var kinds = map[*release][]kind{
 		{name: "closed-killed", daemons: true, killed: true, closed: true},
 		{name: "closed-ha", daemons: true, closed: true, ha: true},
 	},
+	third: {
+		{name: "one-process"},
+		{name: "closed-killed", daemons: true, killed: true, closed: true},
+	},
 }
 
 // host runs a cluster of either kind in the current folder.

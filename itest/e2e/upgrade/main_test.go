@@ -30,6 +30,8 @@ var (
 	first = newRelease("7c165fe", "./cli")
 	// second adds files, ploop disks, certificates, high availability and console accounts.
 	second = newRelease("44deb5a", ".")
+	// third adds backups and mirrors. It is the last that mistakes equal checksums for equal data.
+	third = newRelease("7bc310bb", ".")
 )
 
 func newRelease(commit, main string) *release {
@@ -38,7 +40,7 @@ func newRelease(commit, main string) *release {
 
 // eachRelease runs a subtest for each release.
 func eachRelease(t *testing.T, test func(*testing.T, *release)) {
-	for _, r := range []*release{first, second} {
+	for _, r := range []*release{first, second, third} {
 		t.Run(r.commit, func(t *testing.T) { test(t, r) })
 	}
 }

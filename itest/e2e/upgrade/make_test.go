@@ -84,11 +84,16 @@ func makeArchive(t *testing.T, program, archive string, k kind) {
 	} else {
 		h.stop()
 	}
+	pack(t, archive)
+}
+
+// pack archives the current directory.
+func pack(t *testing.T, archive string) {
 	// The holes in chunk files have a meaning, so tar must keep them. Logs, sockets and files with
 	// process numbers are no data.
-	pack := exec.Command("tar", "--create", "--gzip", "--sparse", "--owner=0", "--group=0",
+	tar := exec.Command("tar", "--create", "--gzip", "--sparse", "--owner=0", "--group=0",
 		"--exclude=*.log", "--exclude=nbd", "--exclude=run", "--file", archive, ".")
-	if out, err := pack.CombinedOutput(); err != nil {
+	if out, err := tar.CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v: %s", err, out)
 	}
 }

@@ -24,19 +24,26 @@ func TestClustersOfTheReleaseOpen(t *testing.T) {
 				if *remake {
 					makeArchive(t, r.program(t), archive, k)
 				}
-				enter(t, t.TempDir())
-				if out, err := exec.Command("tar", "--extract", "--file", archive).CombinedOutput(); err != nil {
-					t.Fatalf("tar: %v: %s", err, out)
-				}
+				unpack(t, archive)
 				h := start(t, today, k, true)
 				h.verifyAll(k)
 				if k.closed {
 					h.verifyClosed()
 				}
+				h.awaitComparison()
+				h.admin("scrub", "--wait")
 				h.stop()
 			})
 		}
 	})
+}
+
+// unpack extracts an archive into a new current directory.
+func unpack(t *testing.T, archive string) {
+	enter(t, t.TempDir())
+	if out, err := exec.Command("tar", "--extract", "--file", archive).CombinedOutput(); err != nil {
+		t.Fatalf("tar: %v: %s", err, out)
+	}
 }
 
 // verifyAll checks all data of the release, and goes on using them.

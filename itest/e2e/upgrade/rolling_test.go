@@ -27,7 +27,7 @@ func TestARunningClusterIsUpgradedDaemonByDaemon(t *testing.T) {
 func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	program := r.program(t)
 	ctx := eventually.Context(t)
-	c, err := cluster.New(ctx, program, t.TempDir(), cluster.Options{MDS: 3, Journal: 32, Closed: r == second})
+	c, err := cluster.New(ctx, program, t.TempDir(), cluster.Options{MDS: 3, Journal: 32, Closed: r != first})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 		}
 	}
 	h := &host{t: t, binary: program, daemons: c}
-	if r == second {
+	if r != first {
 		old := h.mount() // it stays the release's throughout
 		old.populate()
 		defer func() {
@@ -73,6 +73,8 @@ func upgradeDaemonByDaemon(t *testing.T, r *release) {
 	u.underLoad(func() {
 		h.verify("kept", dbSize, before)
 		h.admin("snapshot", "create", "kept", "load", "--name", "upgraded")
+		h.awaitComparison()
+		h.admin("scrub", "--wait")
 	})
 	h.verify("kept@upgraded", dbSize, before)
 }
