@@ -26,7 +26,7 @@ func (p compactor) Fill(ctx context.Context, meta metapb.MetaClient, as *metapb.
 
 // Measure implements liveness.Compactor.
 func (p compactor) Measure(ctx context.Context, meta metapb.MetaClient, as *metapb.Client, q liveness.Query) (*liveness.Map, error) {
-	m := &measurement{Query: q, open: map[liveness.Level]*Snapshot{}, result: &liveness.Map{}}
+	m := &measurement{Query: q, open: map[liveness.Level]*Snapshot{}, result: &liveness.Map{Above: q.Above}}
 	p.cfg.Logger = nil // it runs periodically
 	if err := asLeader(ctx, p.cfg, meta, as, func(c *Client) error { return m.run(ctx, c) }); err != nil {
 		return nil, err
@@ -61,8 +61,8 @@ func (m *measurement) run(ctx context.Context, c *Client) (err error) {
 func (m *measurement) addPart(ctx context.Context, at, n int64) error {
 	ctx, cancel := context.WithTimeout(ctx, snapshotWait)
 	defer cancel()
-	codes, _, err := m.open[m.Level].codes(ctx, wire.Call{Op: wire.OpTable}, at, n)
-	if err != nil {
+	codes := make([]uint32, wholeBlocks(n)/block.Size)
+	if err := m.open[m.Level].layersAbove(m.Above).mark(ctx, at, n, codes); err != nil {
 		return err
 	}
 	dead := make([]bool, len(codes))

@@ -46,6 +46,7 @@ type copier struct {
 	*flattener
 	levels   []*Snapshot // above the base
 	base     *Snapshot   // nil: none
+	above    uint32      // the base's layer, if it is in the file of the original
 	dead     *liveness.Map
 	progress *atomic.Int64
 }
@@ -56,7 +57,9 @@ func (v *Volume) fillCopy(base []byte, dead *liveness.Map, progress *atomic.Int6
 		return errFlattened
 	}
 	c := &copier{flattener: &flattener{v: v, wanted: true}, levels: u.snapshot().levels(), dead: dead, progress: progress}
-	if len(base) > 0 {
+	if dead != nil && dead.Above > 0 { // the original has every chunk that the base has
+		c.levels, c.base, c.above = c.levels[:1], c.levels[0], dead.Above
+	} else if len(base) > 0 {
 		at := slices.IndexFunc(c.levels, func(s *Snapshot) bool { return bytes.Equal(s.id, base) })
 		if at < 0 {
 			return fmt.Errorf("snapshot %x is no longer in the chain", base)
@@ -103,7 +106,7 @@ func (c *copier) wantedCodes(u *parent, at, n int64) ([]uint32, error) {
 	defer cancel()
 	d := &snapshotDiff{newer: u.snapshot(), resolve: true}
 	for _, s := range c.levels {
-		d.ranges = append(d.ranges, layerRange{upto: s})
+		d.ranges = append(d.ranges, s.layersAbove(c.above))
 	}
 	return d.codes(ctx, at, n)
 }

@@ -39,6 +39,14 @@ func (s *Snapshot) parts() iter.Seq2[int64, int64] {
 	}
 }
 
+// layersAbove returns the snapshot's layers above one of its file, or all of them for 0.
+func (s *Snapshot) layersAbove(layer uint32) layerRange {
+	if layer == 0 {
+		return layerRange{upto: s}
+	}
+	return layerRange{upto: s, above: &Snapshot{name: s.name, layer: layer}}
+}
+
 // layerCodes returns the codes of a part in the layers above one and up to another.
 func (s *Snapshot) layerCodes(ctx context.Context, below, layer uint32, at, n int64) ([]uint32, error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotWait)

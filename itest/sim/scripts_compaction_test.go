@@ -86,6 +86,23 @@ func TestDeadBlocksAreFreed(t *testing.T) {
 			l.putBlocks(clone, blocks[:len(blocks)-1], false)
 			l.awaitRetained(m, 2)
 		},
+		"above a snapshot that stays": func(l *lineage) {
+			m := l.create()
+			blocks := hotSectors(m.size)
+			l.putBlocks(m, blocks, false)
+			kept := l.snapshot(m)
+			l.putBlocks(m, blocks[1:], false)
+			l.putBlocks(m, blocks[1:2], true)
+			a := l.snapshot(m)
+			l.rollBack(a)
+			l.deleteSnapshot(a)
+			l.putBlocks(m, blocks[3:], true)
+			l.awaitRetained(m, 1)
+			l.checkChanges(kept, l.snapshot(m))
+			l.checkAll()
+			l.deleteSnapshot(kept)
+			l.awaitRetained(m, 2)
+		},
 		"only below a frozen layer": halfDead(func(l *lineage, m *member) {
 			l.view(func(v *fsm.View) {
 				if layers := v.Node(m.dev.Info().Id).Layers; layers[len(layers)-1] == fsm.FirstLayer {
@@ -98,6 +115,22 @@ func TestDeadBlocksAreFreed(t *testing.T) {
 		"during a rollback":     halfDead(func(l *lineage, m *member) { l.rollBack(l.snapshot(m)) }),
 	} {
 		t.Run(name, func(t *testing.T) { playWithoutFindings(t, 1, withLineage(false, script)) })
+	}
+}
+
+// TestCompactionsKeepAllDataOfRandomLineages pauses between its steps, so that levels are measured.
+func TestCompactionsKeepAllDataOfRandomLineages(t *testing.T) {
+	for _, seed := range seeds(t, 1) {
+		playLineage(t, seed, withLineage(false, func(l *lineage) {
+			for i := range 150 {
+				l.done[l.step(mix{write: 10, snapshot: 3, rollBack: 1, round: 3, clone: 1, deleteSnapshot: 4, remove: 1, check: 3})]++
+				if time.Sleep(time.Second); i%25 == 0 {
+					l.checkAll()
+				}
+				_, finished := l.copies()
+				l.done["copies"] = max(l.done["copies"], finished)
+			}
+		}))
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 
 const (
 	// compactionLevel: an implicit snapshot need not have a clone, and gets none once its file is
-	// retired.
+	// retired. The base of a copy can be in the file of its original.
 	compactionLevel = 13
 	// maxReaders is the most volumes and snapshots whose tables are read for one compaction.
 	maxReaders = 64
@@ -49,14 +49,39 @@ func (tx *txn) sealed(s *fsmpb.Snapshot) bool {
 	return tx.level() >= compactionLevel && s.Deleting && !cloneable
 }
 
-func (v *View) compactable(s *fsmpb.Snapshot) bool {
-	return s != nil && v.sealed(s) && v.needed(s) && v.onlyUse(s) && v.fileCounts(s.File).Chunks > 0
+// levelsAbove is replaced for a base that may also be in the file of the original.
+func (tx *txn) levelsAbove(chain []*fsmpb.Snapshot, base []byte) int {
+	if tx.isBaseInFile(tx.snapshot(base), chain[0]) {
+		return 1
+	}
+	return replaced(chain, base)
+}
+
+// isBaseInFile reports whether the copy of a snapshot can have an earlier one of the same file as
+// its base. One that is not needed any more may have been merged into the original.
+func (tx *txn) isBaseInFile(base, of *fsmpb.Snapshot) bool {
+	earlier := base != nil && base.File == of.File && base.Layer < of.Layer
+	return earlier && tx.level() >= compactionLevel && tx.needed(base) && tx.standIn(base) == base && base.Size == of.Size
+}
+
+// compactable reports whether a snapshot's layer would be freed if it had no children. earlier is
+// the preceding snapshot that stays in its file, if any.
+func (v *View) compactable(s *fsmpb.Snapshot) (earlier *fsmpb.Snapshot, ok bool) {
+	if s == nil || !v.sealed(s) || !v.needed(s) || v.node(s.File).GetReplacedBy() == 0 || v.fileCounts(s.File).Chunks == 0 {
+		return nil, false
+	}
+	for _, other := range slices.Backward(v.snapshotsOf(s.File)) {
+		if other.Layer != s.Layer && v.needed(other) {
+			return other, v.isBaseInFile(other, s)
+		}
+	}
+	return nil, true
 }
 
 // Compactable returns the IDs of the snapshots for which Compaction may return a plan.
 func (v *View) Compactable() (ids [][]byte) {
 	v.eachParent(func(s *fsmpb.Snapshot) {
-		if v.compactable(s) {
+		if _, ok := v.compactable(s); ok {
 			ids = append(ids, s.Id)
 		}
 	})
@@ -66,10 +91,14 @@ func (v *View) Compactable() (ids [][]byte) {
 // Compaction returns the plan for a snapshot, or nil if it cannot be compacted.
 func (v *View) Compaction(id []byte) *Compaction {
 	s := v.snapshot(id)
-	if !v.compactable(s) {
+	earlier, ok := v.compactable(s)
+	if !ok {
 		return nil
 	}
 	c := &Compaction{Copy: v.describeCopy(v.chain(s), 1), Query: liveness.Query{Level: liveness.Level{File: s.File, Layer: s.Layer}, Size: s.Size}}
+	if earlier != nil {
+		c.Copy.Base, c.Query.Above = earlier.Id, earlier.Layer
+	}
 	if v.addReaders(c, s, nil); len(c.Query.Readers) > maxReaders {
 		return nil
 	}

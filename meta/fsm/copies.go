@@ -96,7 +96,7 @@ func replaced(chain []*fsmpb.Snapshot, base []byte) int {
 // beginCopy creates the file for a copy. A volume has one unfinished copy at most.
 func (tx *txn) beginCopy(c *fsmpb.BeginCopy) (*File, error) {
 	of := tx.snapshot(c.Snapshot)
-	if of == nil || len(tx.childrenOf(of.Id)) == 0 || replaced(tx.chain(of), c.Base) == 0 {
+	if of == nil || len(tx.childrenOf(of.Id)) == 0 || tx.levelsAbove(tx.chain(of), c.Base) == 0 {
 		return nil, fmt.Errorf("the chain of snapshot %s: %w", snapshotName(c.Snapshot), ErrConflict)
 	}
 	volume := tx.volumeOf(of.File)
@@ -170,7 +170,7 @@ func (tx *txn) checkEndCopy(c *fsmpb.EndCopy) (*fsmpb.Node, error) {
 
 // spoiled reports whether an unfinished copy can never replace its original.
 func (tx *txn) spoiled(n *fsmpb.Node) bool {
-	return n.LostBlocks > 0 || replaced(tx.chain(tx.parent(n)), n.CopyBase) == 0
+	return n.LostBlocks > 0 || tx.levelsAbove(tx.chain(tx.parent(n)), n.CopyBase) == 0
 }
 
 // checkFollowers fails if a file that reads from a snapshot, directly or not, has a holder that

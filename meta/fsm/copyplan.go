@@ -72,7 +72,7 @@ func (v *View) begunCopies() (list []*Copy) {
 		file := number(key[8:])
 		if n := v.node(file); n.GetCopying() {
 			chain := v.chain(v.parent(n))
-			c := v.describeCopy(chain, replaced(chain, n.CopyBase))
+			c := v.describeCopy(chain, v.levelsAbove(chain, n.CopyBase))
 			c.File, c.Base, c.Spoiled = file, n.CopyBase, v.spoiled(n)
 			c.Bytes -= min(c.Bytes, v.allocated(file))
 			list = append(list, c)

@@ -21,7 +21,8 @@ type Level struct {
 // Query asks for the dead blocks of a level.
 type Query struct {
 	Level
-	Size uint64
+	Size  uint64
+	Above uint32 // the layers up to this one stay for an earlier snapshot, and do not count
 	// Readers has, for each volume or snapshot that reads from the level, the levels in between.
 	Readers [][]Level
 }
@@ -43,6 +44,7 @@ type Usage struct {
 // Map records the dead blocks of a level, in up to 32 MiB for each TiB. Nil has none.
 type Map struct {
 	Usage
+	Above uint32         // as in the query
 	parts map[int64]part // by offset
 }
 
