@@ -104,7 +104,7 @@ func TestEqualBlocksAreStoredOnce(t *testing.T) {
 		"a large increment":  f.save("copy", template.image, blank),
 		"a moved block":      f.save("template", template.image.with(100*pagesPerBlock, 3), template),
 		"a lost base":        f.save("template", template.image, saved{}),
-		"a volume that grew": f.save("template", image{2 * tebibyte, template.image.pages}, template),
+		"a volume that grew": f.save("template", image{2 * tebibyte, template.image.pages, template.image.content}, template),
 	} {
 		if f.restores(s); s.Stats.Uploaded > 3*page {
 			t.Errorf("%s: uploaded %d bytes", what, s.Stats.Uploaded)

@@ -2,8 +2,10 @@ package repo
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"flag"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"testing"
@@ -17,16 +19,29 @@ var update = flag.Bool("update", false, "write the golden repository, which only
 const goldenFile = "testdata/v1.json"
 
 var (
-	goldenImage       = newImage(2*tebibyte+512, 0, 2, span(2)).filled(2, 3).with(3*pagesPerBlock+9, 8).with(2*tebibyte/page, 9)
+	goldenImage       = newGoldenImage(2*tebibyte+512, 0, 2, span(2)).filled(2, 3).with(3*pagesPerBlock+9, 8).with(2*tebibyte/page, 9)
 	goldenDescription = Description{Volume: "dir/vm", Snapshot: ID{1}, Created: time.Unix(1700000000, 0).UTC(), Group: ID{2}, GroupSize: 1,
 		Metadata: json.RawMessage(`{"a":1}`)}
 )
+
+// newGoldenImage is newImage with the data of the golden file, whatever other tests generate.
+func newGoldenImage(size int64, blocks ...int64) image {
+	m := newImage(size, blocks...)
+	m.content = func(seed uint64, n int) []byte {
+		var key [32]byte
+		binary.LittleEndian.PutUint64(key[:], seed)
+		data := make([]byte, n)
+		rand.NewChaCha8(key).Read(data)
+		return data
+	}
+	return m
+}
 
 // writeGolden stores a repository with a patch, a rewritten pack, a running pin and a pin in the
 // trash.
 func writeGolden(t *testing.T) {
 	f := newFixture(t)
-	old := f.save("dir/vm", newImage(goldenImage.size, 0, 1, 2).filled(2, 3), saved{})
+	old := f.save("dir/vm", newGoldenImage(goldenImage.size, 0, 1, 2).filled(2, 3), saved{})
 	_, err := f.Create(t.Context(), Source{Description: goldenDescription, Device: goldenImage, Base: old.Backup, Changed: goldenImage.since(old.image)})
 	f.ok(err)
 	f.delete(old)

@@ -31,13 +31,14 @@ var (
 
 // image is a sparse read-only device. Each page that is not zero holds the bytes of a seed.
 type image struct {
-	size  int64
-	pages map[int64]uint64
+	size    int64
+	pages   map[int64]uint64
+	content func(seed uint64, n int) []byte
 }
 
 // newImage returns an image with one page of data in each of the given blocks.
 func newImage(size int64, blocks ...int64) image {
-	m := image{size, map[int64]uint64{}}
+	m := image{size, map[int64]uint64{}, blocktest.Bytes}
 	for _, b := range blocks {
 		m.pages[b*pagesPerBlock] = uint64(b) + 1
 	}
@@ -80,7 +81,7 @@ func (m image) bytes(offset, length int64) []byte {
 	first := offset / page
 	for n := first; n*page < offset+length; n++ {
 		if seed := m.pages[n]; seed != 0 {
-			copy(data[(n-first)*page:], blocktest.Bytes(seed, page))
+			copy(data[(n-first)*page:], m.content(seed, page))
 		}
 	}
 	return data[offset%page:][:length]
