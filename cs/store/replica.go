@@ -79,8 +79,8 @@ type activity struct {
 	touched atomic.Bool // a write has begun since MarkClean cleared this
 	unused  atomic.Bool // never in the log: nothing was written since the replica was created
 
-	// ambiguous has the blocks to which a write may have left the checksum as it was, since the replica
-	// entered the log. After a restart or a rebuild, those are all.
+	// ambiguous has the blocks to which a write may have left the checksum as it was, since the
+	// replica entered the log. After a restart or a rebuild, those are all.
 	ambiguous regions
 }
 

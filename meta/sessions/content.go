@@ -5,7 +5,7 @@ package sessions
 func (s *Session) ComparesContent() bool { return s.folder.register.ComparesContent }
 
 // MayMerge reports whether the layers of deleted snapshots may be merged now. All servers have to
-// wait for the last old one, which would start a merge by itself after pulling from a merged replica.
+// wait for the last old one, which would merge by itself after pulling from a merged replica.
 func (r *Registry) MayMerge() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
