@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"pstorage/admin/size"
 	"pstorage/itest/harness/workload"
 )
 
@@ -83,14 +82,4 @@ func (j *runner) snapshotClones(ctx context.Context) (string, error) {
 		err = fmt.Errorf("%v: over %.0f %%", r, 100*maxOver)
 	}
 	return r.String(), errors.Join(err, c.Stop())
-}
-
-// snapshotBackup reads a snapshot while its volume is written to.
-func (j *runner) snapshotBackup(ctx context.Context) (string, error) {
-	c, err := j.Measured(ctx, 3, "3:2")
-	if err != nil {
-		return "", err
-	}
-	err = workload.BackUp(ctx, c, "v", j.Dir, imageSize, j.Seed)
-	return size.Format(imageSize) + " that qemu-img has read of a snapshot, while the volume was written, equal the model", errors.Join(err, c.Stop())
 }

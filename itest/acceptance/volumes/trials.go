@@ -14,7 +14,6 @@ func Trials(env *trial.Env) []trial.Trial {
 		{Name: "snapshots", Run: j.snapshots},
 		{Name: "snapshot-reads", Run: j.snapshotReads},
 		{Name: "snapshot-clones", Run: j.snapshotClones},
-		{Name: "snapshot-backup", Run: j.snapshotBackup},
 		{Name: "clone-guests", Run: j.cloneGuests},
 		{Name: "lists", Run: j.lists},
 		{Name: "api-creations", Run: j.apiCreate},

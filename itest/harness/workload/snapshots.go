@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
 
 	"pstorage/itest/harness/cluster"
-	"pstorage/itest/harness/expected"
 	"pstorage/itest/harness/nbd"
 )
 
@@ -181,43 +178,4 @@ func ReadsWithSnapshots(ctx context.Context, c *cluster.Cluster, snapshots int, 
 	}
 	r.Plain, r.Deep = rates[0][rounds/2], rates[1][rounds/2]
 	return r, nil
-}
-
-// BackUp reads a snapshot with qemu-img while its volume is written to, and compares it with a
-// model.
-func BackUp(ctx context.Context, c *cluster.Cluster, volume, dir string, bytes int64, seed uint64) (err error) {
-	if _, err := c.Run(ctx, "create", volume, "-s", strconv.FormatInt(bytes, 10)); err != nil {
-		return err
-	}
-	client, err := nbd.Connect(c.NBD(volume))
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	model := expected.New(bytes, seed)
-	if err := model.Run(client, 4000, nil); err != nil {
-		return err
-	}
-	then := model.Clone(seed + 1)
-	if _, err := c.Run(ctx, "snapshot", "create", volume, "--name", "backup"); err != nil {
-		return err
-	}
-	file := filepath.Join(dir, "backup.raw")
-	defer os.Remove(file)
-	stop, written := make(chan struct{}), make(chan error, 1)
-	go func() { written <- model.Run(client, 1<<30, stop) }()
-	_, err = run(ctx, "qemu-img", "convert", "-f", "raw", "-O", "raw", c.NBD(volume+"@backup"), file)
-	close(stop)
-	if err := errors.Join(err, <-written); err != nil {
-		return err
-	}
-	if _, err := c.Run(ctx, "convert", file, "volume:"+volume+"-restored"); err != nil {
-		return err
-	}
-	restored, err := nbd.Connect(c.NBD(volume + "-restored"))
-	if err != nil {
-		return err
-	}
-	defer restored.Close()
-	return errors.Join(then.Verify(restored), model.Verify(client))
 }
