@@ -5,7 +5,7 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 	"pstorage/meta/topology"
 )

@@ -11,7 +11,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
 	"pstorage/backup/retention"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // DeleteBackupsPlan is the deletion of backups.

@@ -13,7 +13,7 @@ import (
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
 	"pstorage/backup/repo"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 )
 

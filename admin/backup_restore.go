@@ -19,10 +19,10 @@ import (
 	"pstorage/backup"
 	"pstorage/backup/repo"
 	"pstorage/backup/stream"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // serverPollInterval is how often a restore checks whether enough chunk servers are up.

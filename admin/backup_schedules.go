@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // scheduleInterval is how often RunBackupSchedule checks the progress.

@@ -11,8 +11,8 @@ import (
 
 	"pstorage/admin/attr"
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/meta/events"
 	"pstorage/meta/history"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // followInterval is how often FollowEvents asks for new events.

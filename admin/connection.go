@@ -11,9 +11,9 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/blockstore"
+	"pstorage/internal/english"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/english"
 	"pstorage/meta/hapb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/targetpb"

@@ -12,8 +12,8 @@ import (
 
 	"pstorage/admin/console/signin"
 	"pstorage/admin/views"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/metapb"
-	"pstorage/meta/smallfile"
 )
 
 // ProbeTimeout is how long a metadata server may take to answer that it runs.

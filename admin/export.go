@@ -17,8 +17,8 @@ import (
 	"pstorage/admin/views"
 	"pstorage/backup"
 	"pstorage/backup/stream"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/fsm"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 )
 

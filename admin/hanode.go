@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/hapb"
-	"pstorage/meta/retry"
 )
 
 // JoinHAOptions describe this host as a node.

@@ -11,8 +11,8 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/ha/address"
+	"pstorage/internal/retry"
 	"pstorage/meta/hapb"
-	"pstorage/meta/retry"
 )
 
 // resourceStopTimeout is how long DeleteResource waits until a resource has stopped.

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/targetpb"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/join"

@@ -9,9 +9,9 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/backup/mirror"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/mirrorpb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -13,10 +13,10 @@ import (
 	"pstorage/backup/mirror"
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/jobs/worker"
 	"pstorage/meta/metapb"
 	"pstorage/meta/mirrorpb"
-	"pstorage/meta/retry"
 )
 
 const (

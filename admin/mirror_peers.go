@@ -11,7 +11,7 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/backup/mirror"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/mirrorpb"
 )

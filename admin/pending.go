@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

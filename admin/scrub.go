@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
-	"pstorage/meta/retry"
 	"pstorage/meta/scrubpb"
 )
 

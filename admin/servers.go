@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // releasePollInterval is how often AwaitRelease asks for the progress.

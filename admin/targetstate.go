@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/meta/networks"
-	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/requestid"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -19,8 +19,8 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // cleanupTimeout is how long a cancelled transfer may take to remove its temporary resources.

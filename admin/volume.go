@@ -15,7 +15,7 @@ import (
 	"pstorage/admin/size"
 	"pstorage/admin/views"
 	"pstorage/blockstore/block"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 )

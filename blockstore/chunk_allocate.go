@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // allocator has the metadata servers create chunks before their first write. Up to allocators calls

@@ -6,8 +6,8 @@ import (
 
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 

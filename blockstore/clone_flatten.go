@@ -15,8 +15,8 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // flattenRate is how many bytes per second flattening copies at most, also if recovery has no

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // Close implements block.Device. It completes the requests in flight, flushes, marks every chunk

@@ -10,8 +10,8 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pstorage/cs/wire"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 type linkState int32

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // ErrSmallFile: the file has its content with the metadata, and nothing in chunks.

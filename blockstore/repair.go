@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // maxImmediateRounds is how many rounds of repair a chunk gets without a pause while they fail.

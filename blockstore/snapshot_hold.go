@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 

@@ -10,7 +10,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/chunk"
 	"pstorage/cs/wire"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // read reads data at an offset.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // Writes that find no space wait for it, for up to OpenOptions.RoomWait. If too few replicas have

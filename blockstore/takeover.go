@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // reachTimeout is how long a takeover tries to reach the chunk servers before it takes the lease.

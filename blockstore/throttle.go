@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

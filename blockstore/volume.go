@@ -12,8 +12,8 @@ import (
 	"pstorage/blockstore/cache"
 	"pstorage/cs/wire"
 	"pstorage/internal/chanmutex"
+	"pstorage/internal/retry"
 	"pstorage/meta/activity"
-	"pstorage/meta/retry"
 )
 
 // Volume is an open file: a block device made of the file's chunks.

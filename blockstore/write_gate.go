@@ -6,7 +6,7 @@ import (
 
 	"pstorage/blockstore/block"
 	"pstorage/internal/chanmutex"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // writeGate counts the writes in flight, and holds new ones back while a snapshot is taken (R11). A

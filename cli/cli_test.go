@@ -14,8 +14,8 @@ import (
 	"pstorage/cli/clitest"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

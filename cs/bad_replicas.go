@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"pstorage/cs/chunk"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // badReplica tells why a replica is bad, as this server found out.

@@ -9,8 +9,8 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // otherTimeout bounds the wait for one block from another replica.

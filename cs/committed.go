@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 

@@ -3,7 +3,7 @@ package cs
 import (
 	"sync/atomic"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // A virtual machine can be set back to an earlier state together with its memory. Its processes

@@ -13,9 +13,9 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
 	"pstorage/cs/wire/access"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 )
 

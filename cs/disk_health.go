@@ -8,8 +8,8 @@ import (
 
 	"pstorage/cs/store"
 	"pstorage/internal/diskprobe"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // diskHealth keeps a server detached while its disk or its journal's disk does not work. The leader

@@ -10,8 +10,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"pstorage/meta/lockfile"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

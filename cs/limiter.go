@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // limiter limits the rate of copying; the zero value does not limit. All rebuilds of a server share

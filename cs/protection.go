@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 
 	"pstorage/cs/wire/access"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
 	"pstorage/meta/metapb"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pstorage/cs/chunk"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

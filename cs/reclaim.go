@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"pstorage/cs/store"
 	"pstorage/cs/wire"
 	"pstorage/cs/wire/wiretest"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/metapb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

@@ -10,11 +10,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/trust/transport"
 )
 

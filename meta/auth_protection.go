@@ -19,12 +19,12 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
 	"pstorage/meta/sealed"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -14,10 +14,10 @@ import (
 	"github.com/google/uuid"
 	"google.golang.org/grpc/metadata"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/networks"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -12,9 +12,9 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
 	"pstorage/meta/networks"
-	"pstorage/meta/smallfile"
 )
 
 // Files in a metadata server's folder; part of the format.

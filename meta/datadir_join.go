@@ -11,14 +11,14 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
 	"pstorage/meta/fsm"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
 	"pstorage/meta/raftstore"
-	"pstorage/meta/smallfile"
 )
 
 // JoinOptions describe a metadata server that joins a cluster.

@@ -15,11 +15,11 @@ import (
 	"strings"
 	"sync"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
-	"pstorage/meta/smallfile"
 )
 
 // The key of a cluster is what the secrets of accounts are sealed with (package targets). It is

@@ -12,13 +12,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/leader"
 	"pstorage/meta/metapb"
 	"pstorage/meta/networks"
-	"pstorage/meta/smallfile"
 )
 
 // networksKept is the file with the cluster's networks: a metadata server has to know them before

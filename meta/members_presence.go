@@ -12,11 +12,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
-	"pstorage/meta/smallfile"
 )
 
 // presentTimeout is how long the leader may take to answer.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
-	"pstorage/meta/retry"
 )
 
 // reconcileInterval is how often the leader compares Raft's configuration with the members, if no

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/lockfile"
 	"pstorage/meta/fsm"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/raftstore"
 )
 

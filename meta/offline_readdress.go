@@ -14,12 +14,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/lockfile"
+	"pstorage/internal/retry"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raftstore"
-	"pstorage/meta/retry"
 )
 
 // ErrUnknownNumber: no metadata server of the cluster has the number.

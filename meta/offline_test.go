@@ -19,9 +19,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/lockfile"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 	"pstorage/meta/raftstore"
 )

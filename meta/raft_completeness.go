@@ -17,12 +17,12 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc/metadata"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
 	"pstorage/meta/rules"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/raftstore"
-	"pstorage/meta/retry"
 )
 
 // Consumer returns the requests of other servers, except those that this server must refuse.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // Relocation is the present address of a metadata server that Raft's configuration still has at

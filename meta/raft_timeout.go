@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // timeoutJitter keeps followers from standing for election at the same moment.

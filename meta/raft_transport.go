@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // preVotePause is between two requests for a pre-vote.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/position"
-	"pstorage/meta/retry"
 )
 
 // voteFloor keeps a member from voting, and from being elected, until it is known to have every

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"pstorage/internal/diskprobe"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/backups"
 	"pstorage/meta/client"
 	"pstorage/meta/events"
@@ -27,7 +28,6 @@ import (
 	"pstorage/meta/leader"
 	"pstorage/meta/liveness"
 	"pstorage/meta/load"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
 	"pstorage/meta/rules"

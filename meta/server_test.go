@@ -15,8 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/lockfile"
 	"pstorage/meta/client"
-	"pstorage/meta/lockfile"
 	"pstorage/meta/metapb"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 	"pstorage/ploop/descriptor"
 	"pstorage/ploop/image"
 )

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // spaceInterval is how often the space of all watched volumes is looked up. A cluster fills no

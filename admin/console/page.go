@@ -20,7 +20,7 @@ import (
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/signin"
 	"pstorage/admin/console/view"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 //go:embed templates assets

@@ -13,7 +13,7 @@ import (
 	"pstorage/admin/console/action"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // quickJobTimeout is how long a request waits for its job. Longer work gets a page with its

@@ -9,7 +9,7 @@ import (
 
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // repositoryTimeout limits the listing of a repository.

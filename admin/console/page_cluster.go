@@ -9,7 +9,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/target/iscsi"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/console/signin"
-	"pstorage/meta/english"
-	"pstorage/meta/retry"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 )
 
 // accountPollInterval is how often the console checks whether its server has a new password yet.

@@ -10,8 +10,8 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/console/view"
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/targetpb"
 )
 

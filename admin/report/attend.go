@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

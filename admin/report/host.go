@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"time"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"pstorage/admin/views"
+	"pstorage/internal/english"
 	"pstorage/meta/daemons"
-	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 )
 

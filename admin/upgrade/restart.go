@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"pstorage/admin/size"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/scrubpb"
 )
 

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/backup/mirror/peerpb"
+	"pstorage/internal/retry"
 	"pstorage/meta/mirrorpb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -28,8 +28,8 @@ import (
 
 	"pstorage/backup"
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/mirrorpb"
-	"pstorage/meta/retry"
 )
 
 const (

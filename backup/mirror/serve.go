@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/backup/mirror/peerpb"
+	"pstorage/internal/retry"
 	"pstorage/meta/mirrorpb"
-	"pstorage/meta/retry"
 )
 
 // Limits of a front end's listeners.

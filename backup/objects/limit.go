@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // The unit of pacing is 1/20 s of traffic, within these bounds.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"pstorage/backup/objects"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 const (

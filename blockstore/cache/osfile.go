@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 const (

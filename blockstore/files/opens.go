@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 
 	"pstorage/admin"
 	"pstorage/cs"
+	"pstorage/internal/lockfile"
 	"pstorage/meta"
-	"pstorage/meta/lockfile"
 )
 
 // Exit codes; scripts rely on them.

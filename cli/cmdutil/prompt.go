@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"pstorage/admin"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // Confirm asks before something is destroyed. Without a terminal nobody can answer, so it fails;

@@ -12,7 +12,7 @@ import (
 	"pstorage/admin/csi/datapath"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target"
 )
 

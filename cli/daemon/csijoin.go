@@ -15,7 +15,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // joinInterval is the pause between attempts to join with a token.

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 
 	"github.com/prometheus/client_golang/prometheus"
 )

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 // Limits of the metrics listener.

@@ -10,9 +10,9 @@ import (
 
 	"pstorage/admin"
 	"pstorage/cli/host"
+	"pstorage/internal/retry"
 	"pstorage/meta"
 	"pstorage/meta/networks"
-	"pstorage/meta/retry"
 )
 
 // readdressInterval is how often a daemon checks whether its host still has its address.

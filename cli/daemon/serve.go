@@ -21,8 +21,8 @@ import (
 	"pstorage/cli/host"
 	"pstorage/cli/print"
 	"pstorage/cs/smart"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/lockfile"
 	"pstorage/target"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/cs"
+	"pstorage/internal/retry"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
-	"pstorage/meta/smallfile"
 )
 
 // volumesMark is the file that exists once the first volumes were made.

@@ -9,9 +9,9 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/smallfile"
 	"pstorage/meta"
 	"pstorage/meta/discovery"
-	"pstorage/meta/smallfile"
 )
 
 // ReaddressBootstrap replaces old addresses in this machine's bs.list of the cluster, and adds new

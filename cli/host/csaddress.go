@@ -14,7 +14,7 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cs/wire"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

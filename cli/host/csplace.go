@@ -15,8 +15,8 @@ import (
 	"pstorage/admin"
 	"pstorage/cli/cmdutil"
 	"pstorage/cs"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/topology"
 )
 

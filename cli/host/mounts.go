@@ -12,8 +12,8 @@ import (
 	"github.com/moby/sys/mountinfo"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/smallfile"
 	"pstorage/target/fuse"
 )
 

@@ -17,10 +17,10 @@ import (
 	"github.com/gofrs/flock"
 
 	"pstorage/cli/cmdutil"
+	"pstorage/internal/smallfile"
 	"pstorage/meta"
 	"pstorage/meta/client"
 	"pstorage/meta/discovery"
-	"pstorage/meta/smallfile"
 )
 
 // ReportSockets is the directory of the sockets through which the daemons on this machine make

@@ -19,8 +19,8 @@ import (
 	"pstorage/cli/packaging"
 	"pstorage/cli/systemd"
 	"pstorage/cs/hotplug"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/smallfile"
 	"pstorage/meta/trust"
 )
 

@@ -32,9 +32,9 @@ import (
 
 	"pstorage/admin/views"
 	"pstorage/cli/print"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/events"
 	"pstorage/meta/metapb"
-	"pstorage/meta/smallfile"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // hostIDSize is the number of random bytes in host_id.

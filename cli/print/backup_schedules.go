@@ -9,7 +9,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // minuteText returns a time in UTC, or a dash for the zero time.

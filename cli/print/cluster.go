@@ -8,7 +8,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // chunkStatesLine lists the states in which chunks are; "": all are healthy.

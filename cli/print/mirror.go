@@ -10,7 +10,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 func secondsText(n int64) string { return english.Duration(time.Duration(n) * time.Second) }

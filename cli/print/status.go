@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // scarceShare: space is low when no more than a tenth of the disks is free, as for the metadata

@@ -7,7 +7,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // summary collects the lines before the tables.

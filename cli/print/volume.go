@@ -9,7 +9,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // QuotaTable writes the quotas that apply.

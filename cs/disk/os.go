@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 const (

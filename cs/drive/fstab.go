@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 var fstabEscapes = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, `\`, `\134`)

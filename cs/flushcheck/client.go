@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 // Errors that callers handle differently, besides ErrCode.

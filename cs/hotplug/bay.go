@@ -10,7 +10,7 @@ import (
 
 	"pstorage/cs"
 	"pstorage/cs/drive"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

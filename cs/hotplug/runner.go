@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // Runner keeps chunk servers running.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // kernelEvents is the multicast group of the kernel's own uevents, which need no udev.

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/activity"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

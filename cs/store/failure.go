@@ -8,7 +8,7 @@ import (
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
 	"pstorage/internal/openfiles"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // reporter records and reports bad replicas. It has its own goroutine, so that the requests that

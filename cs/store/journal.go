@@ -10,7 +10,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/journal"
 	"pstorage/cs/storeapi"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // checkpointInterval is how long records stay in a journal that is less than half full.

@@ -6,7 +6,7 @@ import (
 
 	"pstorage/cs/disk"
 	"pstorage/cs/storeapi"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // committer makes changes of the state durable. Its goroutine gathers the changes that have come in

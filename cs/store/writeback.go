@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // # Writeback and back pressure

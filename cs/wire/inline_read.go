@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"pstorage/cs/wire/handoff"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // inlineReads lets the goroutine that waits for a reply read it from the client's connection.

@@ -13,7 +13,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/storeapi"
 	"pstorage/cs/wire/polling"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/meta/rules"
 )
 

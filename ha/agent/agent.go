@@ -12,8 +12,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/hapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/smallfile"
 	"pstorage/meta/hapb"
-	"pstorage/meta/smallfile"
 )
 
 // Records remember which resources have parts on this host. Addresses, mounts and programs outlast

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/hapb"
-	"pstorage/meta/retry"
 )
 
 const (

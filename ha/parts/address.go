@@ -9,7 +9,7 @@ import (
 
 	"pstorage/ha/address"
 	"pstorage/ha/agent"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // tickles are the times after which the clients of the node before are reset. A frame may be lost,

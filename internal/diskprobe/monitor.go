@@ -15,7 +15,7 @@ import (
 	"fmt"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
-	"pstorage/meta/retry"
 )
 
 // job is one run of fio, together with the conditions under which it runs.

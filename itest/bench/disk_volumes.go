@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
-	"pstorage/meta/retry"
 )
 
 // volume is the kind of volume that a job uses.

@@ -21,10 +21,10 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/ports"
 	"pstorage/meta/client"
-	"pstorage/meta/retry"
 )
 
 // disk is an open volume with the blocking calls that both libraries want.

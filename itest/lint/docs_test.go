@@ -16,7 +16,7 @@ import (
 // folders by their whole path.
 var (
 	namedTest = regexp.MustCompile(`\b(Test[A-Z]\w+)(?:/(\w+))?`)
-	namedPath = regexp.MustCompile("`((?:admin|backup|blockstore|cli|cs|docs|itest|meta|target)/[\\w/.]+)`")
+	namedPath = regexp.MustCompile("`((?:admin|backup|blockstore|cli|cs|docs|internal|itest|meta|target)/[\\w/.]+)`")
 )
 
 // explaining returns the pages that refer to code: the map, the rules, and a page for each topic.

@@ -25,10 +25,6 @@ var allowed = map[string][]string{
 	"cs/disk":               nil,
 	"blockstore/clock":      nil,
 	"cs/wire/polling":       nil,
-	"meta/lockfile":         nil,
-	"meta/english":          nil,
-	"meta/retry":            nil,
-	"meta/smallfile":        nil,
 	"cs/wire/handoff":       nil,
 	"cs/wire":               {"cs/chunk", "cs/storeapi", "meta/rules", "cs/wire/polling", "cs/wire/handoff"},
 	"cs/wire/access":        {"cs/wire", "meta/metapb", "meta/trust"},
@@ -88,7 +84,7 @@ var allowed = map[string][]string{
 }
 
 // allMayUse lists what every part may import.
-var allMayUse = []string{"internal", "meta/english", "meta/lockfile", "meta/retry", "meta/smallfile"}
+var allMayUse = []string{"internal"}
 
 // testsMayUse lists what tests of every part may import as well.
 var testsMayUse = []string{"cs/disk/disktest", "cs/store", "itest", "blockstore/blocktest", "blockstore/block", "backup"}

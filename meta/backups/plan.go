@@ -11,7 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/jobs"
 	"pstorage/meta/metapb"

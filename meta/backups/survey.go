@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"

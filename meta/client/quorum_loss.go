@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/requestid"
-	"pstorage/meta/retry"
 )
 
 // Invoke makes a unary call, and repeats it until a leader has answered or the context has ended.

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
 	"pstorage/meta/position"
-	"pstorage/meta/retry"
 )
 
 const (

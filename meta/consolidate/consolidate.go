@@ -27,11 +27,11 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/liveness"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -35,7 +35,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // Learn stores the client addresses that the cluster has named, for programs that start later: the

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // machineIDSize is how many random bytes an identity has.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 )

@@ -50,11 +50,11 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // Severity is how grave an event is.

@@ -9,9 +9,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -3,7 +3,7 @@ package fsm
 import (
 	"fmt"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm/fsmpb"
 )
 

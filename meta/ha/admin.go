@@ -12,12 +12,12 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
-	"pstorage/meta/retry"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

@@ -11,13 +11,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
-	"pstorage/meta/retry"
 )
 
 const (

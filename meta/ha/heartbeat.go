@@ -13,10 +13,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/hapb"
 	"pstorage/meta/leader"
-	"pstorage/meta/retry"
 )
 
 // Limits of what a node sends.

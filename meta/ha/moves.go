@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/ha/decide"
 	"pstorage/meta/hapb"
-	"pstorage/meta/retry"
 )
 
 const (

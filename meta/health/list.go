@@ -5,7 +5,7 @@ import (
 
 	"strings"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 )
 

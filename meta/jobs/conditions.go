@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/health"
 )

@@ -23,9 +23,9 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

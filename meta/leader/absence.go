@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/english"
 	"pstorage/meta/daemons"
-	"pstorage/meta/english"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"

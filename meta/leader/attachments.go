@@ -10,10 +10,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // unusedTimeout is how long a change of the attachments waits for a host to close an unused volume.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/english"
 	"pstorage/meta/config"
-	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/health"
 )

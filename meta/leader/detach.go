@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 )
 

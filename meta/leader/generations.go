@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/health"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
+	"pstorage/internal/english"
 	"pstorage/meta/balance"
 	"pstorage/meta/config"
-	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/health"
 	"pstorage/meta/placement"

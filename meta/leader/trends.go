@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"pstorage/internal/english"
 	"pstorage/meta/config"
-	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/health"

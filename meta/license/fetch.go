@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"strings"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 var (

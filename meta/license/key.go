@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // CreateKey makes a provider's key in a new file, as PKCS #8 in PEM.

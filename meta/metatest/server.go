@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // maxText bounds the file that is read.

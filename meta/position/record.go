@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -98,10 +98,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 	"pstorage/meta/sessions"
 )

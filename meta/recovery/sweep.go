@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 

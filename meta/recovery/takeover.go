@@ -5,9 +5,9 @@ import (
 	"maps"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/sessions"
 )
 

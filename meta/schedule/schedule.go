@@ -33,11 +33,11 @@ import (
 
 	"github.com/google/uuid"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
+	"pstorage/internal/english"
 	"pstorage/meta/config"
-	"pstorage/meta/english"
 	"pstorage/meta/fsm"
 	"pstorage/meta/health"
 	"pstorage/meta/scrubpb"

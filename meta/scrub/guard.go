@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
-	"pstorage/meta/retry"
 	"pstorage/meta/scrub/internal/compare"
 	"pstorage/meta/scrubpb"
 )

@@ -10,11 +10,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/scrub/internal/compare"
 	"pstorage/meta/scrubpb"
 	"pstorage/meta/sessions"

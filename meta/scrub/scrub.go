@@ -44,11 +44,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/config"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 	"pstorage/meta/sessions"
 )

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
-	"pstorage/meta/retry"
 	"pstorage/meta/scrubpb"
 )
 

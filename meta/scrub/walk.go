@@ -12,10 +12,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
-	"pstorage/meta/retry"
 	"pstorage/meta/scrub/internal/compare"
 	"pstorage/meta/scrubpb"
 )

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // pending is a command that waits for its result.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 type kind int

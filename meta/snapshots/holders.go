@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // stream carries orders to a holder.

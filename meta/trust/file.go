@@ -11,9 +11,9 @@ import (
 	"sync"
 	"syscall"
 
+	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/discovery"
-	"pstorage/meta/lockfile"
-	"pstorage/meta/smallfile"
 )
 
 // FileName is that of the credentials, in the cluster's folder below etc. Part of the format.

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 // File is what an image is stored in. All methods but Close may be called concurrently.

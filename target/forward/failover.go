@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/meta/rules"
 )
 

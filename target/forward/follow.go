@@ -11,8 +11,8 @@ import (
 
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/target/forward/forwardpb"
 )
 

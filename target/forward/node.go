@@ -12,8 +12,8 @@ import (
 	"pstorage/blockstore"
 	"pstorage/blockstore/block"
 	"pstorage/internal/openfiles"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 	"pstorage/target/forward/forwardpb"
 )

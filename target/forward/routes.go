@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"pstorage/blockstore"
+	"pstorage/internal/retry"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 // routeWatcher asks the leader about all routes of a node in one call, so that a device with a

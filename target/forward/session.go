@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/forward/forwardpb"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/scsi"
 )
 

@@ -15,7 +15,7 @@ import (
 	"pstorage/blockstore/block"
 	"pstorage/cs/wire/polling"
 	"pstorage/internal/openfiles"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/scsi"
 )
 

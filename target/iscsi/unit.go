@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/scsi"
 )
 

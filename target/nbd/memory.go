@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // pressureInterval is how often stuck connections are looked for while a connection waits for

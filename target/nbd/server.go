@@ -19,7 +19,7 @@ import (
 	"pstorage/blockstore/clock"
 	"pstorage/cs/wire/polling"
 	"pstorage/internal/openfiles"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // acceptPause is how long Serve waits after an error, such as too few file descriptors.

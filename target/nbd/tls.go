@@ -10,7 +10,7 @@ import (
 	"net"
 	"path/filepath"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // TLSMode says whether clients may, or must, encrypt.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/meta/targetpb"
 	"pstorage/target/iscsi"
 )

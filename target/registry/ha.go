@@ -11,7 +11,7 @@ import (
 	"strings"
 	"sync"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/iscsi"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

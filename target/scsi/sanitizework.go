@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // completion gets the completion of one request at a time.

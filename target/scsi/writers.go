@@ -3,7 +3,7 @@ package scsi
 import (
 	"sync/atomic"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // writeCount counts the commands that may write to an LU's device, so that SANITIZE can wait until

@@ -12,7 +12,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // MaxSelection is the number of volumes that one bulk action accepts.

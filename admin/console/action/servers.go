@@ -9,7 +9,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/admin/attr"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 var directory = Field{Name: "folder", Label: "Data directory", Hint: "Use a dedicated disk formatted with XFS or ext4."}

@@ -7,7 +7,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/attr"
 	"pstorage/admin/size"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 var deferral = Field{Name: "defer", Label: "Delete even if it has clones", Flag: "--defer", Kind: Check, Optional: true,

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // Headline summarizes the cluster's health.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/english"
 	"pstorage/meta/config"
-	"pstorage/meta/english"
 	"pstorage/meta/metapb"
 )
 

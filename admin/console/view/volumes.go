@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/metapb"
 	"pstorage/target/iscsi"
 )

@@ -16,7 +16,7 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // Bytes formats an amount in binary units: "1.6 TiB".

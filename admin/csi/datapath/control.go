@@ -16,7 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"pstorage/admin"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"pstorage/admin"
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/loop"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"pstorage/admin"
 	"pstorage/blockstore/block"
-	"pstorage/meta/retry"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/retry"
+	"pstorage/internal/smallfile"
 	"pstorage/target/nbd/attach"
 )
 

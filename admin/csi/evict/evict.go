@@ -27,7 +27,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

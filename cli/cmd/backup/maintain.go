@@ -14,7 +14,7 @@ import (
 	"pstorage/backup/repo"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 func checkCommand(env *cmdutil.Env) *cobra.Command {

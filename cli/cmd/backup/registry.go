@@ -12,7 +12,7 @@ import (
 	"pstorage/backup/objects"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const appendOnlyUsage = "never delete from the repository: disables the schedules' retention and pruning"

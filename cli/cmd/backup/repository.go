@@ -9,7 +9,7 @@ import (
 	"pstorage/admin"
 	"pstorage/backup/objects"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // maxCAFile is the size of the largest file of certificates.

@@ -11,7 +11,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 func scheduleCommand(env *cmdutil.Env) *cobra.Command {

@@ -19,9 +19,9 @@ import (
 	"pstorage/admin/report"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
+	"pstorage/internal/smallfile"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
-	"pstorage/meta/smallfile"
 )
 
 // reported are the commands whose output is in a report.

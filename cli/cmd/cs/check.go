@@ -12,7 +12,7 @@ import (
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // maxProblems limits the problems listed in JSON. All of them are counted.

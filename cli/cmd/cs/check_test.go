@@ -18,7 +18,7 @@ import (
 	"pstorage/cs/chunk"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 	"pstorage/meta/metapb"
 )
 

@@ -13,7 +13,7 @@ import (
 	"pstorage/cli/daemon"
 	"pstorage/cli/host"
 	"pstorage/cs"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // journalFlags are the flags of configure-cs.

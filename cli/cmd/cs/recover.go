@@ -14,7 +14,7 @@ import (
 	"pstorage/cs"
 	"pstorage/cs/disk"
 	"pstorage/cs/store"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // recoveredCS is the result of cs-recover.

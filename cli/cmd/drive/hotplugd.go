@@ -17,7 +17,7 @@ import (
 	"pstorage/cli/print"
 	"pstorage/cs/drive"
 	"pstorage/cs/hotplug"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 type hotplugdOptions struct {

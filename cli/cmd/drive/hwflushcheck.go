@@ -21,8 +21,8 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cs/flushcheck"
-	"pstorage/meta/english"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/english"
+	"pstorage/internal/smallfile"
 )
 
 // flushCheckOptions are the flags of hwflush-check.

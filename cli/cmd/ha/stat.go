@@ -12,7 +12,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cli/print"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

@@ -17,8 +17,8 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/internal/english"
 	"pstorage/meta"
-	"pstorage/meta/english"
 )
 
 type dumpOptions struct {

@@ -11,7 +11,7 @@ import (
 	"pstorage/backup/mirror"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 const listenUsage = "comma-separated `HOST[:PORT]` addresses that this site's front ends bind"

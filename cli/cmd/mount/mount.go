@@ -20,9 +20,9 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/daemon"
 	"pstorage/cli/host"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/retry"
 	"pstorage/meta/discovery"
-	"pstorage/meta/lockfile"
-	"pstorage/meta/retry"
 	"pstorage/target/fuse"
 )
 

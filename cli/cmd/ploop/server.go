@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/smallfile"
 	"pstorage/target/loop"
 	"pstorage/target/nbd/attach"
 )

@@ -12,7 +12,7 @@ import (
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // DivergenceCommand returns `pstorage divergence`.

@@ -8,7 +8,7 @@ import (
 
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 // ListNodesCommand returns `pstorage list-nodes`.

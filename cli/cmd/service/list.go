@@ -16,7 +16,7 @@ import (
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/host"
 	"pstorage/cli/print"
-	"pstorage/meta/lockfile"
+	"pstorage/internal/lockfile"
 )
 
 type listServicesOptions struct {

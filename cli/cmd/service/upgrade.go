@@ -15,9 +15,9 @@ import (
 	"pstorage/admin/upgrade"
 	"pstorage/cli/cmdutil"
 	"pstorage/cli/print"
+	"pstorage/internal/retry"
 	"pstorage/meta/client"
 	"pstorage/meta/metapb"
-	"pstorage/meta/retry"
 )
 
 const allowPauseHelp = "allow I/O to pause during a restart if the cluster has too few metadata servers or replicas to avoid it"

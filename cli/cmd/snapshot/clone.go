@@ -11,7 +11,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 type cloneOptions struct {

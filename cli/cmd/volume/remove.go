@@ -13,7 +13,7 @@ import (
 	"pstorage/admin"
 	"pstorage/admin/views"
 	"pstorage/cli/cmdutil"
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 )
 
 type removeOptions struct {

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/failover"
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/retry"
 )
 
 // Limits of what an initiator waits.

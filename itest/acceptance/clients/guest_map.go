@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/acceptance/trial"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/csi"
-	"pstorage/meta/retry"
 )
 
 // csiPatience limits each wait of the CSI trials, which also run in an emulated guest.

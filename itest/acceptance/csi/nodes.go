@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"pstorage/admin/csi/datapath"
+	"pstorage/internal/english"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
-	"pstorage/meta/english"
-	"pstorage/meta/retry"
 )
 
 // csiNodes kills and freezes the processes of a node while its volumes are in use.

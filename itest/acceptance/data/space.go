@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"pstorage/admin/size"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/nbd"
 	"pstorage/itest/harness/workload"
-	"pstorage/meta/retry"
 )
 
 const (

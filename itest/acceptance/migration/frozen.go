@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/acceptance/trial"
-	"pstorage/meta/retry"
 )
 
 // The area of the disk that guest/rounds.sh writes.

@@ -12,8 +12,8 @@ import (
 
 	"pstorage/admin/size"
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/hosts"
-	"pstorage/meta/retry"
 )
 
 const (

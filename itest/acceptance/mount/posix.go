@@ -14,11 +14,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/acceptance/trial"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
 	"pstorage/itest/harness/workload"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/iscsi"
-	"pstorage/meta/retry"
 )
 
 // The use of a LUN. The last LUN is scratch space, whose data are not verified.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/eventually"
-	"pstorage/meta/retry"
 )
 
 // By how much a process's resources may exceed those before the trial. That is enough for its

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/iscsi"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -18,10 +18,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"pstorage/admin/api"
+	"pstorage/internal/retry"
 	"pstorage/itest/acceptance/trial"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/rest"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -13,11 +13,11 @@ import (
 	"syscall"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/acceptance/trial"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/mounts"
 	"pstorage/itest/harness/workload"
-	"pstorage/meta/retry"
 )
 
 const (

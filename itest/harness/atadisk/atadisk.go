@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // What all these disks have in common.

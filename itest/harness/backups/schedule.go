@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"pstorage/admin/views"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/s3"
-	"pstorage/meta/retry"
 )
 
 const (

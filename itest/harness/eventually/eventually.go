@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pstorage/admin/views"
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // Adaptive is the interval for checks that start a process, which costs 25 ms of processor time.

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/eventually"
 	"pstorage/itest/harness/iscsi"
-	"pstorage/meta/retry"
 )
 
 const (

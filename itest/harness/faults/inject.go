@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // Plan says which faults to inject, and when.

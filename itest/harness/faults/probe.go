@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/blockdata"
 	"pstorage/itest/harness/nbd"
-	"pstorage/meta/retry"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"os"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
-	"pstorage/meta/retry"
 )
 
 // stall begins a call and holds it up before a command, until after its storage lock has expired.

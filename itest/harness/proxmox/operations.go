@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // Scenarios work both with the stand-ins and with the modules of Proxmox VE.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // A Fault handles a request in place of the server, which is next.

@@ -19,8 +19,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"pstorage/backup/objects"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/ports"
-	"pstorage/meta/retry"
 )
 
 // Bucket exists in every Server.

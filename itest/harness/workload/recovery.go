@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pstorage/admin/size"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
 	"pstorage/itest/harness/nbd"
-	"pstorage/meta/retry"
 )
 
 // Recovered is how fast the replicas of a lost chunk server were rebuilt.

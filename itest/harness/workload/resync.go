@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"pstorage/admin/size"
+	"pstorage/internal/retry"
 	"pstorage/itest/harness/cluster"
-	"pstorage/meta/retry"
 )
 
 // Resynced is how much was copied until a chunk server that had been away was in sync again.

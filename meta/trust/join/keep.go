@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/meta/trust"
 	"pstorage/meta/trust/transport"
 )

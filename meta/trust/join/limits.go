@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 )
 
 // allowance is how often somebody may be wrong.

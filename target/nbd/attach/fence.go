@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/nbd"
 )
 

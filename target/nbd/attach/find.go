@@ -11,7 +11,7 @@ import (
 	"strings"
 	"syscall"
 
-	"pstorage/meta/smallfile"
+	"pstorage/internal/smallfile"
 )
 
 // noInstance is recorded for a device that is not there yet. Older versions of this program have

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"pstorage/meta/retry"
+	"pstorage/internal/retry"
 	"pstorage/target/nbd"
 )
 

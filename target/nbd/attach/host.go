@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/lockfile"
-	"pstorage/meta/retry"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/lockfile"
+	"pstorage/internal/retry"
+	"pstorage/internal/smallfile"
 )
 
 // Host is the machine whose kernel maps exports.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"pstorage/meta/retry"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/retry"
+	"pstorage/internal/smallfile"
 	"pstorage/target/nbd"
 )
 

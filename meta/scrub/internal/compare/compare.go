@@ -23,10 +23,10 @@ import (
 	"slices"
 	"time"
 
+	"pstorage/internal/retry"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"
-	"pstorage/meta/retry"
 	"pstorage/meta/rules"
 	"pstorage/meta/scrubpb"
 	"pstorage/meta/sessions"

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"pstorage/meta/english"
+	"pstorage/internal/english"
 	"pstorage/meta/events"
 	"pstorage/meta/fsm"
 	"pstorage/meta/fsm/fsmpb"

@@ -22,8 +22,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pstorage/meta/retry"
-	"pstorage/meta/smallfile"
+	"pstorage/internal/retry"
+	"pstorage/internal/smallfile"
 )
 
 // ErrHeld means that another process holds the lock.
